@@ -138,6 +138,7 @@ async fn start_one(number: usize, node: FleetNode, managers: Vec<String>) -> Res
         generic: std::collections::BTreeMap::new(),
         registry: None,
         format: cluster_types::FormatVersion::NEWEST,
+        standalone: Default::default(),
     };
     // Fake agents receive network views, so they put the same load on the managers as real nodes.
     // They have no data path to configure, so they acknowledge each view without decoding it.

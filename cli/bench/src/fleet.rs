@@ -86,6 +86,7 @@ async fn issue_certificate(mut ca: CaClient<tonic::transport::Channel>, token: S
         generic: std::collections::HashMap::new(),
         registry: 0,
         format: cluster_types::FormatVersion::NEWEST.0,
+        standalone: None,
     };
     // Nothing connects to a worker, but each one still needs a unique address.
     let advertise_address = format!("127.66.{}.{}:4740", number / 250, number % 250 + 1);

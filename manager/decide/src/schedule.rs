@@ -150,9 +150,13 @@ fn decide_group(
     decisions: &mut Vec<Decision>,
 ) {
     let Some(spec) = draft.spec_of(group[0]) else { return };
-    if let Some(reason) = dependency::unmet(draft, spec) {
-        return refuse_all(group, &Arc::from(reason), decisions);
+    let unmet = dependency::unmet(draft, spec);
+    let (group, blocked): (Vec<&Task>, Vec<&Task>) =
+        group.iter().partition(|task| unmet.is_none() || dependency::is_restart(draft, spec, task));
+    if let Some(reason) = unmet.filter(|_| !blocked.is_empty()) {
+        refuse_all(&blocked, &Arc::from(reason), decisions);
     }
+    let group @ [_, ..] = &group[..] else { return };
     let addresses = match GroupAddresses::of(source, &spec.task) {
         Ok(addresses) => addresses,
         Err(lack) => return refuse_all(group, &Arc::from(lack.to_string()), decisions),
@@ -168,7 +172,7 @@ fn decide_group(
             None => ready.push(*task),
         }
     }
-    let is_sidecar = spec.task.sidecar_of().is_some();
+    let is_sidecar = spec.task.parent().is_some();
     let (bound, free): (Vec<&Task>, Vec<&Task>) = ready.into_iter().partition(|task| task.node.is_some() || is_sidecar);
     decisions.extend(bound.into_iter().map(|task| placing.bind(task)));
     // Tasks with volumes are scheduled one at a time, because volumes can bind each task to a
@@ -203,7 +207,7 @@ impl<'a> GroupScheduler<'a, '_, '_> {
     /// Schedules a task that is bound to a node, either directly or through its network parent.
     fn bind(&mut self, task: &Task) -> Decision {
         self.demand.ties = self.volumes(task).affinities();
-        let companion = self.spec.task.sidecar_of().map(|name| sidecar::network_parent(self.draft, name, task)).transpose();
+        let companion = self.spec.task.parent().map(|name| sidecar::parent_task(self.draft, name, self.spec, task)).transpose();
         let outcome = companion.and_then(|companion| {
             let node = companion.as_ref().map_or(task.node, |companion| companion.node);
             let addresses = &mut self.addresses;
@@ -240,7 +244,7 @@ fn has_volumes(spec: &ServiceSpec) -> bool {
 /// Returns whether a task's unschedulable reason is specific to it, because it is bound to a node,
 /// to its volumes or to a network parent.
 fn has_own_reason(draft: &Draft<'_>, task: &Task) -> bool {
-    task.node.is_some() || draft.spec_of(task).is_some_and(|spec| has_volumes(spec) || spec.task.sidecar_of().is_some())
+    task.node.is_some() || draft.spec_of(task).is_some_and(|spec| has_volumes(spec) || spec.task.parent().is_some())
 }
 
 /// Computes a service's per-node statistics for the tasks of one spec.
@@ -335,5 +339,7 @@ fn should_update_reason(draft: &mut Draft<'_>, service: ServiceId, told: Option<
     }
 }
 
+#[cfg(test)]
+mod standalone_tests;
 #[cfg(test)]
 mod tests;

@@ -79,3 +79,29 @@ fn compose_options_are_readable() {
     assert_eq!((options.container_name(2).as_str(), options.links["database"].as_str()), ("shop-web-2", "shop-db"));
     assert!(options.has_probation && options.traffic_ports.contains(&8000) && options.mounts["/data"].creates_source);
 }
+
+#[test]
+fn the_usage_of_standalone_containers_is_readable() {
+    let bytes = fs::read(cluster_golden::golden_paths("standalone-usage").remove(0)).unwrap();
+    let usage: cluster_types::StandaloneUsage = codec::read(&bytes).unwrap();
+    let port = usage.ports.first().unwrap();
+    assert_eq!((port.port, port.container.as_str(), usage.reserved.memory), (8080, "web", 1 << 30));
+    assert!(usage.volumes.contains("data"));
+}
+
+#[test]
+fn the_names_from_a_compose_file_are_readable() {
+    let bytes = fs::read(cluster_golden::golden_paths("compose-names").remove(0)).unwrap();
+    let options: cluster_types::ComposeOptions = codec::read(&bytes).unwrap();
+    assert!(options.fixed_name == "shop_cache" && options.network_names.contains("shop_back"));
+}
+
+#[test]
+fn uploads_hooks_and_cgroup_options_are_readable() {
+    let bytes = fs::read(cluster_golden::golden_paths("compose-uploads-and-hooks").remove(0)).unwrap();
+    let options: cluster_types::ComposeOptions = codec::read(&bytes).unwrap();
+    let nested = cluster_types::UploadStorage::Nested { directory: "data".to_owned(), subpath: "media".to_owned() };
+    assert_eq!((&options.uploads["/srv"].storage, options.uploads["/etc/app.ini"].is_file), (&nested, true));
+    assert_eq!((options.pre_stop[0].command[0].as_str(), options.cgroup.devices["/dev/sda"].read_bps), ("warm-up", 4096));
+    assert!(options.joins.is_some_and(|joins| joins.pid));
+}

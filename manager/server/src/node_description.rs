@@ -10,8 +10,10 @@ pub(crate) const TEXT_BYTES: usize = 255;
 /// The maximum size of the whole description. Most of it is the names of generic resources.
 const DESCRIPTION_BYTES: usize = 64 << 10;
 
-/// Converts a description, and fails if any part of it is too long.
+/// Converts a description, and fails if any part of it is too long. The usage of standalone
+/// containers is left out, because only a session may record it.
 pub(crate) fn parse(description: pb::NodeDescription) -> Result<NodeDescription, FieldError> {
+    let description = pb::NodeDescription { standalone: None, ..description };
     let size = description.encoded_len();
     let description = NodeDescription::try_from(description)?;
     let texts = [

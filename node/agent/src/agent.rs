@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use cluster_runtime::Runtime;
 use cluster_task::Fence;
-use cluster_types::{IdStream, NodeDescription, NodeId};
+use cluster_types::{IdStream, NodeDescription, NodeId, StandaloneUsage};
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -49,6 +49,8 @@ pub struct AgentConfig {
     pub data_dir: Option<PathBuf>,
     /// Returns the description of the host. It is called for each new session.
     pub describe: Arc<dyn Fn() -> NodeDescription + Send + Sync>,
+    /// What the host's standalone containers use, which is reported whenever it changes.
+    pub standalone: watch::Receiver<StandaloneUsage>,
     /// The initial manager addresses, as `host:port`. Addresses that the managers send later are
     /// saved in the task store and used in addition.
     pub managers: Vec<String>,
@@ -76,6 +78,7 @@ impl AgentConfig {
             node,
             data_dir: None,
             describe: Arc::new(NodeDescription::default),
+            standalone: watch::channel(StandaloneUsage::default()).1,
             managers,
             dial,
             clock: Arc::new(SystemClock::default()),
@@ -172,6 +175,7 @@ impl Agent {
             errands,
             dial: config.dial,
             describe: config.describe,
+            standalone: config.standalone,
             runtime: Arc::clone(&runtime),
             reports: Arc::clone(&reports),
             commands,

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use cluster_task::Fence;
-use cluster_types::{NodeDescription, SyncUpdate};
+use cluster_types::{NodeDescription, StandaloneUsage, SyncUpdate};
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
@@ -35,6 +35,7 @@ pub(crate) use removal::RemovalDetector;
 pub(crate) struct Connector {
     pub(crate) dial: Arc<dyn Dial>,
     pub(crate) describe: Arc<dyn Fn() -> NodeDescription + Send + Sync>,
+    pub(crate) standalone: watch::Receiver<StandaloneUsage>,
     pub(crate) runtime: Arc<dyn cluster_runtime::Runtime>,
     pub(crate) errands: RelayHandler,
     pub(crate) reports: Arc<ReportQueue>,

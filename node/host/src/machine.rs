@@ -26,6 +26,7 @@ pub fn describe(data_address: Option<Ipv4Addr>) -> NodeDescription {
         generic: GenericPools::new(),
         registry: None,
         format: FormatVersion::NEWEST,
+        standalone: Default::default(),
     }
 }
 

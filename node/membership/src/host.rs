@@ -9,6 +9,8 @@ use cluster_host::{DaemonConfig, DaemonError};
 use cluster_manager::TagResolver;
 use cluster_network::HostNetwork;
 use cluster_runtime::Runtime;
+use cluster_types::StandaloneUsage;
+use tokio::sync::watch;
 use tonic::Status;
 
 use crate::encryption::EncryptedStorage;
@@ -45,6 +47,8 @@ pub struct Engine {
     pub tags: Option<Arc<dyn TagResolver>>,
     /// The port of this node's registry. The fake runtime has none.
     pub registry_port: Option<u16>,
+    /// What the standalone containers use. The fake runtime has none.
+    pub standalone: Option<watch::Receiver<StandaloneUsage>>,
 }
 
 impl Host {

@@ -318,6 +318,9 @@ async fn start_agent(host: &Host, identity: &StoredIdentity, credentials: &Crede
     let generic = host.config.generic.clone();
     let registry = host.engine.registry_port;
     config.describe = Arc::new(move || NodeDescription { generic: generic.clone(), registry, ..machine::describe(underlay) });
+    if let Some(usage) = &host.engine.standalone {
+        config.standalone = usage.clone();
+    }
     config.data_path = Arc::clone(&host.engine.data_path);
     config.successor = Arc::clone(&host.engine.successor);
     config.store = Arc::clone(&host.engine.store);

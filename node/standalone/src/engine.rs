@@ -14,6 +14,7 @@ mod streams;
 mod supervise;
 mod task_events;
 mod tasks;
+mod usage;
 mod volumes;
 
 use std::collections::{BTreeMap, BTreeSet};

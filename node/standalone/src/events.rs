@@ -49,6 +49,11 @@ impl EventLog {
         });
     }
 
+    /// Yields after each event from now on. Events that occur in quick succession yield only once.
+    pub(crate) fn changes(&self) -> impl Stream<Item = ()> + use<> {
+        futures::stream::unfold(self.0.subscribe(), |mut events| async move { events.changed().await.is_ok().then_some(((), events)) })
+    }
+
     /// Streams events from `since_ns`, or from now. If the subscriber falls behind and events are
     /// evicted, the stream yields `None` and ends.
     pub fn follow(&self, since_ns: Option<u64>) -> impl Stream<Item = Option<Arc<Event>>> + use<> {

@@ -1,14 +1,14 @@
 //! Standalone containers: containers on one host that belong to no service, as created by
 //! `docker run` and `docker compose up`, with their networks and volumes.
 //!
-//! The managers do not track standalone containers, so these containers work without a cluster. To
-//! attach one to a cluster network, its host leases an address block from the managers. They use
-//! the same runtime and network as tasks, and likewise outlive the daemon. Unlike a task, a
-//! standalone container can be restarted with its files intact.
+//! These containers work without a cluster, and the managers learn only which ports, resources and
+//! volumes they use. To attach one to a cluster network, its host leases an address block from the
+//! managers. They use the same runtime and network as tasks, and likewise outlive the daemon.
+//! Unlike a task, a standalone container can be restarted with its files intact.
 //!
-//! `container`, `restart`, `health`, `network` and `view` hold data and pure logic, and `engine`
-//! performs the I/O. The Docker API calls this crate. Error messages match Docker's, because
-//! clients depend on them.
+//! `container`, `restart`, `health`, `network`, `usage` and `view` hold data and pure logic, and
+//! `engine` performs the I/O. The Docker API calls this crate. Error messages match Docker's,
+//! because clients depend on them.
 
 mod block_lease;
 mod container;
@@ -20,6 +20,7 @@ mod json_store;
 mod link;
 mod network;
 mod restart;
+mod usage;
 mod view;
 mod volume;
 

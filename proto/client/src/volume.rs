@@ -4,12 +4,13 @@
 use std::collections::BTreeMap;
 
 use cluster_api::{FieldError, pb};
-use cluster_types::{Named, Volume};
+use cluster_types::{Author, Meta, Named, NamedContent, NamedId, Node, Volume};
 use serde_json::{Value, json};
 
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::inspect::rfc3339;
+use crate::model::NodeView;
 use crate::resource::Resource;
 
 /// A volume without its data.
@@ -29,6 +30,8 @@ pub struct VolumeView {
     pub services: Vec<String>,
     /// The size, as reported by its node.
     pub size: Option<pb::VolumeUsage>,
+    /// Whether the volume belongs to standalone containers. It then has no ID or creation time.
+    pub is_standalone: bool,
 }
 
 impl TryFrom<pb::Named> for VolumeView {
@@ -45,7 +48,7 @@ impl TryFrom<pb::Named> for VolumeView {
         let named = Named::try_from(named)?;
         let (users, services, node_hostname, moves_to) = told;
         let volume = named.content.volume().cloned().ok_or_else(|| FieldError::new("content", "is not a volume"))?;
-        Ok(Self { named, volume, node_hostname, moves_to, users, services, size: None })
+        Ok(Self { named, volume, node_hostname, moves_to, users, services, size: None, is_standalone: false })
     }
 }
 
@@ -65,6 +68,36 @@ impl Resource for VolumeView {
 }
 
 impl VolumeView {
+    /// Lists the cluster's volumes together with those of standalone containers, sorted by name.
+    pub async fn all_with_standalone(client: &Client) -> Result<Vec<Self>, Failure> {
+        let mut volumes = client.all::<Self>().await?;
+        for NodeView { node, .. } in client.all::<NodeView>().await? {
+            let mut names = node.description.standalone.volumes.clone();
+            // A volume that a service has taken over is listed only once.
+            for view in volumes.iter().filter(|view| view.volume.node == Some(node.id)) {
+                names.remove(&view.named.name);
+            }
+            volumes.extend(names.into_iter().map(|name| Self::standalone(&node, name)));
+        }
+        volumes.sort_by(|one, other| one.named.name.cmp(&other.named.name));
+        Ok(volumes)
+    }
+
+    fn standalone(node: &Node, name: String) -> Self {
+        let volume = Volume { node: Some(node.id), ..Volume::default() };
+        let (id, content) = (NamedId::from_bits(0), NamedContent::Volume(volume.clone()));
+        Self {
+            named: Named { meta: Meta::default(), id, name, labels: BTreeMap::new(), author: Author::default(), content },
+            volume,
+            node_hostname: node.description.hostname.clone(),
+            moves_to: String::new(),
+            users: Vec::new(),
+            services: Vec::new(),
+            size: None,
+            is_standalone: true,
+        }
+    }
+
     /// Fetches the sizes of `volumes` from their nodes. Returns a warning for each node that does
     /// not respond.
     pub async fn fetch_sizes(client: &Client, volumes: &mut [Self]) -> Result<Vec<String>, Failure> {
@@ -106,7 +139,7 @@ impl VolumeView {
         json!({
             "ID": self.named.id.to_string(),
             "Name": self.named.name,
-            "Driver": "local",
+            "Driver": cluster_types::volume::plugin(&self.volume.options).unwrap_or("local"),
             "CreatedAt": rfc3339(self.named.meta.created),
             "Labels": self.named.labels,
             "Options": self.volume.options,

@@ -46,6 +46,7 @@ pub mod service;
 pub mod service_state;
 pub mod spec;
 pub mod stack;
+pub mod standalone;
 pub mod state_version;
 pub mod subnet;
 pub mod sync;
@@ -63,7 +64,7 @@ pub use canary::CanarySize;
 pub use certificate::{Certificate, Issuer};
 pub use change::{Change, Entry, EntryMode, NamedStep, NetworkStep, NodeStep, Rejection, ServiceStep, TaskStep};
 pub use cluster::{CaRoot, Cluster, EncryptionConfig, JoinSecret, JoinSecrets};
-pub use compose::{ComposeOptions, MountOptions};
+pub use compose::{CgroupOptions, ComposeOptions, DeviceIo, Hook, JoinedNamespaces, MountOptions, Upload, UploadStorage};
 pub use constraint::Constraint;
 pub use container::{CheckKind, Checks, ContainerPhase, ObservedContainer};
 pub use endpoint_delta::{DeltaMismatch, EndpointDelta, ViewUpdate};
@@ -102,6 +103,7 @@ pub use spec::{
     Protocol, PublishMode, PublishedPort, Reservation, RestartCondition, RestartPolicy, Role, ServiceMode, ServiceSpec, TaskSpec, Ulimit,
 };
 pub use stack::{OBSOLETE_LABEL, ONE_OFF_LABEL, STACK_LABEL, obsolete_in, stack_of};
+pub use standalone::{StandalonePort, StandaloneUsage};
 pub use state_version::{KnownManagers, StateVersion};
 pub use subnet::{InvalidSubnet, Subnet};
 pub use sync::{SyncItem, SyncSet, SyncUpdate};

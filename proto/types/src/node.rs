@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{FormatVersion, GenericPools, Meta, NodeId, NodeNetwork, NodeSpec, Reservation, Role, Timestamp};
+use crate::{FormatVersion, GenericPools, Meta, NodeId, NodeNetwork, NodeSpec, Reservation, Role, StandaloneUsage, Timestamp};
 
 /// A member of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -100,6 +100,11 @@ pub struct NodeDescription {
     /// The newest data format that the node's binary supports.
     #[serde(default, skip_serializing_if = "FormatVersion::is_first")]
     pub format: FormatVersion,
+    /// What the host's standalone containers use. The dispatcher stores it only while all nodes
+    /// support [`FormatVersion::COMPOSE`]. It does not prevent an older node from joining, because
+    /// the nodes report it again in every session.
+    #[serde(default, skip_serializing_if = "StandaloneUsage::is_empty")]
+    pub standalone: StandaloneUsage,
 }
 
 /// The liveness of a node.

@@ -22,7 +22,7 @@ impl Ls {
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let client = &client.allow_stale();
         let filters = self.list.filters(FILTERS)?;
-        let mut volumes = client.all::<VolumeView>().await?;
+        let mut volumes = VolumeView::all_with_standalone(client).await?;
         volumes.retain(|view| filters.iter().all(|(key, values)| values.iter().any(|value| matches(view, key, value))));
         let warnings = VolumeView::fetch_sizes(client, &mut volumes).await?;
         self.list.show(&volumes)?;
@@ -33,9 +33,10 @@ impl Ls {
 
 fn matches(view: &VolumeView, key: &str, value: &str) -> bool {
     match key {
-        "dangling" => view.users.is_empty() == matches!(value, "true" | "1"),
+        // Only its node knows whether a standalone volume is in use.
+        "dangling" => (view.users.is_empty() && !view.is_standalone) == matches!(value, "true" | "1"),
         "driver" => value == "local",
-        "id" => view.named.id.to_string().starts_with(value),
+        "id" => !view.is_standalone && view.named.id.to_string().starts_with(value),
         "label" => has_label(&view.named.labels, value),
         "name" => view.named.name.contains(value),
         "node" => view.node_hostname == value,

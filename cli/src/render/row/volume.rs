@@ -24,22 +24,24 @@ impl Row for VolumeView {
             (None, device) => device.cloned().unwrap_or_default(),
         };
         let users = if self.users.is_empty() { self.services.iter().map(|name| format!("({name})")).collect() } else { self.users.clone() };
-        vec![self.named.name.clone(), place, size.unwrap_or_default(), users.join(", ")]
+        let users = if self.is_standalone { "(standalone containers)".to_owned() } else { users.join(", ") };
+        vec![self.named.name.clone(), place, size.unwrap_or_default(), users]
     }
 
     /// Returns the labels as one string, to match the Docker client's output.
     fn json(&self) -> Value {
         json!({
-            "ID": self.named.id.to_string(),
+            "ID": if self.is_standalone { String::new() } else { self.named.id.to_string() },
             "Name": self.named.name,
-            "Driver": "local",
-            "Scope": if self.volume.each_node { "local" } else { "global" },
+            "Driver": cluster_types::volume::plugin(&self.volume.options).unwrap_or("local"),
+            "Scope": if self.volume.each_node || self.is_standalone { "local" } else { "global" },
             "Labels": self.named.labels.iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(","),
-            "CreatedAt": rfc3339(self.named.meta.created),
+            "CreatedAt": if self.is_standalone { String::new() } else { rfc3339(self.named.meta.created) },
             "Node": self.node_hostname,
             "Size": self.size.as_ref().map(|usage| usage.size),
             "Tasks": self.users,
             "Services": self.services,
+            "Standalone": self.is_standalone,
         })
     }
 }

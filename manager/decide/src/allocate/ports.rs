@@ -18,8 +18,8 @@ type Port = (u16, Protocol);
 pub(super) struct PortAllocator {
     /// The ports allocated so far, with the names of their services.
     given: BTreeMap<Port, String>,
-    /// The ports that services publish in host mode, which are never assigned automatically.
-    /// Computed on first use.
+    /// The ports that services publish in host mode and that standalone containers publish, which
+    /// are never assigned automatically. Computed on first use.
     on_hosts: Option<BTreeSet<Port>>,
 }
 
@@ -113,5 +113,6 @@ fn is_ingress(port: &PublishedPort) -> bool {
 
 fn on_hosts(draft: &Draft<'_>) -> BTreeSet<Port> {
     let ports = draft.view.services().flat_map(|service| service.spec.ports.iter().filter(|port| !is_ingress(port)));
-    ports.map(|port| (port.published, port.protocol)).collect()
+    let standalone = draft.view.nodes().flat_map(|node| &node.description.standalone.ports).map(|port| (port.port, port.protocol));
+    ports.map(|port| (port.published, port.protocol)).chain(standalone).collect()
 }

@@ -41,6 +41,11 @@ fn volume_reason(fleet: &NodeSet, demand: &TaskRequirements, refusal: impl Fn(us
         _ => return None,
     };
     Some(match fleet.find(*node).map(refusal) {
+        Some(refusal) if tie.is_standalone => format!(
+            "volume {volume} was created for standalone containers on {place}, which {}; to start with an empty volume on \
+             another node, run `cluster volume create --node NODE {volume}`",
+            refusal?
+        ),
         Some(Some(refusal @ FilterFailure::NotReady(_))) => format!("volume {volume} is on {place}, which {refusal}"),
         Some(refusal) => {
             format!("volume {volume} is on {place}, which {}; to move it, run `cluster volume move {volume} --to NODE`", refusal?)

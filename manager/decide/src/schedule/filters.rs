@@ -4,7 +4,9 @@
 use std::fmt;
 
 use cluster_types::constraint::ConstraintKey;
-use cluster_types::{Availability, Constraint, GenericRequests, Node, NodeState, Placement, Platform, Protocol, Reservation, ServiceSpec};
+use cluster_types::{
+    Availability, Constraint, GenericRequests, Node, NodeState, Placement, Platform, Protocol, PublishedPort, Reservation, ServiceSpec,
+};
 
 use super::node_set::NodeCapacity;
 use super::volumes::VolumeAffinity;
@@ -19,6 +21,8 @@ pub struct TaskRequirements {
     pub(super) reservation: Reservation,
     pub(super) placement: Placement,
     pub(super) ports: Vec<HostPort>,
+    /// The same ports, with their host addresses.
+    pub(super) bindings: Vec<PublishedPort>,
     pub(super) generic: GenericRequests,
     /// The image reference.
     pub(super) image: String,
@@ -42,6 +46,8 @@ pub enum FilterFailure {
         needs: u64,
         /// The free amount.
         free: u64,
+        /// The amount that is set aside for standalone containers.
+        standalone: u64,
     },
     /// Not enough memory is free. Amounts are in bytes.
     Memory {
@@ -49,6 +55,8 @@ pub enum FilterFailure {
         needs: u64,
         /// The free amount.
         free: u64,
+        /// The amount that is set aside for standalone containers.
+        standalone: u64,
     },
     /// Not enough of a generic resource is free.
     Generic {
@@ -65,6 +73,8 @@ pub enum FilterFailure {
     Constraint(Constraint),
     /// Another task uses the host port.
     Port(u16, Protocol),
+    /// The named standalone container uses the host port.
+    StandalonePort(u16, Protocol, String),
     /// The node has the maximum number of the service's tasks.
     MaxReplicas(u64),
     /// No address could be allocated, for the given reason.
@@ -88,6 +98,7 @@ impl TaskRequirements {
             levels: placement.preferences.iter().filter_map(|key| key.parse().ok()).collect(),
             placement,
             ports: spec.fixed_host_ports().collect(),
+            bindings: spec.host_ports().filter(|port| port.published != 0).copied().collect(),
             generic: spec.task.generic.clone(),
             image: spec.task.container.image.clone(),
             ties: Vec::new(),
@@ -123,6 +134,7 @@ impl TaskRequirements {
         let mut all: Vec<FilterFailure> = first.into_iter().flatten().collect();
         all.extend(unmet.cloned().map(FilterFailure::Constraint));
         all.extend(taken.map(|&(port, protocol)| FilterFailure::Port(port, protocol)));
+        all.extend(self.standalone_conflicts(node));
         all.extend(self.check_max_replicas(count));
         all
     }
@@ -168,10 +180,27 @@ impl TaskRequirements {
 
     /// Like [`Self::fits`], but ignores generic resources.
     pub(super) fn fits_except_generic(&self, room: &NodeCapacity, count: u32) -> bool {
-        self.reservation.nano_cpus <= room.free.nano_cpus
-            && self.reservation.memory <= room.free.memory
+        let free = self.available(room);
+        self.reservation.nano_cpus <= free.nano_cpus
+            && self.reservation.memory <= free.memory
             && (self.placement.max_per_node == 0 || u64::from(count) < self.placement.max_per_node)
             && (self.ports.is_empty() || self.check_ports(room).is_none())
+    }
+
+    /// Returns the resources of a node that these tasks may reserve.
+    pub(super) fn available(&self, room: &NodeCapacity) -> Reservation {
+        let standalone = self.set_aside(room);
+        Reservation {
+            nano_cpus: room.free.nano_cpus.saturating_sub(standalone.nano_cpus),
+            memory: room.free.memory.saturating_sub(standalone.memory),
+        }
+    }
+
+    /// Returns the resources that these tasks must leave to standalone containers. A task whose
+    /// data is already on a node leaves none. Otherwise one `docker run` with a generous limit
+    /// could prevent a database from ever restarting.
+    fn set_aside(&self, room: &NodeCapacity) -> Reservation {
+        if self.ties.iter().all(|tie| tie.is_standalone) { room.standalone } else { Reservation::default() }
     }
 
     /// Checks the node's state and availability. A task that returns to its volumes is admitted
@@ -187,13 +216,13 @@ impl TaskRequirements {
     }
 
     fn check_cpus(&self, room: &NodeCapacity) -> Option<FilterFailure> {
-        let (needs, free) = (self.reservation.nano_cpus, room.free.nano_cpus);
-        (needs > free).then_some(FilterFailure::Cpus { needs, free })
+        let (needs, free) = (self.reservation.nano_cpus, self.available(room).nano_cpus);
+        (needs > free).then_some(FilterFailure::Cpus { needs, free, standalone: self.set_aside(room).nano_cpus })
     }
 
     fn check_memory(&self, room: &NodeCapacity) -> Option<FilterFailure> {
-        let (needs, free) = (self.reservation.memory, room.free.memory);
-        (needs > free).then_some(FilterFailure::Memory { needs, free })
+        let (needs, free) = (self.reservation.memory, self.available(room).memory);
+        (needs > free).then_some(FilterFailure::Memory { needs, free, standalone: self.set_aside(room).memory })
     }
 
     fn check_generic(&self, room: &NodeCapacity) -> Option<FilterFailure> {
@@ -210,7 +239,13 @@ impl TaskRequirements {
     }
 
     fn check_ports(&self, room: &NodeCapacity) -> Option<FilterFailure> {
-        self.ports.iter().find(|port| room.ports.contains(port)).map(|&(port, protocol)| FilterFailure::Port(port, protocol))
+        let of_task = self.ports.iter().find(|port| room.ports.contains(port)).map(|&(port, protocol)| FilterFailure::Port(port, protocol));
+        of_task.or_else(|| self.standalone_conflicts(&room.node).next())
+    }
+
+    fn standalone_conflicts(&self, node: &Node) -> impl Iterator<Item = FilterFailure> {
+        let held = self.bindings.iter().filter_map(move |port| node.description.standalone.conflict(port));
+        held.map(|held| FilterFailure::StandalonePort(held.port, held.protocol, held.container.clone()))
     }
 
     fn check_max_replicas(&self, count: u32) -> Option<FilterFailure> {
@@ -239,7 +274,7 @@ impl FilterFailure {
             Self::Generic { .. } => "insufficient generic resources",
             Self::Platform(_) => "unsupported platform",
             Self::Constraint(_) => "constraint not satisfied",
-            Self::Port(..) => "host port in use",
+            Self::Port(..) | Self::StandalonePort(..) => "host port in use",
             Self::MaxReplicas(_) => "max replicas per node reached",
             Self::Address(_) => "no free address",
             Self::Volume { .. } => "volume on another node",
@@ -256,18 +291,34 @@ impl fmt::Display for FilterFailure {
             Self::NotReady(NodeState::Ready) | Self::Unavailable(Availability::Active) => f.write_str("does not accept tasks"),
             Self::Unavailable(Availability::Pause) => f.write_str("is paused"),
             Self::Unavailable(Availability::Drain) => f.write_str("is drained"),
-            Self::Cpus { needs, free } => write!(f, "has insufficient CPU ({} requested, {} free)", Cpus(*needs), Cpus(*free)),
-            Self::Memory { needs, free } => write!(f, "has insufficient memory ({} requested, {} free)", Bytes(*needs), Bytes(*free)),
+            Self::Cpus { needs, free, standalone } => write_shortage(f, "CPU", Cpus, [*needs, *free, *standalone]),
+            Self::Memory { needs, free, standalone } => write_shortage(f, "memory", Bytes, [*needs, *free, *standalone]),
             Self::Generic { kind, needs, free } => write!(f, "has insufficient {kind} ({needs} requested, {free} free)"),
             Self::Platform(Platform { os, arch }) if os.is_empty() && arch.is_empty() => f.write_str("has not reported its platform"),
             Self::Platform(Platform { os, arch }) => write!(f, "has an unsupported platform ({os}/{arch})"),
             Self::Constraint(constraint) => write!(f, "does not satisfy the constraint {constraint}"),
             Self::Port(port, protocol) => write!(f, "already has port {port}/{} in use", protocol.as_str()),
+            Self::StandalonePort(port, protocol, container) => {
+                write!(f, "already has port {port}/{} in use by the standalone container {container}", protocol.as_str())
+            }
             Self::Address(reason) => write!(f, "cannot get an address: {reason}"),
             Self::Volume { volume, place } => write!(f, "does not have volume {volume}, which is on {place}"),
             Self::MaxReplicas(most) => write!(f, "has reached the max replicas per node ({most})"),
         }
     }
+}
+
+fn write_shortage<A: fmt::Display>(
+    f: &mut fmt::Formatter<'_>,
+    resource: &str,
+    amount: fn(u64) -> A,
+    [needs, free, standalone]: [u64; 3],
+) -> fmt::Result {
+    write!(f, "has insufficient {resource} ({} requested, {} free", amount(needs), amount(free))?;
+    if standalone > 0 {
+        write!(f, ", {} set aside for standalone containers", amount(standalone))?;
+    }
+    f.write_str(")")
 }
 
 /// Displays billionths of a CPU as CPUs, without trailing zeros.

@@ -18,7 +18,10 @@ use crate::merge_join::MergeJoin;
 #[derive(Debug, Clone)]
 pub struct NodeCapacity {
     pub(super) node: Arc<Node>,
+    /// The resources that no task has reserved.
     pub(super) free: Reservation,
+    /// The resources that are set aside for standalone containers.
+    pub(super) standalone: Reservation,
     pub(super) tasks: u32,
     pub(super) ports: BTreeSet<HostPort>,
     pub(super) generic: InstancesInUse,
@@ -49,6 +52,7 @@ impl NodeSet {
         let mut fleet = Self::empty(draft.nodes().cloned());
         let mut loads = MergeJoin::new(draft.view.node_usage());
         for room in &mut fleet.rooms {
+            room.standalone = room.node.description.standalone.reserved;
             let Some(load) = loads.get(&room.node.id) else { continue };
             room.tasks = load.tasks;
             room.reserve(load.reserved);
@@ -108,7 +112,8 @@ impl NodeSet {
 
 impl NodeCapacity {
     pub(super) fn empty(node: Arc<Node>) -> Self {
-        Self { free: node.description.capacity, node, tasks: 0, ports: BTreeSet::new(), generic: InstancesInUse::default() }
+        let (free, standalone) = (node.description.capacity, Reservation::default());
+        Self { free, standalone, node, tasks: 0, ports: BTreeSet::new(), generic: InstancesInUse::default() }
     }
 
     /// Returns the node's display name.

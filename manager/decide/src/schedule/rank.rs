@@ -67,7 +67,7 @@ impl Rank {
 /// Returns the free share of the scarcer reserved resource, in thousandths of the node's capacity.
 /// The reservations of `leaving` tasks count as free.
 pub(super) fn free_share(demand: &TaskRequirements, room: &NodeCapacity, leaving: u32) -> u32 {
-    let (needs, free, has) = (demand.reservation, room.free, room.node.description.capacity);
+    let (needs, free, has) = (demand.reservation, demand.available(room), room.node.description.capacity);
     let share = |needs: u64, free: u64, has: u64| {
         let free = free.saturating_add(needs.saturating_mul(u64::from(leaving)));
         if needs == 0 {

@@ -49,6 +49,9 @@ pub(super) fn suggest(demand: &TaskRequirements, is_empty: bool, refused: &[(&No
     if let Some(tie) = demand.ties.iter().find(|tie| tie.nodes.is_empty()) {
         return vec![format!("wait for volume {} to finish moving", tie.volume)];
     }
+    if let Some(tie) = demand.ties.iter().find(|tie| tie.is_standalone && refused.is_empty()) {
+        return vec![format!("start with an empty volume on another node: `cluster volume create --node NODE {}`", tie.volume)];
+    }
     if let (true, Some(tie)) = (refused.is_empty(), demand.ties.first()) {
         return vec![format!("discard the data with `cluster volume rm --force {}`", tie.volume)];
     }
@@ -91,8 +94,8 @@ fn fix(demand: &TaskRequirements, room: &NodeCapacity, refusal: &FilterFailure) 
     match refusal {
         FilterFailure::NotReady(_) => Fix::Reconnect,
         FilterFailure::Unavailable(_) => Fix::Active,
-        FilterFailure::Cpus { needs, free } => amount(ResourceKind::Cpus, *needs, *free, has.nano_cpus),
-        FilterFailure::Memory { needs, free } => amount(ResourceKind::Memory, *needs, *free, has.memory),
+        FilterFailure::Cpus { needs, free, .. } => amount(ResourceKind::Cpus, *needs, *free, has.nano_cpus),
+        FilterFailure::Memory { needs, free, .. } => amount(ResourceKind::Memory, *needs, *free, has.memory),
         FilterFailure::Generic { kind, needs, free } => {
             let has = NodeCapacity::empty(room.node.clone()).free_generic(kind);
             amount(ResourceKind::Generic(kind.clone()), *needs, *free, has)
@@ -103,6 +106,7 @@ fn fix(demand: &TaskRequirements, room: &NodeCapacity, refusal: &FilterFailure) 
         FilterFailure::Constraint(constraint) => Fix::Other(format!("add a node that satisfies {constraint}")),
         FilterFailure::Platform(_) => Fix::Other(format!("add a node with the platform {}", platforms(&demand.placement))),
         FilterFailure::Port(port, protocol) => Fix::Port(*port, *protocol),
+        FilterFailure::StandalonePort(_, _, container) => Fix::Other(format!("run `docker stop {container}` on {}", room.name())),
         FilterFailure::MaxReplicas(most) => Fix::Limit(*most),
         FilterFailure::Volume { volume, place } => Fix::Other(format!("move volume {volume}, which is on {place}")),
         FilterFailure::Address(reason) => Fix::Other(format!("free an address: {reason}")),

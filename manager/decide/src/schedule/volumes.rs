@@ -1,5 +1,6 @@
 //! Volume-aware scheduling: a task runs on the node that has its volumes' data. A new volume is
-//! created on the task's node in the same plan, so nodes never need to report where data is.
+//! created on the task's node in the same plan. If standalone containers already have a volume with
+//! that name, the task goes to their node and takes over the data.
 //!
 //! Each node has its own copy of a global service's volumes. A task waits for a volume on a lost
 //! node, unless its service allows a fresh volume. It also waits for a volume that is being moved,
@@ -16,7 +17,7 @@ use cluster_types::{
 
 use crate::draft::Draft;
 use crate::template::TemplateContext;
-use crate::{enforce, stop_timeout};
+use crate::{enforce, file_copies, stop_timeout};
 
 /// The volumes that this pass has created or placed, by name and ID.
 pub(super) type PlacedVolumes = BTreeMap<(String, NamedId), Volume>;
@@ -33,6 +34,8 @@ pub(super) struct VolumeAffinity {
     /// Whether the task may run on the volume's node even if that node is paused or drained. This
     /// is allowed when the task's predecessor was stopped for a volume move that was then canceled.
     pub(super) returns: bool,
+    /// Whether the volume was created for standalone containers, and no task has used it yet.
+    pub(super) is_standalone: bool,
 }
 
 /// The volumes of one task, including the changes of this pass.
@@ -46,31 +49,66 @@ pub(super) struct TaskVolumes<'a> {
 impl TaskVolumes<'_> {
     /// Returns the volume affinities of a task that has no node yet.
     pub(super) fn affinities(&self) -> Vec<VolumeAffinity> {
-        self.spec.task.container.volumes().filter_map(|mount| self.affinity(&self.name(mount))).collect()
+        let affinity =
+            |mount: &VolumeMount| if mount.is_copy() { self.copy_affinity(&mount.name) } else { self.affinity(mount, &self.name(mount)) };
+        self.spec.task.container.volumes().filter_map(affinity).collect()
     }
 
-    fn affinity(&self, name: &str) -> Option<VolumeAffinity> {
+    /// Restricts a task to the nodes on which containers have changed an uploaded file, if any.
+    fn copy_affinity(&self, name: &str) -> Option<VolumeAffinity> {
+        let nodes = Some(file_copies::changed_nodes(self.draft, name)).filter(|nodes| !nodes.is_empty() && !self.spec.mode.is_global())?;
+        let names: Vec<String> = nodes.iter().map(|node| self.hostname(node)).collect();
+        Some(VolumeAffinity { volume: name.to_owned(), nodes, place: names.join(" and "), returns: false, is_standalone: false })
+    }
+
+    fn hostname(&self, id: &NodeId) -> String {
+        let hostname = self.draft.node(*id).map(|node| node.description.hostname.clone());
+        hostname.filter(|name| !name.is_empty()).unwrap_or_else(|| id.short())
+    }
+
+    fn affinity(&self, mount: &VolumeMount, name: &str) -> Option<VolumeAffinity> {
         let found = self.volumes_named(name);
-        let hostname = |id: &NodeId| self.draft.node(*id).map(|node| node.description.hostname.clone()).filter(|name| !name.is_empty());
-        let hostname = |id: &NodeId| hostname(id).unwrap_or_else(|| id.short());
+        let hostname = |id: &NodeId| self.hostname(id);
         if let Some(moving) = found.iter().find_map(|(_, volume)| volume.moving.as_ref()) {
             return Some(VolumeAffinity {
                 volume: name.to_owned(),
                 nodes: Vec::new(),
                 place: format!("its way to {}", hostname(&moving.to)),
                 returns: false,
+                is_standalone: false,
             });
         }
         let is_free =
             |(id, volume): &(NamedId, Volume)| !is_node_local(&volume.options) || volume.node.is_none() || self.may_abandon(*id, volume);
         let is_own = self.spec.mode.is_global() && found.iter().all(|(_, volume)| volume.each_node);
-        if found.is_empty() || is_own || found.iter().any(is_free) || bug!(VolumeMoves) {
+        if found.iter().all(|(_, volume)| volume.node.is_none()) {
+            let options = found.first().map_or(&mount.options, |(_, volume)| &volume.options);
+            let nodes = if is_node_local(options) { self.standalone_nodes(name) } else { Vec::new() };
+            let place = nodes.iter().map(hostname).collect::<Vec<_>>().join(" and ");
+            return (!nodes.is_empty()).then(|| VolumeAffinity {
+                volume: name.to_owned(),
+                nodes,
+                place,
+                returns: false,
+                is_standalone: true,
+            });
+        }
+        if is_own || found.iter().any(is_free) || bug!(VolumeMoves) {
             return None;
         }
         let nodes: Vec<NodeId> = found.iter().filter_map(|(_, volume)| volume.node).collect();
         let names: Vec<String> = nodes.iter().map(hostname).collect();
         let returns = found.iter().all(|(id, volume)| self.returns_after_canceled_move(*id, volume));
-        Some(VolumeAffinity { volume: name.to_owned(), nodes, place: names.join(" and "), returns })
+        Some(VolumeAffinity { volume: name.to_owned(), nodes, place: names.join(" and "), returns, is_standalone: false })
+    }
+
+    /// Returns the nodes whose standalone containers have a volume with this name. A global service
+    /// is not restricted to them, because it has a separate volume on each node.
+    fn standalone_nodes(&self, name: &str) -> Vec<NodeId> {
+        if self.spec.mode.is_global() {
+            return Vec::new();
+        }
+        self.draft.view.nodes().filter(|node| node.description.standalone.volumes.contains(name)).map(|node| node.id).collect()
     }
 
     /// Returns the reason if the task must wait for a stopping task that may still write to one of
@@ -124,7 +162,7 @@ impl TaskVolumes<'_> {
             return (id, Volume { node: Some(node), ..volume }, Some(Change::Named(id, NamedStep::Place(node))));
         }
         let is_on_node = is_node_local(&mount.options);
-        let each_node = is_on_node && self.spec.mode.is_global();
+        let each_node = is_on_node && (self.spec.mode.is_global() || mount.is_copy());
         let volume = Volume { node: is_on_node.then_some(node), each_node, options: mount.options.clone(), ..Volume::default() };
         let author = Author { by: format!("service {}", self.spec.name), message: String::new() };
         let content = NamedContent::Volume(volume.clone());

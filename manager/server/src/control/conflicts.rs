@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_state::View;
-use cluster_types::{Node, NodeState, Protocol, Service, ServiceId};
+use cluster_types::{Node, NodeState, Protocol, Service, ServiceId, StandalonePort};
 
 use super::network::join_truncated;
 
@@ -15,6 +15,8 @@ const MAX_HOSTS_LISTED: usize = 10;
 pub(super) struct Conflicts<'v> {
     /// For each ingress port, the hosts that could not open it.
     ports: BTreeMap<(u16, Protocol), Vec<&'v str>>,
+    /// For each port, the standalone containers that publish it, as `NAME on HOST`.
+    containers: BTreeMap<(u16, Protocol), Vec<String>>,
     /// For each service, the hosts that run its tasks and whose network is failing.
     failing: BTreeMap<ServiceId, Vec<&'v str>>,
 }
@@ -23,9 +25,19 @@ impl<'v> Conflicts<'v> {
     /// Collects the problems reported by the nodes that are not down.
     pub(super) fn of(view: &'v View) -> Self {
         let mut hosts: BTreeMap<_, Vec<&str>> = BTreeMap::new();
+        let mut containers: BTreeMap<_, Vec<String>> = BTreeMap::new();
         for node in view.nodes().filter(|node| node.status.state != NodeState::Down) {
-            for port in &node.network.conflicts {
-                hosts.entry(*port).or_default().push(node.description.hostname.as_str());
+            let hostname = node.description.hostname.as_str();
+            let key = |port: &StandalonePort| (port.port, port.protocol);
+            // A port on all addresses is known to conflict even before the node tries to open it.
+            let is_conflict = |port: &&StandalonePort| port.address.is_none() || node.network.conflicts.contains(&key(port));
+            let held: BTreeMap<_, _> =
+                node.description.standalone.ports.iter().filter(is_conflict).map(|port| (key(port), &port.container)).collect();
+            for port in node.network.conflicts.iter().filter(|port| !held.contains_key(port)) {
+                hosts.entry(*port).or_default().push(hostname);
+            }
+            for (port, container) in held {
+                containers.entry(port).or_default().push(format!("{container} on {hostname}"));
             }
         }
         let mut failing: BTreeMap<_, Vec<&str>> = BTreeMap::new();
@@ -35,7 +47,7 @@ impl<'v> Conflicts<'v> {
                 failing.entry(service).or_default().push(node.description.hostname.as_str());
             }
         }
-        Self { ports: hosts, failing }
+        Self { ports: hosts, containers, failing }
     }
 
     /// Returns the warnings for a service.
@@ -46,6 +58,16 @@ impl<'v> Conflicts<'v> {
         };
         let failing = self.failing.get(&service.id).and_then(|hosts| join_truncated(hosts, MAX_HOSTS_LISTED));
         let failing = failing.map(|hosts| format!("{} on {hosts}, where it has tasks: run `cluster doctor NODE`", Node::FAULT_WARNING));
-        service.endpoint.ports.iter().filter_map(|port| words((port.published, port.protocol))).chain(failing).collect()
+        let ports = service.endpoint.ports.iter().map(|port| (port.published, port.protocol));
+        ports.flat_map(|port| [words(port), self.standalone_warning(port)]).flatten().chain(failing).collect()
+    }
+
+    fn standalone_warning(&self, (published, protocol): (u16, Protocol)) -> Option<String> {
+        let containers: Vec<&str> = self.containers.get(&(published, protocol))?.iter().map(String::as_str).collect();
+        Some(format!(
+            "port {published}/{} is not open where a standalone container publishes it: run `docker stop` for {}, or publish another port",
+            protocol.as_str(),
+            join_truncated(&containers, MAX_HOSTS_LISTED)?
+        ))
     }
 }

@@ -57,13 +57,22 @@ pub(crate) fn volume<'v>(view: &'v View, text: &str) -> Result<&'v Arc<Named>, A
     }
     let found: Vec<&Arc<Named>> = view.volumes_named(text).take(2).collect();
     match found.as_slice() {
-        [] => named(view, NamedKind::Volume, text),
+        [] => named(view, NamedKind::Volume, text).map_err(|error| mention_standalone_volume(view, text, error)),
         [one] => Ok(one),
         _ => {
             let error = ApiError::new(ApiErrorKind::Invalid, code::AMBIGUOUS, format!("several nodes have a volume named `{text}`"));
             Err(error.hint(format!("specify the node as {text}@HOSTNAME; `cluster volume ls` lists all volumes")))
         }
     }
+}
+
+/// Explains why a volume that `cluster volume ls` lists is not found.
+pub(crate) fn mention_standalone_volume(view: &View, name: &str, error: ApiError) -> ApiError {
+    let Some(node) = view.nodes().find(|node| node.description.standalone.volumes.contains(name)) else { return error };
+    let host = &node.description.hostname;
+    let message =
+        format!("{}: the volume on {host} belongs to standalone containers, so manage it there with `docker volume`", error.message);
+    ApiError { message, ..error }
 }
 
 /// Finds a node by id, hostname or unique id prefix.

@@ -60,8 +60,9 @@ pub(super) async fn remove(
         }
         reference = named.id.to_string();
     }
-    let request = pb::RemoveNamedRequest { reference, request_id: String::new() };
+    let request = pb::RemoveNamedRequest { reference: reference.clone(), request_id: String::new() };
     named::remove(&control.core, key, NamedKind::Volume, request).await.map_err(|error| match error.kind {
+        ApiErrorKind::NotFound => reference::mention_standalone_volume(&view, &reference, error),
         // A task started using the volume after the state was read.
         ApiErrorKind::Precondition if is_deleted => {
             ApiError { message: format!("the volume's data was deleted, but the volume could not be removed: {}", error.message), ..error }

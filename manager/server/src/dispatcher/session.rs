@@ -2,6 +2,7 @@
 //! heartbeats and reports. Each session is one async task. It ends when the stream breaks, the
 //! agent stops sending heartbeats, another session replaces it, or this manager stops leading.
 
+mod description;
 mod network;
 mod report;
 
@@ -23,9 +24,9 @@ use tonic::{Status, Streaming};
 
 use super::AgentPeer;
 use crate::core::{Core, LeaderTerm};
-use crate::node_description;
 use crate::sessions::SessionHandle;
 use crate::view_rounds::ViewRound;
+use description::HostDescription;
 use network::SentNetworkView;
 
 /// The queue of messages to the agent.
@@ -56,6 +57,7 @@ pub(crate) struct Session {
     shown: SentNetworkView,
     /// The network status that the node last reported.
     described: Option<NodeNetwork>,
+    host: HostDescription,
     received: u64,
     acknowledged: u64,
 }
@@ -92,6 +94,7 @@ impl Session {
             ahead: None,
             shown: SentNetworkView::for_agent(hello),
             described: None,
+            host: HostDescription::default(),
             received: 0,
             acknowledged: 0,
         }
@@ -122,10 +125,7 @@ impl Session {
         let view = self.core.raft.view();
         let known = view.node(node).ok_or_else(ApiError::removed)?;
         if let Some(description) = description {
-            let description = node_description::parse(description).map_err(|error| Status::from(error.within("hello.description")))?;
-            if known.description != description {
-                self.core.reports.push_node_change(Change::Node(node, NodeStep::Describe(description)));
-            }
+            self.describe_host(description).map_err(|error| Status::from(error.within("hello.description")))?;
         }
         let NodeStatus { state, address, certified, .. } = &known.status;
         if *state != NodeState::Ready || *address != self.peer.address || *certified < self.peer.certified {
@@ -170,7 +170,10 @@ impl Session {
     async fn handle_message(&mut self, message: pb::AgentMessage) -> SessionResult {
         self.handle.record_message(self.core.clock.now());
         match message.item {
-            Some(pb::agent_message::Item::Heartbeat(pb::Heartbeat {})) => self.send(Item::HeartbeatPeriodMs(self.period_ms())).await,
+            Some(pb::agent_message::Item::Heartbeat(pb::Heartbeat {})) => {
+                self.record_withheld_usage();
+                self.send(Item::HeartbeatPeriodMs(self.period_ms())).await
+            }
             Some(pb::agent_message::Item::Report(report)) => {
                 self.report(report);
                 Ok(())
@@ -185,6 +188,10 @@ impl Session {
             }
             Some(pb::agent_message::Item::Network(network)) => {
                 self.describe_network(network);
+                Ok(())
+            }
+            Some(pb::agent_message::Item::Standalone(usage)) => {
+                self.describe_standalone(usage);
                 Ok(())
             }
             Some(pb::agent_message::Item::Usage(usage)) => {

@@ -144,3 +144,28 @@ async fn reported_data_path_errors_are_shown_on_the_node_and_its_services() {
     let node = bed.node("w1").await;
     assert!(node.meta.unwrap().version > before && node.network.unwrap().trouble.is_none());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_ports_of_standalone_containers_are_stored_and_reported_once_no_node_is_too_old() {
+    let bed = TestBed::new().await;
+    let old = cluster_types::NodeDescription { format: cluster_types::FormatVersion::SERVERS, ..crate::testbed::description("old") };
+    bed.join_as(&bed.token(cluster_types::Role::Worker).await, old).await.unwrap();
+    let agent = Agent::start("w1", "n", bed.channel(&bed.join("w1").await));
+    let ports = vec![pb::StandalonePort { port: 8080, container: "legacy".into(), ..Default::default() }];
+    let volumes = (0..10_000).map(|number| format!("v{number}")).collect();
+    agent.send(Up::Standalone(pb::StandaloneUsage { ports, volumes, reserved: None })).await;
+    // The session handles the report before it handles the status of this service's task.
+    let mut web = spec("web", 1);
+    web.ports = vec![pb::PublishedPort { target: 80, published: 8080, ..Default::default() }];
+    bed.control.clone().create_service(pb::CreateServiceRequest { spec: Some(web), ..Default::default() }).await.unwrap();
+    bed.until_running("web", 1).await;
+    let stored = async || bed.node("w1").await.description.unwrap().standalone;
+    assert_eq!(stored().await, None);
+
+    bed.control.clone().remove_node(pb::RemoveNodeRequest { reference: "old".into(), force: true, ..Default::default() }).await.unwrap();
+    bed.until("the report is stored", async || stored().await.is_some()).await;
+    assert_eq!(stored().await.unwrap().volumes.len(), cluster_types::StandaloneUsage::MAX_ITEMS);
+    let warning =
+        "port 8080/tcp is not open where a standalone container publishes it: run `docker stop` for legacy on w1, or publish another port";
+    assert_eq!(bed.service("web").await.port_conflicts, [warning]);
+}

@@ -51,6 +51,7 @@ pub(crate) fn description(hostname: &str) -> NodeDescription {
         generic: Default::default(),
         registry: None,
         format: cluster_types::FormatVersion::NEWEST,
+        standalone: Default::default(),
     }
 }
 

@@ -11,7 +11,7 @@ use cluster_api::status::{self, code};
 use cluster_api::{ApiError, FieldError, pb};
 use cluster_task::{FenceError, SessionSequence};
 use cluster_types::{
-    FileContent, ImagePrefetch, KnownManagers, SessionStamp, StateVersion, SyncUpdate, TaskAssignment, Version, ViewUpdate,
+    FileContent, ImagePrefetch, KnownManagers, NodeDescription, SessionStamp, StateVersion, SyncUpdate, TaskAssignment, Version, ViewUpdate,
 };
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout};
@@ -102,7 +102,8 @@ impl<'a> SessionConnection<'a> {
     async fn open(agent: &'a mut Connector, manager: &str) -> Result<Self, SessionEnd> {
         let channel: Channel = agent.dial.dial(manager).map_err(|error| SessionEnd::Lost(error.to_string()))?;
         let (outgoing, messages) = mpsc::channel(OUTGOING_QUEUE_CAPACITY);
-        let description = (agent.describe)();
+        let standalone = agent.standalone.borrow_and_update().clone();
+        let description = NodeDescription { standalone, ..(agent.describe)() };
         let (envelope, value_key) = Envelope::new();
         let (nonce, boot_id) = (agent.nonce.clone(), agent.boot_id.clone());
         let hello = pb::Hello { description: Some((&description).into()), nonce, boot_id, value_key, takes_turnovers: true };
@@ -196,6 +197,10 @@ impl<'a> SessionConnection<'a> {
                 }
                 () = reports.ready(), if self.outgoing.capacity() > 1 => {
                     send_message(&self.outgoing, Say::Report(self.report()))?;
+                }
+                Ok(()) = self.agent.standalone.changed(), if self.outgoing.capacity() > 1 => {
+                    let usage = pb::StandaloneUsage::from(&*self.agent.standalone.borrow_and_update());
+                    send_message(&self.outgoing, Say::Standalone(usage))?;
                 }
                 usage = self.readings.next(), if self.outgoing.capacity() > 1 => send_message(&self.outgoing, Say::Usage(usage))?,
                 item = news.next(), if self.outgoing.capacity() > 1 => send_message(&self.outgoing, item)?,

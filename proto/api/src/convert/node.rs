@@ -1,10 +1,11 @@
 //! Conversions for nodes: their spec, description, status and Raft membership.
 
 use cluster_types::{
-    Availability, DrainSpec, FormatVersion, Node, NodeDescription, NodeSpec, NodeState, NodeStatus, Platform, RaftMember, Role, Timestamp,
+    Availability, DrainSpec, FormatVersion, Node, NodeDescription, NodeSpec, NodeState, NodeStatus, Platform, RaftMember, Role,
+    StandalonePort, StandaloneUsage, Timestamp,
 };
 
-use super::{FieldError, optional, optional_timestamp, parsed, placement, required, same_values, to_map, variant};
+use super::{FieldError, list, optional, optional_timestamp, parsed, placement, required, same_values, to_map, variant};
 use crate::pb;
 
 same_values!(Role, pb::Role: Worker = WorkerNode, Manager = ManagerNode);
@@ -61,6 +62,7 @@ impl From<&NodeDescription> for pb::NodeDescription {
             generic: placement::pools(&description.generic),
             format: description.format.0,
             registry: description.registry.unwrap_or_default().into(),
+            standalone: (!description.standalone.is_empty()).then(|| (&description.standalone).into()),
         }
     }
 }
@@ -81,6 +83,49 @@ impl TryFrom<pb::NodeDescription> for NodeDescription {
             generic: placement::read_pools(description.generic)?,
             format: FormatVersion(description.format),
             registry: u16::try_from(description.registry).ok().filter(|port| *port != 0),
+            standalone: optional("standalone", description.standalone)?.unwrap_or_default(),
+        })
+    }
+}
+
+impl From<&StandaloneUsage> for pb::StandaloneUsage {
+    fn from(usage: &StandaloneUsage) -> Self {
+        let port = |port: &StandalonePort| pb::StandalonePort {
+            port: port.port.into(),
+            protocol: pb::Protocol::from(port.protocol).into(),
+            address: port.address.map(|address| address.to_string()).unwrap_or_default(),
+            container: port.container.clone(),
+        };
+        Self {
+            ports: usage.ports.iter().map(port).collect(),
+            reserved: Some((&usage.reserved).into()),
+            volumes: usage.volumes.iter().cloned().collect(),
+        }
+    }
+}
+
+impl TryFrom<pb::StandaloneUsage> for StandaloneUsage {
+    type Error = FieldError;
+
+    fn try_from(usage: pb::StandaloneUsage) -> Result<Self, FieldError> {
+        let ports: Vec<StandalonePort> = list("ports", usage.ports)?;
+        Ok(Self {
+            ports: ports.into_iter().collect(),
+            reserved: optional("reserved", usage.reserved)?.unwrap_or_default(),
+            volumes: usage.volumes.into_iter().collect(),
+        })
+    }
+}
+
+impl TryFrom<pb::StandalonePort> for StandalonePort {
+    type Error = FieldError;
+
+    fn try_from(port: pb::StandalonePort) -> Result<Self, FieldError> {
+        Ok(Self {
+            port: super::network::port("port", port.port)?,
+            protocol: variant::<pb::Protocol, _>("protocol", port.protocol)?,
+            address: if port.address.is_empty() { None } else { Some(parsed("address", &port.address)?) },
+            container: port.container,
         })
     }
 }

@@ -210,9 +210,22 @@ prop_compose! {
         (hostname, os, arch, version, capacity) in (text(), text(), text(), text(), reservation()),
         data_address in option::of(ipv4()),
         (generic, format, registry) in (btree_map(text(), pool(), 0..3), any::<u32>(), option::of(1_u16..)),
+        standalone in standalone().boxed(),
     ) -> NodeDescription {
         let (platform, format) = (Platform { os, arch }, FormatVersion(format));
-        NodeDescription { hostname, platform, capacity, version, data_address, generic, registry, format }
+        NodeDescription { hostname, platform, capacity, version, data_address, generic, registry, format, standalone }
+    }
+}
+
+prop_compose! {
+    fn standalone()(
+        ports in vec((any::<u16>(), any::<bool>(), option::of(ipv4()), text()), 0..3),
+        (reserved, volumes) in (reservation(), texts()),
+    ) -> cluster_types::StandaloneUsage {
+        let port = |(port, is_udp, address, container)| {
+            cluster_types::StandalonePort { port, protocol: if is_udp { Protocol::Udp } else { Protocol::Tcp }, address, container }
+        };
+        cluster_types::StandaloneUsage { ports: ports.into_iter().map(port).collect(), reserved, volumes: volumes.into_iter().collect() }
     }
 }
 
@@ -248,9 +261,10 @@ prop_compose! {
     fn container_status()(
         (pid, exit_code, oom_killed, is_listening) in any::<(Option<u32>, Option<i32>, bool, bool)>(),
         (address, ports) in (option::of(text()), vec(port(), 0..2)),
+        (changed_volumes, skipped_edits) in (texts(), texts()),
     ) -> ContainerStatus {
         let ports = ports.into_iter().map(|port| PortBinding { port }).collect();
-        ContainerStatus { pid, exit_code, oom_killed, address, ports, is_listening }
+        ContainerStatus { pid, exit_code, oom_killed, address, ports, is_listening, changed_volumes, skipped_edits }
     }
 }
 

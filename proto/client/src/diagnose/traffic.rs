@@ -131,6 +131,15 @@ fn live_nodes(snapshot: &Snapshot) -> impl Iterator<Item = &Node> {
 fn port_conflict(snapshot: &Snapshot, service: &ServiceView, port: &PublishedPort) -> Option<Finding> {
     let has_conflict =
         |node: &&Node| port.mode == PublishMode::Ingress && node.network.conflicts.contains(&(port.published, port.protocol));
+    if let Some((node, held)) =
+        live_nodes(snapshot).filter(has_conflict).find_map(|node| Some((node, node.description.standalone.conflict(port)?)))
+    {
+        let (name, host, container) = (service.name(), &node.description.hostname, &held.container);
+        let summary =
+            format!("{} of {name} is not open on {host}: the standalone container {container} publishes it.", Entrance::Port(port).name());
+        let finding = Finding::new(FindingKind::PortConflict, Severity::Failing, name, summary);
+        return Some(finding.with_step(format!("stop that container on {host}"), format!("docker stop {container}")));
+    }
     let hosts: Vec<&str> = live_nodes(snapshot).filter(has_conflict).map(|node| node.description.hostname.as_str()).collect();
     let (first, name) = (hosts.first()?, service.name());
     let summary = format!("{} of {name} is not open on {}: another program is using it.", Entrance::Port(port).name(), list(&hosts));

@@ -163,3 +163,35 @@ fn a_client_with_a_newer_fixed_version_gets_that_versions_fields() {
     assert_eq!(get("/v1.50/system/df", "[.ImageUsage, (.Containers | length)]"), "[null,2]");
     assert_eq!(["/v1.50/images/json", "/v1.51/images/json"].map(|path| get(path, ".[0].Containers")), ["-1", "2"]);
 }
+
+#[test]
+fn services_respect_the_ports_memory_and_volumes_of_standalone_containers() {
+    let lab = Lab::cluster(&["m1"], &["w1"]);
+    let on_worker = |line: &str| docker::script_ok(&lab, "w1", line);
+    let cluster = |line: &str| lab.try_run("m1", &line.split(' ').collect::<Vec<_>>());
+    let shows = |line: &str, text: &str| lab.until(&format!("`{line}` shows {text}"), || cluster(line).out.contains(text).then_some(()));
+    on_worker("docker network create net");
+    on_worker("docker run -d --name old --network net -p 8080:80 -p 8081:80 -m 1t -v data:/data --add-host pinned:192.0.2.9 web");
+    on_worker("docker exec old sh -c 'echo kept >/data/file; echo options rotate >>/etc/resolv.conf'");
+    // A sidecar shares the files of its parent, which keeps them when the sidecar is started again.
+    let check = "grep pinned /etc/hosts && grep rotate /etc/resolv.conf && nslookup $(hostname -i) | grep old.net";
+    on_worker(&format!("docker run --name side --network container:old web sh -c '{check}' && docker start -a side"));
+    on_worker(&format!("docker exec old sh -c '{check}'"));
+    shows("volume ls", "(standalone containers)");
+    assert!(cluster("volume rm data").err.contains("belongs to standalone containers"));
+
+    lab.run_ok("m1", &["service", "create", "--name", "db", "--mount", "src=data,dst=/data", "--publish", "8081:80", "web"]);
+    assert_eq!(cluster("exec db cat /data/file").out.trim(), "kept");
+    assert_eq!(lab.list("m1", &["volume", "ls"]).len(), 1);
+    shows("why db", "not open on w1: the standalone container old publishes it");
+
+    let flags = "service create --detach --constraint node.hostname==w1";
+    assert_eq!(cluster(&format!("{flags} --name port --publish mode=host,target=80,published=8080 web")).code, 0);
+    assert_eq!(cluster(&format!("{flags} --name memory --reserve-memory 16m web")).code, 0);
+    shows("why port", "in use by the standalone container old");
+    shows("why memory", "1 TiB set aside for standalone containers");
+    on_worker("docker rm -f old side");
+    for service in ["port", "memory"] {
+        lab.until(&format!("{service} runs"), || (cluster(&format!("exec {service} true")).code == 0).then_some(()));
+    }
+}
