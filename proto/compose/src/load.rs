@@ -13,7 +13,7 @@ use crate::options::ProjectOptions;
 use crate::report::Report;
 use crate::request::{FileSystem, LoadRequest};
 use crate::resolve::{Resolver, Scope};
-use crate::select::{prune, restrict, select};
+use crate::select::{prune, restrict, select, unused};
 use crate::source_map::SourceMap;
 
 /// A project, with its warnings and source information.
@@ -27,6 +27,8 @@ pub struct LoadedProject {
     pub directory: String,
     /// The files that were requested or discovered, excluding those that they include.
     pub files: Vec<String>,
+    /// The kinds and keys of the resources that no service of any profile uses.
+    pub(crate) unused: Vec<(&'static str, String)>,
     places: SourceMap,
 }
 
@@ -80,12 +82,13 @@ fn run_passes(request: &LoadRequest, disk: &FileLoader<'_>, report: &mut Report)
     let mut project = to_typed_model(&model, report)?;
     project.name = name;
     apply_defaults(&mut project, &scope.variables, &mut places);
+    let unused = unused(&project);
     select(&mut project, setting.profiles, &request.services, report);
     check(&project, &places, report);
     restrict(&mut project, &request.services);
     read_files(&mut project, &scope.variables, disk, &places, report);
     prune(&mut project);
-    Some(LoadedProject { project, warnings: Vec::new(), directory: scope.base.directory, files: setting.files, places })
+    Some(LoadedProject { project, warnings: Vec::new(), directory: scope.base.directory, files: setting.files, unused, places })
 }
 
 /// Deserializes the tree into the typed model. The schema guarantees that this succeeds, unless an

@@ -226,7 +226,8 @@ impl Reader<'_> {
 
     fn reject_unknown_key(&mut self, key: &str, value: &Node, table: &'static ObjectSchema, path: &str) {
         let of = if path.is_empty() { "at the top level".to_owned() } else { format!("in {path}") };
-        let help = suggest::did_you_mean(key, table.keys.iter().map(|(known, _)| *known)).or_else(|| {
+        let similar = || suggest::did_you_mean(key, table.keys.iter().map(|(known, _)| *known));
+        let help = crate::stack::Stack::suggest_extension(key).or_else(similar).or_else(|| {
             let known: Vec<&str> = table.keys.iter().map(|(known, _)| *known).collect();
             (known.len() <= 12).then(|| format!("allowed keys: {}", known.join(", ")))
         });

@@ -41,19 +41,48 @@ pub(crate) fn restrict(project: &mut Project, wanted: &[String]) {
 
 /// Removes the resources that no service uses.
 pub(crate) fn prune(project: &mut Project) {
-    let used = |names: &dyn Fn(&Service) -> Vec<String>| -> BTreeSet<String> { project.services.values().flat_map(names).collect() };
-    let networks = used(&|service| service.networks.keys().cloned().collect());
-    let models = used(&|service| service.models.keys().cloned().collect());
-    let volumes =
-        used(&|service| service.volumes.iter().filter(|mount| mount.kind == "volume").map(|mount| mount.source.clone()).collect());
-    let configs = used(&|service| service.configs.iter().map(|config| config.source.clone()).collect());
-    let secrets = used(&|service| {
-        let build = service.build.iter().flat_map(|build| &build.secrets);
-        service.secrets.iter().chain(build).map(|secret| secret.source.clone()).collect()
-    });
-    project.networks.retain(|name, _| networks.contains(name));
-    project.models.retain(|name, _| models.contains(name));
-    project.volumes.retain(|name, _| volumes.contains(name));
-    project.configs.retain(|name, _| configs.contains(name));
-    project.secrets.retain(|name, _| secrets.contains(name));
+    let used = UsedResources::of(project);
+    project.networks.retain(|name, _| used.networks.contains(name));
+    project.models.retain(|name, _| used.models.contains(name));
+    project.volumes.retain(|name, _| used.volumes.contains(name));
+    project.configs.retain(|name, _| used.configs.contains(name));
+    project.secrets.retain(|name, _| used.secrets.contains(name));
+}
+
+/// Returns the kinds and keys of the resources that no service uses. Call it before services are
+/// disabled, because their resources are used with other profiles.
+pub(crate) fn unused(project: &Project) -> Vec<(&'static str, String)> {
+    let used = UsedResources::of(project);
+    let networks = project.networks.keys().filter(|key| !used.networks.contains(*key)).map(|key| ("network", key));
+    let volumes = project.volumes.keys().filter(|key| !used.volumes.contains(*key)).map(|key| ("volume", key));
+    let configs = project.configs.keys().filter(|key| !used.configs.contains(*key)).map(|key| ("config", key));
+    let secrets = project.secrets.keys().filter(|key| !used.secrets.contains(*key)).map(|key| ("secret", key));
+    networks.chain(volumes).chain(configs).chain(secrets).map(|(kind, key)| (kind, key.clone())).collect()
+}
+
+/// The keys of the resources that a project's enabled services use.
+struct UsedResources {
+    networks: BTreeSet<String>,
+    models: BTreeSet<String>,
+    volumes: BTreeSet<String>,
+    configs: BTreeSet<String>,
+    secrets: BTreeSet<String>,
+}
+
+impl UsedResources {
+    fn of(project: &Project) -> Self {
+        let used = |names: &dyn Fn(&Service) -> Vec<String>| -> BTreeSet<String> { project.services.values().flat_map(names).collect() };
+        Self {
+            networks: used(&|service| service.networks.keys().cloned().collect()),
+            models: used(&|service| service.models.keys().cloned().collect()),
+            volumes: used(&|service| {
+                service.volumes.iter().filter(|mount| mount.kind == "volume").map(|mount| mount.source.clone()).collect()
+            }),
+            configs: used(&|service| service.configs.iter().map(|config| config.source.clone()).collect()),
+            secrets: used(&|service| {
+                let build = service.build.iter().flat_map(|build| &build.secrets);
+                service.secrets.iter().chain(build).map(|secret| secret.source.clone()).collect()
+            }),
+        }
+    }
 }

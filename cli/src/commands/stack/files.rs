@@ -138,6 +138,10 @@ fn warn(problem: &Diagnostic) {
 
 /// Prints a note on a single line, because notes are informational and there can be many.
 fn note(problem: &Diagnostic) {
+    // A note with a hint reports a likely mistake.
+    if problem.help.is_some() {
+        return warn(problem);
+    }
     let place = problem.place.as_ref().map(|place| format!(" ({}:{})", place.source.name, place.line)).unwrap_or_default();
     print::status(&format!("note: {}{place}", problem.what));
 }

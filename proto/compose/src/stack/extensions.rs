@@ -100,6 +100,10 @@ impl Converter<'_> {
     pub(super) fn report_project(&mut self) {
         self.report_near_misses();
         self.report_ignored();
+        let loaded = self.loaded;
+        for (kind, key) in &loaded.unused {
+            self.note(&format!("{kind}s.{key}"), format!("the {kind} {key} is ignored: no service uses it"));
+        }
     }
 
     /// Adds a warning, which is a note about a likely mistake, with a hint on how to correct it.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use cluster_compose::Diagnostics;
-use cluster_compose::stack::{LocalEntry, LocalFiles, Stack, stack};
+use cluster_compose::stack::{LocalEntry, LocalFiles, LocalTree, Stack, stack};
 use cluster_types::{
     DependencyCondition, HealthTest, NodeLossPolicy, OverlapPolicy, Ratio, RestartCondition, Schedule, ServiceMode, ServiceSpec,
 };
@@ -17,8 +17,8 @@ impl LocalFiles for NoFiles {
         Ok(LocalEntry::Missing)
     }
 
-    fn tar_directory(&self, directory: &str, _: bool) -> Result<Vec<u8>, String> {
-        Err(format!("there is no {directory}"))
+    fn read_tree(&self, _: &str) -> Result<Option<LocalTree>, String> {
+        Ok(None)
     }
 }
 
@@ -225,6 +225,23 @@ fn a_near_miss_of_a_key_is_a_warning_with_the_right_key() {
         let expected = format!("{key} has no effect in services.web: did you mean {intended}?");
         assert_eq!(notes(&service(&format!("{key}: a")), "has no effect"), [(4, expected)]);
     }
+}
+
+#[test]
+fn a_key_with_a_wrong_prefix_is_an_error_that_names_the_right_key() {
+    let error = |line: &str| layers(&[&service(line)]).unwrap_err().to_string();
+    for key in ["x_schedule", "X-Schedule", "xschedule", "x_shedule", "schedule"] {
+        assert!(error(&format!("{key}: a")).contains("did you mean \"x-schedule\""), "{key}");
+    }
+    assert!(!error("deploy: {platform: a}").contains("x-platform"));
+}
+
+#[test]
+fn a_resource_is_reported_if_no_service_of_any_profile_uses_it() {
+    let tool = "  tool: {image: x, profiles: [tools], volumes: ['cache:/cache']}\n";
+    let file = service("") + tool + "volumes: {cache: {}, spare: {}}\nnetworks: {back: {}}";
+    let found: Vec<String> = notes(&file, "no service uses").into_iter().map(|(_, note)| note).collect();
+    assert_eq!(found, ["the network back is ignored: no service uses it", "the volume spare is ignored: no service uses it"]);
 }
 
 #[test]

@@ -6,6 +6,7 @@ use serde_json::Value;
 use super::{Converter, known_keys};
 use crate::diagnostic::Location;
 use crate::read::{EXTENSIONS, join};
+use crate::stack::Stack;
 
 /// The maximum number of near misses that are examined, because the search for an anchor reads the
 /// source text.
@@ -77,6 +78,19 @@ fn search(value: &Value, path: &str, depth: usize, found: &mut Vec<NearMiss>) {
             map.iter().filter(|(key, _)| *key != EXTENSIONS).for_each(|(key, value)| search(value, &join(path, key), depth + 1, found));
         }
         _ => {}
+    }
+}
+
+impl Stack {
+    /// Returns a hint for an unknown key that is one of the cluster's keys with a wrong or missing
+    /// prefix, such as `x_schedule` or `schedule`. Compose rejects such keys.
+    pub(crate) fn suggest_extension(key: &str) -> Option<String> {
+        let intended = match key.strip_prefix(['x', 'X']) {
+            Some(name) => intended_key(name),
+            // Compose has its own key `platform`.
+            None => known_keys().find(|known| key != "platform" && normalize(known) == normalize(key)),
+        };
+        intended.map(|intended| format!("did you mean \"{intended}\", directly under a service?"))
     }
 }
 
