@@ -157,6 +157,10 @@ impl RelayHandler {
                 let (output, input) = self.store.connect_daemon().await?.into_split();
                 connect::proxy(output, input, heard, caller).await
             }
+            Some(What::Build(pb::Build {})) => {
+                let (output, input) = self.store.connect_builder().await?.into_split();
+                connect::proxy(output, input, heard, caller).await
+            }
             Some(What::ShowDisk(pb::ShowDisk {})) => respond(Answer::Disk(self.store.usage().await?), caller).await,
             None => {
                 Err("this node or the managers run an older version of cluster that does not support this request; upgrade them".to_owned())

@@ -26,6 +26,12 @@ pub trait HostStore: Send + Sync {
     /// # Errors
     /// Returns an error message for the client.
     async fn connect_daemon(&self) -> Result<UnixStream, String>;
+
+    /// Connects to the `Builder` service, which builds images without host access.
+    ///
+    /// # Errors
+    /// Returns an error message for the client.
+    async fn connect_builder(&self) -> Result<UnixStream, String>;
 }
 
 /// An implementation that fails every request, for agents without a real host.
@@ -44,5 +50,9 @@ impl HostStore for NoHostStore {
 
     async fn connect_daemon(&self) -> Result<UnixStream, String> {
         Err("this agent has no daemon".to_owned())
+    }
+
+    async fn connect_builder(&self) -> Result<UnixStream, String> {
+        Err("this host does not run real containers, so it cannot build images".to_owned())
     }
 }

@@ -5,16 +5,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cluster_dockerfile::limits::MAX_CONFIG_BYTES;
-use cluster_dockerfile::{Base, Dockerfile, DockerfileError, abbreviate};
-use cluster_image::{BuiltImage, Image};
+use cluster_dockerfile::{Base, CacheKey, Dockerfile, DockerfileError, abbreviate};
+use cluster_image::{BuiltImage, Image, TempTree};
 use cluster_types::Limits;
 use futures::future::try_join_all;
-use tempfile::TempDir;
 use tokio::sync::{Mutex, MutexGuard, OnceCell, Semaphore, mpsc, watch};
 
 use crate::isolation::catch_panic;
 use crate::progress::{ProgressEvent, ProgressSender};
 use crate::run::Runner;
+use crate::sandbox::Sandbox;
 use crate::stage::Stage;
 use crate::{BuildError, BuildRequest, Builder};
 
@@ -28,12 +28,14 @@ pub(crate) struct Build<'a> {
     pub(crate) builder: &'a Builder,
     pub(crate) order: &'a BuildRequest,
     pub(crate) recipe: Dockerfile,
-    pub(crate) workshop: Arc<TempDir>,
+    pub(crate) workshop: Arc<TempTree>,
     pub(crate) teller: ProgressSender,
     /// `SOURCE_DATE_EPOCH`, in seconds. File times in new layers are clamped to it.
     pub(crate) latest: Option<i64>,
     /// Keeps a build with many stages from occupying all of the daemon's blocking threads.
     pub(crate) reads: Semaphore,
+    /// Set if the build may not access the host.
+    pub(crate) sandbox: Option<Sandbox>,
     runner: OnceCell<Runner>,
     /// Serializes commands when they share resource limits.
     turn: Mutex<()>,
@@ -59,6 +61,7 @@ pub(crate) async fn build(builder: &Builder, order: &BuildRequest, say: mpsc::Se
         teller: ProgressSender::new(say),
         latest,
         reads: Semaphore::new(MAX_CONCURRENT_READS),
+        sandbox: order.sandbox.clone().map(Sandbox::new),
         runner: OnceCell::new(),
         turn: Mutex::default(),
         stages,
@@ -69,6 +72,9 @@ pub(crate) async fn build(builder: &Builder, order: &BuildRequest, say: mpsc::Se
     };
     if let Some(runner) = build.runner.get() {
         runner.close().await;
+    }
+    if let Some(sandbox) = &build.sandbox {
+        sandbox.close().await;
     }
     let Stage { mut stage_state, layers, history, base, created, .. } = made?;
     stage_state.settings.labels.extend(order.labels.clone());
@@ -125,6 +131,13 @@ impl Build<'_> {
     /// If the build has resource limits, waits until no other command is running.
     pub(crate) async fn lock_limits(&self) -> Option<MutexGuard<'_, ()>> {
         if self.order.limits == Limits::default() { None } else { Some(self.turn.lock().await) }
+    }
+
+    /// Returns the key under which this build caches a step. A key does not cover secrets, cache
+    /// mounts or proxy variables, so a sandboxed build must neither read nor supply the results of
+    /// other builds.
+    pub(crate) fn scoped(&self, key: CacheKey) -> CacheKey {
+        if self.sandbox.is_some() { key.with_settings("sandbox") } else { key }
     }
 
     pub(crate) fn now(&self) -> String {

@@ -27,9 +27,20 @@ const MEASURE_TIMEOUT: Duration = Duration::from_secs(5);
 /// host's image store.
 static CACHE_LOCKS: Mutex<BTreeMap<PathBuf, Arc<RwLock<()>>>> = Mutex::new(BTreeMap::new());
 
-/// The directory that holds all cache mounts.
+/// The directory that holds all cache mounts, and the scope in which IDs are looked up.
 #[derive(Debug, Clone)]
-pub(crate) struct CacheMounts(pub(crate) PathBuf);
+pub(crate) struct CacheMounts(pub(crate) PathBuf, pub(crate) CacheScope);
+
+/// A namespace of cache IDs. A Dockerfile chooses its IDs freely, but never its scope.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum CacheScope {
+    /// The cache mounts of builds with host access.
+    Host,
+    /// The cache mounts of builds without host access.
+    Sandbox,
+    /// Uploaded build contexts, whose layout the daemon relies on.
+    Context,
+}
 
 /// Keeps a cache directory locked while it is in use.
 pub(crate) struct CacheGuard {
@@ -40,7 +51,12 @@ pub(crate) struct CacheGuard {
 impl CacheMounts {
     /// Locks a cache directory according to its sharing mode, waiting if necessary.
     pub(crate) async fn acquire(&self, id: &str, sharing: Sharing) -> CacheGuard {
-        let name: String = Sha256::digest(id).iter().map(|byte| format!("{byte:02x}")).collect();
+        let prefix = match self.1 {
+            CacheScope::Host => "",
+            CacheScope::Sandbox => "sandbox-",
+            CacheScope::Context => "context-",
+        };
+        let name = format!("{prefix}{:x}", Sha256::digest(id));
         let mut directory = self.0.join(&name);
         let turn: Box<dyn Any + Send + Sync> = match sharing {
             Sharing::Shared => Box::new(lock(&directory).read_owned().await),

@@ -325,6 +325,10 @@ impl Copier {
     }
 
     fn file(&mut self, source: &OwnedFd, what: &Stat, directory: BorrowedFd<'_>, name: &OsStr) -> io::Result<()> {
+        // A command can create a device node, and the daemon would read the host's device through it.
+        if !matches!(FileType::from_raw_mode(what.st_mode), FileType::RegularFile | FileType::Fifo) {
+            return Err(io::Error::other("devices and sockets cannot be copied"));
+        }
         remove_existing(directory, name)?;
         let key = (what.st_dev, what.st_ino);
         if let Some(first) = self.first.get(&key) {

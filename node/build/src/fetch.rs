@@ -3,11 +3,14 @@
 
 mod git;
 mod http;
+mod namespace;
 
 use std::path::{Path, PathBuf};
 
 use cluster_dockerfile::{Copy, Step};
 use reqwest::Url;
+
+pub(crate) use namespace::NamespaceClient;
 
 /// The directory of downloaded sources, which is overlaid on the build context.
 pub(crate) const DOWNLOADS_DIR: &str = ".fetched-by-cluster";
@@ -44,6 +47,18 @@ impl RemoteSources {
             Some(_) => Err("--checksum applies only to remote sources".to_owned()),
             None => Ok(None),
         }
+    }
+
+    /// Makes the downloads use `client`. Repositories are rejected, because `git` runs on the host
+    /// and can use its ssh keys.
+    pub(crate) fn confine(&mut self, client: &NamespaceClient) -> Result<(), String> {
+        for remote in self.sources.iter_mut().flatten() {
+            let Remote::File(file) = remote else {
+                return Err("ADD of a Git repository requires the operator role: use RUN git clone, or add an archive by URL".to_owned());
+            };
+            file.namespace = Some(client.clone());
+        }
+        Ok(())
     }
 
     /// Identifies a single remote file without downloading it, by its checksum or response headers.

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use cluster_dockerfile::limits::check_depth;
+use cluster_image::TempTree;
 use cluster_runtime::overlay;
-use tempfile::TempDir;
 
 use crate::rooted_dir::RootedDir;
 
@@ -16,13 +16,13 @@ static NEXT_DIR_NUMBER: AtomicUsize = AtomicUsize::new(0);
 /// The layer stack of a stage. Adding a layer to a clone does not affect the original.
 #[derive(Clone)]
 pub(crate) struct StageLayers {
-    workshop: Arc<TempDir>,
+    workshop: Arc<TempTree>,
     /// The layer directories, lowest first.
     layers: Vec<PathBuf>,
 }
 
 impl StageLayers {
-    pub(crate) fn new(workshop: &Arc<TempDir>, layers: Vec<PathBuf>) -> Self {
+    pub(crate) fn new(workshop: &Arc<TempTree>, layers: Vec<PathBuf>) -> Self {
         Self { workshop: Arc::clone(workshop), layers }
     }
 
@@ -81,7 +81,7 @@ impl StageLayers {
     }
 }
 
-/// Rejects a tree that is too deep for the code that packs and deletes layers, which recurses.
+/// Rejects a tree that is too deep for the code that packs layers, which recurses.
 fn check_tree_depth(root: &Path) -> std::io::Result<()> {
     let mut open = vec![std::fs::read_dir(root)?];
     while let Some(directory) = open.last_mut() {

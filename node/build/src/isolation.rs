@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 
 use crate::BuildError;
 
-/// The stack size of a build's thread. Deleting the build's directory takes one frame per level.
+/// The stack size of a build's thread. Walking a file tree takes one frame per level.
 const STACK_BYTES: usize = 16 << 20;
 
 /// Runs `work` to completion on a new thread. A panic becomes an error.

@@ -23,16 +23,20 @@ mod remote_context;
 mod rooted_dir;
 mod run;
 mod run_mounts;
+mod sandbox;
 mod stage;
 mod stubs;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use cluster_dockerfile::Options;
 use cluster_image::{Image, ImageStore};
+use cluster_network::HostNetwork;
 use cluster_runtime::{RuntimeError, ShimCommand, kill_orphans};
-use cluster_types::{Limits, Payload, Ulimit};
+use cluster_types::{ImageRef, Limits, Payload, Ulimit};
+use futures::future::BoxFuture;
 use tokio::sync::mpsc;
 
 pub use commit::CommitRequest;
@@ -55,8 +59,11 @@ pub struct Builder {
     pub turns: BuildConcurrency,
 }
 
+/// Returns the digest that a tag has in the cluster's registry, if it exists there.
+pub type TagLookup = Arc<dyn Fn(ImageRef) -> BoxFuture<'static, Result<Option<String>, String>> + Send + Sync>;
+
 /// A request to build an image.
-#[derive(Debug, Clone, Default)]
+#[derive(Clone, Default)]
 pub struct BuildRequest {
     /// The text of the Dockerfile.
     pub recipe: String,
@@ -81,6 +88,12 @@ pub struct BuildRequest {
     pub containers: RunSettings,
     /// The image that provides each named build context.
     pub contexts: BTreeMap<String, String>,
+    /// Set if the client tags the image in the cluster. The names on this host may then be outdated,
+    /// so base images are looked up in the cluster first, and `pull` moves no name on this host.
+    pub cluster_tags: Option<TagLookup>,
+    /// Set if the build may not access the host. Its commands and downloads then use namespaces of
+    /// this network, and it shares no cache with builds that have host access.
+    pub sandbox: Option<HostNetwork>,
 }
 
 /// The settings for the containers of a build's `RUN` commands.

@@ -10,7 +10,7 @@ use cluster_archive::{self as archive, Listing};
 use cluster_dockerfile::{Ownership, Sharing};
 use cluster_runtime::RuntimeError;
 
-use crate::caches::{CacheGuard, CacheMounts};
+use crate::caches::{CacheGuard, CacheMounts, CacheScope};
 use crate::{BuildError, Builder};
 
 /// The cached copy of a remote build context, locked for exclusive use until it is dropped.
@@ -26,7 +26,7 @@ impl Builder {
     /// Fails on an I/O error.
     pub async fn remote_context(&self, whence: &str) -> Result<RemoteContext, BuildError> {
         let id = format!("files of {whence}");
-        let borrowed = CacheMounts(self.images.cache_mounts()).acquire(&id, Sharing::Private).await;
+        let borrowed = CacheMounts(self.images.cache_mounts(), CacheScope::Context).acquire(&id, Sharing::Private).await;
         let place = borrowed.data(&id, Ownership { uid: 0, gid: 0, mode: 0o700 }, |_| Ok(())).map_err(RuntimeError::Failed)?;
         Ok(RemoteContext { place, _borrowed: borrowed })
     }

@@ -67,8 +67,10 @@ impl RootedDir {
 
     fn text(&self, path: &str) -> String {
         let mut text = Vec::new();
-        if let Ok(file) = self.open(path, OFlags::RDONLY | OFlags::NONBLOCK) {
-            let _ = File::from(file).take(MAX_ACCOUNT_FILE_BYTES).read_to_end(&mut text);
+        // Check the type first, because opening a device node would open the host's device.
+        let file = self.open(path, OFlags::PATH).map(File::from);
+        if let Some(file) = file.ok().filter(|file| file.metadata().is_ok_and(|metadata| metadata.is_file())) {
+            let _ = File::open(path_of(&file)).and_then(|file| file.take(MAX_ACCOUNT_FILE_BYTES).read_to_end(&mut text));
         }
         String::from_utf8_lossy(&text).into_owned()
     }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use cluster_dockerfile::{ImageConfig, Network, Run};
+use cluster_image::TempTree;
 use cluster_runtime::{
     ContainerConfig, EmbeddedConfig, EmbeddedRuntime, ImageLease, ImageSource, LayerSubtree, LocalImage, LogLimits, LogOptions,
     Runtime as _, RuntimeError,
@@ -18,11 +19,11 @@ use cluster_types::{
 };
 use futures::StreamExt as _;
 use futures::future::join_all;
-use tempfile::TempDir;
 
 use crate::files::StageLayers;
 use crate::progress::{OutputSender, ProgressKind};
 use crate::run_mounts::RunMounts;
+use crate::sandbox::Sandbox;
 use crate::stubs::MountStubs;
 use crate::{BuildRequest, Builder, RunSettings};
 
@@ -67,14 +68,14 @@ impl ImageSource for StepImages {
 }
 
 impl Runner {
-    pub(crate) async fn open(builder: &Builder, workshop: &TempDir, order: &BuildRequest) -> Result<Self, RuntimeError> {
+    pub(crate) async fn open(builder: &Builder, workshop: &TempTree, order: &BuildRequest) -> Result<Self, RuntimeError> {
         let stacks = Arc::new(StepImages::default());
         let config = EmbeddedConfig {
             data_dir: workshop.path().join("run"),
             volumes_dir: workshop.path().join("volumes"),
             tag: format!("{}{}", tag(&builder.tag), NEXT_BUILD_NUMBER.fetch_add(1, Ordering::Relaxed)),
             images: Arc::clone(&stacks) as Arc<dyn ImageSource>,
-            network: None,
+            network: order.sandbox.clone(),
             shim: builder.shim.clone(),
             log: LogLimits::default(),
             docker: None,
@@ -89,8 +90,12 @@ impl Runner {
         settings: &ImageConfig,
         (run, lent): (&Run, &RunMounts),
         (step, say): (usize, &OutputSender),
+        sandbox: Option<&Sandbox>,
     ) -> Result<(), String> {
-        let config = config(step, settings, (run, lent), self.limits, &self.containers);
+        let mut config = config(step, settings, (run, lent), self.limits, &self.containers);
+        if let Some(sandbox) = sandbox.filter(|_| run.network == Network::Isolated) {
+            config.addresses.push(sandbox.address(config.task).await?);
+        }
         let stubs = MountStubs::of(files.layers(), lent.targets())?;
         self.stacks.lock().insert(config.spec.container.image.clone(), (files.layers().to_vec(), lent.trees.clone()));
         let ended = self.run_container(&config, (run, lent), say).await;
@@ -171,6 +176,7 @@ fn config(step: usize, settings: &ImageConfig, (run, lent): (&Run, &RunMounts), 
     let network = match run.network {
         Network::Host => NetworkMode::Host,
         Network::None => NetworkMode::None,
+        Network::Isolated => NetworkMode::Default,
     };
     ContainerConfig {
         task,

@@ -6,9 +6,10 @@ use std::sync::Arc;
 use cluster_dockerfile::limits::MAX_STAGE_LAYERS;
 use cluster_dockerfile::{Base, CacheKey, EvaluatedInstruction, Instruction, Run, RunMount, StageState, Step};
 use cluster_image::{HistoryEntry, ImageError, Layer, Lease};
+use cluster_types::ImageRef;
 
 use crate::build::Build;
-use crate::caches::CacheMounts;
+use crate::caches::{CacheMounts, CacheScope};
 use crate::copy::{self, SourceTree};
 use crate::error::StepFailure;
 use crate::fetch::RemoteSources;
@@ -16,7 +17,7 @@ use crate::files::StageLayers;
 use crate::progress::OutputSender;
 use crate::rooted_dir::RootedDir;
 use crate::run_mounts::RunMounts;
-use crate::{BuildError, RunSettings};
+use crate::{BuildError, RunSettings, TagLookup};
 
 /// The state of a stage after the steps executed so far.
 #[derive(Clone)]
@@ -131,7 +132,11 @@ impl Stage {
         }
         let (images, turns) = (&build.builder.images, &build.builder.turns);
         let mut remotes = RemoteSources::of(step)?;
+        if let Some(sandbox) = &build.sandbox {
+            sandbox.confine(step, remotes.as_mut()).await?;
+        }
         let version = if build.order.no_cache { None } else { self.remote_cache_key(step, remotes.as_mut()).await? };
+        let version = version.map(|version| build.scoped(version));
         if let Some((version, layer)) = version.as_ref().and_then(|version| Some((version, images.cached_step(version.as_str())?))) {
             self.push_layer(version, layer);
             return Ok(true);
@@ -196,12 +201,12 @@ impl Stage {
         (place, fetched): (usize, Option<&Path>),
     ) -> Result<(CacheKey, Option<SourceTree>), String> {
         let settings = &self.stage_state.settings;
-        match step {
-            Step::ConfigOnly => Ok((self.key.clone(), None)),
-            Step::Workdir(path) => Ok((self.key.workdir(path, &settings.user), None)),
+        let (key, from) = match step {
+            Step::ConfigOnly => (self.key.clone(), None),
+            Step::Workdir(path) => (self.key.workdir(path, &settings.user), None),
             Step::Run(run) => {
                 let (key, containers) = (self.key.run(run, settings, &build.mount_digests(run, place).await?), &build.order.containers);
-                Ok((if *containers == RunSettings::default() { key } else { key.with_settings(&format!("{containers:?}")) }, None))
+                (if *containers == RunSettings::default() { key } else { key.with_settings(&format!("{containers:?}")) }, None)
             }
             Step::Copy(copy) => {
                 let name = copy.transfer.flags.iter().find(|(flag, _)| flag == "from").map(|(_, name)| name.as_str());
@@ -210,9 +215,10 @@ impl Stage {
                 let _permit = build.reads.acquire().await;
                 let (what, recipe, known) = (copy.clone(), build.order.recipe.clone(), build.builder.turns.digests.clone());
                 let (digest, from) = run_blocking(move || (from.digest(&what, &recipe, &known), from)).await?;
-                Ok((self.key.copy(copy, &digest?), Some(from)))
+                (self.key.copy(copy, &digest?), Some(from))
             }
-        }
+        };
+        Ok((build.scoped(key), from))
     }
 
     async fn execute(
@@ -227,7 +233,7 @@ impl Stage {
             Step::Run(run) => {
                 let lent = build.resolve_mounts(run, place).await?;
                 let _turn = build.lock_limits().await;
-                build.runner().await?.run(&mut self.files, settings, (run, &lent), (at, &say)).await
+                build.runner().await?.run(&mut self.files, settings, (run, &lent), (at, &say), build.sandbox.as_ref()).await
             }
             Step::Workdir(path) => {
                 let (path, user) = (path.clone(), settings.user.clone());
@@ -261,12 +267,26 @@ fn reads_context(step: &Step) -> bool {
 impl Build<'_> {
     /// Finds or pulls an image. Returns its digest and a lease that protects it from removal.
     async fn image(&self, name: &str) -> Result<(String, Lease), ImageError> {
-        // An image that is named by its ID has no registry.
-        if self.order.pull && !name.starts_with("sha256:") {
-            self.builder.images.pull(&name.parse()?, None, |_| {}).await?;
+        let mut reference = name.to_owned();
+        match (&self.order.cluster_tags, name.parse::<ImageRef>()) {
+            // An image that is named by its ID has no registry.
+            _ if name.starts_with("sha256:") => {}
+            (Some(tags), Ok(image)) if image.digest.is_none() => reference = self.pin(tags, image).await?.to_string(),
+            (_, image) if self.order.pull => drop(self.builder.images.pull(&image?, None, |_| {}).await?),
+            _ => {}
         }
-        let (image, hold) = self.builder.images.ensure(name).await?;
+        let (image, hold) = self.builder.images.ensure(&reference).await?;
         Ok((image.digest, hold))
+    }
+
+    /// Adds the digest that a tag has in the cluster or, with `pull`, in its own registry.
+    async fn pin(&self, tags: &TagLookup, image: ImageRef) -> Result<ImageRef, ImageError> {
+        let unreachable = |reason| ImageError::Unreachable { registry: "of the cluster".to_owned(), reason };
+        let digest = match tags(image.clone()).await.map_err(unreachable)? {
+            None if self.order.pull => Some(self.builder.images.resolve_tag(&image).await?),
+            digest => digest,
+        };
+        Ok(ImageRef { digest, ..image })
     }
 
     /// Opens the source of a copy or mount: the context, an earlier stage or an image.
@@ -309,7 +329,8 @@ impl Build<'_> {
             };
             loans.push((loan, source));
         }
-        RunMounts::new(loans, &CacheMounts(self.builder.images.cache_mounts()), &self.order.secrets).await
+        let scope = if self.sandbox.is_some() { CacheScope::Sandbox } else { CacheScope::Host };
+        RunMounts::new(loans, &CacheMounts(self.builder.images.cache_mounts(), scope), &self.order.secrets).await
     }
 }
 

@@ -263,6 +263,12 @@ async fn run_works_on_a_scratch_image() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_device_node_is_not_read_by_a_copy() {
+    let (built, _) = Host::new("sv").build("RUN mknod /zero c 1 5\nFROM scratch\nCOPY --from=base /zero /copy\n", &[]).await;
+    assert!(built.unwrap_err().to_string().contains("devices and sockets cannot be copied"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn commands_obey_the_network_mode_and_memory_limit() {
     let host = Host::new("si");
     let links = "grep -c : /proc/net/dev > /n";

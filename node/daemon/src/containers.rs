@@ -51,6 +51,7 @@ impl Containers {
             successor: Arc::new(UpgradeLauncher::new(config)),
             tags: self.images.as_ref().map(|images| tags::resolver(images.builder.images.clone(), Arc::clone(&images.registry))),
             registry_port: self.images.as_ref().map(|_| REGISTRY_PORT),
+            standalone: self.plain.as_ref().map(StandaloneEngine::watch_usage),
         }
     }
 }
@@ -105,10 +106,14 @@ async fn embedded(config: &DaemonConfig) -> Result<Containers, DaemonError> {
     let data_path = Arc::new(HostDataPath::start(network.clone(), Routers::discover(config.socket.with_extension("routers")).await));
     let builder = Builder { images: images.clone(), shim: ShimCommand::default(), tag, turns: BuildConcurrency::default() };
     builder.kill_orphaned_builds().await.map_err(DaemonError::host("failed to stop orphaned builds"))?;
+    if let Err(error) = network.remove_build_network().await {
+        tracing::warn!(%error, "failed to remove the network of earlier builds");
+    }
     let store = Arc::new(cluster_distribution::HostImageStore {
         builder: builder.clone(),
         runtime: runtime.clone(),
         registry: Arc::clone(&registry),
+        network: network.clone(),
         socket: config.socket.clone(),
     });
     let (images, network) = (Some(ImageService { builder, registry }), Some(network));

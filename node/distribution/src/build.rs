@@ -1,7 +1,7 @@
 //! Handles build requests: receives the build context from the client, runs the build and streams
 //! the progress.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,6 +10,7 @@ use cluster_archive as archive;
 use cluster_build::{BuildError, BuildRequest, Builder, ProgressEvent, ProgressKind, RemoteContext, RunSettings};
 use cluster_dockerfile::{Network, Options};
 use cluster_image::Image;
+use cluster_network::HostNetwork;
 use cluster_types::{ImageRef, Limits, Ulimit};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -43,17 +44,31 @@ struct ContextSource {
     compares: bool,
 }
 
-/// Reads the build parameters from the first message and starts the build in the background.
-pub(crate) async fn build(builder: Builder, registry: Arc<NodeRegistry>, mut incoming: BuildRequests) -> Result<BuildResponses, Status> {
+/// Reads the build parameters from the first message.
+pub(crate) async fn read_order(incoming: &mut BuildRequests) -> Result<pb::BuildOrder, Status> {
     let first = incoming.message().await?.ok_or_else(|| Status::invalid_argument("the build request is empty"))?;
-    let asked = first.order.ok_or_else(|| Status::invalid_argument("the first message has no build parameters"))?;
+    first.order.ok_or_else(|| Status::invalid_argument("the first message has no build parameters"))
+}
+
+/// Starts a build in the background. With `sandbox`, the build has no access to the host.
+pub(crate) fn start(
+    builder: Builder,
+    registry: Arc<NodeRegistry>,
+    asked: pb::BuildOrder,
+    incoming: BuildRequests,
+    sandbox: Option<HostNetwork>,
+) -> Result<BuildResponses, Status> {
     let (names, offered) = (parse_names(&asked.names)?, parse_names(&asked.offered)?);
     let names: Vec<String> = names.iter().map(ToString::to_string).collect();
     let options = Options {
         arguments: asked.arguments.into_iter().collect(),
         target: Some(asked.target).filter(|target| !target.is_empty()),
         architecture: if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" }.to_owned(),
-        network: if asked.network.is_empty() { Network::default() } else { asked.network.parse().map_err(Status::invalid_argument)? },
+        network: match asked.network.as_str() {
+            "" | "default" if sandbox.is_some() => Network::Isolated,
+            "" => Network::default(),
+            mode => mode.parse().map_err(Status::invalid_argument)?,
+        },
     };
     let limits = Limits { nano_cpus: asked.nano_cpus, memory: asked.memory, ..Limits::default() };
     let secrets = asked.secrets.into_iter().map(|(name, content)| (name, content.into())).collect();
@@ -74,6 +89,8 @@ pub(crate) async fn build(builder: Builder, registry: Arc<NodeRegistry>, mut inc
         pull,
         limits,
         labels,
+        cluster_tags: (sandbox.is_some() || !offered.is_empty()).then(|| registry.tag_lookup()),
+        sandbox,
         ..BuildRequest::default()
     };
     let (tell, told) = mpsc::channel(CHANNEL_CAPACITY);
@@ -106,8 +123,22 @@ async fn run_build(
     tell: &ResponseSender,
 ) -> Result<Image, Status> {
     let workshop = builder.images.build_dir().map_err(|error| Status::from(images::to_api_error(&error)))?;
+    let built = run_build_in(workshop.path(), builder, order, (place, incoming), tell).await;
+    // Deleting a large context takes too long for an async worker.
+    tokio::task::spawn_blocking(move || drop(workshop));
+    built
+}
+
+/// Runs a build, using the empty directory `scratch` for its context.
+async fn run_build_in(
+    scratch: &Path,
+    builder: &Builder,
+    order: BuildRequest,
+    (place, incoming): (ContextSource, BuildRequests),
+    tell: &ResponseSender,
+) -> Result<Image, Status> {
     let whence = place.cache_key();
-    let (context, _sent) = match place.local_view(workshop.path().join("hidden")).await {
+    let (context, _sent) = match place.local_view(scratch.join("hidden")).await {
         Some(context) => (context, None),
         None => {
             let sent = match whence {
@@ -115,7 +146,7 @@ async fn run_build(
                 None => None,
             };
             request_context(sent.as_deref(), tell).await;
-            (vec![receive_context(incoming, workshop.path().join("files"), sent.clone()).await?], sent)
+            (vec![receive_context(incoming, scratch.join("files"), sent.clone()).await?], sent)
         }
     };
     let order = BuildRequest { context, ..order };

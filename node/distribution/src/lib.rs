@@ -9,6 +9,7 @@ mod build;
 mod image_volumes;
 mod images;
 mod registry;
+mod sandboxed_builder;
 mod service;
 mod store;
 pub mod tags;

@@ -52,7 +52,9 @@ impl ImageService {
         &self,
         request: Request<Streaming<pb::BuildImageRequest>>,
     ) -> Result<Response<ResponseStream<pb::BuildImageResponse>>, Status> {
-        build::build(self.builder.clone(), Arc::clone(&self.registry), request.into_inner()).await.map(Response::new)
+        let mut incoming = request.into_inner();
+        let order = build::read_order(&mut incoming).await?;
+        build::start(self.builder.clone(), Arc::clone(&self.registry), order, incoming, None).map(Response::new)
     }
 
     /// Pulls an image to this host, and streams the progress.

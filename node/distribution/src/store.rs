@@ -6,6 +6,7 @@ use std::sync::Arc;
 use cluster_api::{ApiError, pb};
 use cluster_build::{Builder, CommitRequest};
 use cluster_image::{DiskUsage, DiskUsageItem};
+use cluster_network::HostNetwork;
 use cluster_runtime::EmbeddedRuntime;
 use cluster_types::{ImageRef, TaskId};
 use tokio::net::UnixStream;
@@ -13,6 +14,7 @@ use tonic::async_trait;
 
 use crate::build;
 use crate::registry::NodeRegistry;
+use crate::sandboxed_builder::SandboxedBuilder;
 
 /// The [`cluster_agent::HostStore`] of a host that runs real containers.
 pub struct HostImageStore {
@@ -22,6 +24,8 @@ pub struct HostImageStore {
     pub runtime: EmbeddedRuntime,
     /// This node's registry.
     pub registry: Arc<NodeRegistry>,
+    /// The container network, for builds without host access.
+    pub network: HostNetwork,
     /// The path of the daemon's socket.
     pub socket: PathBuf,
 }
@@ -48,6 +52,12 @@ impl cluster_agent::HostStore for HostImageStore {
 
     async fn connect_daemon(&self) -> Result<UnixStream, String> {
         UnixStream::connect(&self.socket).await.map_err(|error| format!("{}: {error}", self.socket.display()))
+    }
+
+    async fn connect_builder(&self) -> Result<UnixStream, String> {
+        let service =
+            SandboxedBuilder { builder: self.builder.clone(), registry: Arc::clone(&self.registry), network: self.network.clone() };
+        service.connect().await.map_err(|error| format!("cannot connect to the builder: {error}"))
     }
 
     async fn usage(&self) -> Result<pb::DiskUsage, String> {

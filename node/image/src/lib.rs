@@ -21,6 +21,7 @@ mod limits;
 mod manifest;
 mod platform;
 mod pull;
+mod remove_tree;
 mod store;
 mod unpack;
 
@@ -32,4 +33,5 @@ pub use pull::{
     BlobStream, Credentials, IDENTITY_TOKEN, LoginProvider, Mirror, PullProgress, PushProgress, PushSource, PushStage, PushedContent,
     ResolvedImage, StoredLogin, helper_credentials,
 };
+pub use remove_tree::{TempTree, remove_tree};
 pub use store::{BaseImage, BuiltImage, HistoryEntry, ImageStore, Layer, LayerSink, Lease, LocalBlob, Removed, StoreConfig};

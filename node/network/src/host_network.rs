@@ -9,6 +9,7 @@
 //! and `drift_check` verifies every two seconds that it still does.
 
 mod attach;
+mod builds;
 mod disconnected;
 mod dns_clients;
 mod drift_check;
@@ -147,6 +148,8 @@ struct State {
     refills: u64,
     used: BTreeSet<u32>,
     last: u32,
+    /// The number of addresses that were allocated in the build network.
+    build_addresses: u32,
     ingress: Ingress,
     host_ports: HostPorts,
     forwarding: Forwarding,

@@ -1,6 +1,7 @@
 //! Builds an image on a daemon: sends the request, uploads the build context, and passes on the
 //! builder's events.
 
+mod builder;
 mod context;
 mod git;
 mod publish;
@@ -9,13 +10,14 @@ use std::path::{Path, PathBuf};
 
 use cluster_api::pb;
 use cluster_api::pb::local_client::LocalClient;
-use cluster_types::ImageRef;
 use cluster_types::limits::MAX_MESSAGE_BYTES;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio_stream::wrappers::ReceiverStream;
 
 use crate::{Client, Connection, Failure};
+use builder::BuildService;
+pub use builder::ImageBuilder;
 pub use cluster_dockerfile::limits::MAX_FILE_BYTES;
 pub use git::ContextDirectory;
 pub use publish::publish;
@@ -41,23 +43,24 @@ pub struct BuildInput {
 pub async fn build_on_node(
     client: &Client,
     node: &str,
-    mut input: BuildInput,
+    input: BuildInput,
     on_event: impl FnMut(&pb::BuildImageResponse) -> Result<(), Failure>,
 ) -> Result<pb::Image, Failure> {
-    input.order.offered = std::mem::take(&mut input.order.names);
-    let names = input.order.offered.iter().map(|name| name.parse::<ImageRef>()).collect::<Result<Vec<_>, _>>();
-    let names = names.map_err(|error| Failure::usage(error.to_string()))?;
-    let image = build(client.daemon_of(node).await?, input, on_event).await?;
-    for name in &names {
-        publish(client, name, &image.digest).await?;
-    }
-    Ok(image)
+    ImageBuilder::connect_to(client, node).await?.build(input, on_event).await
 }
 
 /// Runs a build on a daemon and uploads the context when the daemon requests it. An error from
 /// `on_event` cancels the build.
 pub async fn build(
-    mut daemon: LocalClient<Connection>,
+    daemon: LocalClient<Connection>,
+    input: BuildInput,
+    on_event: impl FnMut(&pb::BuildImageResponse) -> Result<(), Failure>,
+) -> Result<pb::Image, Failure> {
+    run(BuildService::Daemon(daemon), input, on_event).await
+}
+
+async fn run(
+    service: BuildService,
     plan: BuildInput,
     mut on_event: impl FnMut(&pb::BuildImageResponse) -> Result<(), Failure>,
 ) -> Result<pb::Image, Failure> {
@@ -71,7 +74,7 @@ pub async fn build(
     let (ignored, has_options) = (order.ignored.clone(), order.options.is_some());
     let (sender, pieces) = mpsc::channel(MAX_QUEUED_MESSAGES);
     let _ = sender.send(pb::BuildImageRequest { order: Some(order), ..Default::default() }).await;
-    let mut said = daemon.build_image(ReceiverStream::new(pieces)).await.map_err(explain_rejection)?.into_inner();
+    let mut said = service.start(ReceiverStream::new(pieces)).await.map_err(explain_rejection)?;
     if has_options && said.message().await.map_err(Failure::from)?.is_none_or(|first| first.event() != pb::BuildEvent::Accepted) {
         let what = "the daemon is too old to build with extra hosts, a shared memory size, ulimits or additional contexts";
         return Err(Failure::usage(what).fix("upgrade it: cluster upgrade FILE"));
@@ -117,11 +120,16 @@ fn explain_rejection(status: tonic::Status) -> Failure {
 
 /// Checks that `platform` matches this host, on which the RUN instructions execute.
 pub fn check_platform(platform: &str) -> Result<(), Failure> {
-    let here = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
+    check_architecture(platform, std::env::consts::ARCH, "this")
+}
+
+/// Checks `platform` against a host's architecture. `which` introduces that host in the message.
+fn check_architecture(platform: &str, architecture: &str, which: &str) -> Result<(), Failure> {
+    let here = if cluster_dockerfile::is_platform(architecture, "arm64") { "arm64" } else { "amd64" };
     if cluster_dockerfile::is_platform(platform, here) {
         return Ok(());
     }
-    let what = format!("cannot build for {platform} on this linux/{here} host: cross-platform builds are not supported");
+    let what = format!("cannot build for {platform} on {which} linux/{here} host: cross-platform builds are not supported");
     Err(Failure::usage(what).fix(format!("build the image on a {platform} host")))
 }
 

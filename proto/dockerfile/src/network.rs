@@ -11,6 +11,9 @@ pub enum Network {
     Host,
     /// No network access.
     None,
+    /// A network namespace of its own with outbound access. It is the default in builds that have
+    /// no host access.
+    Isolated,
 }
 
 impl FromStr for Network {

@@ -96,8 +96,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     ("cluster-install", &["cluster-types", "cluster-api", "cluster-client", "cluster-host", "cluster-membership", "cluster-daemon"]),
-    ("cluster-build", &["cluster-types", "cluster-archive", "cluster-dockerfile", "cluster-image", "cluster-runtime"]),
-    // The managers know nothing about standalone containers.
+    ("cluster-build", &["cluster-types", "cluster-archive", "cluster-dockerfile", "cluster-image", "cluster-network", "cluster-runtime"]),
+    // Standalone containers work without the managers.
     ("cluster-standalone", &["cluster-types", "cluster-archive", "cluster-image", "cluster-network", "cluster-runtime"]),
     // The Docker API reaches the cluster as a client, and the host's images and builder directly.
     (

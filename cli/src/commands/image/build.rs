@@ -8,7 +8,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use cluster_api::pb;
-use cluster_client::build::{BuildInput, ContextDirectory, build, build_on_node, check_platform};
+use cluster_client::build::{BuildInput, ContextDirectory, ImageBuilder};
 use cluster_client::spec::value;
 use cluster_client::{Client, Failure};
 use cluster_types::Ulimit;
@@ -105,13 +105,14 @@ impl Build {
             Some(file) => file.clone(),
             None => directory.join("Dockerfile"),
         };
-        self.platform.iter().try_for_each(|platform| check_platform(platform))?;
+        let builder = match &self.node {
+            None => ImageBuilder::connect(client).await?,
+            Some(node) => ImageBuilder::connect_to(client, node).await?,
+        };
+        self.platform.iter().try_for_each(|platform| builder.check_platform(platform))?;
         let input = BuildInput { directory: directory.to_owned(), file, order: self.build_request()? };
         let mut show = ProgressPrinter::new(self.progress, self.quiet);
-        let image = match &self.node {
-            None => build(client.local()?, input, |event| show.event(event)).await?,
-            Some(node) => build_on_node(client, node, input, |event| show.event(event)).await?,
-        };
+        let image = builder.build(input, |event| show.event(event)).await?;
         if let Some(file) = &self.iidfile {
             std::fs::write(file, &image.id).map_err(|error| Failure::usage(format!("cannot write {}: {error}", file.display())))?;
         }

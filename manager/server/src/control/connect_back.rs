@@ -12,7 +12,7 @@ use cluster_api::pb::errand::What;
 use cluster_api::pb::manager_message::Item;
 use cluster_api::{ApiError, Caller, pb};
 use cluster_state::View;
-use cluster_types::{Node, NodeState, Task, TaskState};
+use cluster_types::{Availability, FormatVersion, Node, NodeState, Task, TaskState};
 use tokio::time::Instant;
 use tonic::{Request, Status};
 
@@ -59,6 +59,7 @@ pub(super) async fn request_connect_back(core: &Core, by: &Requester, request: p
             by.authorize_daemon_access()?;
             daemon_target(&view, &errand.reference)?
         }
+        Some(What::Build(_)) => build_target(&view, &errand.reference)?,
         Some(What::ShowDisk(_)) => daemon_target(&view, &errand.reference)?,
         Some(What::ExportVolume(_) | What::ImportVolume(_)) => {
             let (node, reached) = daemon_target(&view, &errand.reference)?;
@@ -107,6 +108,22 @@ fn daemon_target<'v>(view: &'v View, text: &str) -> Result<(&'v Node, pb::Reache
     let node = reference::node(view, text)?;
     let hostname = node.description.hostname.clone();
     Ok((node, pb::Reached { node: node.id.to_string(), node_hostname: hostname, ..Default::default() }))
+}
+
+/// Resolves a reference to the node of a build without host access. Like a task, such a build may
+/// not start on a node that an operator has paused or drained.
+fn build_target<'v>(view: &'v View, text: &str) -> Result<(&'v Node, pb::Reached), ApiError> {
+    let (node, reached) = daemon_target(view, text)?;
+    let host = &reached.node_hostname;
+    if node.spec.availability != Availability::Active {
+        let what = format!("a deploy token cannot build on {host}, because its availability is {}", node.spec.availability.as_str());
+        return Err(ApiError::precondition(what).hint("build on an active node: cluster node ls"));
+    }
+    if !node.supports(FormatVersion::COMPOSE) {
+        let what = format!("{host} has an older version of cluster, which cannot build for a deploy token");
+        return Err(ApiError::precondition(what).hint("upgrade it: cluster upgrade FILE"));
+    }
+    Ok((node, reached))
 }
 
 /// Resolves a reference to the container of a running task, and its node.

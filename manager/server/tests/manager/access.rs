@@ -106,6 +106,18 @@ async fn the_deploy_role_gets_no_host_access() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_build_for_a_token_needs_a_node_that_supports_it() {
+    let bed = TestBed::new().await;
+    let old = cluster_types::NodeDescription { format: FormatVersion::SERVERS, ..description("old") };
+    bed.join_as(&bed.token(cluster_types::Role::Worker).await, old).await.unwrap();
+    let text = token(&bed, "ci", pb::Access::Deploy, None).await.unwrap();
+    let errand = pb::Errand { reference: "old".into(), what: Some(What::Build(pb::Build {})) };
+    let request = tokio_stream::once(pb::ToNode { item: Some(pb::to_node::Item::Errand(errand)) });
+    let refusal = control(&bed, &text).relay(request_with_token(&text, request)).await.unwrap_err();
+    assert!(refusal.message().contains("older version of cluster, which cannot build"), "{refusal}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn features_that_an_older_node_cannot_read_are_rejected_until_it_is_gone() {
     let bed = TestBed::new().await;
     let join = async |hostname: &str, format| {

@@ -64,9 +64,9 @@ async fn every_method_rejects_every_unauthorized_caller() {
         callers.push((Some(cluster_types::AccessLevel::from(access).into()), access::channel(&bed, &token), token));
     }
     callers.push((Some(CallerKind::Anyone), pinned, String::new()));
-    // Skip the services that are only available on a host's local socket.
+    // Skip the services that are only available on a host's local socket or through the relay.
     let mut methods: Vec<_> =
-        TABLE.iter().filter(|(path, _)| ![".Local/", ".Lock/"].iter().any(|service| path.contains(service))).collect();
+        TABLE.iter().filter(|(path, _)| ![".Local/", ".Lock/", ".Builder/"].iter().any(|service| path.contains(service))).collect();
     // Call `Leave` last, because a node that has left cannot call anything.
     methods.sort_by_key(|(path, _)| path.ends_with("Dispatcher/Leave"));
     for (path, _) in methods {

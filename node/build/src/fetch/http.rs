@@ -14,6 +14,7 @@ use reqwest::{Client, Response, Url};
 use sha2::{Digest as _, Sha256};
 use tokio::time::{Instant, timeout};
 
+use super::NamespaceClient;
 use crate::quota::write_quota;
 
 /// The timeout for connecting to a server.
@@ -30,11 +31,13 @@ pub(super) struct RemoteFile {
     url: Url,
     silence: Duration,
     answer: Option<Response>,
+    /// Sends the request, unless it is sent from the host's network.
+    pub(super) namespace: Option<NamespaceClient>,
 }
 
 impl RemoteFile {
     pub(super) fn new(url: Url) -> Self {
-        Self { url, silence: READ_TIMEOUT, answer: None }
+        Self { url, silence: READ_TIMEOUT, answer: None, namespace: None }
     }
 
     /// Identifies the file's version by its checksum, or else by the response headers. Returns
@@ -81,9 +84,12 @@ impl RemoteFile {
 
     async fn send_request(&self) -> Result<Response, String> {
         let client = Client::builder().connect_timeout(CONNECT_TIMEOUT).read_timeout(self.silence).redirect(Policy::limited(MAX_REDIRECTS));
-        let client = client.user_agent(concat!("cluster/", env!("CARGO_PKG_VERSION"))).build();
-        let client = client.map_err(|error| self.failed(&root_cause(error)))?;
-        let answer = client.get(self.url.clone()).send().await.map_err(|error| self.failed(&root_cause(error)))?;
+        let client = client.user_agent(concat!("cluster/", env!("CARGO_PKG_VERSION")));
+        let response = match &self.namespace {
+            Some(namespace) => namespace.get(client, self.url.clone()).await.map_err(|reason| self.failed(&reason))?,
+            None => client.build().map_err(|error| self.failed(&root_cause(error)))?.get(self.url.clone()).send().await,
+        };
+        let answer = response.map_err(|error| self.failed(&root_cause(error)))?;
         match answer.status() {
             status if status.is_success() => Ok(answer),
             status => Err(self.failed(&format!("the server responded with {status}"))),
@@ -162,7 +168,7 @@ mod tests {
             }
         };
         tokio::select! {
-            fetched = (RemoteFile { url, silence, answer: None }).fetch(None, into.path()) => fetched,
+            fetched = (RemoteFile { silence, ..RemoteFile::new(url) }).fetch(None, into.path()) => fetched,
             () = serve => unreachable!(),
         }
     }

@@ -1,6 +1,9 @@
 //! Lists, resolves, deletes and prunes cluster images for clients of this host's daemon.
 
+use std::sync::Arc;
+
 use cluster_api::{ApiError, pb};
+use cluster_build::TagLookup;
 use cluster_image::{Image, Lease};
 use cluster_types::ImageRef;
 use tonic::Status;
@@ -53,6 +56,15 @@ impl NodeRegistry {
             },
         };
         found.map_err(|error| to_api_error(&error).into())
+    }
+
+    /// Returns the function through which a build resolves the cluster's tags.
+    pub(crate) fn tag_lookup(self: &Arc<Self>) -> TagLookup {
+        let registry = Arc::clone(self);
+        Arc::new(move |image| {
+            let registry = Arc::clone(&registry);
+            Box::pin(async move { registry.resolve_tag(&image).await.map_err(|error| error.message) })
+        })
     }
 
     async fn resolve_tag(&self, named: &ImageRef) -> Result<Option<String>, ApiError> {

@@ -5,8 +5,8 @@ use std::io::{self, Read};
 use std::path::Path;
 
 use bytes::Bytes;
+use cluster_image::TempTree;
 use futures::stream::BoxStream;
-use tempfile::TempDir;
 use tokio::io::AsyncReadExt as _;
 use tokio::runtime::Handle;
 use tokio_util::io::StreamReader;
@@ -43,7 +43,7 @@ pub(super) async fn read_blocking<T: Send + 'static>(
 /// The unpacked files of a tar. They are deleted when this value is dropped.
 pub(super) struct UnpackedUpload {
     directory: std::path::PathBuf,
-    workshop: Option<TempDir>,
+    workshop: Option<TempTree>,
 }
 
 impl UnpackedUpload {

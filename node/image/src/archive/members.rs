@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 use cluster_oci::Digest;
 use sha2::{Digest as _, Sha256};
 use tar::EntryType;
-use tempfile::TempDir;
 
+use crate::TempTree;
 use crate::compression;
 use crate::error::ImageError;
 use crate::limited_reader::LimitedReader;
@@ -20,7 +20,7 @@ use crate::store::Disk;
 /// The members of an archive, by name.
 pub(super) struct Members {
     named: BTreeMap<String, Member>,
-    directory: TempDir,
+    directory: TempTree,
 }
 
 enum Member {

@@ -6,10 +6,10 @@ use std::path::PathBuf;
 use cluster_oci::Digest;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
-use tempfile::TempDir;
 
 use super::index::{ImageRecord, Index, LayerRecord, LayerRef};
 use super::{ImageStore, Inner, Layer, blocking};
+use crate::TempTree;
 use crate::error::ImageError;
 use crate::image::Image;
 use crate::limits::{MAX_CONFIG_BYTES, MAX_LAYERS};
@@ -74,7 +74,7 @@ impl ImageStore {
     ///
     /// # Errors
     /// Fails on a disk error.
-    pub fn build_dir(&self) -> Result<TempDir, ImageError> {
+    pub fn build_dir(&self) -> Result<TempTree, ImageError> {
         self.inner.disk.temp_dir()
     }
 

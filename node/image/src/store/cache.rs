@@ -11,12 +11,12 @@ use std::sync::{Arc, PoisonError};
 
 use cluster_oci::Digest;
 use serde::{Deserialize, Serialize};
-use tempfile::TempDir;
 
 use super::index::{Index, LayerRecord};
 use super::ingest::chain_id;
 use super::reclaim::{self, Removed};
 use super::{ImageStore, Inner, State, blocking, release};
+use crate::TempTree;
 use crate::error::ImageError;
 use crate::layer::{self, LayerInfo};
 
@@ -280,7 +280,7 @@ impl Inner {
     }
 
     /// Moves a layer's directory into the store, unless the layer is already present.
-    pub(super) fn install_layer(&self, state: &State, directory: &Digest, from: &Path, trash: &TempDir) -> Result<(), ImageError> {
+    pub(super) fn install_layer(&self, state: &State, directory: &Digest, from: &Path, trash: &TempTree) -> Result<(), ImageError> {
         if state.index.layer(directory).is_some() || state.cache.layer(directory).is_some() {
             return Ok(());
         }

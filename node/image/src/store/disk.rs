@@ -12,10 +12,11 @@ use std::time::SystemTime;
 
 use cluster_oci::Digest;
 use rustix::fs::FlockOperation;
-use tempfile::{NamedTempFile, TempDir, TempPath};
+use tempfile::{NamedTempFile, TempPath};
 
 use super::unsynced;
 use crate::error::ImageError;
+use crate::remove_tree::{TempTree, remove_tree};
 
 /// The directory of an open store.
 #[derive(Debug)]
@@ -68,8 +69,8 @@ impl Disk {
     }
 
     /// Creates a temporary directory that is deleted when dropped.
-    pub(crate) fn temp_dir(&self) -> Result<TempDir, ImageError> {
-        TempDir::new_in(self.tmp()).map_err(|error| ImageError::io("failed to create a temporary directory in the image store", error))
+    pub(crate) fn temp_dir(&self) -> Result<TempTree, ImageError> {
+        TempTree::new_in(&self.tmp()).map_err(|error| ImageError::io("failed to create a temporary directory in the image store", error))
     }
 
     /// Moves a temporary file into the store. The caller must have verified its digest.
@@ -171,7 +172,7 @@ impl Disk {
     }
 
     /// Moves a path into `trash`. Deleting a large layer is slow, but moving it is fast.
-    pub(crate) fn discard(&self, path: &Path, trash: &TempDir) -> Result<(), ImageError> {
+    pub(crate) fn discard(&self, path: &Path, trash: &TempTree) -> Result<(), ImageError> {
         // Include the parent directory in the name, because an uncompressed blob and its unpacked
         // layer have the same digest.
         let name = path.strip_prefix(&self.root).unwrap_or(path).to_string_lossy().replace('/', "-");
@@ -199,7 +200,7 @@ impl Disk {
         for entry in fs::read_dir(self.tmp())? {
             let entry = entry?;
             if entry.file_type()?.is_dir() {
-                fs::remove_dir_all(entry.path())?;
+                remove_tree(&entry.path())?;
             } else {
                 fs::remove_file(entry.path())?;
             }

@@ -8,6 +8,7 @@ use cluster_oci::Digest;
 
 use super::index::{ImageRecord, Index, LayerRecord, LayerRef};
 use super::{Inner, Lease};
+use crate::TempTree;
 use crate::config::{self, ParsedConfig};
 use crate::error::ImageError;
 use crate::image::Image;
@@ -31,7 +32,7 @@ pub(crate) struct Candidate {
 struct StagedLayer {
     directory: Digest,
     record: LayerRecord,
-    temp: tempfile::TempDir,
+    temp: TempTree,
 }
 
 /// The layers of the image that have been processed so far.

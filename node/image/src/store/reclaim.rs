@@ -4,10 +4,10 @@ use std::path::PathBuf;
 
 use cluster_oci::Digest;
 use cluster_types::ImageRef;
-use tempfile::TempDir;
 
 use super::index::Index;
 use super::{Inner, State};
+use crate::TempTree;
 use crate::error::ImageError;
 
 /// The result of a removal.
@@ -142,7 +142,7 @@ fn images_with_missing_layers(inner: &Inner, state: &State) -> Vec<Digest> {
 
 /// Moves unreferenced content into a trash directory. Deleting it can take minutes, so that is done
 /// after the locks are released.
-fn discard(inner: &Inner) -> Result<TempDir, ImageError> {
+fn discard(inner: &Inner) -> Result<TempTree, ImageError> {
     let trash = inner.disk.temp_dir()?;
     let state = inner.state();
     for path in unused(inner, &state)? {
@@ -151,7 +151,7 @@ fn discard(inner: &Inner) -> Result<TempDir, ImageError> {
     Ok(trash)
 }
 
-fn delete(trash: TempDir) -> Result<(), ImageError> {
+fn delete(trash: TempTree) -> Result<(), ImageError> {
     trash.close().map_err(|error| ImageError::io("failed to delete unused image data", error))
 }
 

@@ -11,12 +11,18 @@ use crate::rules::desired::own_view;
 const NO_NODE: NodeId = NodeId::from_bits(0);
 
 impl HostNetwork {
-    /// Replaces all host-local networks. When this returns, the kernel matches them.
+    /// Replaces the networks of standalone containers. When this returns, the kernel matches them.
     ///
     /// # Errors
     /// Fails in the same cases as [`HostNetwork::apply`].
     pub async fn apply_local(&self, items: ViewItems) -> Result<(), NetworkError> {
+        self.update_local(|old| builds::keep_network(old, items)).await
+    }
+
+    /// Replaces the host-local items with those that `change` derives from the current ones.
+    pub(super) async fn update_local(&self, change: impl FnOnce(&ViewItems) -> ViewItems) -> Result<(), NetworkError> {
         let mut state = self.shared.state.lock().await;
+        let items = change(&state.local);
         if state.closed || state.local == items && (state.settled || items.is_empty()) {
             return Ok(());
         }

@@ -1,5 +1,5 @@
 //! Builds the images of a stack's services that have a `build` section. The images are built on
-//! this host and named after the stack, before anything is deployed.
+//! one node and named after the stack, before anything is deployed.
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
@@ -9,7 +9,7 @@ use cluster_compose::model::{self, Build};
 use cluster_compose::stack::{NamedContext, Stack, StackBuild, StackService};
 use cluster_types::ImageRef;
 
-use crate::build::{BuildInput, ContextDirectory, build as build_image, check_platform};
+use crate::build::{BuildInput, ContextDirectory, ImageBuilder};
 use crate::{Client, Failure};
 
 /// The Dockerfile that turns the directory of an additional context into an image.
@@ -33,6 +33,10 @@ pub async fn build_images(
     stack: &mut Stack,
     mut on_event: impl FnMut(StackBuildEvent<'_>) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
+    if stack.services.iter().all(|service| service.build.is_none()) {
+        return Ok(());
+    }
+    let builder = ImageBuilder::connect(client).await?;
     let mut done: Vec<(String, StackBuild, pb::Image)> = Vec::new();
     // The ID of each built image, by the key of its service.
     let mut images = BTreeMap::new();
@@ -44,13 +48,14 @@ pub async fn build_images(
         let built = match done.iter().find(|(other, how, _)| other == name && *how == build) {
             Some((.., built)) => built.clone(),
             None => {
-                let mut order = build_order(build.clone(), name)?;
+                check_platforms(&builder, &build.build.platforms)?;
+                let mut order = build_order(build.clone(), name);
                 on_event(StackBuildEvent::Started(name))?;
                 let mut progress = |event: &pb::BuildImageResponse| on_event(StackBuildEvent::Progress(event));
-                order.options.get_or_insert_default().contexts = context_images(client, &build.build, &images, &mut progress).await?;
+                order.options.get_or_insert_default().contexts = context_images(&builder, &build.build, &images, &mut progress).await?;
                 let context = ContextDirectory::open(Path::new(&build.build.context)).await?;
                 let input = BuildInput { file: context.path.join(&build.build.dockerfile), directory: context.path.clone(), order };
-                let built = build_image(client.local()?, input, progress).await?;
+                let built = builder.build(input, progress).await?;
                 on_event(StackBuildEvent::Finished(&built))?;
                 done.push((name.clone(), build, built.clone()));
                 built
@@ -78,7 +83,7 @@ fn next_to_build<'a>(services: &'a mut [StackService], images: &BTreeMap<String,
 
 /// Returns the image that provides each additional context. A directory is built into one.
 async fn context_images(
-    client: &Client,
+    builder: &ImageBuilder<'_>,
     build: &Build,
     images: &BTreeMap<String, String>,
     mut progress: impl FnMut(&pb::BuildImageResponse) -> Result<(), Failure>,
@@ -93,7 +98,7 @@ async fn context_images(
                 let order = pb::BuildOrder { dockerfile: COPY_ALL.to_owned(), ..pb::BuildOrder::default() };
                 // With an empty file name, only the directory's own `.dockerignore` applies.
                 let input = BuildInput { file: context.path.join(""), directory: context.path.clone(), order };
-                build_image(client.local()?, input, &mut progress).await?.id
+                builder.build(input, &mut progress).await?.id
             }
         };
         contexts.insert(name.clone(), image);
@@ -101,18 +106,20 @@ async fn context_images(
     Ok(contexts)
 }
 
-fn build_order(StackBuild { build, secrets }: StackBuild, name: &str) -> Result<pb::BuildOrder, Failure> {
-    let fits = |platform: &String| check_platform(platform);
-    if let Some(platform) = build.platforms.first().filter(|_| build.platforms.iter().all(|platform| fits(platform).is_err())) {
-        fits(platform)?;
-    }
+/// Checks that the builder supports one of the platforms, if any are given.
+fn check_platforms(builder: &ImageBuilder<'_>, platforms: &[String]) -> Result<(), Failure> {
+    let platform = platforms.iter().find(|platform| builder.check_platform(platform).is_ok()).or(platforms.first());
+    platform.map_or(Ok(()), |platform| builder.check_platform(platform))
+}
+
+fn build_order(StackBuild { build, secrets }: StackBuild, name: &str) -> pb::BuildOrder {
     let options = pb::BuildOptions {
         hosts: build.extra_hosts.iter().map(|host| format!("{}:{}", host.name, host.address)).collect(),
         shm_size: u64::try_from(build.shm_size.0).unwrap_or_default(),
         ulimits: build.ulimits.iter().map(|(name, limit)| ulimit(name, *limit)).collect(),
         contexts: HashMap::new(),
     };
-    Ok(pb::BuildOrder {
+    pb::BuildOrder {
         dockerfile: build.dockerfile_inline,
         names: [name.to_owned()].into_iter().chain(build.tags).collect(),
         arguments: build.args.into_iter().filter_map(|(key, value)| Some((key, value?))).collect(),
@@ -124,7 +131,7 @@ fn build_order(StackBuild { build, secrets }: StackBuild, name: &str) -> Result<
         network: if build.network == "bridge" { String::new() } else { build.network },
         options: Some(options),
         ..pb::BuildOrder::default()
-    })
+    }
 }
 
 fn ulimit(name: &str, limit: model::Ulimit) -> pb::Ulimit {
@@ -150,7 +157,7 @@ mod tests {
             network: "none".to_owned(),
             ..Build::default()
         };
-        let order = build_order(StackBuild { build, ..StackBuild::default() }, "a").unwrap();
+        let order = build_order(StackBuild { build, ..StackBuild::default() }, "a");
         let options = order.options.unwrap();
         assert_eq!((order.network.as_str(), options.hosts, options.shm_size), ("none", vec!["db:::1".to_owned()], 1024));
         assert_eq!(options.ulimits, [pb::Ulimit { name: "nofile".to_owned(), soft: 5, hard: u64::MAX }]);

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 
-use cluster_lab::{Lab, binary, containers};
+use cluster_lab::{Lab, Project, binary, containers};
 
 const DOCKERFILE: &str = r#"
 ARG BASE=web
@@ -160,6 +160,91 @@ fn an_image_is_built_on_another_host() {
     lab.until_running("m1", "app", 2);
     let unknown = build("w7");
     assert!(unknown.code == 3 && unknown.err.contains("w7"), "{unknown:?}");
+}
+
+const PIPELINE_COMPOSE: &str = "
+services:
+  app:
+    image: app
+    build:
+      context: .
+      extra_hosts: ['files.example:ADDRESS']
+      shm_size: 96m
+      additional_contexts: {assets: ./assets, base: 'service:base', tools: 'docker-image://web'}
+    deploy: {mode: global}
+    x-shedule: misspelled
+  base:
+    image: base
+    build: {dockerfile_inline: \"FROM web\\nRUN echo base >/base\"}
+    deploy: {replicas: 0}
+";
+
+const PIPELINE_DOCKERFILE: &str = "
+FROM base
+COPY --from=assets logo /
+COPY --from=tools /bin/busybox /tool
+ADD http://ADDRESS:8000/logo /added
+RUN wget -qO /fetched http://files.example:8000/logo && df -k /dev/shm | grep -o 98304 | head -n 1 >/shm
+RUN --mount=type=cache,target=/cache touch /cache/deployer
+";
+
+/// The pipeline's host runs no daemon. It also serves the file that the build downloads.
+#[test]
+fn a_deploy_token_builds_and_deploys_without_host_access() {
+    let lab = Lab::cluster_with_extra_hosts(&["m1"], &["w1"], &["ci"]);
+    let (project, directory) = (Project::new(&lab, "shop"), lab.directory().join("shop"));
+    project.write("compose.yaml", &PIPELINE_COMPOSE.replace("ADDRESS", &lab.ip("ci")));
+    project.write("Dockerfile", &PIPELINE_DOCKERFILE.replace("ADDRESS", &lab.ip("ci")));
+    fs::create_dir(directory.join("assets")).unwrap();
+    project.write("assets/logo", "logo\n");
+    let assets = directory.join("assets").display().to_string();
+    let serve = |host, address| lab.spawn_program(host, "busybox", &["httpd", "-f", "-p", address, "-h", &assets]);
+    let servers = [serve("ci", "8000"), serve("m1", "127.0.0.1:8000")];
+    let [reader, deployer, operator] = ["read", "deploy", "operator"].map(|role| {
+        let token = lab.run_ok("m1", &["token", "create", "--role", role, role]).out;
+        format!("CLUSTER_HOST={} CLUSTER_TOKEN={} $CLUSTER_BIN", lab.ip("m1"), token.trim())
+    });
+
+    let deployed = lab.shell("ci", &format!("cd {} && {deployer} deploy --yes", directory.display()));
+    assert!(deployed.code == 0 && deployed.err.contains("warning: x-shedule has no effect"), "{deployed:?}\n{}", lab.logs());
+    lab.until_running("m1", "shop-app", 2);
+    let files = lab.run_ok("m1", &["exec", "shop-app", "cat", "/base", "/logo", "/added", "/fetched", "/shm"]).out;
+    assert_eq!(files, "base\nlogo\nlogo\nlogo\n98304\n");
+
+    let build = |client: &str, flags: &str, text: &str| lab.shell("ci", &format!("echo '{text}' | {client} image build {flags} -"));
+    let succeeds = |client: &str, flags: &str, text: &str| {
+        let built = build(client, flags, text);
+        assert_eq!(built.code, 0, "{text}: {built:?}");
+    };
+    let fails = |client: &str, flags: &str, text: &str, reason: &str| {
+        let refused = build(client, flags, text);
+        assert!(refused.code != 0 && refused.err.contains(reason), "{text}: {refused:?}");
+    };
+    // A build finds the newest image of a tag, even if another node built it.
+    for release in [1, 2] {
+        succeeds(&deployer, "--node w1 -t base", &format!("FROM web\nRUN echo {release} >/base"));
+        succeeds(&deployer, "", &format!("FROM base\nRUN grep {release} /base"));
+    }
+    // Only an operator reaches the server on the manager's loopback address.
+    for step in ["ADD http://localhost:8000/logo /", "RUN wget http://127.0.0.1:8000/logo"] {
+        succeeds(&operator, "", &format!("FROM web\n{step}"));
+        fails(&deployer, "", &format!("FROM web\n{step}"), "refused");
+    }
+    let cached = "FROM web\nRUN --network=none --mount=type=cache,target=/cache test ! -e /cache/deployer";
+    succeeds(&operator, "", cached);
+    fails(&deployer, "", cached, "exit code 1");
+    fails(&deployer, "--network host", "FROM web", "requires the operator role");
+    fails(&deployer, "", "FROM web\nRUN --network=host true", "requires the operator role");
+    fails(&deployer, "", &format!("FROM web\nADD http://{}:8000/a.git /", lab.ip("ci")), "requires the operator role");
+    fails(&reader, "", "FROM web", "the role deploy is required");
+    lab.run_ok("m1", &["node", "update", "--availability", "pause", "m1"]);
+    fails(&deployer, "--node m1", "FROM web", "its availability is pause");
+    succeeds(&deployer, "", "FROM web\nRUN true");
+    let routes = lab.shell("m1", "ip route").out;
+    assert!(!routes.lines().any(|route| route.starts_with("169.254.4.")), "a build has left a namespace behind: {routes}");
+    for mut server in servers {
+        let _ = server.kill().and_then(|()| server.wait());
+    }
 }
 
 #[test]
