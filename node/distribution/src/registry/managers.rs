@@ -114,7 +114,9 @@ impl ManagerConnections {
                 Ok(response) => return Ok(response.into_inner()),
                 Err(status) => {
                     let error = ApiError::from(&status);
-                    if !matches!(error.kind, ApiErrorKind::Unavailable | ApiErrorKind::Timeout) {
+                    // A manager that is still starting accepts connections, but serves nothing yet.
+                    let is_starting = cluster_api::status::is_not_leader(&status);
+                    if !is_starting && !matches!(error.kind, ApiErrorKind::Unavailable | ApiErrorKind::Timeout) {
                         return Err(error);
                     }
                     silent.push(format!("{address}: {}", error.message));
