@@ -49,7 +49,8 @@ fn describe_status(view: &TaskView) -> String {
     if let Some(health) = status.health.as_ref().filter(|_| status.state == TaskState::Running) {
         return format!("running, not ready{}", quoted(&health.output));
     }
-    if status.message.is_empty() { status.state.to_string() } else { format!("{}, {}", status.state, status.message) }
+    let state = status.state.to_string();
+    if status.message.is_empty() || status.message == state { state } else { format!("{state}, {}", status.message) }
 }
 
 /// Formats a task and its node, such as `web.3 on n2`.
