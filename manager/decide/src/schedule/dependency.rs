@@ -1,6 +1,6 @@
 //! Service dependencies (`depends_on` in compose files), which must be satisfied before a task is
-//! scheduled. They are checked for every new task, including after restarts and updates. Running
-//! tasks are not affected.
+//! scheduled. They are checked for every new task, except for the restarts of a Compose service.
+//! Running tasks are not affected.
 //!
 //! The reasons are stored in the replicated state and compared later to recognize a blocked task,
 //! so their text must not change.
@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use cluster_types::{Dependency, DependencyCondition, Service, ServiceId, ServiceSpec, Task, TaskState, bug};
 
 use crate::draft::Draft;
+use crate::rollout::needs_restart;
 
 /// Returns the reason why a spec's tasks must wait, if a dependency is not satisfied.
 pub(super) fn unmet(draft: &Draft<'_>, spec: &ServiceSpec) -> Option<String> {
@@ -23,6 +24,14 @@ pub(super) fn unmet(draft: &Draft<'_>, spec: &ServiceSpec) -> Option<String> {
     })
 }
 
+/// Returns whether a task of a Compose service replaces one with the same settings that had started.
+/// Docker restarts a container regardless of its dependencies.
+pub(super) fn is_restart(draft: &Draft<'_>, spec: &ServiceSpec, task: &Task) -> bool {
+    let is_same = |old: &Task| old.iteration == task.iteration && draft.spec_of(old).is_some_and(|old| !needs_restart(old, spec));
+    let has_started = |old: &Task| old.life.ran.is_some() || old.status.container.is_some();
+    spec.compose().is_some() && draft.view.tasks_of_slot(task.service, task.slot).any(|old| has_started(old) && is_same(old))
+}
+
 /// Returns whether a pending task is blocked by a dependency, or was at the last scheduling
 /// attempt. In either case, capacity has not been checked yet.
 pub(super) fn is_blocking(draft: &Draft<'_>, task: &Task) -> bool {
@@ -30,13 +39,16 @@ pub(super) fn is_blocking(draft: &Draft<'_>, task: &Task) -> bool {
     let told = task.status.error.as_deref().or_else(|| service.unschedulable_reason(task).map(|unplaced| unplaced.reason.as_str()));
     let waited =
         |dependency: &Dependency| told.is_some_and(|told| told == waiting_reason(dependency) || told == missing_service_reason(dependency));
-    spec.depends_on.iter().any(waited) || unmet(draft, spec).is_some()
+    spec.depends_on.iter().any(waited) || unmet(draft, spec).is_some() && !is_restart(draft, spec, task)
 }
 
 /// Returns whether a task satisfies a condition. One such task is enough for its whole service.
 fn satisfies(draft: &Draft<'_>, service: &Service, task: &Task, condition: DependencyCondition) -> bool {
     let state = task.status.state;
+    let is_outdated = || draft.spec_of(task).is_none_or(|spec| needs_restart(spec, &service.spec));
     match condition {
+        // Compose replaces a dependency first, so its dependents must not start beside its old task.
+        _ if service.spec.compose().is_some() && is_outdated() => false,
         // A task with a health check is `Starting` until the check passes, which Compose does not
         // wait for.
         DependencyCondition::Started if state == TaskState::Starting => {
@@ -67,7 +79,7 @@ fn waiting_reason(Dependency { service, condition }: &Dependency) -> String {
 pub(super) fn is_awaited(draft: &Draft<'_>, changed: &BTreeSet<ServiceId>) -> bool {
     let depends = |id: &ServiceId| {
         let service = draft.service(*id)?;
-        let names = service.spec.depends_on.iter().map(|dependency| dependency.service.as_str()).chain(service.spec.task.sidecar_of());
+        let names = service.spec.depends_on.iter().map(|dependency| dependency.service.as_str()).chain(service.spec.task.parent());
         names.filter_map(|name| draft.view.service_by_name(name)).find(|service| changed.contains(&service.id)).map(drop)
     };
     draft.starved().iter().any(|id| depends(id).is_some())
@@ -128,6 +140,40 @@ mod tests {
             assert!(why.is_none_or(|why| outcome.is_err_and(|said| said.contains(why))), "{condition:?} {reached:?}");
         }
         assert!(outcome(Completed, Some(TaskState::Complete), true).is_err(), "the next release has to complete too");
+    }
+
+    /// Returns a running `db`, and a `web` that needs it to be healthy, both from a Compose file.
+    fn compose_stack() -> (Testbed, ServiceId, ServiceId) {
+        let (mut bed, [mut db, mut web]) = (Testbed::new(1), ["db", "web"].map(|name| testbed::spec(name, 1)));
+        (db.task.container.compose, web.task.container.compose) = (Some(Box::default()), Some(Box::default()));
+        web.depends_on = vec![Dependency { service: "db".to_owned(), condition: DependencyCondition::Healthy }];
+        let (db, web) = (bed.create(1, db), bed.create(2, web));
+        bed.settle();
+        (bed, db, web)
+    }
+
+    #[test]
+    fn an_update_of_both_services_waits_for_the_new_task_of_the_dependency() {
+        let (mut bed, db, web) = compose_stack();
+        for service in [db, web] {
+            bed.update(service, |spec| spec.task.container.image = "app:2".to_owned());
+        }
+        let has_new = |bed: &Testbed, id, state| {
+            let version = bed.view().service(id).unwrap().spec_version;
+            bed.wanted(id).iter().any(|task| task.spec_version == version && task.status.state >= state)
+        };
+        bed.settle_checked(|bed| assert!(has_new(bed, db, TaskState::Running) || !has_new(bed, web, TaskState::Assigned)));
+        assert!(has_new(&bed, web, TaskState::Running));
+    }
+
+    #[test]
+    fn a_restart_does_not_wait_for_a_dependency() {
+        let (mut bed, db, web) = compose_stack();
+        bed.update(db, |spec| spec.mode = ServiceMode::Replicated { replicas: 0 });
+        bed.settle();
+        bed.end(bed.wanted(web)[0].id, TaskState::Failed);
+        bed.settle();
+        assert_eq!(bed.running(web).into_values().sum::<usize>(), 1);
     }
 
     #[test]
