@@ -5,6 +5,7 @@ use cluster_compose::stack::Stack;
 use cluster_types::stack_of;
 
 use super::prune::{leftovers, prune, retry_while_in_use};
+use super::stop_order::remove_dependents;
 use super::{DeployEvent, DeployObserver};
 use crate::{Client, Failure, Resource as _, ServiceView, VolumeView, call_with_timeout, one_off, request_id};
 
@@ -17,6 +18,7 @@ pub async fn plan_removal(client: &Client, name: &str) -> Result<pb::DeployStack
 pub async fn remove_stack(client: &Client, name: &str, observer: DeployObserver<'_>) -> Result<(), Failure> {
     let stack = Stack { name: name.to_owned(), ..Stack::default() };
     let before = leftovers(client, &stack).await?;
+    remove_dependents(client, name).await?;
     deploy_empty_stack(client, name, false).await?;
     for view in client.all::<ServiceView>().await?.iter().filter(|view| one_off::stack_of(view) == Some(name)) {
         one_off::remove(client, view.name()).await?;
