@@ -3,19 +3,20 @@
 //!
 //! Compose passes such a volume from one container to the next. Here each gets a name that includes
 //! the replica's slot, and then behaves as an ordinary volume: it is listed, it binds its replica
-//! to a node, and only a user can remove it.
+//! to a node, and only a user can remove it. As with Compose, a service that is removed and created
+//! again gets new volumes.
 
 use std::sync::Arc;
 
 use cluster_state::View;
 use cluster_types::volume::{ANONYMOUS_LABEL, is_node_local};
 use cluster_types::{
-    Author, ContainerSpec, FormatVersion, IdStream, Meta, Mount, MountKind, Named, NamedContent, Node, NodeState, STACK_LABEL, Service,
-    ServiceSpec, Task, Volume, VolumeMount,
+    Author, ContainerSpec, FormatVersion, IdStream, Meta, Mount, MountKind, Named, NamedContent, NamedKind, Node, NodeState, STACK_LABEL,
+    Service, ServiceSpec, Task, Volume, VolumeMount,
 };
 
 use super::{StackService, StackSpec, belongs_to};
-use crate::template::TemplateContext;
+use crate::template::{TemplateContext, may_expand_to};
 use crate::{constraint, validate};
 
 /// The maximum characters of the service name and of the path in a volume name. With the checksum
@@ -31,11 +32,11 @@ impl StackSpec {
             let old = view.service_by_name(&service.spec.name).filter(|old| belongs_to(old, stack));
             name_volumes(view, stack, service, old.map(|old| &**old))
         };
-        self.services.iter_mut().filter_map(name).collect()
+        self.services.iter_mut().flat_map(name).collect()
     }
 }
 
-fn name_volumes(view: &View, stack: &str, desired: &mut StackService, old: Option<&Service>) -> Option<String> {
+fn name_volumes(view: &View, stack: &str, desired: &mut StackService, old: Option<&Service>) -> Vec<String> {
     let kept: Vec<String> = old.iter().flat_map(|old| anonymous(&old.spec)).map(|(mount, _)| mount.target.clone()).collect();
     // If the image cannot be inspected, the service keeps its current volumes.
     let declared = desired.image_volumes.clone().unwrap_or_else(|| kept.clone());
@@ -58,8 +59,28 @@ fn name_volumes(view: &View, stack: &str, desired: &mut StackService, old: Optio
         }
     };
     targets.sort();
-    targets.iter().for_each(|target| name_volume(stack, &mut desired.spec, target));
-    (!paths.is_empty()).then_some(warning)
+    let mut warnings: Vec<String> = (!paths.is_empty()).then_some(warning).into_iter().collect();
+    for target in &targets {
+        let current = old.and_then(|old| anonymous(&old.spec).find(|(mount, _)| mount.target == *target));
+        let (name, previous) = current.map_or_else(|| unused_name(view, &desired.spec, target), |(_, volume)| (volume.name.clone(), None));
+        warnings.extend(previous.map(|previous| {
+            format!("{service} starts with a new anonymous volume at {target}: to use the earlier data, mount the external volume {previous} there")
+        }));
+        name_volume(stack, &mut desired.spec, target, name);
+    }
+    warnings
+}
+
+/// Returns the first name that no volume has, and the volume that has the name before it.
+fn unused_name(view: &View, spec: &ServiceSpec, target: &str) -> (String, Option<String>) {
+    let (mut generation, mut previous) = (0, None);
+    loop {
+        let name = volume_name(spec, target, generation);
+        let Some(volume) = view.named_of(NamedKind::Volume, "").find(|volume| may_expand_to(&name, &volume.name)) else {
+            return (name, previous);
+        };
+        (generation, previous) = (generation + 1, Some(volume.name.clone()));
+    }
 }
 
 /// Returns the paths at which a container gets a volume that is deleted with the container: its
@@ -83,8 +104,7 @@ pub fn ephemeral_paths(container: &ContainerSpec, declared: &[String]) -> Vec<St
 }
 
 /// Names the volume at `target`, and adds the mount if only the image declares it.
-fn name_volume(stack: &str, spec: &mut ServiceSpec, target: &str) {
-    let name = volume_name(spec, target);
+fn name_volume(stack: &str, spec: &mut ServiceSpec, target: &str, name: String) {
     let mounts = &mut spec.task.container.mounts;
     if mounts.iter().all(|mount| mount.target != target) {
         mounts.push(Mount { kind: MountKind::Volume(VolumeMount::default()), target: target.to_owned(), read_only: false });
@@ -97,10 +117,11 @@ fn name_volume(stack: &str, spec: &mut ServiceSpec, target: &str) {
 
 /// Returns a name such as `shop-db_data-1f3a09c2-{{.Task.Slot}}`. Stored data is found by this
 /// name, so the scheme must never change.
-fn volume_name(spec: &ServiceSpec, target: &str) -> String {
+fn volume_name(spec: &ServiceSpec, target: &str, generation: usize) -> String {
     let path = normalize(target);
     let fnv = |sum: u32, byte: u8| (sum ^ u32::from(byte)).wrapping_mul(0x0100_0193);
-    let checksum = format!("{}:{path}", spec.name).bytes().fold(0x811c_9dc5, fnv);
+    let salt = if generation == 0 { String::new() } else { format!("\0{generation}") };
+    let checksum = format!("{}:{path}{salt}", spec.name).bytes().fold(0x811c_9dc5, fnv);
     let service: String = spec.name.chars().take(SERVICE_CHARACTERS).collect();
     let directory = path.rsplit('/').next().unwrap_or_default();
     let directory: String = directory.chars().filter(|c| c.is_ascii_alphanumeric() || "-_".contains(*c)).take(PATH_CHARACTERS).collect();

@@ -101,3 +101,16 @@ fn a_replica_on_a_node_too_old_to_migrate_its_data_is_left_unchanged() {
     let (warnings, changes) = deploy(&mut bed, stack_spec("db", Some(&["/data"]), Vec::new()));
     assert!(changes == 0 && warnings[0].contains("loses the data in /data"), "{warnings:?}");
 }
+
+#[test]
+fn a_service_that_is_created_again_gets_new_volumes_and_the_old_ones_remain() {
+    let mut bed = bed();
+    let desired = || stack_spec("db", Some(&["/data"]), Vec::new());
+    deploy(&mut bed, desired());
+    let first = mounts(&bed, "db");
+    deploy(&mut bed, StackSpec { name: "shop".to_owned(), ..StackSpec::default() });
+    let (warnings, _) = deploy(&mut bed, desired());
+    assert!(warnings[1].contains("mount the external volume db_data-d94c21a4-1"), "{warnings:?}");
+    assert_ne!(mounts(&bed, "db"), first);
+    assert_eq!((bed.view().named_of(NamedKind::Volume, "").count(), deploy(&mut bed, desired()).1), (4, 0));
+}
