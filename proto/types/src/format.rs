@@ -6,6 +6,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::volume::plugin;
 use crate::{
     Change, Cluster, Mount, MountKind, Named, NamedContent, NamedStep, Network, NetworkStep, Node, NodeLossPolicy, Object, ObjectKey,
     ServiceSpec, ServiceStep, TaskStep,
@@ -119,6 +120,7 @@ impl Named {
         match &self.content {
             NamedContent::Token(_) => FormatVersion::NAMED,
             NamedContent::Value(_) => FormatVersion::SECRETS,
+            NamedContent::Volume(volume) if plugin(&volume.options).is_some() => FormatVersion::COMPOSE,
             NamedContent::Volume(volume) if volume.has_moved() => FormatVersion::VOLUME_MOVES,
             NamedContent::Volume(_) => FormatVersion::VOLUMES,
             NamedContent::Login(login) if login.helper.is_some() || login.token_server.is_some() => FormatVersion::SERVERS,
@@ -154,6 +156,7 @@ impl ServiceSpec {
         let asks = self.task.sidecar_of().is_some() || self.task.networks.iter().any(|attachment| attachment.address.is_some());
         let words = [
             (container.compose.is_some() || container.mounts.iter().any(Mount::may_cover_kernel_path), FormatVersion::COMPOSE),
+            (container.volumes().any(|volume| plugin(&volume.options).is_some()), FormatVersion::COMPOSE),
             (self.routes.iter().any(|route| route.raw_path), FormatVersion::COMPOSE),
             (!self.task.placement.image_platforms.is_empty(), FormatVersion::SERVERS),
             (!self.routes.is_empty(), FormatVersion::ROUTES),

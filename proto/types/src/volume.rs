@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use crate::compose::upload::COPY_LABEL;
 use crate::{ContainerSpec, MountKind, NamedId, NodeId};
 
 pub use migration::{VolumeMove, VolumeStep};
@@ -19,8 +20,18 @@ const NON_LOCAL_FILESYSTEMS: [&str; 5] = ["nfs", "nfs4", "cifs", "smb3", "tmpfs"
 /// Docker's label for an anonymous volume. Its value is empty.
 pub const ANONYMOUS_LABEL: &str = "com.docker.volume.anonymous";
 
-/// The options of Docker's `local` volume driver: `type`, `device` and `o`.
+/// The option that names a volume plugin. All other options are then passed to that plugin.
+pub const DRIVER_OPTION: &str = "cluster.driver";
+
+/// The options of Docker's `local` volume driver, which are `type`, `device` and `o`, or those of a
+/// plugin.
 pub type VolumeOptions = BTreeMap<String, String>;
+
+/// Returns the volume plugin that provides a volume with these options, if any.
+#[must_use]
+pub fn plugin(options: &VolumeOptions) -> Option<&str> {
+    options.get(DRIVER_OPTION).map(String::as_str)
+}
 
 /// A volume mount in a container.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -47,6 +58,12 @@ impl VolumeMount {
     #[must_use]
     pub fn is_anonymous(&self) -> bool {
         !self.name.is_empty() && self.labels.contains_key(ANONYMOUS_LABEL)
+    }
+
+    /// Returns whether each node has its own copy of an uploaded file in this volume.
+    #[must_use]
+    pub fn is_copy(&self) -> bool {
+        self.labels.contains_key(COPY_LABEL)
     }
 }
 
@@ -98,7 +115,7 @@ impl Volume {
 /// to that node.
 #[must_use]
 pub fn is_node_local(options: &VolumeOptions) -> bool {
-    options.get("type").is_none_or(|kind| !NON_LOCAL_FILESYSTEMS.contains(&kind.as_str()))
+    plugin(options).is_none() && options.get("type").is_none_or(|kind| !NON_LOCAL_FILESYSTEMS.contains(&kind.as_str()))
 }
 
 impl ContainerSpec {
@@ -111,10 +128,11 @@ impl ContainerSpec {
     }
 
     /// Returns the writable node-local volumes, which two tasks should not use at the same time.
+    /// Copies of uploaded files are left out, because most are never written to.
     pub fn writable_volumes(&self) -> impl Iterator<Item = &VolumeMount> {
         let writes = |mount: &&crate::Mount| !mount.read_only;
         self.mounts.iter().filter(writes).filter_map(|mount| match &mount.kind {
-            MountKind::Volume(volume) if !volume.name.is_empty() && is_node_local(&volume.options) => Some(volume),
+            MountKind::Volume(volume) if !volume.name.is_empty() && !volume.is_copy() && is_node_local(&volume.options) => Some(volume),
             MountKind::Volume(_) | MountKind::Bind { .. } | MountKind::Tmpfs { .. } => None,
         })
     }

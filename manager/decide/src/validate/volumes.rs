@@ -1,6 +1,7 @@
 //! Validates volumes: their names, which become directory names on nodes, and the options of
 //! Docker's `local` driver.
 
+use cluster_types::volume::plugin;
 use cluster_types::{MountKind, ServiceSpec, VolumeMount, VolumeOptions};
 
 use super::syntax::{self, Quoted};
@@ -21,7 +22,7 @@ pub(super) fn name(problems: &mut Problems, name: &str) {
 pub(super) fn mount(problems: &mut Problems, volume: &VolumeMount) {
     match template::problem(&volume.name) {
         Some(problem) => problems.add("name", problem),
-        None if volume.name.is_empty() => {}
+        None if volume.name.is_empty() && plugin(&volume.options).is_none() => {}
         None => name(problems, &volume.name),
     }
     labels(problems, &volume.labels);
@@ -30,11 +31,17 @@ pub(super) fn mount(problems: &mut Problems, volume: &VolumeMount) {
 
 pub(super) fn options(problems: &mut Problems, options: &VolumeOptions) {
     let option = |key: &str| options.get(key).map(String::as_str);
-    if let Some(other) = options.keys().find(|key| !["type", "device", "o"].contains(&key.as_str())) {
-        problems.add("options", format!("{} is not an option of the local driver: use type, device and o", Quoted(other)));
-    }
     if options.values().any(|value| syntax::has_nul(value)) {
         problems.add("options", "must not contain a NUL character");
+    }
+    if let Some(plugin) = plugin(options) {
+        if !plugin.split(['/', ':']).all(syntax::is_file_name) {
+            problems.add("options", format!("{} is not a valid name of a volume plugin", Quoted(plugin)));
+        }
+        return;
+    }
+    if let Some(other) = options.keys().find(|key| !["type", "device", "o"].contains(&key.as_str())) {
+        problems.add("options", format!("{} is not an option of the local driver: use type, device and o", Quoted(other)));
     }
     match (option("type"), option("device")) {
         (None, None) if option("o").is_none() => {}
@@ -105,6 +112,8 @@ mod tests {
         assert!(why("a", &[("type", "none"), ("device", "a")]).contains("is not an absolute path"));
         assert!(why("a", &[("type", "proc"), ("device", "a")]).contains("is not supported"));
         assert!(why("a", &[("size", "1")]).contains("is not an option"));
+        assert_eq!(why("a", &[("cluster.driver", "rexray/dobs:0.11"), ("size", "1")]), "");
+        assert!(why("a", &[("cluster.driver", "../docker")]).contains("is not a valid name of a volume plugin"));
     }
 
     #[test]

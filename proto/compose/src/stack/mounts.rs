@@ -4,14 +4,13 @@
 use std::collections::BTreeSet;
 
 use cluster_types::compose::is_tmpfs_option;
-use cluster_types::{Mount, MountKind, STACK_LABEL, VolumeMount};
+use cluster_types::linux::effective_tmpfs_options;
+use cluster_types::volume::DRIVER_OPTION;
+use cluster_types::{Mount, MountKind, STACK_LABEL, VolumeMount, VolumeOptions};
 
 use super::local_files::{ConvertedMounts, creates_directory};
 use super::{Converter, docker};
 use crate::model::{self, Service};
-
-/// The tmpfs options that describe what every tmpfs gets anyway.
-const DEFAULT_TMPFS_OPTIONS: [&str; 7] = ["", "defaults", "rw", "noexec", "nosuid", "nodev", "relatime"];
 
 impl<'a> Converter<'a> {
     pub(super) fn mounts(&mut self, path: &str, key: &str, service: &Service) -> ConvertedMounts {
@@ -29,7 +28,7 @@ impl<'a> Converter<'a> {
             let kind = MountKind::Tmpfs { size: Some(size), mode: Some(0o1777) };
             converted.mounts.push(Mount { kind, target: "/dev/shm".to_owned(), read_only: false });
         }
-        self.check_upload_size(path, &converted);
+        self.mount_writable_subdirectories(&format!("{path}.volumes"), key, service, &mut converted);
         converted
     }
 
@@ -95,7 +94,7 @@ impl<'a> Converter<'a> {
     fn tmpfs(&mut self, path: &str, entry: &str, converted: &mut ConvertedMounts) {
         let (target, options) = entry.split_once(':').unwrap_or((entry, ""));
         let (mut size, mut mode, mut read_only) = (None, None, false);
-        for option in options.split(',').filter(|option| !DEFAULT_TMPFS_OPTIONS.contains(option)) {
+        for option in effective_tmpfs_options(options) {
             let bytes = option.strip_prefix("size=").and_then(|size| cluster_types::bytes::parse_bytes(size).ok());
             match (bytes, option.strip_prefix("mode=").and_then(|mode| u32::from_str_radix(mode, 8).ok())) {
                 _ if is_tmpfs_option(option) => converted.options.entry(target.to_owned()).or_default().tmpfs.push(option.to_owned()),
@@ -112,19 +111,28 @@ impl<'a> Converter<'a> {
     /// `cluster down` can find them.
     fn volume(&mut self, mount: &model::Mount) -> Mount {
         let about = self.loaded.project.volumes.get(&mount.source).cloned().unwrap_or_default();
-        if !["", "local"].contains(&about.driver.as_str()) {
-            let what = format!("the volume driver {} is not supported: only the `local` driver is available", about.driver);
-            self.error(&format!("volumes.{}.driver", mount.source), what, "remove the driver, or use local with driver_opts");
-        }
+        let options = self.volume_options(&mount.source, &about);
         let own = mount.volume.clone().unwrap_or_default();
         let stack = (!about.external && !about.name.is_empty()).then(|| (STACK_LABEL.to_owned(), self.loaded.project.name.clone()));
         let volume = VolumeMount {
             name: about.name,
             no_copy: own.nocopy,
-            options: about.driver_opts,
+            options,
             labels: about.labels.into_iter().chain(own.labels).chain(stack).collect(),
         };
         Mount { kind: MountKind::Volume(volume), target: mount.target.clone(), read_only: mount.read_only }
+    }
+
+    fn volume_options(&mut self, key: &str, volume: &model::Volume) -> VolumeOptions {
+        let (driver, mut options) = (&volume.driver, volume.driver_opts.clone());
+        if !["", "local"].contains(&driver.as_str()) {
+            let what = format!("the volume plugin {driver} must run on every node that may use {key}, and provide the same data on each");
+            self.note(&format!("volumes.{key}.driver"), what);
+            options.insert(DRIVER_OPTION.to_owned(), driver.clone());
+        } else if options.remove("size").is_some() {
+            self.note(&format!("volumes.{key}.driver_opts.size"), format!("size is ignored: the volume {key} has no quota"));
+        }
+        options
     }
 }
 
