@@ -21,7 +21,7 @@ pub(crate) fn may_run(draft: &Draft<'_>, task: &Task) -> bool {
 /// Returns the deadline for a task to stop, or `None` if it cannot be running or the deadline has
 /// passed. The time counts from the task's last change, which is no earlier than the stop request.
 pub(crate) fn stop_deadline(draft: &Draft<'_>, task: &Task) -> Option<Timestamp> {
-    let grace = draft.spec_of(task).map(|spec| spec.task.container.stop_grace).unwrap_or_default();
+    let grace = draft.spec_of(task).map(|spec| spec.task.container.stop_timeout()).unwrap_or_default();
     let until = task.meta.updated.plus(grace).plus(STOP_TIMEOUT_MARGIN);
     (may_run(draft, task) && until > draft.now).then_some(until)
 }

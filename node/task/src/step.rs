@@ -72,8 +72,9 @@ fn update_status(observed: &ObservedContainer, memory: &mut TaskMemory, now: Tim
     match observed.phase {
         ContainerPhase::Running => {
             memory.rebooted = false;
-            memory.status.container = Some(observed.container.clone());
-            match memory.update_liveness(&observed.checks) {
+            // The services that depend on this one start once they see its process.
+            memory.status.container = Some(observed.container.clone()).filter(|_| !observed.awaits_hooks);
+            match memory.update_liveness(&observed.checks) && !observed.awaits_hooks {
                 true => memory.advance(TaskState::Running, "started", if observed.checks.health.is_some() { now } else { at }),
                 false => memory.advance(TaskState::Starting, "starting", at),
             }

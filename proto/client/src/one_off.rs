@@ -43,6 +43,8 @@ pub fn spec(service: &ServiceSpec, stack: Option<&str>, suffix: &str, auto_remov
         compose.container_prefix.clone_from(&name);
         compose.traffic_ports.clear();
         compose.has_probation = false;
+        compose.post_start.clear();
+        compose.pre_stop.clear();
     }
     container.labels.retain(|key, _| !key.to_lowercase().starts_with("traefik."));
     container.labels.insert(ONE_OFF_LABEL.to_owned(), service.name.clone());

@@ -35,6 +35,9 @@ pub struct ObservedContainer {
     /// The checks to run while the container is running, including settings from the image.
     #[serde(default)]
     pub checks: Arc<Checks>,
+    /// Whether the container has `post_start` hooks that have not succeeded yet.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_hooks: bool,
 }
 
 /// A container's checks, after merging its spec with its image.

@@ -35,7 +35,7 @@ async fn stop_one(shared: &Arc<Shared>, container: &Container) {
         tracing::debug!(%error, name = config.name, "failed to unpause a container");
     }
     let stopped = stop::stop(shared, config.task).is_ok()
-        && timeout(config.spec.container.stop_grace.saturating_add(KILL_TIMEOUT), container.wait_for_exit()).await.is_ok();
+        && timeout(config.spec.container.stop_timeout().saturating_add(KILL_TIMEOUT), container.wait_for_exit()).await.is_ok();
     if !stopped {
         return tracing::warn!(name = config.name, "a container did not stop in time for the host shutdown");
     }

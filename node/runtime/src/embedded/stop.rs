@@ -22,11 +22,19 @@ pub(super) fn stop(shared: &Arc<Shared>, task: TaskId) -> Result<(), RuntimeErro
     if container.phase() != ContainerPhase::Running || !container.begin_stop() {
         return Ok(());
     }
-    let signal = stop_signal(&container);
+    let (signal, has_hooks) = (stop_signal(&container), !container.record.config.spec.container.pre_stop_timeout().is_zero());
     tracing::debug!(%task, signal, "stopping");
-    started.init.signal(signal);
+    if !has_hooks {
+        started.init.signal(signal);
+    }
     let shared = shared.clone();
-    tokio::spawn(async move { kill_after_grace_period(&shared, &container, &started).await });
+    tokio::spawn(async move {
+        if has_hooks {
+            super::hooks::pre_stop(&shared, &container).await;
+            started.init.signal(signal);
+        }
+        kill_after_grace_period(&shared, &container, &started).await;
+    });
     Ok(())
 }
 

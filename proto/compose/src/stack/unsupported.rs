@@ -27,7 +27,6 @@ impl Converter<'_> {
 /// Returns the unsupported keys that are set, each with its subject and a fix.
 fn unsupported_keys(service: &Service) -> Vec<(&'static str, &'static str, &'static str)> {
     const GPU: &str = "use devices, or generic_resources under deploy.resources.reservations";
-    const HOOK: &str = "run the command from the entrypoint, or as a job";
     const MODEL: &str = "run it as a service with an image";
     let reserves_devices = service.deploy.iter().flat_map(|deploy| &deploy.resources.reservations).any(|asked| !asked.devices.is_empty());
     let has_own_runtime = !service.runtime.is_empty() && !STANDARD_RUNTIMES.contains(&service.runtime.as_str());
@@ -35,8 +34,6 @@ fn unsupported_keys(service: &Service) -> Vec<(&'static str, &'static str, &'sta
         ("gpus", !service.gpus.is_empty(), "GPUs are", GPU),
         ("deploy.resources.reservations.devices", reserves_devices, "GPUs are", GPU),
         ("models", !service.models.is_empty(), "models are", MODEL),
-        ("post_start", !service.post_start.is_empty(), "lifecycle hooks are", HOOK),
-        ("pre_stop", !service.pre_stop.is_empty(), "lifecycle hooks are", HOOK),
         ("provider", service.provider.is_some(), "service providers are", MODEL),
         ("runtime", has_own_runtime, "alternative runtimes are", "remove it if the service works with a standard runtime"),
     ];

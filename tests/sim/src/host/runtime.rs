@@ -99,7 +99,8 @@ impl Runtime {
         }
         let status = ContainerStatus { pid: Some(1), ..ContainerStatus::default() };
         let checks = checks(&container.assignment.spec.container);
-        container.observed = ObservedContainer { phase: ContainerPhase::Running, container: status, at: now, error: None, checks };
+        container.observed =
+            ObservedContainer { phase: ContainerPhase::Running, container: status, at: now, error: None, checks, awaits_hooks: false };
         *self.starts.entry(task).or_default() += 1;
         let fate = match image.split(':').next() {
             Some("crash") if !all_good => Behavior::Exits(chance.within(1..=6_000), 1),
@@ -156,7 +157,7 @@ impl Runtime {
         }
         let status = ContainerStatus { exit_code: Some(code), ..ContainerStatus::default() };
         container.observed =
-            ObservedContainer { phase: ContainerPhase::Exited, container: status, at: now, error: None, checks: Arc::default() };
+            ObservedContainer { phase: ContainerPhase::Exited, container: status, at: now, ..ObservedContainer::default() };
         true
     }
 
