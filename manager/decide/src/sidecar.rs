@@ -4,11 +4,12 @@
 //! Each sidecar task has a network parent: the other service's task in the same slot, or on the
 //! same node if both services are global. It is scheduled on the parent's node once the parent
 //! runs, and stops with it, because the network is useless without the parent. `schedule` calls
-//! [`network_parent`]; the other steps decide which tasks exist.
+//! [`parent_task`]; the other steps decide which tasks exist. A task that shares only the PID or IPC
+//! namespace has a parent in the same way.
 
 use std::sync::Arc;
 
-use cluster_types::{NetworkMode, ObjectKey, Service, ServiceMode, Task, TaskId, TaskState, bug};
+use cluster_types::{NetworkMode, ObjectKey, Service, ServiceMode, ServiceSpec, Task, TaskId, TaskState, bug};
 
 use crate::draft::Draft;
 use crate::{enforce, migration};
@@ -32,9 +33,11 @@ fn has_ended(task: &Task) -> bool {
 /// Returns the task whose network a sidecar task should share, or the reason why there is none. If
 /// the parent's slot has two running tasks, prefers the task that is not being moved, then the
 /// newer task.
-pub(crate) fn network_parent(draft: &Draft<'_>, name: &str, task: &Task) -> Result<Arc<Task>, String> {
+pub(crate) fn parent_task(draft: &Draft<'_>, name: &str, spec: &ServiceSpec, task: &Task) -> Result<Arc<Task>, String> {
+    let shares_network = spec.task.sidecar_of().is_some();
+    let shared = if shares_network { "network" } else { "namespace" };
     let service = draft.view.service_by_name(name).and_then(|service| draft.service(service.id));
-    let service = service.ok_or_else(|| format!("shares the network of service {name}, which does not exist"))?;
+    let service = service.ok_or_else(|| format!("shares the {shared} of service {name}, which does not exist"))?;
     let found: Vec<TaskId> = match task.node.filter(|_| task.slot == 0) {
         Some(node) => draft.view.tasks_on_node(node).filter(|other| other.service == service.id).map(|other| other.id).collect(),
         None => draft.view.tasks_of_slot(service.id, task.slot).map(|other| other.id).collect(),
@@ -45,9 +48,9 @@ pub(crate) fn network_parent(draft: &Draft<'_>, name: &str, task: &Task) -> Resu
     };
     let companions = found.into_iter().filter_map(|id| draft.task(id)).filter(runs);
     let chosen = companions.max_by_key(|other| (!migration::must_move(draft, other), other.meta.created, other.id));
-    match sharing_error(&service) {
+    match sharing_error(&service).filter(|_| shares_network) {
         Some(reason) => Err(reason),
-        None => chosen.ok_or_else(|| missing_parent_reason(&service, task.slot)),
+        None => chosen.ok_or_else(|| missing_parent_reason(&service, task.slot, shared)),
     }
 }
 
@@ -65,17 +68,17 @@ pub(crate) fn sharing_error(service: &Service) -> Option<String> {
     }
 }
 
-fn missing_parent_reason(service: &Service, slot: u64) -> String {
+fn missing_parent_reason(service: &Service, slot: u64, shared: &str) -> String {
     let name = &service.spec.name;
     match service.spec.mode {
         ServiceMode::Global | ServiceMode::GlobalJob if slot > 0 => {
-            format!("shares the network of the global service {name}: make this service global too")
+            format!("shares the {shared} of the global service {name}: make this service global too")
         }
         ServiceMode::Replicated { replicas } if slot > replicas => {
-            format!("service {name} has no replica {slot} to share a network with: scale it to {slot}")
+            format!("service {name} has no replica {slot} to share a {shared} with: scale it to {slot}")
         }
-        _ if slot == 0 => format!("waiting for a task of service {name} on the same node, to share its network"),
-        _ => format!("waiting for {name}.{slot} to start, to share its network"),
+        _ if slot == 0 => format!("waiting for a task of service {name} on the same node, to share its {shared}"),
+        _ => format!("waiting for {name}.{slot} to start, to share its {shared}"),
     }
 }
 

@@ -36,6 +36,7 @@ pub(crate) mod message;
 mod monitor;
 mod mount;
 mod offline_root;
+mod parent;
 mod probe;
 mod program;
 mod resolve_path;

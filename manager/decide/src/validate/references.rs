@@ -30,6 +30,14 @@ pub fn service_in_cluster(view: &View, spec: &ServiceSpec, own: Option<ServiceId
     if let Some(reason) = spec.task.sidecar_of().and_then(|name| network_parent_error(view, name)) {
         problems.add("task.network", reason);
     }
+    if let Some(joins) = spec.task.joins() {
+        let (name, field) = (&joins.service, "task.container.compose.joins");
+        if view.service_by_name(name).is_none() || *name == spec.name {
+            problems.add(field, format!("cannot share a namespace of {name}: name another service that exists"));
+        } else if spec.task.parent() != Some(name) {
+            problems.add(field, format!("cannot share a namespace of {name} and the network of another service: use the same one"));
+        }
+    }
     check_ingress_network(&mut problems, view, spec);
     for (place, port) in spec.ports.iter().enumerate().filter(|(_, port)| port.published != 0) {
         let number = format!("{}/{}", port.published, port.protocol.as_str());

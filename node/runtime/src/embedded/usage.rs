@@ -26,7 +26,7 @@ pub(super) async fn read(shared: &Arc<Shared>, of: Option<&BTreeSet<TaskId>>) ->
 fn usage_source(shared: &Shared, container: &Container) -> UsageSource {
     let record = &container.record;
     // Traffic in a shared network namespace is counted only for its owner.
-    let netns = record.netns.as_ref().filter(|_| record.config.beside.is_none());
+    let netns = record.netns.as_ref().filter(|_| record.config.spec.sidecar_of().is_none());
     let link = shared.config.network.as_ref().zip(netns).and_then(|(network, netns)| network.link_to(netns));
     UsageSource { task: record.config.task, group: record.cgroup.clone(), link }
 }

@@ -125,7 +125,7 @@ impl Launch<'_> {
         let group = group.transpose().map_err(failed("open the container's cgroup"))?;
         let (socket, monitor) = message::pair().map_err(failed("create a socket pair"))?;
         if let Some(process) = self.record.pid_parent() {
-            parent::enter(process, CloneFlags::CLONE_NEWPID).map_err(failed("join the PID namespace"))?;
+            parent::enter(process, "pid").map_err(failed("join the PID namespace"))?;
         }
         match fork::fork_into(self.namespaces(), group.as_ref()).map_err(failed("create the container's init process"))? {
             Some(pid) => Ok(Launcher { pid, socket }),
@@ -180,7 +180,7 @@ impl Launch<'_> {
         std::fs::write("/proc/self/oom_score_adj", spec.process.oom_score.to_string()).map_err(failed("set the container's OOM score"))?;
         enter_network(spec::network(self.record)).map_err(failed("enter the container's network namespace"))?;
         if let Some(process) = self.record.ipc_parent() {
-            parent::enter(process, CloneFlags::CLONE_NEWIPC).map_err(failed("join the IPC namespace"))?;
+            parent::enter(process, "ipc").map_err(failed("join the IPC namespace"))?;
         }
         set_hostname(&spec).map_err(failed("set the container's hostname"))?;
         let null = filesystem::enter(self.void, root.as_fd(), &spec)?;

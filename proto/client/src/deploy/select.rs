@@ -12,7 +12,7 @@ pub fn with_dependencies(stack: &Stack, names: &[String]) -> BTreeSet<String> {
             && found.insert(name)
         {
             next.extend(spec.depends_on.iter().map(|dependency| dependency.service.clone()));
-            next.extend(spec.task.sidecar_of().map(str::to_owned));
+            next.extend(spec.task.parent().map(str::to_owned));
         }
     }
     found

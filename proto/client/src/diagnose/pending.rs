@@ -12,8 +12,8 @@ use crate::{ServiceView, VolumeView};
 /// Returns the name of the service that a task is waiting for, and what that service must do.
 pub(super) fn awaited<'a>(service: &'a ServiceView, task: &'a Task) -> Option<(&'a str, &'static str)> {
     let reason = task.unschedulable_reason()?;
-    if reason.starts_with("waiting for") && reason.ends_with("to share its network") {
-        return Some((service.spec().task.sidecar_of()?, "start"));
+    if reason.starts_with("waiting for") && reason.contains(", to share its ") {
+        return Some((service.spec().task.parent()?, "start"));
     }
     let rest = reason.strip_prefix("waits for service ").or_else(|| reason.strip_prefix("waits for a task of service "))?;
     let goals = [("to complete", "finish"), ("to be healthy", "become healthy")];
