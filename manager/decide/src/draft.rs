@@ -11,8 +11,8 @@ use std::sync::Arc;
 
 use cluster_state::View;
 use cluster_types::{
-    Author, Change, DesiredState, IdStream, Meta, Node, NodeId, NodeStep, Object, ObjectKey, Service, ServiceId, ServiceSpec, ServiceStep,
-    Task, TaskAddress, TaskId, TaskState, TaskStatus, TaskStep, Timestamp, UpdateStatus, Version,
+    Author, Change, DesiredState, IdStream, Meta, NamedId, Node, NodeId, NodeStep, Object, ObjectKey, Service, ServiceId, ServiceSpec,
+    ServiceStep, Task, TaskAddress, TaskId, TaskState, TaskStatus, TaskStep, Timestamp, UpdateStatus, Version,
 };
 
 use crate::allocate::pools::Pools;
@@ -25,6 +25,8 @@ pub(crate) struct Draft<'a> {
     pub(crate) view: &'a View,
     /// The time of the pass.
     pub(crate) now: Timestamp,
+    /// The copies of uploaded files that this pass marks as changed.
+    pub(crate) changed_copies: BTreeSet<NamedId>,
     dirty: &'a Dirty,
     chance: IdStream,
     ids: BTreeMap<ServiceId, IdStream>,
@@ -76,6 +78,7 @@ impl<'a> Draft<'a> {
         Self {
             view,
             now,
+            changed_copies: BTreeSet::new(),
             dirty,
             chance: IdStream::new(seed, u128::from(view.index().0)),
             ids: BTreeMap::new(),
@@ -241,6 +244,11 @@ impl<'a> Draft<'a> {
     pub(crate) fn wake(&mut self, at: Timestamp, service: ServiceId) {
         self.carry.services.insert(service);
         self.wake_any(at);
+    }
+
+    /// Marks the service for reconciliation in the next pass, whenever that runs.
+    pub(crate) fn recheck_service(&mut self, service: ServiceId) {
+        self.carry.services.insert(service);
     }
 
     /// Marks the node for reconciliation in the next pass, whenever that runs.

@@ -142,7 +142,7 @@ pub fn delete(view: &View, repository: &str, wanted: &ManifestRef, word: ImageAc
         ManifestRef::Digest(digest) => {
             let means = |named: &&Named| named.content.tag().is_some_and(|tag| tag.digest == *digest);
             let manifest = view.named_by_name(NamedKind::Manifest, &format!("{repository}@{digest}")).map(|manifest| &**manifest);
-            let is_used = view.specs().any(|spec| unused::pinned_digest(spec) == Some(digest));
+            let is_used = view.specs().any(|spec| unused::pinned_digests(spec).any(|pinned| pinned == digest));
             manifest.into_iter().flat_map(|manifest| tags(view, repository).filter(means).chain((!is_used).then_some(manifest))).collect()
         }
     };
@@ -252,7 +252,7 @@ pub fn may_mirror(view: &View, image: &ImageRef) -> bool {
     };
     let front = format!("{}@", image.cluster_repository());
     !image.is_cluster_registry()
-        && (view.specs().any(|spec| unused::pinned_digest(spec) == Some(digest) && is_run(spec))
+        && (view.specs().any(|spec| unused::pinned_digests(spec).any(|pinned| pinned == digest) && is_run(spec))
             || view.named_of(NamedKind::Manifest, &front).take_while(|named| named.name.starts_with(&front)).any(lists))
 }
 

@@ -18,6 +18,7 @@ pub mod drain;
 mod encryption;
 mod enforce;
 pub mod events;
+mod file_copies;
 pub mod images;
 mod job;
 pub mod leases;

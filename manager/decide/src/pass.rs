@@ -11,8 +11,8 @@ use cluster_types::{Change, ObjectKey, Timestamp};
 use crate::draft::Draft;
 use crate::liveness::Presence;
 use crate::{
-    Dirty, allocate, encryption, enforce, job, liveness, migration, orchestrate, prune, reap, rebalance, restart, rollout, schedule,
-    sidecar,
+    Dirty, allocate, encryption, enforce, file_copies, job, liveness, migration, orchestrate, prune, reap, rebalance, restart, rollout,
+    schedule, sidecar,
 };
 
 /// The result of a pass.
@@ -45,6 +45,7 @@ pub struct Note {
 pub fn pass(view: &View, now: Timestamp, seed: u64, dirty: &Dirty, presence: &Presence) -> Plan {
     let mut draft = Draft::new(view, now, seed, dirty);
     liveness::step(&mut draft, presence);
+    file_copies::step(&mut draft);
     enforce::step(&mut draft);
     restart::step(&mut draft);
     rebalance::step(&mut draft);

@@ -9,6 +9,7 @@ mod anonymous;
 mod compose;
 mod obsolete;
 mod retry;
+mod uploads;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,6 +28,7 @@ use crate::rollout::needs_restart;
 use crate::validate::{self, Problem};
 
 pub use anonymous::ephemeral_paths;
+pub use uploads::locate_uploads;
 
 /// The label that records the replica count that the compose files last requested. Manual scaling
 /// is preserved as long as the files request the same count.
@@ -325,10 +327,13 @@ impl StackDraft<'_> {
 }
 
 /// Keeps the old spec's initial contents for volumes that already exist. Such a volume is already
-/// populated, so changed initial contents must not cause its tasks to be replaced.
+/// populated, so changed initial contents must not cause its tasks to be replaced. Uploads are
+/// different, because nodes merge them into their volumes.
 fn keep_volume_seeds(view: &View, old: &ServiceSpec, new: &mut ServiceSpec) {
+    let uploaded: Vec<String> = new.task.container.uploads().map(|(target, _)| target.clone()).collect();
     let (mounts, values) = (&new.task.container.mounts, &mut new.task.container.values);
     let is_there = |mount: &&Mount| match &mount.kind {
+        _ if uploaded.contains(&mount.target) => false,
         MountKind::Volume(volume) => view.volumes_named(&volume.name).next().is_some() && old.task.container.mounts.contains(mount),
         MountKind::Bind { .. } | MountKind::Tmpfs { .. } => false,
     };

@@ -8,6 +8,7 @@
 mod compose;
 mod container;
 mod health;
+mod hooks;
 mod images;
 mod isolation;
 mod job;
@@ -22,6 +23,7 @@ mod routes;
 mod security;
 mod syntax;
 mod task;
+mod uploads;
 mod versioned_files;
 mod volumes;
 

@@ -2,6 +2,7 @@
 //! volume on each node. A task must run where its volumes are, and a volume in use cannot be
 //! removed. Called by [`crate::apply`].
 
+use cluster_types::compose::upload::{COPY_LABEL, COPY_UNCHANGED};
 use cluster_types::volume::is_node_local;
 use cluster_types::{
     Named, NamedContent, NamedId, NamedKind, NodeId, NodeState, ObjectKey, Rejection, Task, TaskId, Volume, VolumeStep, bug,
@@ -16,9 +17,11 @@ impl State {
         Some((&named.name, named.content.volume()?))
     }
 
-    /// Returns the name of the first of `volumes` whose data is on `node`.
+    /// Returns the name of the first of `volumes` whose data is on `node` and nowhere else.
     pub(crate) fn volume_on(&self, volumes: &[NamedId], node: NodeId) -> Option<&str> {
-        volumes.iter().filter_map(|id| self.volume(*id)).find(|(_, volume)| volume.node == Some(node)).map(|(name, _)| name)
+        let is_replaceable = |named: &Named| named.labels.get(COPY_LABEL).is_some_and(|state| state == COPY_UNCHANGED);
+        let unique = volumes.iter().filter(|id| self.named.get(**id).is_some_and(|named| !is_replaceable(named)));
+        unique.filter_map(|id| self.volume(*id)).find(|(_, volume)| volume.node == Some(node)).map(|(name, _)| name)
     }
 
     /// Checks that a single volume and per-node volumes do not share a name, because they would use

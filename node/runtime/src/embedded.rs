@@ -15,6 +15,7 @@ mod disk_usage;
 mod etc_files;
 mod exec;
 mod freeze;
+mod hooks;
 mod huge_pages;
 mod images;
 mod inherit;
@@ -30,7 +31,9 @@ mod standalone;
 mod start;
 mod stop;
 mod streams;
+mod uploads;
 mod usage;
+mod volume_plugins;
 mod volumes;
 mod watch;
 
@@ -45,6 +48,7 @@ use rustix::fs::{IFlags, ioctl_getflags, ioctl_setflags};
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedMutexGuard, broadcast};
 
+pub use crate::cgroup::has_cgroup_v2;
 pub use config::{EmbeddedConfig, ImageSource, LocalImage, ShimCommand};
 pub use freeze::FrozenContainer;
 pub use orphans::kill_orphans;
@@ -196,7 +200,8 @@ impl Runtime for EmbeddedRuntime {
         if self.shared.map().contains_key(&config.task) {
             return Ok(Box::new(()));
         }
-        self.prefetch(&config.spec.container.image).await
+        let container = &config.spec.container;
+        Ok(Box::new((self.prefetch(&container.image).await?, uploads::pull(&self.shared, container).await?.leases)))
     }
 
     async fn prefetch(&self, image: &str) -> Result<ImageLease, RuntimeError> {

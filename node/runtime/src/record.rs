@@ -70,9 +70,25 @@ pub struct Record {
     /// The directory of the Docker API socket that is mounted into the container.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub docker_socket: Option<PathBuf>,
+    /// The IDs of the images that hold uploaded files. Their layers are in `trees`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub upload_images: Vec<String>,
+    /// The main process of the container whose PID or IPC namespace this one joins.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) parent: Option<ProcessId>,
 }
 
 impl Record {
+    /// Returns the process whose PID namespace the container joins, if any.
+    pub(crate) fn pid_parent(&self) -> Option<ProcessId> {
+        self.parent.filter(|_| self.config.spec.joins().is_some_and(|joins| joins.pid))
+    }
+
+    /// Returns the process whose IPC namespace and `/dev/shm` the container shares, if any.
+    pub(crate) fn ipc_parent(&self) -> Option<ProcessId> {
+        self.parent.filter(|_| self.config.spec.joins().is_some_and(|joins| joins.ipc))
+    }
+
     /// Returns the container's mount points, other than those that every container has.
     #[must_use]
     pub fn mount_targets(&self) -> Vec<String> {
@@ -137,6 +153,10 @@ impl ContainerDir {
     pub(crate) fn lock(&self) -> PathBuf {
         self.container()
     }
+    /// The file that exists once the `post_start` hooks have succeeded.
+    pub(crate) fn hooks_done(&self) -> PathBuf {
+        self.0.join("hooks-done")
+    }
     /// The monitor's socket for attaching clients.
     pub(crate) fn attach_socket(&self) -> PathBuf {
         self.0.join("attach")
@@ -156,6 +176,10 @@ impl ContainerDir {
     /// The staging mount point of the volume with index `place`.
     pub(crate) fn volume(&self, place: usize) -> PathBuf {
         self.staging().join(format!("volume-{place}"))
+    }
+    /// The symlink to where a plugin has mounted the named volume. It exists until the unmount.
+    pub(crate) fn plugin_mount(&self, volume: &str) -> PathBuf {
+        self.0.join(format!("plugin-{volume}"))
     }
     /// The symlink to the Docker socket in the staging directory.
     pub(crate) fn socket_link(&self) -> PathBuf {

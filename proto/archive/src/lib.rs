@@ -9,6 +9,7 @@
 
 pub mod attributes;
 mod copy;
+pub mod inventory;
 #[cfg(target_os = "linux")]
 mod linux;
 mod listing;
@@ -30,8 +31,8 @@ pub use copy::{CopyOperation, CopySource, PathStat, unpack};
 pub use listing::Listing;
 pub use pack::pack_volume;
 pub use pack::{data_extents, pack, pack_directory};
-pub use unpack::populate_volume;
 pub use unpack::{is_archive, unpack_into, unpack_volume};
+pub use unpack::{populate_volume, unpack_upload};
 
 /// The prefix of PAX records that hold extended attributes, as used by GNU tar and others.
 const XATTR_PREFIX: &str = "SCHILY.xattr.";

@@ -64,6 +64,18 @@ pub fn populate_volume(tar: impl Read, directory: &Path) -> io::Result<()> {
     Unpacker::new(directory, true, strip_privileges)?.unpack_all(first, tar)
 }
 
+/// Extracts a directory from the user's machine with its exact modes. Extended attributes other
+/// than `user.*`, such as SELinux labels, are specific to that machine and are dropped.
+///
+/// # Errors
+/// Fails if the archive is invalid or an entry would escape the directory.
+pub fn unpack_upload(tar: impl Read, directory: &Path) -> io::Result<()> {
+    let mut tar = Reader::new(tar);
+    let first = tar.first()?;
+    let limit = |metadata: &mut FileMetadata| metadata.attributes.retain(|(name, _)| name.as_bytes().starts_with(b"user."));
+    Unpacker::new(directory, true, limit)?.unpack_all(first, tar)
+}
+
 /// Removes the setuid and setgid bits, and all extended attributes except `user.*`. Also drops an
 /// mtime of zero, which reproducible archives use as a placeholder.
 pub(crate) fn strip_privileges(file_metadata: &mut FileMetadata) {

@@ -1,7 +1,7 @@
 //! Deploys and removes stacks.
 //!
 //! A deploy has stages, so that a front end can ask for confirmation or stop between them:
-//! [`build_images`], [`DeployPlan::new`], [`DeployPlan::apply`], and then either
+//! [`build_images`], [`upload_images`], [`DeployPlan::new`], [`DeployPlan::apply`], and then either
 //! [`Deployment::wait`] and [`Deployment::prune`], or [`Deployment::detach`]. Once the plan is
 //! applied, the managers finish the deploy on their own.
 
@@ -14,6 +14,8 @@ mod prune;
 mod remove;
 mod rollback;
 mod select;
+mod stop_order;
+mod uploads;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -34,14 +36,17 @@ pub use remove::{plan_removal, remove_stack, remove_volumes};
 use rollback::DEPLOY_LABEL;
 pub use rollback::{StackRollback, plan_rollback};
 pub use select::{retain_services, with_dependencies};
+pub use uploads::upload_images;
 
 /// The progress of a deploy or a removal.
 #[derive(Debug, Clone, Copy)]
 pub enum DeployEvent<'a> {
     /// The managers sent a warning that was not part of the plan.
     Warning(&'a str),
-    /// The named volume already exists, so the local files are not copied into it.
-    VolumeNotInitialized(&'a str),
+    /// The named service has completed and is unchanged, so it does not run again.
+    NotRunAgain(&'a str),
+    /// The edit of this local path was not applied, because a container has changed the same file.
+    EditSkipped(&'a str),
     /// The named volume was kept, with its data, although its stack was removed.
     VolumeKept(&'a str),
     /// An object that is no longer part of the stack was removed.
@@ -106,17 +111,26 @@ pub struct Deployment<'a> {
 impl<'a> DeployPlan<'a> {
     /// Requests the plan, as if the changed secrets and configs had already been written.
     pub async fn new(client: &'a Client, stack: &'a Stack, options: PlanOptions, observer: DeployObserver<'_>) -> Result<Self, Failure> {
-        let files = files::changed(client, stack, observer).await?;
-        let values = files.iter().map(|(file, _)| file_name(file)).collect();
         let services = client.all::<ServiceView>().await?.into_iter().filter(|view| stack_of(&view.spec().labels) == Some(&stack.name));
         let deployed = services.map(|view| (view.name().to_owned(), view)).collect();
+        let files = files::changed(client, stack, &deployed).await?;
+        let values = files.iter().map(|(file, _)| file_name(file)).collect();
         let mut plan = Self { client, stack, options, files, response: pb::DeployStackResponse::default(), deployed };
         let request = pb::DeployStackRequest { plan_only: true, values, ..plan.request() };
         plan.response = call_with_timeout(client.control().deploy_stack(request)).await?;
         if !plan.response.knows_compose_options {
             plan.response.warnings.push(old_managers::check(stack)?);
         }
+        plan.completed().for_each(|name| observer(DeployEvent::NotRunAgain(name)));
         Ok(plan)
+    }
+
+    /// Returns the services that have completed and that the plan leaves alone. Compose would start
+    /// them again.
+    fn completed(&self) -> impl Iterator<Item = &str> {
+        let views = self.stack.services.iter().filter_map(|service| self.deployed.get(&service.spec.name));
+        let is_complete = |view: &&ServiceView| view.completions.0 > 0 && view.running == 0 && view.spec().schedule.is_none();
+        views.filter(is_complete).map(ServiceView::name).filter(|name| self.response.steps.iter().all(|step| step.name != *name))
     }
 
     /// Returns the steps and warnings of the plan, with secret values masked. `is_private` takes
@@ -205,6 +219,13 @@ impl Deployment<'_> {
     /// Waits until all services of the stack are healthy.
     pub async fn wait(&self, timeout: Option<Duration>, observer: WaitObserver<'_>) -> Result<(), Failure> {
         health::await_healthy(self.client, self.stack, self.changed.clone(), timeout, observer).await
+    }
+
+    /// Reports the edits of local files that did not arrive. Call this after [`Deployment::wait`].
+    pub async fn report_skipped_edits(&self, observer: DeployObserver<'_>) -> Result<(), Failure> {
+        let services = self.stack.services.iter().map(|service| &service.spec).filter(|spec| self.replaced.contains(&spec.name));
+        uploads::skipped_edits(self.client, services).await?.iter().for_each(|path| observer(DeployEvent::EditSkipped(path)));
+        Ok(())
     }
 
     /// Ensures that the objects that are no longer part of the stack have been removed. Call this

@@ -6,13 +6,16 @@
 //! result with the current state.
 
 mod build;
+mod cgroup;
 mod container;
 mod deploy;
 mod docker;
 mod extensions;
 mod health;
+mod hooks;
 mod host_access;
 mod local_files;
+mod local_paths;
 mod logging;
 mod mounts;
 mod networks;
@@ -43,6 +46,8 @@ pub struct Stack {
     pub services: Vec<StackService>,
     /// The secrets and configs to write.
     pub values: Vec<StackFile>,
+    /// The absolute paths of the local files and directories that travel as images, by image name.
+    pub upload_images: BTreeMap<String, String>,
     /// Notes for the user.
     pub notes: Vec<Diagnostic>,
 }
@@ -93,9 +98,6 @@ pub struct StackFile {
     pub is_template: bool,
     /// The content.
     pub data: Vec<u8>,
-    /// The named volume that is initialized with this content, if any. A volume that already exists
-    /// keeps its files.
-    pub volume: Option<String>,
 }
 
 /// The entry at a path on the user's machine.
@@ -103,13 +105,29 @@ pub struct StackFile {
 pub enum LocalEntry {
     /// The path does not exist.
     Missing,
-    /// A file's contents, and whether it is executable.
-    File(Vec<u8>, bool),
+    /// A file's contents.
+    File(Vec<u8>),
     /// A directory.
     Directory,
 }
 
-/// The maximum total size of the local files that one service uploads.
+/// A file or directory on the user's machine that a service mounts.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct LocalTree {
+    /// Whether it is a file.
+    pub is_file: bool,
+    /// The digest of the names, contents, modes and owners.
+    pub digest: String,
+    /// The permission bits of the file or directory itself.
+    pub mode: u32,
+    /// The user and group that own it.
+    pub owner: (u32, u32),
+    /// A file's content, or a directory's tar archive. `None` if that exceeds [`MAX_UPLOAD_BYTES`].
+    pub data: Option<Vec<u8>>,
+}
+
+/// The maximum total size of the local files that one service gets through configs. Further files
+/// travel through the cluster's registry.
 pub const MAX_UPLOAD_BYTES: usize = 8 << 20;
 
 /// Reads the local files that a project refers to. They may be binary.
@@ -121,13 +139,12 @@ pub trait LocalFiles {
     /// Returns the reason if the path cannot be read.
     fn read_entry(&self, path: &str) -> Result<LocalEntry, String>;
 
-    /// Archives a directory as a tar. With `is_plain`, owners and timestamps are omitted, so that
-    /// the same files produce the same bytes on any machine.
+    /// Describes the file or directory at `path`, or returns `None` if it does not exist.
     ///
     /// # Errors
     ///
-    /// Fails if the directory cannot be read or is larger than [`MAX_UPLOAD_BYTES`].
-    fn tar_directory(&self, directory: &str, is_plain: bool) -> Result<Vec<u8>, String>;
+    /// Returns the reason if it cannot be read completely.
+    fn read_tree(&self, path: &str) -> Result<Option<LocalTree>, String>;
 }
 
 /// Converts a project to a stack.
@@ -135,9 +152,10 @@ pub trait LocalFiles {
 /// # Errors
 ///
 /// Returns every setting that the cluster does not support, with its source location.
-pub fn stack(loaded: &LoadedProject, luggage: &dyn LocalFiles) -> Result<Stack, Diagnostics> {
-    let mut maker =
-        Converter { loaded, luggage, stack: Stack { name: loaded.project.name.clone(), ..Stack::default() }, problems: Vec::new() };
+pub fn stack(loaded: &LoadedProject, files: &dyn LocalFiles) -> Result<Stack, Diagnostics> {
+    let paths = &local_paths::read(&loaded.project, &loaded.directory, files);
+    let stack = Stack { name: loaded.project.name.clone(), ..Stack::default() };
+    let mut maker = Converter { loaded, files, paths, stack, problems: Vec::new() };
     maker.networks();
     maker.secrets_and_configs();
     for (key, service) in &loaded.project.services {
@@ -153,7 +171,8 @@ pub fn stack(loaded: &LoadedProject, luggage: &dyn LocalFiles) -> Result<Stack, 
 
 struct Converter<'a> {
     loaded: &'a LoadedProject,
-    luggage: &'a dyn LocalFiles,
+    files: &'a dyn LocalFiles,
+    paths: &'a local_paths::LocalPaths,
     stack: Stack,
     problems: Vec<Diagnostic>,
 }

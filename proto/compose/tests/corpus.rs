@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use cluster_compose::stack::{LocalEntry, LocalFiles, stack};
+use cluster_compose::stack::{LocalEntry, LocalFiles, LocalTree, stack};
 use cluster_compose::{Diagnostics, FileSystem, LoadRequest, LoadedProject, load};
 use cluster_decide::routes::labels;
 use cluster_decide::validate;
@@ -184,12 +184,19 @@ impl LocalFiles for Project<'_> {
     fn read_entry(&self, path: &str) -> Result<LocalEntry, String> {
         match fs::metadata(path) {
             Ok(about) if about.is_dir() => Ok(LocalEntry::Directory),
-            _ => Ok(LocalEntry::File(vec![b'x'], false)),
+            _ => Ok(LocalEntry::File(vec![b'x'])),
         }
     }
 
-    fn tar_directory(&self, _: &str, _: bool) -> Result<Vec<u8>, String> {
-        Ok(vec![b'x'; 1024])
+    fn read_tree(&self, path: &str) -> Result<Option<LocalTree>, String> {
+        let entry = self.read_entry(path)?;
+        let is_file = matches!(entry, LocalEntry::File(..));
+        Ok((entry != LocalEntry::Missing).then(|| LocalTree {
+            is_file,
+            digest: "0".to_owned(),
+            data: Some(vec![0]),
+            ..LocalTree::default()
+        }))
     }
 }
 

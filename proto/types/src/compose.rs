@@ -3,11 +3,19 @@
 //! Only services from Compose files have them. Other services, and services that were stored before
 //! these settings existed, keep Swarm's behavior.
 
+mod cgroup;
+mod hook;
+pub mod upload;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{RestartCondition, ServiceSpec, Task, TaskState};
+use crate::{RestartCondition, ServiceSpec, Task, TaskSpec, TaskState};
+
+pub use cgroup::{CgroupOptions, DeviceIo};
+pub use hook::Hook;
+pub use upload::{Upload, UploadStorage};
 
 /// The settings of a container from a Compose file. Their presence also selects Compose's behavior
 /// for names, addresses, health checks and exit codes.
@@ -16,6 +24,12 @@ use crate::{RestartCondition, ServiceSpec, Task, TaskState};
 pub struct ComposeOptions {
     /// The name that Compose gives the containers, without the replica number, such as `shop-web`.
     pub container_prefix: String,
+    /// The `container_name`, or empty if the containers have generated names.
+    #[serde(skip_serializing_if = "is_default")]
+    pub fixed_name: String,
+    /// The names that Compose gives the service's networks, where they are not DNS labels.
+    #[serde(skip_serializing_if = "is_default")]
+    pub network_names: BTreeSet<String>,
     /// The names that only this container resolves, each with the name that it stands for.
     #[serde(skip_serializing_if = "is_default")]
     pub links: BTreeMap<String, String>,
@@ -47,6 +61,33 @@ pub struct ComposeOptions {
     /// Further options of the container's mounts, by target.
     #[serde(skip_serializing_if = "is_default")]
     pub mounts: BTreeMap<String, MountOptions>,
+    /// Further settings of the container's cgroup.
+    #[serde(skip_serializing_if = "is_default")]
+    pub cgroup: CgroupOptions,
+    /// The local files and directories that are mounted, by target.
+    #[serde(skip_serializing_if = "is_default")]
+    pub uploads: BTreeMap<String, Upload>,
+    /// The commands that run after the container has started. It is not ready until they succeed.
+    #[serde(skip_serializing_if = "is_default")]
+    pub post_start: Vec<Hook>,
+    /// The commands that run before the container gets its stop signal.
+    #[serde(skip_serializing_if = "is_default")]
+    pub pre_stop: Vec<Hook>,
+    /// The namespaces of another service's container that this container joins.
+    #[serde(skip_serializing_if = "is_default")]
+    pub joins: Option<JoinedNamespaces>,
+}
+
+/// The PID and IPC namespaces that a container shares with its [parent](crate::TaskSpec::parent).
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct JoinedNamespaces {
+    /// The name of the other service.
+    pub service: String,
+    /// Whether the PID namespace is shared.
+    pub pid: bool,
+    /// Whether the IPC namespace and `/dev/shm` are shared.
+    pub ipc: bool,
 }
 
 /// The options of a mount that only Compose files can set.
@@ -73,10 +114,15 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 pub fn is_tmpfs_option(option: &str) -> bool {
     match option.split_once('=') {
         Some(("uid" | "gid", id)) => id.parse::<u32>().is_ok(),
-        Some(("nr_inodes", count)) => count.strip_suffix(['k', 'm', 'g']).unwrap_or(count).parse::<u64>().is_ok(),
+        Some(("nr_inodes" | "nr_blocks", count)) => count.strip_suffix(['k', 'm', 'g']).unwrap_or(count).parse::<u64>().is_ok(),
         Some(("size", share)) => share.strip_suffix('%').is_some_and(|percent| percent.parse::<u16>().is_ok()),
+        Some(("mpol", policy)) => {
+            let (mode, nodes) = policy.split_once(':').unwrap_or((policy, ""));
+            let mode = mode.strip_suffix("=static").or_else(|| mode.strip_suffix("=relative")).unwrap_or(mode);
+            ["default", "local", "prefer", "bind", "interleave"].contains(&mode) && nodes.chars().all(|c| c.is_ascii_digit() || c == '-')
+        }
         Some(_) => false,
-        None => ["exec", "suid", "dev"].contains(&option),
+        None => option != "ro" && crate::linux::is_tmpfs_flag(option),
     }
 }
 
@@ -85,6 +131,21 @@ impl ComposeOptions {
     #[must_use]
     pub fn container_name(&self, slot: u64) -> String {
         format!("{}-{slot}", self.container_prefix)
+    }
+}
+
+impl TaskSpec {
+    /// Returns the PID and IPC namespaces of another service that the container joins, if any.
+    #[must_use]
+    pub fn joins(&self) -> Option<&JoinedNamespaces> {
+        self.container.compose.as_ref()?.joins.as_ref()
+    }
+
+    /// Returns the service whose network, PID or IPC namespace the container shares. Each task runs
+    /// on the node of that service's task, and is replaced with it.
+    #[must_use]
+    pub fn parent(&self) -> Option<&str> {
+        self.sidecar_of().or(self.joins().map(|joins| joins.service.as_str()))
     }
 }
 
@@ -140,8 +201,10 @@ mod tests {
 
     #[test]
     fn only_known_tmpfs_options_with_valid_values_are_accepted() {
-        assert!(["exec", "uid=1000", "nr_inodes=4k", "size=10%"].into_iter().all(is_tmpfs_option));
-        assert!(!["noexec", "uid=root", "uid=1,gid=2", "mpol=bind", "size=10", ""].into_iter().any(is_tmpfs_option));
+        assert!(
+            ["exec", "noatime", "rshared", "uid=1000", "nr_inodes=4k", "size=10%", "mpol=bind=static:0-1"].into_iter().all(is_tmpfs_option)
+        );
+        assert!(!["noexec", "ro", "bind", "uid=root", "uid=1,gid=2", "mpol=any", "size=10", ""].into_iter().any(is_tmpfs_option));
     }
 
     #[test]

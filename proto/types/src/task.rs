@@ -140,6 +140,13 @@ pub struct ContainerStatus {
     /// [traffic ports](crate::ComposeOptions::traffic_ports).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_listening: bool,
+    /// The volumes with a per-node copy of an uploaded file that a container has changed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub changed_volumes: Vec<String>,
+    /// The first few local paths whose edits were not applied, because a container had changed the
+    /// same files.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub skipped_edits: Vec<String>,
 }
 
 /// A published port as it is bound on the task's host.

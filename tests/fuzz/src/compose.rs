@@ -3,7 +3,7 @@
 //!
 //! Form feeds divide an input into the files of one project, in the order of [`FILES`].
 
-use cluster_compose::stack::{LocalEntry, LocalFiles, stack};
+use cluster_compose::stack::{LocalEntry, LocalFiles, LocalTree, stack};
 use cluster_compose::{Diagnostic, FileSystem, LoadRequest, load};
 
 use crate::Target;
@@ -51,10 +51,17 @@ impl FileSystem for Files<'_> {
 impl LocalFiles for Files<'_> {
     fn read_entry(&self, path: &str) -> Result<LocalEntry, String> {
         let other = if path.ends_with("missing") { LocalEntry::Missing } else { LocalEntry::Directory };
-        Ok(self.read(path)?.map_or(other, |content| LocalEntry::File(content, false)))
+        Ok(self.read(path)?.map_or(other, LocalEntry::File))
     }
 
-    fn tar_directory(&self, _: &str, _: bool) -> Result<Vec<u8>, String> {
-        Ok(vec![0; 1024])
+    fn read_tree(&self, path: &str) -> Result<Option<LocalTree>, String> {
+        let entry = self.read_entry(path)?;
+        let is_file = matches!(entry, LocalEntry::File(..));
+        Ok((entry != LocalEntry::Missing).then(|| LocalTree {
+            is_file,
+            digest: "0".to_owned(),
+            data: Some(vec![0]),
+            ..LocalTree::default()
+        }))
     }
 }

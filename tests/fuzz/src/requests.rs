@@ -60,6 +60,7 @@ impl Cluster {
             generic: Default::default(),
             registry: None,
             format: cluster_types::FormatVersion::NEWEST,
+            standalone: Default::default(),
         };
         let certificate_lifetime = Duration::from_secs(3600);
         let birth =

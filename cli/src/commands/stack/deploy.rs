@@ -3,7 +3,7 @@
 
 use clap::Args;
 use cluster_api::pb::Resolve;
-use cluster_client::deploy::{DeployEvent, DeployPlan, PlanOptions, StackBuildEvent, build_images};
+use cluster_client::deploy::{DeployEvent, DeployPlan, PlanOptions, StackBuildEvent, build_images, upload_images};
 use cluster_client::{Client, Exit, Failure};
 use cluster_compose::stack::Stack;
 
@@ -129,14 +129,17 @@ pub(crate) async fn deploy(client: &Client, mut application: Application, how: &
     }
     let display = WaitDisplay::new(&how.wait);
     display.until_interrupted(deployment.wait(how.wait.timeout(), &|event| display.show(event))).await?;
+    deployment.report_skipped_edits(&show).await?;
     deployment.prune(&show).await?;
     if has_steps { table::show(client, &stack.name, &ListFlags::default()).await } else { Ok(()) }
 }
 
-/// Builds the images of the services that have a `build` section, and shows the progress.
+/// Builds the images of the services that have a `build` section, uploads large local files, and
+/// shows the progress.
 pub(crate) async fn build(client: &Client, stack: &mut Stack) -> Result<(), Failure> {
     let mut printer = ProgressPrinter::new(Progress::Auto, false);
-    build_images(client, stack, |event| show_build(&mut printer, event)).await
+    build_images(client, stack, |event| show_build(&mut printer, event)).await?;
+    upload_images(client, stack, |path| print::status(&format!("uploading {path}"))).await
 }
 
 fn show_build(printer: &mut ProgressPrinter, event: StackBuildEvent<'_>) -> Result<(), Failure> {
@@ -152,10 +155,10 @@ fn show_build(printer: &mut ProgressPrinter, event: StackBuildEvent<'_>) -> Resu
 pub(crate) fn show(event: DeployEvent<'_>) {
     print::status(&match event {
         DeployEvent::Warning(warning) => format!("warning: {warning}"),
-        DeployEvent::VolumeNotInitialized(volume) => format!(
-            "note: volume {volume} already exists and keeps its data; to reinitialize it from \
-             the local files, remove it first: cluster volume rm {volume}"
-        ),
+        DeployEvent::NotRunAgain(name) => {
+            format!("note: {name} has completed and does not run again; to repeat it: cluster restart {name}")
+        }
+        DeployEvent::EditSkipped(path) => format!("warning: your change to {path} was not applied, because a container has changed it too"),
         DeployEvent::Removed { noun, name } => format!("removed {noun} {name}"),
         DeployEvent::Kept { noun, name, users } => format!("kept {noun} {name}: it is used by {}", users.join(", ")),
         DeployEvent::VolumeKept(name) => format!("kept volume {name}; to delete its data: cluster volume rm {name}"),

@@ -1,11 +1,11 @@
 //! Local file system access for loading Compose files and the files that they refer to.
 
 use std::io::{self, Read as _, Write};
-use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
-use cluster_archive::pack_directory;
-use cluster_compose::stack::{LocalEntry, LocalFiles, MAX_UPLOAD_BYTES};
+use cluster_archive::{inventory, pack_directory};
+use cluster_compose::stack::{LocalEntry, LocalFiles, LocalTree, MAX_UPLOAD_BYTES};
 use cluster_compose::{FileSystem, MAX_FILE_BYTES};
 
 /// The local file system.
@@ -35,7 +35,7 @@ impl LocalFiles for LocalDisk {
             let about = std::fs::metadata(path)?;
             match about.file_type() {
                 kind if kind.is_dir() => Ok(LocalEntry::Directory),
-                kind if kind.is_file() => Ok(LocalEntry::File(std::fs::read(path)?, about.permissions().mode() & 0o100 != 0)),
+                kind if kind.is_file() => Ok(LocalEntry::File(std::fs::read(path)?)),
                 // Reject other file types, because reading a pipe could block forever.
                 _ => Err(io::Error::other("not a regular file or directory")),
             }
@@ -46,13 +46,27 @@ impl LocalFiles for LocalDisk {
         }
     }
 
-    fn tar_directory(&self, directory: &str, is_plain: bool) -> Result<Vec<u8>, String> {
-        let mut tar = BoundedBuffer(Vec::new());
-        match pack_directory(Path::new(directory), is_plain, &mut tar) {
-            Err(error) if error.kind() == io::ErrorKind::FileTooLarge => Err(format!("it is larger than {} MiB", MAX_UPLOAD_BYTES >> 20)),
-            packed => packed.map(|()| tar.0).map_err(|error| error.to_string()),
+    fn read_tree(&self, path: &str) -> Result<Option<LocalTree>, String> {
+        match std::fs::metadata(path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            metadata => metadata.and_then(|metadata| read_tree(Path::new(path), &metadata)).map(Some).map_err(|error| error.to_string()),
         }
     }
+}
+
+fn read_tree(path: &Path, metadata: &std::fs::Metadata) -> io::Result<LocalTree> {
+    let mut buffer = BoundedBuffer(Vec::new());
+    let read = match metadata.file_type() {
+        kind if kind.is_dir() => pack_directory(path, false, &mut buffer),
+        kind if kind.is_file() => io::copy(&mut std::fs::File::open(path)?, &mut buffer).map(drop),
+        _ => return Err(io::Error::other("not a regular file or directory")),
+    };
+    let data = match read {
+        Err(error) if error.kind() == io::ErrorKind::FileTooLarge => None,
+        read => Some(read.map(|()| buffer.0)?),
+    };
+    let digest = inventory::digest(&inventory::inventory(path)?);
+    Ok(LocalTree { is_file: metadata.is_file(), digest, mode: metadata.mode(), owner: (metadata.uid(), metadata.gid()), data })
 }
 
 /// A buffer with a size limit, because a directory can be arbitrarily large.

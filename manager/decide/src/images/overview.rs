@@ -26,7 +26,7 @@ pub fn overview(view: &View) -> impl Iterator<Item = TagOverview<'_>> {
     let keepers: Vec<NodeId> = blob_holders(view).map(|(node, _)| node).collect();
     let mut users: BTreeMap<&str, Vec<&Service>> = BTreeMap::new();
     for service in view.services() {
-        if let Some(digest) = unused::pinned_digest(&service.spec) {
+        for digest in unused::pinned_digests(&service.spec).collect::<std::collections::BTreeSet<_>>() {
             users.entry(digest).or_default().push(service);
         }
     }

@@ -11,9 +11,11 @@ const GRACE_MS: u64 = 60 * 60 * 1000;
 /// The maximum number of manifests removed by one call.
 const MAX_PRUNE_BATCH: usize = 1_000;
 
-/// Returns the digest that a service's image is pinned to.
-pub(super) fn pinned_digest(spec: &ServiceSpec) -> Option<&str> {
-    spec.task.container.image.split_once('@').map(|(_, digest)| digest)
+/// Returns the digests that a service is pinned to: of its image, and of its large local files.
+pub(super) fn pinned_digests(spec: &ServiceSpec) -> impl Iterator<Item = &str> {
+    let container = &spec.task.container;
+    let images = container.uploads().map(|(_, upload)| &upload.image).chain([&container.image]);
+    images.filter_map(|image| Some(image.split_once('@')?.1))
 }
 
 /// Returns the changes that remove up to 1,000 unused manifests. Call it again to remove more.
@@ -27,7 +29,7 @@ pub fn prune(view: &View, now: Timestamp) -> Vec<Change> {
 #[must_use]
 pub fn unused(view: &View, now: Timestamp) -> Vec<&Named> {
     let tags = view.named_of(NamedKind::Tag, "").filter_map(|tag| Some(tag.content.tag()?.digest.as_str()));
-    let mut needed: BTreeSet<&str> = tags.chain(view.specs().filter_map(|spec| pinned_digest(spec))).collect();
+    let mut needed: BTreeSet<&str> = tags.chain(view.specs().flat_map(|spec| pinned_digests(spec))).collect();
     let mut rest: Vec<(&str, &Named)> = Vec::new();
     for manifest in view.named_of(NamedKind::Manifest, "") {
         match manifest.name.split_once('@') {

@@ -45,7 +45,7 @@ impl Spread {
         settled: impl FnMut(Timestamp) -> bool,
     ) -> Option<Self> {
         let slots = draft.slots(service.id);
-        if !can_rebalance(service) || slots.tasks().iter().any(|task| migration::must_move(draft, task)) {
+        if !can_rebalance(draft, service) || slots.tasks().iter().any(|task| migration::must_move(draft, task)) {
             return None;
         }
         let demand = TaskRequirements::of(&service.spec);
@@ -139,13 +139,14 @@ impl Spread {
 
 /// Returns whether the service can be rebalanced: it is not being updated, and its placement
 /// depends only on task counts, not on volumes, affinities or a network parent.
-fn can_rebalance(service: &Service) -> bool {
+fn can_rebalance(draft: &Draft<'_>, service: &Service) -> bool {
     let placement = &service.spec.task.placement;
     matches!(service.spec.mode, ServiceMode::Replicated { .. })
         && placement.ranking == Ranking::Spread
         && placement.affinities.is_empty()
-        && service.spec.task.container.volumes().next().is_none()
-        && service.spec.task.sidecar_of().is_none()
+        && service.spec.task.container.volumes().all(cluster_types::VolumeMount::is_copy)
+        && crate::file_copies::first_changed(draft, &service.spec).is_none()
+        && service.spec.task.parent().is_none()
         && service.update.as_ref().is_none_or(|update| !update.state.is_running())
 }
 

@@ -3,9 +3,9 @@
 
 use cluster_state::View;
 use cluster_types::compose::default_hostname;
-use cluster_types::{FailureAction, FormatVersion, Mount, MountKind, Protocol, ServiceSpec, UpdateOrder};
+use cluster_types::{ComposeOptions, FailureAction, FormatVersion, Mount, MountKind, Protocol, ServiceSpec, UpdateOrder};
 
-use super::{StackService, StackSpec, belongs_to};
+use super::{StackService, StackSpec, belongs_to, uploads};
 use crate::validate::Problem;
 
 /// The host paths that services often mount without `:ro`, although they store no data there.
@@ -18,17 +18,21 @@ impl StackSpec {
     /// Fails if a service needs a setting that some node is too old for.
     pub fn complete_services(&mut self, view: &View) -> Result<Vec<String>, Vec<Problem>> {
         self.share_anonymous_volumes();
+        let (outdated, mut warnings) = (view.nodes().find(|node| !node.supports(FormatVersion::COMPOSE)), Vec::new());
         for service in &mut self.services {
+            let old = view.service_by_name(&service.spec.name).filter(|old| belongs_to(old, &self.name));
+            if outdated.is_none() {
+                warnings.extend(uploads::complete(view, old.map(|old| &*old.spec), &mut service.spec).map_err(|problem| vec![problem])?);
+            }
             choose_update(service);
-            if let Some(old) = view.service_by_name(&service.spec.name).filter(|old| belongs_to(old, &self.name)) {
+            if let Some(old) = old {
                 keep_hostname(&old.spec, &mut service.spec);
                 keep_bind_sources(&old.spec, &mut service.spec);
             }
         }
-        let outdated = view.nodes().find(|node| !node.supports(FormatVersion::COMPOSE));
         match outdated.filter(|_| self.services.iter().any(|service| service.spec.compose().is_some())) {
             Some(node) => self.remove_compose_options(&node.description.hostname).map(|warning| vec![warning]),
-            None => Ok(Vec::new()),
+            None => Ok(warnings),
         }
     }
 
@@ -54,17 +58,29 @@ impl StackSpec {
         let mut problems = Vec::new();
         for StackService { spec, .. } in &mut self.services {
             let options = spec.task.container.compose.take();
-            if options.is_some_and(|options| options.mounts.values().any(|mount| !mount.subpath.is_empty())) {
-                let reason = format!("node {node} is too old to mount a subpath of a volume: upgrade it with `cluster upgrade`");
+            if let Some(feature) = options.and_then(|options| essential_feature(&options)) {
+                let reason = format!("node {node} is too old to {feature}: upgrade it with `cluster upgrade`");
                 problems.push(Problem { field: spec.name.clone(), reason });
             }
         }
         let warning = format!(
-            "node {node} runs an older version, so links, CPU weights and tmpfs options are ignored, and names, health checks and \
+            "node {node} runs an older version, so links, CPU weights and tmpfs options are ignored, local files are read-only, \
+             writable directories are populated only once, and names, health checks and \
              exit codes work as in Swarm: to get Compose's behavior, upgrade all nodes and deploy again"
         );
         if problems.is_empty() { Ok(warning) } else { Err(problems) }
     }
+}
+
+/// Returns a feature without which the container would not work, if it uses one.
+fn essential_feature(options: &ComposeOptions) -> Option<&'static str> {
+    let features = [
+        (options.mounts.values().any(|mount| !mount.subpath.is_empty()), "mount a subpath of a volume"),
+        (options.uploads.values().any(|upload| !upload.image.is_empty()), "mount large local files"),
+        (!options.post_start.is_empty() || !options.pre_stop.is_empty(), "run lifecycle hooks"),
+        (options.joins.is_some(), "share the PID or IPC namespace of another service"),
+    ];
+    features.into_iter().find_map(|(is_used, feature)| is_used.then_some(feature))
 }
 
 /// Returns an anonymous volume's mount with the name that it has in the first replica.
@@ -98,7 +114,7 @@ fn stores_data(mount: &Mount) -> bool {
     let is_system = |source: &str| SYSTEM_PATHS.iter().any(|path| std::path::Path::new(source).starts_with(path));
     match &mount.kind {
         _ if mount.read_only => false,
-        MountKind::Volume(volume) => !volume.name.is_empty(),
+        MountKind::Volume(volume) => !volume.name.is_empty() && !volume.is_copy(),
         MountKind::Bind { source } => !is_system(source),
         MountKind::Tmpfs { .. } => false,
     }
@@ -131,7 +147,7 @@ fn keep_bind_sources(old: &ServiceSpec, new: &mut ServiceSpec) {
 
 #[cfg(test)]
 mod tests {
-    use cluster_types::{ComposeOptions, MountOptions, PublishMode, PublishedPort, VolumeMount};
+    use cluster_types::{MountOptions, PublishMode, PublishedPort, VolumeMount};
 
     use super::*;
     use crate::testbed::{Testbed, spec};

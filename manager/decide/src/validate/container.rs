@@ -29,6 +29,8 @@ pub(super) fn check(problems: &mut Problems, task: &TaskSpec) {
     health::check(problems, container);
     if let Some(options) = &container.compose {
         problems.within("compose", |problems| compose::check(problems, task, options));
+        problems.within("compose", |problems| super::hooks::check(problems, options));
+        problems.within("compose", |problems| super::uploads::check(problems, container));
     }
     duration(problems, "stop_grace", container.stop_grace);
 }

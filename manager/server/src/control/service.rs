@@ -33,6 +33,8 @@ pub(super) async fn create(
 ) -> Result<pb::CreateServiceResponse, ApiError> {
     let view = core.read_current().await?;
     let mut spec = parse_spec(&view, request.spec)?;
+    // A one-off container must find the uploaded files where its stack keeps them.
+    cluster_decide::stack::locate_uploads(&view, &mut spec.task.container);
     by.authorize_spec(&spec)?;
     let id: ServiceId = key.object_id();
     let mut warnings = Vec::new();

@@ -67,8 +67,8 @@ async fn recover_container(shared: &Arc<Shared>, task: TaskId) -> Option<Arc<Con
     }
     let started = record::load::<StartRecord>(&directory.state()).unwrap_or_default();
     let exit = record::load::<ExitRecord>(&directory.exit()).unwrap_or_default();
-    let hold = shared.config.images.hold(&record.image_id);
-    let container = Arc::new(Container::prepared(directory, record, hold));
+    let leases: Vec<_> = record.upload_images.iter().chain([&record.image_id]).filter_map(|id| shared.config.images.hold(id)).collect();
+    let container = Arc::new(Container::prepared(directory, record, Some(Box::new(leases))));
     match (started, exit) {
         (_, Some(exit)) => {
             watch::start_log_forwarding(&container);

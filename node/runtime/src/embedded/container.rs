@@ -37,7 +37,10 @@ impl Container {
             ..ContainerStatus::default()
         };
         let checks = Arc::new(record.checks.clone());
-        let observed = ObservedContainer { phase: ContainerPhase::Prepared, container, checks, ..ObservedContainer::default() };
+        let has_hooks = record.config.spec.container.compose.as_ref().is_some_and(|options| !options.post_start.is_empty());
+        let awaits_hooks = has_hooks && !directory.hooks_done().exists();
+        let observed =
+            ObservedContainer { phase: ContainerPhase::Prepared, container, checks, awaits_hooks, ..ObservedContainer::default() };
         let life = Mutex::new(RunState { image, ..RunState::default() });
         Self { directory, record, observed: watch::channel(observed).0, life, probing: Arc::default() }
     }
@@ -71,6 +74,26 @@ impl Container {
     /// Records that the container listens on one of its traffic ports.
     pub(super) fn set_listening(&self) {
         self.observed.send_modify(|observed| observed.container.is_listening = true);
+    }
+
+    /// Records that the `post_start` hooks have succeeded.
+    pub(super) fn set_hooks_done(&self) {
+        self.observed.send_modify(|observed| observed.awaits_hooks = false);
+    }
+
+    /// Records the local edits that were not applied to the container's volumes.
+    pub(super) fn set_skipped_edits(&self, paths: Vec<String>) {
+        self.observed.send_modify(|observed| observed.container.skipped_edits = paths);
+    }
+
+    /// Records that a container has changed the uploaded file in a volume.
+    pub(super) fn add_changed_volume(&self, name: &str) {
+        self.observed.send_modify(|observed| {
+            let names = &mut observed.container.changed_volumes;
+            if names.iter().all(|known| known != name) {
+                names.push(name.to_owned());
+            }
+        });
     }
 
     /// Marks the container as exited.

@@ -1,4 +1,4 @@
-//! Releases the addresses and host ports of an exited container. Its log is kept.
+//! Releases the addresses, host ports and plugin volumes of an exited container. Its log is kept.
 //!
 //! This must happen before the exit is reported, because the managers may reassign the address as
 //! soon as they learn of the exit.
@@ -19,9 +19,12 @@ const DETACH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Releases the container's network, then marks it as exited.
 pub(super) async fn exited(shared: &Shared, container: &Arc<Container>, exit: &ExitRecord) {
-    if container.record.netns.is_some() && container.record.config.beside.is_none() {
+    if container.record.netns.is_some() && container.record.config.spec.sidecar_of().is_none() {
         release(shared, container.record.config.task).await;
     }
+    super::volume_plugins::unmount_all(container).await;
+    // The exit must not be reported without the last writes, or the next task could start elsewhere.
+    super::uploads::check_copies(container).await;
     container.set_exited(exit);
 }
 

@@ -10,7 +10,7 @@ use rustix::fs::{FlockOperation, flock};
 use tokio::time::timeout;
 
 use super::container::Container;
-use super::{Shared, failed, inherit, release, watch};
+use super::{Shared, failed, inherit, release, uploads, volume_plugins, watch};
 use crate::RuntimeError;
 use crate::record::{self, ContainerDir, ExitRecord, StartRecord};
 use crate::shim::message::{Reply, Request, ShimOperation};
@@ -24,6 +24,11 @@ pub(super) async fn start(shared: &Arc<Shared>, task: TaskId, values: &[Payload]
         ContainerPhase::Absent | ContainerPhase::Running | ContainerPhase::Exited => return Ok(()),
     }
     inherit::volumes(shared, &container).await?;
+    let volumes = async { uploads::merge_all(&container, values).await.and(volume_plugins::mount_all(&container).await) };
+    if let Err(reason) = volumes.await {
+        record_start_failure(shared, &container, &reason).await;
+        return Err(RuntimeError::Failed(reason));
+    }
     let (contents, sizes) = versioned_files::pack(values).map_err(failed("pass the secrets and configs to the container"))?;
     launch(shared, &container, ShimOperation::Start(sizes), &contents).await
 }
@@ -42,7 +47,7 @@ pub(super) async fn launch(
         // failed start, and could keep the container from starting after the reboot.
         return std::future::pending().await;
     }
-    if container.record.config.beside.is_some() && !container.record.netns.as_deref().is_some_and(namespace::is_alive) {
+    if container.record.config.spec.sidecar_of().is_some() && !container.record.netns.as_deref().is_some_and(namespace::is_alive) {
         let reason = "cannot share the network of another container: that container has exited".to_owned();
         record_start_failure(shared, container, &reason).await;
         return Err(RuntimeError::Failed(reason));

@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 
 use cluster_types::{Mount, MountKind, VolumeMount};
 use rustix::fs::{FlockOperation, Mode, OFlags, flock, syncfs};
-use rustix::mount::{UnmountFlags, mount_bind};
+use rustix::mount::{UnmountFlags, mount_bind, mount_bind_recursive};
 
 use super::launch::LaunchError;
 use super::versioned_files::Contents;
@@ -36,6 +36,7 @@ pub(super) fn stage(directory: &ContainerDir, record: &Record, root: BorrowedFd<
         let at = directory.volume(place);
         if let Some(tree) = record.trees.get(&mount.target).filter(|_| volume.name.is_empty()) {
             tree::mount(directory, tree, place, &at).map_err(failed)?;
+            create_mount_points(record, mount, &at).map_err(failed)?;
             continue;
         }
         private_dir(&at).map_err(failed)?;
@@ -45,13 +46,36 @@ pub(super) fn stage(directory: &ContainerDir, record: &Record, root: BorrowedFd<
             // A part of a volume is never populated, because the image's files belong at its root.
             let is_partial = record.config.mount_options(&mount.target).is_some_and(|options| !options.subpath.is_empty());
             let volume = &VolumeMount { no_copy: volume.no_copy || is_partial, ..volume.clone() };
-            let data = ensure_data_dir(&keeps, root, mount, volume, contents.initial_volume_archive(&mount.target)).map_err(failed)?;
+            let is_upload = record.config.spec.container.upload(&mount.target).is_some();
+            let unpack = if is_upload { archive::unpack_upload } else { archive::populate_volume };
+            let filling = contents.initial_volume_archive(&mount.target).map(|tar| move |path: &Path| unpack(tar, path));
+            let data = ensure_data_dir(&keeps, root, mount, volume, filling).map_err(failed)?;
             mount_bind(data, &at).map_err(|error| failed(error.into()))?;
+        } else if cluster_types::volume::plugin(&volume.options).is_some() {
+            mount_bind_recursive(directory.plugin_mount(&volume.name), &at).map_err(|error| failed(error.into()))?;
         } else {
             device::mount(&volume.options, &at).map_err(failed)?;
         }
         if let Some(options) = record.config.mount_options(&mount.target).filter(|options| !options.subpath.is_empty()) {
             narrow(&at, &options.subpath).map_err(|error| failed(io::Error::other(format!("subpath {}: {error}", options.subpath))))?;
+        }
+        create_mount_points(record, mount, &at).map_err(failed)?;
+    }
+    Ok(())
+}
+
+/// Creates the directories on which other volumes are mounted inside a read-only upload. With
+/// Docker they exist in the project, because an earlier run has created them.
+fn create_mount_points(record: &Record, outer: &Mount, at: &Path) -> io::Result<()> {
+    let container = &record.config.spec.container;
+    if !outer.read_only || container.upload(&outer.target).is_none_or(|upload| upload.is_file) {
+        return Ok(());
+    }
+    let is_directory = |mount: &&Mount| container.upload(&mount.target).is_some_and(|upload| !upload.is_file);
+    for inner in container.mounts.iter().filter(is_directory) {
+        if let Some(path) = Path::new(&inner.target).strip_prefix(&outer.target).ok().and_then(Path::to_str).filter(|path| !path.is_empty())
+        {
+            resolve_path::ensure_dir(File::open(at)?.as_fd(), path)?;
         }
     }
     Ok(())
@@ -110,7 +134,7 @@ fn ensure_data_dir(
     root: BorrowedFd<'_>,
     mount: &Mount,
     volume: &VolumeMount,
-    filling: Option<impl io::Read>,
+    filling: Option<impl FnOnce(&Path) -> io::Result<()>>,
 ) -> io::Result<PathBuf> {
     private_dir(keeps)?;
     let data = keeps.join("data");
@@ -130,7 +154,7 @@ fn ensure_data_dir(
     }
     rustix::fs::chmod(&next, Mode::from_raw_mode(0o755))?;
     match (filling, image_path) {
-        (Some(tar), _) => archive::populate_volume(tar, &next)?,
+        (Some(fill), _) => fill(&next)?,
         (None, Some(image)) => copy::copy_directory(&image, &next)?,
         (None, None) => {}
     }

@@ -23,6 +23,13 @@ impl TryFrom<pb::PublishedPort> for PortBinding {
     }
 }
 
+/// Limits a list that a node reports, because it is written to the Raft log.
+fn bounded(texts: Vec<String>) -> Vec<String> {
+    const MAX_ENTRIES: usize = 64;
+    const MAX_CHARACTERS: usize = 256;
+    texts.iter().take(MAX_ENTRIES).map(|text| text.chars().take(MAX_CHARACTERS).collect()).collect()
+}
+
 impl From<&ContainerStatus> for pb::ContainerStatus {
     fn from(status: &ContainerStatus) -> Self {
         Self {
@@ -32,6 +39,8 @@ impl From<&ContainerStatus> for pb::ContainerStatus {
             address: status.address.clone(),
             ports: status.ports.iter().map(Into::into).collect(),
             is_listening: status.is_listening,
+            changed_volumes: status.changed_volumes.clone(),
+            skipped_edits: status.skipped_edits.clone(),
         }
     }
 }
@@ -47,6 +56,8 @@ impl TryFrom<pb::ContainerStatus> for ContainerStatus {
             address: status.address,
             ports: list("ports", status.ports)?,
             is_listening: status.is_listening,
+            changed_volumes: bounded(status.changed_volumes),
+            skipped_edits: bounded(status.skipped_edits),
         })
     }
 }

@@ -1,38 +1,50 @@
 //! Finds and writes the secrets and configs of a stack whose content has changed.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use cluster_api::pb;
 use cluster_compose::stack::{Stack, StackFile};
 use cluster_types::{FileKind, STACK_LABEL};
 
-use super::{DeployEvent, DeployObserver};
-use crate::{Client, Config, Failure, Secret, VersionedFileResource, VersionedFileView, VolumeView, call_with_timeout, request_id};
+use crate::{Client, Config, Failure, Secret, ServiceView, VersionedFileResource, VersionedFileView, call_with_timeout, request_id};
 
 /// Returns the secrets and configs that are new or whose content has changed. Each is paired with a
 /// flag that is true if the object already exists.
 pub(super) async fn changed<'s>(
     client: &Client,
     stack: &'s Stack,
-    observer: DeployObserver<'_>,
+    deployed: &BTreeMap<String, ServiceView>,
 ) -> Result<Vec<(&'s StackFile, bool)>, Failure> {
     let known = [names::<Secret>(client).await?, names::<Config>(client).await?].concat();
-    let volumes: BTreeSet<String> = client.all::<VolumeView>().await?.into_iter().map(|view| view.named.name).collect();
-    let (mut changed, mut kept) = (Vec::new(), BTreeSet::new());
+    let mut changed = Vec::new();
     for value in &stack.values {
-        let is_there = known.contains(&(value.kind, value.name.clone()));
-        let ask = pb::WriteValueRequest { plan_only: true, ..write_request(value, "") };
-        if is_there && !call_with_timeout(client.control().write_value(ask)).await?.is_new {
+        let exists = known.contains(&(value.kind, value.name.clone()));
+        if exists && is_deployed_upload(stack, deployed, value) {
             continue;
         }
-        let volume = value.volume.as_ref().filter(|volume| volumes.contains(*volume));
-        kept.extend(volume);
-        if volume.is_none() || !is_there {
-            changed.push((value, is_there));
+        let request = pb::WriteValueRequest { plan_only: true, ..write_request(value, "") };
+        if !exists || call_with_timeout(client.control().write_value(request)).await?.is_new {
+            changed.push((value, exists));
         }
     }
-    kept.into_iter().for_each(|volume| observer(DeployEvent::VolumeNotInitialized(volume)));
     Ok(changed)
+}
+
+/// Returns whether a config holds local files that all its services already have. Its bytes may
+/// differ all the same, because an archive includes modification times.
+fn is_deployed_upload(stack: &Stack, deployed: &BTreeMap<String, ServiceView>, file: &StackFile) -> bool {
+    let mut is_used = false;
+    for spec in stack.services.iter().map(|service| &service.spec) {
+        let (new, old) = (&spec.task.container, deployed.get(&spec.name).map(|view| &view.spec().task.container));
+        for value in new.values.iter().filter(|value| (value.kind, &value.name) == (file.kind, &file.name)) {
+            let uploads = new.upload(&value.target).zip(old.and_then(|old| old.upload(&value.target)));
+            if uploads.is_none_or(|(new, old)| (&new.source, &new.digest) != (&old.source, &old.digest)) {
+                return false;
+            }
+            is_used = true;
+        }
+    }
+    is_used
 }
 
 async fn names<K: VersionedFileResource>(client: &Client) -> Result<Vec<(FileKind, String)>, Failure> {

@@ -1,17 +1,20 @@
-//! Handles bind mounts whose source is relative to the Compose file. Those files exist only on the
+//! Converts bind mounts whose source is relative to the Compose file. Those files exist only on the
 //! user's machine, so they are uploaded with the stack.
 //!
-//! A file becomes a config. A directory becomes a volume that is initialized with the directory's
-//! files. If all containers mount the directory read-only, each task gets its own anonymous volume,
-//! and changing the local files replaces the tasks. Otherwise the directory becomes a named volume,
-//! which keeps the containers' writes even if the local files change.
+//! The result works even in a cluster that ignores [`Upload`]s: a file is a read-only config, and a
+//! directory is a volume that configs populate once. Current managers then move each mount to the
+//! storage that its upload asks for.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
-use cluster_types::{FileKind, FileMount, Mount, MountKind, MountOptions, STACK_LABEL, VolumeMount, limits};
+use cluster_types::compose::dns_label;
+use cluster_types::compose::upload::{object_name, shared_volume_name};
+use cluster_types::{FileKind, FileMount, Mount, MountKind, MountOptions, STACK_LABEL, Upload, UploadStorage, VolumeMount};
 
-use super::{Converter, LocalEntry, MAX_UPLOAD_BYTES, StackFile};
-use crate::model;
+use super::local_paths::{is_local, within};
+use super::{Converter, LocalTree, MAX_UPLOAD_BYTES, StackFile};
+use crate::model::{self, Service};
 use crate::path::{file_name, relative};
 
 /// The mounts, secrets and configs collected for a service so far.
@@ -20,127 +23,145 @@ pub(super) struct ConvertedMounts {
     pub(super) mounts: Vec<Mount>,
     pub(super) values: Vec<FileMount>,
     pub(super) options: BTreeMap<String, MountOptions>,
-    /// The total size of the files to upload.
-    pub(super) bytes: usize,
+    pub(super) uploads: BTreeMap<String, Upload>,
+    /// The total size of the configs that hold local files.
+    bytes: usize,
 }
 
 impl Converter<'_> {
-    pub(super) fn upload_bind_mount(&mut self, path: &str, key: &str, mount: &model::Mount, taken: &mut ConvertedMounts) {
-        let name = relative(&self.loaded.directory, &mount.source);
-        match self.luggage.read_entry(&mount.source) {
-            Ok(LocalEntry::File(data, runs)) => self.upload_file(path, &format!("{key}_{name}"), mount, (data, runs), taken),
-            Ok(LocalEntry::Directory) => self.upload_directory(path, &name, mount, true, taken),
-            Ok(LocalEntry::Missing) if creates_directory(mount) => {
-                self.note(
-                    path,
-                    format!(
-                        "{name} does not exist locally: the containers get an empty volume on \
-                 their host, and nothing is written to the local path"
-                    ),
-                );
-                self.upload_directory(path, &name, mount, false, taken);
+    pub(super) fn upload_bind_mount(&mut self, path: &str, key: &str, mount: &model::Mount, converted: &mut ConvertedMounts) {
+        let Some(local) = self.paths.get(&mount.source) else { return };
+        let source = relative(&self.loaded.directory, &mount.source);
+        let tree = match &local.tree {
+            Ok(None) if !creates_source(mount) => {
+                return self.error(path, format!("the bind mount source {source} does not exist"), "create it, or remove the mount");
             }
-            Ok(LocalEntry::Missing) => {
-                self.error(path, format!("the bind mount source {name} does not exist"), "create it, or remove the mount")
-            }
-            Err(why) => self.error(path, format!("cannot read {name}: {why}"), ""),
+            Ok(tree) => tree.as_ref(),
+            Err(reason) => return self.error(path, format!("cannot read {source}: {reason}"), ""),
+        };
+        let mut upload = Upload {
+            project: self.loaded.project.name.clone(),
+            source,
+            digest: tree.map(|tree| tree.digest.clone()).unwrap_or_default(),
+            is_file: local.is_file(),
+            read_only: mount.read_only,
+            storage: local.storage.clone(),
+            ..Upload::default()
+        };
+        self.check_unique_name(path, &mount.source, &upload);
+        self.explain_upload(path, mount, &upload);
+        if !upload.is_file {
+            converted.mounts.push(directory_mount(&upload, &mount.target));
+        }
+        if let Some(tree) = tree
+            && !self.add_configs(key, &upload, tree, &mount.target, converted)
+        {
+            upload.image = format!("{}-files:{}", dns_label(&upload.project), object_name(&upload.project, &upload.source, ""));
+            self.stack.upload_images.insert(upload.image.clone(), mount.source.clone());
+        }
+        // A small file that nothing can write to is an ordinary config.
+        if !upload.is_file || !upload.image.is_empty() || upload.storage != UploadStorage::Private {
+            converted.uploads.insert(mount.target.clone(), upload);
         }
     }
 
-    fn upload_file(&mut self, path: &str, name: &str, mount: &model::Mount, (data, runs): (Vec<u8>, bool), taken: &mut ConvertedMounts) {
-        let source = relative(&self.loaded.directory, &mount.source);
-        self.note(path, format!("{source} is uploaded to the cluster as a config and mounted read-only"));
-        self.check_size(path, FileKind::Config, data.len());
-        taken.bytes += data.len();
-        let name = self.object_name(name, "");
-        let value = FileMount::newest(FileKind::Config, &name, &mount.target);
-        taken.values.push(FileMount { mode: if runs { 0o555 } else { value.mode }, ..value });
-        self.add_config(name, data, None);
-    }
-
-    fn upload_directory(&mut self, path: &str, name: &str, mount: &model::Mount, is_there: bool, taken: &mut ConvertedMounts) {
-        let is_written = self.is_mounted_writable(&mount.source);
-        let volume = if is_written { self.object_name(name, ".folder") } else { String::new() };
-        if is_there {
-            match self.luggage.tar_directory(&mount.source, !is_written) {
-                Ok(tar) => self.add_tar_configs(name, &mount.target, &volume, &tar, taken),
-                Err(why) => {
-                    let help = "mount a named volume and copy the files into it with `cluster cp`, or \
-                     mount a directory on the hosts by its absolute path";
-                    return self.error(path, format!("cannot upload {name}: {why}"), help);
+    /// Makes the writes to a directory visible through the read-only mounts of the directories
+    /// around it, by mounting it there too.
+    pub(super) fn mount_writable_subdirectories(&mut self, path: &str, key: &str, service: &Service, converted: &mut ConvertedMounts) {
+        let paths = self.paths;
+        let is_private = |mount: &&model::Mount| paths.get(&mount.source).is_some_and(|local| local.storage == UploadStorage::Private);
+        let writable = || paths.iter().filter(|(_, local)| local.storage == UploadStorage::Shared && local.can_share_with(service));
+        for outer in service.volumes.iter().filter(|mount| is_local(mount)).filter(is_private) {
+            for (source, subpath) in writable().filter_map(|(source, _)| Some((source, within(&outer.source, source)?))) {
+                let target = format!("{}/{subpath}", outer.target.trim_end_matches('/'));
+                let covers =
+                    |other: &Mount| within(&outer.target, &other.target).is_some() && Path::new(&target).starts_with(&other.target);
+                if !converted.mounts.iter().any(covers) {
+                    self.upload_bind_mount(path, key, &model::Mount { source: source.clone(), target, ..outer.clone() }, converted);
                 }
             }
-            self.note(
-                path,
-                match is_written {
-                    true => format!("{name} becomes the volume {volume}, which is initialized with the directory's files"),
-                    false => format!("the files in {name} are uploaded to the cluster as a config and mounted read-only"),
-                },
-            );
         }
-        let labels = [(STACK_LABEL.to_owned(), self.loaded.project.name.clone())].into();
-        let kind = MountKind::Volume(VolumeMount { name: volume, no_copy: true, labels, ..VolumeMount::default() });
-        taken.mounts.push(Mount { kind, target: mount.target.clone(), read_only: mount.read_only });
     }
 
-    /// Splits a tar archive into configs of at most the maximum config size.
-    fn add_tar_configs(&mut self, name: &str, target: &str, volume: &str, tar: &[u8], taken: &mut ConvertedMounts) {
-        taken.bytes += tar.len();
-        for (number, piece) in (1..).zip(tar.chunks(FileKind::Config.max_bytes())) {
+    /// Adds the configs that hold a file or a directory's archive. Returns false if it is too large.
+    fn add_configs(&mut self, key: &str, upload: &Upload, tree: &LocalTree, target: &str, converted: &mut ConvertedMounts) -> bool {
+        let (chunk_bytes, room) = (FileKind::Config.max_bytes(), MAX_UPLOAD_BYTES - converted.bytes);
+        let Some(data) = tree.data.as_ref().filter(|data| data.len() <= if tree.is_file { room.min(chunk_bytes) } else { room }) else {
+            return false;
+        };
+        converted.bytes += data.len();
+        if tree.is_file {
+            let config = self.add_config(object_name(&upload.project, &format!("{key}_{}", upload.source), ""), data, target);
+            converted.values.push(FileMount { uid: tree.owner.0, gid: tree.owner.1, mode: tree.mode & 0o777, ..config });
+            return true;
+        }
+        for (number, chunk) in (1..).zip(data.chunks(chunk_bytes)) {
             let suffix = if number == 1 { ".tar".to_owned() } else { format!(".tar.{number}") };
-            let name = self.object_name(name, &suffix);
-            taken.values.push(FileMount { fills: true, ..FileMount::newest(FileKind::Config, &name, target) });
-            self.add_config(name, piece.to_vec(), Some(volume.to_owned()).filter(|volume| !volume.is_empty()));
+            let config = self.add_config(object_name(&upload.project, &upload.source, &suffix), chunk, target);
+            converted.values.push(FileMount { fills: true, ..config });
+        }
+        true
+    }
+
+    /// Adds a config, unless another service has already added it, and returns its mount.
+    fn add_config(&mut self, name: String, data: &[u8], target: &str) -> FileMount {
+        let mount = FileMount::newest(FileKind::Config, &name, target);
+        if self.stack.values.iter().all(|value| (value.kind, &value.name) != (FileKind::Config, &name)) {
+            let (labels, data) = (BTreeMap::new(), data.to_vec());
+            self.stack.values.push(StackFile { kind: FileKind::Config, name, labels, is_template: false, data });
+        }
+        mount
+    }
+
+    /// Reports two paths that would share their configs and volumes, such as `a/b` and `a_b`.
+    fn check_unique_name(&mut self, path: &str, absolute: &str, upload: &Upload) {
+        let name = |source: &str| object_name(&upload.project, source, "");
+        let earlier = self.paths.iter().filter(|(other, local)| other.as_str() < absolute && local.is_file() == upload.is_file);
+        let mut others = earlier.map(|(other, _)| relative(&self.loaded.directory, other));
+        if let Some(other) = others.find(|other| name(other) == name(&upload.source)) {
+            let what = format!("{} and {other} would both be stored as {} in the cluster", upload.source, name(&other));
+            self.error(path, what, "rename one of them");
         }
     }
 
-    /// Adds a config, unless another service has already added the same one.
-    fn add_config(&mut self, name: String, data: Vec<u8>, volume: Option<String>) {
-        if self.stack.values.iter().all(|value| value.name != name) {
-            let value = StackFile { kind: FileKind::Config, name, labels: Default::default(), is_template: false, data, volume };
-            self.stack.values.push(value);
+    /// Tells the user where the files end up, because that differs from a single host.
+    fn explain_upload(&mut self, path: &str, mount: &model::Mount, upload: &Upload) {
+        let Upload { project, source, .. } = upload;
+        let place = match &upload.storage {
+            UploadStorage::Private => "each container gets a read-only copy".to_owned(),
+            UploadStorage::PerNode => "each node gets a copy, and once a container changes it, the service stays on that node".to_owned(),
+            UploadStorage::Shared => {
+                format!("it is kept in the volume {}, on one node", shared_volume_name(project, source, upload.is_file))
+            }
+            UploadStorage::Nested { directory, .. } => format!("it is a part of {directory}, and its services run on the same node"),
+        };
+        if !upload.digest.is_empty() {
+            return self.note(path, format!("{source} is uploaded: {place}"));
         }
-    }
-
-    /// Returns whether any service mounts `source` writable. With Docker Compose, those writes
-    /// would be visible to every service that mounts the same directory.
-    fn is_mounted_writable(&self, source: &str) -> bool {
-        let mut mounts = self.loaded.project.services.values().flat_map(|service| &service.volumes);
-        mounts.any(|mount| mount.kind == "bind" && mount.source == source && !mount.read_only)
-    }
-
-    /// Derives the name of a cluster object from a path. Names are limited to 63 characters. A
-    /// longer name is shortened to a hash of the whole name plus the name's last characters, which
-    /// are the most informative part.
-    fn object_name(&self, path: &str, suffix: &str) -> String {
-        let plain = |c: char| if c.is_ascii_alphanumeric() || "-_.".contains(c) { c } else { '_' };
-        let whole: String = format!("{}_{path}", self.loaded.project.name).chars().map(plain).collect();
-        let name = format!("{}{suffix}", whole.trim_matches(['-', '_', '.']));
-        if name.len() <= limits::MAX_NAME_LENGTH {
-            return name;
-        }
-        let sum = name.bytes().fold(0xcbf2_9ce4_8422_2325_u64, |sum, byte| (sum ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3));
-        let end: String = name.chars().skip(name.len() - 46).collect();
-        format!("{sum:016x}{}", end.trim_start_matches(['-', '_', '.']))
-    }
-
-    pub(super) fn check_upload_size(&mut self, path: &str, taken: &ConvertedMounts) {
-        if taken.bytes > MAX_UPLOAD_BYTES {
-            let help = "mount a directory that exists on the hosts, or build the files into the image";
-            self.error(
-                &format!("{path}.volumes"),
-                format!("the local files that this service mounts exceed {} MiB in total", MAX_UPLOAD_BYTES >> 20),
-                help,
-            );
-        }
+        let note = self.loaded.diagnostic(path, format!("{source} does not exist locally, so it starts as an empty directory: {place}"));
+        self.stack.notes.push(note.help(looks_like_file(mount).then(|| "if it should be a file, create it and deploy again".to_owned())));
     }
 }
 
-/// Returns whether a missing bind mount source should be treated as an empty directory. Docker
-/// always creates a directory, which breaks the container if the user actually forgot a file. To
-/// avoid that, this returns false if the target looks like a file name.
-pub(super) fn creates_directory(mount: &model::Mount) -> bool {
+fn directory_mount(upload: &Upload, target: &str) -> Mount {
+    let is_shared = upload.storage == UploadStorage::Shared || !upload.read_only;
+    let name = if is_shared { shared_volume_name(&upload.project, &upload.source, false) } else { String::new() };
+    let labels = [(STACK_LABEL.to_owned(), upload.project.clone())].into();
+    let kind = MountKind::Volume(VolumeMount { name, no_copy: true, labels, ..VolumeMount::default() });
+    Mount { kind, target: target.to_owned(), read_only: upload.read_only }
+}
+
+fn creates_source(mount: &model::Mount) -> bool {
+    mount.bind.as_ref().is_some_and(|bind| bind.create_host_path)
+}
+
+fn looks_like_file(mount: &model::Mount) -> bool {
     let name = file_name(&mount.target);
-    let is_file = name.trim_start_matches('.').contains('.') && !name.ends_with(".d");
-    !is_file && mount.bind.as_ref().is_some_and(|bind| bind.create_host_path)
+    name.trim_start_matches('.').contains('.') && !name.ends_with(".d")
+}
+
+/// Returns whether a missing path on a host is created as a directory. Docker always does that. A
+/// file is often on only some hosts of a cluster, and a directory must not take its place on the rest.
+pub(super) fn creates_directory(mount: &model::Mount) -> bool {
+    creates_source(mount) && !looks_like_file(mount)
 }

@@ -66,7 +66,6 @@ impl Converter<'_> {
             labels: source.labels.clone(),
             is_template: !source.template.is_empty(),
             data,
-            volume: None,
         });
     }
 
@@ -76,8 +75,8 @@ impl Converter<'_> {
         if let Some(text) = text {
             return Some(text.as_bytes().to_vec());
         }
-        let (what, help) = match self.luggage.read_entry(file) {
-            Ok(LocalEntry::File(data, _)) => return Some(data),
+        let (what, help) = match self.files.read_entry(file) {
+            Ok(LocalEntry::File(data)) => return Some(data),
             Ok(LocalEntry::Missing) => (format!("file not found: {file}"), ""),
             Ok(LocalEntry::Directory) => (format!("{file} is a directory"), "use the path of a file"),
             Err(why) => (format!("cannot read {file}: {why}"), ""),

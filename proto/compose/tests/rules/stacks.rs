@@ -1,8 +1,8 @@
 //! Tests of how local files next to a Compose file are converted.
 
-use cluster_compose::stack::{LocalEntry, LocalFiles, MAX_UPLOAD_BYTES, Stack, stack};
+use cluster_compose::stack::{LocalEntry, LocalFiles, LocalTree, MAX_UPLOAD_BYTES, Stack, stack};
 use cluster_compose::{Diagnostics, load};
-use cluster_types::{FileMount, MountKind};
+use cluster_types::{FileMount, MountKind, UploadStorage};
 
 use super::{Files, request};
 
@@ -13,15 +13,17 @@ struct Host;
 impl LocalFiles for Host {
     fn read_entry(&self, path: &str) -> Result<LocalEntry, String> {
         Ok(match path.rsplit('/').next().unwrap_or_default() {
-            name if name.ends_with(".conf") => LocalEntry::File(b"x".to_vec(), false),
+            name if name.ends_with(".conf") => LocalEntry::File(b"x".to_vec()),
             name if name == "data" || name.ends_with(".d") => LocalEntry::Directory,
             _ => LocalEntry::Missing,
         })
     }
 
-    fn tar_directory(&self, directory: &str, is_plain: bool) -> Result<Vec<u8>, String> {
-        let size = if directory.ends_with("large.d") { MAX_UPLOAD_BYTES / 4 } else { 10 };
-        Ok(vec![u8::from(is_plain); size])
+    fn read_tree(&self, path: &str) -> Result<Option<LocalTree>, String> {
+        let entry = self.read_entry(path)?;
+        let size = if path.contains("large.") { MAX_UPLOAD_BYTES / 4 } else { 10 };
+        let (is_file, data) = (matches!(entry, LocalEntry::File(_)), (!path.contains("huge.")).then(|| vec![0; size]));
+        Ok((entry != LocalEntry::Missing).then(|| LocalTree { is_file, digest: "0".to_owned(), mode: 0o640, owner: (7, 8), data }))
     }
 }
 
@@ -66,17 +68,51 @@ fn a_directory_with_a_writable_mount_becomes_one_volume_for_all_its_mounts() {
     let shop = shop(&["./data:/var/lib/x", "./data:/srv:ro"]).unwrap();
     let seen = [describe_mount(&shop, 0), describe_mount(&shop, 1)];
     assert_eq!(seen, ["volume shop_data.folder <shop_data.tar", "volume shop_data.folder ro <shop_data.tar"]);
-    let values: Vec<_> = shop.values.iter().map(|value| (value.name.as_str(), value.volume.as_deref(), value.data[0])).collect();
-    assert_eq!(values, [("shop_data.tar", Some("shop_data.folder"), 0)]);
+    assert_eq!(shop.values.iter().map(|value| value.name.as_str()).collect::<Vec<_>>(), ["shop_data.tar"]);
 }
 
-/// Docker would create a directory in its place, which the program then finds instead of its file.
+fn storage(mounts: &[&str]) -> Vec<String> {
+    let describe = |(target, upload): (&String, &cluster_types::Upload)| match &upload.storage {
+        UploadStorage::Nested { directory, subpath } => format!("{target}: {subpath} in {directory}"),
+        other => format!("{target}: {other:?}"),
+    };
+    shop(mounts).unwrap().services.iter().flat_map(|service| service.spec.task.container.uploads().map(describe)).collect()
+}
+
 #[test]
-fn a_missing_bind_mounted_file_is_reported_with_its_source_location() {
-    for mount in ["./nginx.cnf:/etc/nginx/nginx.conf:ro", "./app.sqlite:/data/app.sqlite"] {
-        let problems = shop(&[mount]).unwrap_err().to_string();
-        assert!(problems.contains("does not exist") && problems.contains("shop/compose.yaml:3"), "{problems}");
-    }
+fn mounts_of_nested_paths_show_the_same_files() {
+    let inside = ["./data:/a", "./data/x.d:/b:ro", "./data/x.d/y.conf:/c", "./data.d:/d:ro"];
+    assert_eq!(storage(&inside), ["/a: Shared", "/b: x.d in data", "/c: x.d/y.conf in data", "/d: Private"]);
+    assert_eq!(storage(&["./data:/a:ro", "./data/new:/b"]), ["/a: Private", "/a/new: Shared", "/b: Shared"]);
+    assert_eq!(storage(&["./data:/a:ro", "./data/x.d:/b:ro"]), ["/a: Private", "/b: Private"]);
+}
+
+#[test]
+fn a_writable_file_ties_services_together_only_if_one_reads_what_another_writes() {
+    assert_eq!(storage(&["./a.conf:/a", "./a.conf:/b"]), ["/a: PerNode", "/b: PerNode"]);
+    assert_eq!(storage(&["./a.conf:/a", "./a.conf:/b:ro"]), ["/a: Shared", "/b: Shared"]);
+    let shop = shop(&["./a.conf:/a:ro"]).unwrap();
+    let container = &shop.services[0].spec.task.container;
+    assert_eq!((container.uploads().count(), container.values[0].mode, container.values[0].uid), (0, 0o640, 7));
+}
+
+#[test]
+fn large_files_and_directories_travel_as_images() {
+    let shop = shop(&["./huge.d:/a:ro", "./large.conf:/b", "./large.d:/c"]).unwrap();
+    assert_eq!(shop.upload_images.keys().collect::<Vec<_>>(), ["shop-files:shop_huge.d", "shop-files:shop_large.conf"]);
+    assert_eq!(shop.values.len(), 3, "only the third mount needs configs");
+}
+
+#[test]
+fn a_missing_file_becomes_a_directory_with_a_warning() {
+    let notes = shop(&["./app.pem:/certs/app.pem:ro"]).unwrap().notes;
+    assert!(notes.len() == 1 && notes[0].what.contains("does not exist") && notes[0].help.is_some(), "{notes:?}");
+}
+
+#[test]
+fn two_paths_never_share_a_volume_by_their_names() {
+    let problems = shop(&["./a/b:/x", "./a_b:/x"]).unwrap_err().to_string();
+    assert!(problems.contains("would both be stored as shop_a_b") && problems.contains("shop/compose.yaml:4"), "{problems}");
 }
 
 /// Build secrets are read locally and keyed by their target. A secret that only builds use is not

@@ -1,5 +1,6 @@
 //! Deploying, updating and removing an application from a Compose file.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
 
@@ -100,7 +101,6 @@ fn a_stack_is_deployed_in_full_and_a_redeploy_applies_only_the_changes() {
     lab.run_ok("m1", &["service", "scale", "shop-side=2"]);
     let side = shop.containers("shop-side");
     shop.write("conf/motd", "second\n");
-    shop.write("state/rows", "other\n");
     let plan = shop.run_ok("plan").out;
     assert!(
         plan.contains("~ config shop_app_conf_motd")
@@ -109,7 +109,7 @@ fn a_stack_is_deployed_in_full_and_a_redeploy_applies_only_the_changes() {
             && !plan.contains("state"),
         "{plan}"
     );
-    assert!(shop.run_ok("deploy").err.contains("volume shop_state.folder already exists and keeps its data"));
+    shop.run_ok("deploy");
     assert_eq!(lab.run_ok("m1", &["exec", "shop-app", "cat", "/etc/motd"]).out, "second\n");
     assert!(shop.containers("shop-app").iter().all(|id| !app.contains(id)));
     assert_eq!(shop.containers("shop-side"), side);
@@ -132,6 +132,72 @@ fn a_stack_is_deployed_in_full_and_a_redeploy_applies_only_the_changes() {
         assert_eq!(lab.run_ok("m1", &[kind, "ls", "-q"]).out, "", "{kind}s are left");
     }
     assert_eq!(lab.run_ok("m1", &["network", "ls", "-q"]).out.lines().count(), 1);
+}
+
+/// A stack that mounts local files in every way: nested, writable, as single files and too large for configs.
+const FILES: &str = r#"
+name: files
+services:
+  shop:
+    image: web
+    init: true
+    volumes: ["./data:/data", "./large:/large"]
+    post_start: [{command: [sh, -c, "test ! -e /data/broken || { echo no luck; exit 4; }"]}]
+  static:
+    image: web
+    init: true
+    volumes: ["./data/media:/srv:ro", "./tools:/tools:ro", "./large/blob:/blob:ro", "./assets:/assets:ro"]
+  wiki:
+    image: web
+    init: true
+    deploy: {replicas: 2}
+    volumes: ["./settings.ini:/etc/settings.ini"]
+"#;
+
+#[test]
+fn local_files_keep_their_metadata_and_nesting_and_edits_arrive_unless_a_container_changed_them() {
+    let lab = Lab::cluster(&["m1"], &["w1"]);
+    let shop = Shop { lab: &lab, directory: lab.directory().join("files") };
+    let local = |script: &str| assert_eq!(lab.shell("m1", &format!("cd {} && {script}", shop.directory.display())).code, 0, "{script}");
+    let inside = |task: &str, script: &str| lab.run_ok("m1", &["exec", &format!("files-{task}"), "sh", "-c", script]).out;
+    let nodes = || lab.running("m1", "files-wiki").iter().map(|task| task["Node"].to_string()).collect::<BTreeSet<_>>().len();
+    shop.write("compose.yaml", FILES);
+    for name in ["data/a", "data/b", "data/c", "data/media/logo", "tools/key", "large/note", "assets/note", "settings.ini"] {
+        shop.write(name, "1\n");
+    }
+    local("head -c 9M /dev/zero | tee large/blob >assets/blob");
+    local("chmod 640 */key */note && chown 7:8 */key */note && touch -d @1000000000 */key */note");
+    shop.run_ok("deploy");
+    let stat = "stat -c '%a %u:%g %Y'";
+    assert_eq!(inside("static", &format!("{stat} /tools/key /assets/note; wc -c </blob")), "640 7:8 1000000000\n".repeat(2) + "9437184\n");
+    assert_eq!(inside("shop", &format!("{stat} /large/note; echo c | tee /data/b >/data/media/new")), "640 7:8 1000000000\n");
+    assert_eq!((inside("static", "cat /srv/new /srv/logo").as_str(), nodes()), ("c\n1\n", 2));
+
+    // New modification times alone are no change.
+    local("find . -exec touch {} +");
+    let repeated = shop.run_ok("deploy").err;
+    assert!(repeated.contains("no changes") && !repeated.contains("uploading"), "{repeated}");
+
+    local("echo 2 | tee data/a data/b data/media/logo large/note settings.ini && rm data/c");
+    let edited = shop.run_ok("deploy").err;
+    assert!(edited.contains("your change to data/b was not applied") && edited.matches("not applied").count() == 1, "{edited}");
+    assert_eq!(inside("shop", "cat /data/a /data/b /large/note; ls /data"), "2\nc\n2\na\nb\nmedia\n");
+    assert_eq!(shop.run_ok("run -T static cat /srv/new /srv/logo").out, "c\n2\n");
+
+    // A write to a single file survives a crash, and draws the service to the node that has it.
+    assert_eq!(
+        (inside("wiki.1", "cat /etc/settings.ini; chown 7 /etc/settings.ini; echo c >/etc/settings.ini").as_str(), nodes()),
+        ("2\n", 2)
+    );
+    lab.until("the write is known", || lab.run_ok("m1", &["volume", "ls", "--format", "json"]).out.contains("=changed").then_some(()));
+    shop.run_ok("restart wiki");
+    assert_eq!((inside("wiki.2", "cat /etc/settings.ini").as_str(), nodes()), ("c\n", 1));
+
+    shop.write("data/broken", "");
+    let failed = shop.try_run("deploy");
+    assert!(failed.code != 0 && failed.err.contains("the post_start hook `sh` failed: exit code 4: no luck"), "{failed:?}");
+    shop.run_ok("down --volumes");
+    assert_eq!(lab.run_ok("m1", &["volume", "ls", "-q"]).out, "");
 }
 
 /// A stack with two built images: one named after its service, and one with an explicit name.

@@ -1,0 +1,97 @@
+//! Tracks the per-node copies of uploaded files that containers may write to.
+//!
+//! While a copy equals the upload, any node can provide one, so it does not restrict its tasks. Once
+//! a node reports that a container has changed its copy, the copy is data like any other volume.
+
+use std::sync::Arc;
+
+use cluster_state::View;
+use cluster_types::compose::upload::{COPY_CHANGED, COPY_LABEL};
+use cluster_types::{Change, Named, NodeId, Object, ServiceSpec, Task, VolumeMount};
+
+use crate::draft::Draft;
+
+/// Marks the copies that tasks have reported as changed. The mark outlives those tasks.
+pub(crate) fn step(draft: &mut Draft<'_>) {
+    let view = draft.view;
+    let may_have_copies = |id: &_| view.service(*id).is_none_or(|service| copies(&service.spec).next().is_some());
+    for service in draft.services_due().into_iter().filter(may_have_copies) {
+        for volume in view.tasks_of_service(service).flat_map(|task| reported(view, task)) {
+            if !is_changed(volume) && draft.changed_copies.insert(volume.id) {
+                let mut marked = Named::clone(volume);
+                marked.labels.insert(COPY_LABEL.to_owned(), COPY_CHANGED.to_owned());
+                draft.push(Change::Update { object: Object::Named(Arc::new(marked)), expect: volume.meta.version });
+                // A rejected change produces no event, so the service is checked once more.
+                draft.recheck_service(service);
+            }
+        }
+    }
+}
+
+/// Returns the task's own copies that its node has reported as changed.
+fn reported<'v>(view: &'v View, task: &'v Task) -> impl Iterator<Item = &'v Arc<Named>> {
+    let names = task.status.container.as_ref().map_or(&[][..], |container| &container.changed_volumes);
+    let volumes = task.volumes.iter().filter(move |_| !names.is_empty()).filter_map(|id| view.named(*id));
+    volumes.filter(move |volume| volume.labels.contains_key(COPY_LABEL) && names.contains(&volume.name))
+}
+
+fn copies(spec: &ServiceSpec) -> impl Iterator<Item = &VolumeMount> {
+    spec.task.container.volumes().filter(|volume| volume.is_copy())
+}
+
+/// Returns whether a volume is a copy that a container has changed.
+pub(crate) fn is_changed(volume: &Named) -> bool {
+    volume.labels.get(COPY_LABEL).is_some_and(|state| state == COPY_CHANGED)
+}
+
+/// Returns the nodes that have a changed copy with this name.
+pub(crate) fn changed_nodes(draft: &Draft<'_>, name: &str) -> Vec<NodeId> {
+    let changed = draft.view.volumes_named(name).filter(|volume| is_changed(volume) || draft.changed_copies.contains(&volume.id));
+    changed.filter_map(|volume| volume.content.volume()?.node).collect()
+}
+
+/// Returns a volume of the service that has a changed copy, if there is one.
+pub(crate) fn first_changed<'s>(draft: &Draft<'_>, spec: &'s ServiceSpec) -> Option<&'s VolumeMount> {
+    copies(spec).find(|volume| !changed_nodes(draft, &volume.name).is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use cluster_types::compose::upload::COPY_UNCHANGED;
+    use cluster_types::*;
+
+    use super::*;
+    use crate::testbed::{Testbed, spec};
+
+    fn site(replicas: u64) -> ServiceSpec {
+        let labels = [(COPY_LABEL.to_owned(), COPY_UNCHANGED.to_owned())].into();
+        let kind = MountKind::Volume(VolumeMount { name: "app.copy".to_owned(), labels, ..VolumeMount::default() });
+        let mut spec = spec("web", replicas);
+        spec.task.container.mounts = vec![Mount { kind, target: "/app.db".to_owned(), read_only: false }];
+        spec
+    }
+
+    #[test]
+    fn unchanged_copies_let_replicas_spread_and_leave_a_lost_node() {
+        let mut bed = Testbed::new(3);
+        let web = bed.create(1, site(3));
+        bed.settle();
+        assert_eq!(bed.running(web).len(), 3);
+        assert!(bed.wanted(web).iter().all(|task| bed.view().pinning_volume(task).is_none()));
+    }
+
+    #[test]
+    fn a_change_that_is_reported_with_the_exit_keeps_the_next_tasks_on_that_node() {
+        let mut bed = Testbed::new(3);
+        let web = bed.create(1, site(1));
+        bed.settle();
+        let task = bed.wanted(web)[0].clone();
+        let container = ContainerStatus { changed_volumes: vec!["app.copy".to_owned()], ..ContainerStatus::default() };
+        let report = TaskStep::report(task.node.unwrap(), TaskState::Failed, bed.view().time(), "", Some(container));
+        bed.apply(vec![Change::Task(task.id, report)]);
+        bed.update(web, |spec| spec.mode = ServiceMode::Replicated { replicas: 3 });
+        bed.settle();
+        assert!(bed.wanted(web).iter().all(|next| next.node == task.node && bed.view().pinning_volume(next).is_some()));
+        assert_eq!(bed.view().volumes_named("app.copy").filter(|volume| is_changed(volume)).count(), 1);
+    }
+}

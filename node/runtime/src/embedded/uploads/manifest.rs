@@ -1,0 +1,91 @@
+//! The record of what uploads have put into a volume. It is stored beside the volume's data, where
+//! no container can reach it. A file that differs from this record was changed by a container.
+
+use std::collections::BTreeSet;
+use std::ffi::OsString;
+use std::io;
+use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
+use std::path::{Path, PathBuf};
+
+use cluster_archive::inventory::{Inventory, Item};
+use serde::{Deserialize, Serialize};
+
+use crate::record;
+
+const FILE_NAME: &str = "uploads.json";
+/// The number of mounts whose last upload is remembered. Each one-off container is a new one.
+const MAX_USERS: usize = 256;
+
+/// The uploaded state of a volume. All paths are relative to the volume's directory.
+#[derive(Debug, Default)]
+pub(super) struct Manifest {
+    /// The entries as they were last uploaded.
+    pub(super) items: Inventory,
+    /// The paths below which `items` is complete. Other paths were populated without a record.
+    pub(super) recorded: BTreeSet<PathBuf>,
+    /// The paths that containers have mounted.
+    pub(super) mounted: BTreeSet<PathBuf>,
+    /// The digest that each mount last applied, oldest first.
+    applied: Vec<(String, String)>,
+}
+
+/// The stored form. Each character of a path stands for one byte, because JSON strings must be Unicode.
+#[derive(Serialize, Deserialize)]
+struct Stored {
+    items: Vec<(String, Item)>,
+    recorded: Vec<String>,
+    mounted: Vec<String>,
+    applied: Vec<(String, String)>,
+}
+
+impl Manifest {
+    pub(super) fn load(directory: &Path) -> io::Result<Self> {
+        Self::read(&directory.join(FILE_NAME))
+    }
+
+    pub(super) fn read(file: &Path) -> io::Result<Self> {
+        let Some(Stored { items, recorded, mounted, applied }) = record::load(file)? else { return Ok(Self::default()) };
+        let items = items.into_iter().map(|(path, item)| (decode(path), item)).collect();
+        Ok(Self {
+            items,
+            recorded: recorded.into_iter().map(decode).collect(),
+            mounted: mounted.into_iter().map(decode).collect(),
+            applied,
+        })
+    }
+
+    pub(super) fn save(&self, directory: &Path) -> io::Result<()> {
+        let items = self.items.iter().map(|(path, item)| (encode(path), item.clone())).collect();
+        let [recorded, mounted] = [&self.recorded, &self.mounted].map(|paths| paths.iter().map(|path| encode(path)).collect());
+        record::save(&directory.join(FILE_NAME), &Stored { items, recorded, mounted, applied: self.applied.clone() }, true)
+    }
+
+    pub(super) fn is_recorded(&self, path: &Path) -> bool {
+        path.ancestors().any(|ancestor| self.recorded.contains(ancestor))
+    }
+
+    /// Removes and returns the entries at and below `path`.
+    pub(super) fn take(&mut self, path: &Path) -> Inventory {
+        let (inside, outside) = std::mem::take(&mut self.items).into_iter().partition(|(other, _)| other.starts_with(path));
+        self.items = outside;
+        inside
+    }
+
+    pub(super) fn has_applied(&self, user: &str, digest: &str) -> bool {
+        self.applied.iter().any(|applied| (applied.0.as_str(), applied.1.as_str()) == (user, digest))
+    }
+
+    pub(super) fn set_applied(&mut self, user: &str, digest: &str) {
+        self.applied.retain(|(other, _)| other != user);
+        self.applied.push((user.to_owned(), digest.to_owned()));
+        self.applied.drain(..self.applied.len().saturating_sub(MAX_USERS));
+    }
+}
+
+fn encode(path: &Path) -> String {
+    path.as_os_str().as_bytes().iter().copied().map(char::from).collect()
+}
+
+fn decode(text: String) -> PathBuf {
+    OsString::from_vec(text.chars().filter_map(|character| u8::try_from(character).ok()).collect()).into()
+}

@@ -1,0 +1,213 @@
+//! Merges an upload into a volume, file by file. A local edit is applied unless a container has
+//! changed the same file since the previous upload.
+//!
+//! Each file is replaced atomically, and the manifest is saved last. A merge that was interrupted
+//! can therefore be repeated.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use cluster_archive::inventory::{self, Access, Content, Inventory, Item};
+use rustix::fs::{FlockOperation, flock};
+
+use super::DATA;
+use super::manifest::Manifest;
+use super::source::Source;
+use super::tree::Tree;
+use crate::record::private_dir;
+
+/// The name under which an upload is unpacked, beside the volume's data.
+const STAGING: &str = "incoming";
+/// A directory that is created because a mount needs it.
+const IMPLICIT_DIRECTORY: Item = Item { content: Content::Directory, access: Access { mode: 0o755, uid: 0, gid: 0 } };
+
+/// The merge of one upload.
+pub(super) struct Merge<'a> {
+    /// The volume's directory.
+    pub(super) directory: &'a Path,
+    /// The path of the upload within that directory.
+    pub(super) path: PathBuf,
+    /// Identifies the mount. Each mount applies an upload once, so that the restart of a service
+    /// with older files does not undo what another service has applied since.
+    pub(super) user: String,
+    pub(super) digest: &'a str,
+    /// The content, or `None` if the local path does not exist.
+    pub(super) source: Option<Source<'a>>,
+    /// The content that populated the volume, in case the manifest does not know it.
+    pub(super) baseline: Option<Source<'a>>,
+}
+
+/// What to do with one entry of an upload.
+#[derive(Debug, PartialEq, Eq)]
+enum Action {
+    Nothing,
+    SetAccess,
+    /// Puts the uploaded entry in place, with this mode and owner if a container has chosen them.
+    Replace(Option<Access>),
+    Skip,
+}
+
+/// Compares an entry as it was uploaded before, as it is now, and as it is uploaded now.
+fn decide(old: Option<&Item>, current: Option<&Item>, new: &Item) -> Action {
+    let chosen = old.zip(current).filter(|(old, current)| old.access != current.access).map(|(_, current)| current.access);
+    match current {
+        Some(current) if current.content == new.content && old.is_some() && chosen.is_none() => Action::SetAccess,
+        Some(current) if current.content == new.content => Action::Nothing,
+        _ if old.is_some_and(|old| old.content == new.content) => Action::Nothing,
+        _ if current.map(|item| &item.content) != old.map(|item| &item.content) => Action::Skip,
+        Some(Item { content: Content::File(_), .. }) if matches!(new.content, Content::File(_)) => Action::Replace(chosen),
+        Some(_) | None => Action::Replace(None),
+    }
+}
+
+/// Returns whether a container has changed the content of an uploaded file.
+pub(super) fn is_changed(directory: &Path, path: &Path) -> io::Result<bool> {
+    let lock = File::open(directory)?;
+    flock(&lock, FlockOperation::LockShared)?;
+    let (manifest, current) = (Manifest::load(directory)?, inventory::item(directory, path)?);
+    Ok(current.is_some_and(|current| manifest.items.get(path).is_none_or(|uploaded| uploaded.content != current.content)))
+}
+
+impl Merge<'_> {
+    /// Returns the paths within the upload whose edits were skipped.
+    pub(super) fn run(&self) -> io::Result<Vec<PathBuf>> {
+        private_dir(self.directory)?;
+        // The launcher and imports take the same lock.
+        let tree = Tree(File::open(self.directory)?);
+        flock(&tree.0, FlockOperation::LockExclusive)?;
+        let mut manifest = self.load_manifest(&tree)?;
+        if tree.exists(&self.path) && manifest.has_applied(&self.user, self.digest) {
+            return Ok(Vec::new());
+        }
+        let skipped = self.merge(&tree, &mut manifest);
+        self.clear_staging()?;
+        let skipped = skipped?;
+        manifest.mounted.insert(self.path.clone());
+        manifest.set_applied(&self.user, self.digest);
+        tree.sync()?;
+        manifest.save(self.directory)?;
+        Ok(skipped.iter().filter_map(|path| Some(path.strip_prefix(&self.path).ok()?.to_owned())).collect())
+    }
+
+    fn load_manifest(&self, tree: &Tree) -> io::Result<Manifest> {
+        if tree.exists(Path::new(DATA)) {
+            return Manifest::load(self.directory);
+        }
+        let mut manifest = Manifest::default();
+        manifest.recorded.insert(DATA.into());
+        manifest.save(self.directory).map(|()| manifest)
+    }
+
+    fn merge(&self, tree: &Tree, manifest: &mut Manifest) -> io::Result<Vec<PathBuf>> {
+        let exists = tree.exists(&self.path);
+        let mut needed: Vec<&Path> = self.path.ancestors().filter(|path| !path.as_os_str().is_empty()).collect();
+        for path in needed.drain(usize::from(self.source.is_some())..).rev() {
+            if tree.create_directory(path, IMPLICIT_DIRECTORY.access)? {
+                manifest.items.insert(path.to_owned(), IMPLICIT_DIRECTORY);
+            }
+        }
+        if exists && !manifest.is_recorded(&self.path) && !tree.is_empty_directory(&self.path) {
+            // The volume was moved or is older than manifests. Without a baseline, every difference
+            // from the upload counts as the work of a container.
+            let Some(baseline) = self.baseline.as_ref().or(self.source.as_ref()) else { return Ok(Vec::new()) };
+            let items: Vec<_> = self.stage(baseline)?.into_iter().filter(|(path, _)| !manifest.is_recorded(path)).collect();
+            manifest.items.extend(items);
+        }
+        manifest.recorded.insert(self.path.clone());
+        let Some(source) = &self.source else { return Ok(Vec::new()) };
+        let new = self.stage(source)?;
+        tree.sync()?;
+        let old = Some(manifest.take(&self.path)).filter(|_| exists).unwrap_or_default();
+        if self.is_placeholder(&old, &new)? {
+            manifest.items.extend(old);
+            return Ok(Vec::new());
+        }
+        self.remove_deleted(tree, manifest, &old, &new)?;
+        let skipped = self.apply_changed(tree, &old, &new)?;
+        manifest.items.extend(new);
+        Ok(skipped)
+    }
+
+    /// Returns whether the upload is an empty stand-in for a directory of live data, as in a fresh
+    /// checkout with only `.gitkeep`. Removing the files that were never rewritten would corrupt it.
+    fn is_placeholder(&self, old: &Inventory, new: &Inventory) -> io::Result<bool> {
+        let is_hidden = |path: &Path| path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."));
+        if new.iter().any(|(path, item)| item.content != Content::Directory && !is_hidden(path)) {
+            return Ok(false);
+        }
+        for (path, item) in old.iter().filter(|(path, _)| !new.contains_key(*path)) {
+            if inventory::item(self.directory, path)?.is_some_and(|current| current.content != item.content) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Removes what is no longer uploaded, unless a container has changed it or has it mounted.
+    fn remove_deleted(&self, tree: &Tree, manifest: &mut Manifest, old: &Inventory, new: &Inventory) -> io::Result<()> {
+        for (path, item) in old.iter().rev().filter(|(path, _)| !new.contains_key(*path)) {
+            let is_unchanged = inventory::item(self.directory, path)?.is_some_and(|current| current.content == item.content);
+            if is_unchanged && (manifest.mounted.contains(path) || !tree.remove(path, item.content == Content::Directory)?) {
+                manifest.items.insert(path.clone(), item.clone());
+            }
+        }
+        Ok(())
+    }
+
+    fn apply_changed(&self, tree: &Tree, old: &Inventory, new: &Inventory) -> io::Result<Vec<PathBuf>> {
+        // `done` is the last entry that was moved or skipped together with its contents.
+        let (mut skipped, mut done) = (Vec::new(), None);
+        for (path, item) in new.iter().filter(|(path, item)| old.get(*path) != Some(item)) {
+            if done.is_some_and(|done| path.starts_with(done)) {
+                continue;
+            }
+            let current = inventory::item(self.directory, path)?;
+            let is_applied = match decide(old.get(path), current.as_ref(), item) {
+                Action::Nothing => continue,
+                Action::SetAccess => {
+                    tree.set_access(path, item.access)?;
+                    continue;
+                }
+                Action::Replace(access) => self.replace(tree, path, current.as_ref(), item, access)?,
+                Action::Skip => false,
+            };
+            done = Some(path);
+            skipped.extend((!is_applied).then(|| path.clone()));
+        }
+        Ok(skipped)
+    }
+
+    fn replace(&self, tree: &Tree, path: &Path, current: Option<&Item>, new: &Item, access: Option<Access>) -> io::Result<bool> {
+        let staged: PathBuf = self.directory.join(STAGING).iter().chain(path.strip_prefix(&self.path).unwrap_or(path)).collect();
+        if let Some(access) = access {
+            super::source::set_access(&staged, access)?;
+        }
+        // A rename cannot put a directory in the place of a file, or the reverse.
+        let was_directory = current.map(|current| current.content == Content::Directory);
+        if let Some(was_directory) = was_directory.filter(|was| *was != (new.content == Content::Directory))
+            && !tree.remove(path, was_directory)?
+        {
+            return Ok(false);
+        }
+        tree.move_in(&staged, path, current.is_some())
+    }
+
+    /// Unpacks `source`, and returns its entries under the paths that they have in the volume.
+    fn stage(&self, source: &Source<'_>) -> io::Result<Inventory> {
+        let staging = self.directory.join(STAGING);
+        self.clear_staging()?;
+        source.write(&staging)?;
+        let items = inventory::inventory(&staging)?.into_iter();
+        Ok(items.map(|(path, item)| (self.path.iter().chain(&path).collect(), item)).collect())
+    }
+
+    fn clear_staging(&self) -> io::Result<()> {
+        let staging = self.directory.join(STAGING);
+        match fs::symlink_metadata(&staging) {
+            Ok(metadata) if metadata.is_dir() => crate::remove_tree(&staging),
+            Ok(_) => fs::remove_file(&staging),
+            Err(_) => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,152 @@
+//! Tests of merging uploads into a volume that containers write to.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
+use std::path::{Path, PathBuf};
+
+use cluster_archive::inventory::{self, Content};
+use tempfile::TempDir;
+
+use super::manifest::Manifest;
+use super::merge::{Merge, is_changed};
+use super::source::Source;
+
+type Files<'a> = &'a [(&'a str, &'a str)];
+
+struct Volume(TempDir);
+
+fn write(root: &Path, files: Files<'_>) {
+    for (name, text) in files {
+        let path = root.join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, text).unwrap();
+    }
+}
+
+fn local(files: Files<'_>) -> TempDir {
+    let directory = tempfile::tempdir().unwrap();
+    write(directory.path(), files);
+    directory
+}
+
+impl Volume {
+    fn new() -> Self {
+        Self(tempfile::tempdir().unwrap())
+    }
+
+    fn data(&self) -> PathBuf {
+        self.0.path().join("data")
+    }
+
+    fn merge(&self, user: &str, path: &str, source: Option<&Path>, baseline: Option<&Path>) -> Vec<PathBuf> {
+        let digest = source.map(|source| inventory::digest(&inventory::inventory(source).unwrap())).unwrap_or_default();
+        let [source, baseline] = [source, baseline].map(|path| path.map(|path| Source::Layer(path.to_owned())));
+        Merge { directory: self.0.path(), path: path.into(), user: user.to_owned(), digest: &digest, source, baseline }.run().unwrap()
+    }
+
+    fn upload(&self, files: Files<'_>) -> Vec<PathBuf> {
+        self.merge("web", "data", Some(local(files).path()), None)
+    }
+
+    fn files(&self) -> String {
+        let items = inventory::inventory(&self.data()).unwrap().into_iter().filter(|(_, item)| matches!(item.content, Content::File(_)));
+        let describe = |(path, _): (PathBuf, _)| format!("{}={}", path.display(), fs::read_to_string(self.data().join(&path)).unwrap());
+        items.map(describe).collect::<Vec<_>>().join(" ")
+    }
+}
+
+#[test]
+fn edits_arrive_except_where_a_container_has_changed_the_file() {
+    let volume = Volume::new();
+    volume.upload(&[("both", "1"), ("edited", "1"), ("erased", "1"), ("gone/a", "1"), ("kept", "1"), ("turns", "1"), ("written", "1")]);
+    write(&volume.data(), &[("both", "c"), ("kept", "c"), ("own", "c"), ("written", "c")]);
+    fs::remove_file(volume.data().join("erased")).unwrap();
+    let next = [("both", "2"), ("edited", "2"), ("erased", "1"), ("new/a", "2"), ("own", "2"), ("turns/a", "2"), ("written", "1")];
+    assert_eq!(volume.upload(&next), ["both", "own"].map(PathBuf::from));
+    assert_eq!(volume.files(), "both=c edited=2 kept=c new/a=2 own=c turns/a=2 written=c");
+    assert!(!volume.data().join("gone").exists());
+}
+
+#[test]
+fn a_mode_that_a_container_chose_survives_an_edit_and_a_local_mode_arrives() {
+    let (volume, files) = (Volume::new(), local(&[("chosen", "1"), ("local", "1")]));
+    volume.merge("web", "data", Some(files.path()), None);
+    fs::set_permissions(volume.data().join("chosen"), Permissions::from_mode(0o600)).unwrap();
+    fs::set_permissions(files.path().join("local"), Permissions::from_mode(0o751)).unwrap();
+    write(files.path(), &[("chosen", "2")]);
+    volume.merge("web", "data", Some(files.path()), None);
+    assert_eq!(volume.files(), "chosen=2 local=1");
+    assert_eq!(["chosen", "local"].map(|name| fs::metadata(volume.data().join(name)).unwrap().mode() & 0o777), [0o600, 0o751]);
+}
+
+#[test]
+fn a_restart_with_older_files_undoes_nothing_but_a_rollback_does() {
+    let (volume, old, new) = (Volume::new(), local(&[("a", "1")]), local(&[("a", "2")]));
+    for (user, files, expected) in
+        [("web", &old, "a=1"), ("cron", &old, "a=1"), ("web", &new, "a=2"), ("cron", &old, "a=2"), ("web", &old, "a=1")]
+    {
+        volume.merge(user, "data", Some(files.path()), None);
+        assert_eq!(volume.files(), expected);
+    }
+}
+
+#[test]
+fn nested_uploads_can_arrive_in_any_order() {
+    let (volume, files) = (Volume::new(), local(&[("media/img/a", "1"), ("top", "1")]));
+    volume.merge("static", "data/media/img", Some(&files.path().join("media/img")), None);
+    volume.merge("cache", "data/cache", None, None);
+    assert!(volume.merge("shop", "data", Some(files.path()), None).is_empty());
+    assert_eq!(volume.files(), "media/img/a=1 top=1");
+    assert!(volume.data().join("cache").is_dir(), "a mounted directory is not removed");
+}
+
+#[test]
+fn a_volume_without_a_manifest_is_compared_with_its_baseline_or_left_alone() {
+    let (first, next) = (local(&[("a", "1"), ("b", "1"), ("erased", "1")]), local(&[("a", "2"), ("b", "2"), ("erased", "1")]));
+    for (baseline, expected) in [(Some(first.path()), "a=2 b=c"), (None, "a=1 b=c")] {
+        let volume = Volume::new();
+        write(&volume.data(), &[("a", "1"), ("b", "c")]);
+        volume.merge("web", "data", Some(next.path()), baseline);
+        assert_eq!(volume.files(), expected);
+    }
+}
+
+#[test]
+fn an_empty_checkout_removes_nothing_from_live_data() {
+    for (written, expected) in [(&[("log", "c")][..], "log=c table=1"), (&[], ".gitkeep=")] {
+        let volume = Volume::new();
+        volume.upload(&[("log", "1"), ("table", "1")]);
+        write(&volume.data(), written);
+        volume.upload(&[(".gitkeep", "")]);
+        assert_eq!(volume.files(), expected);
+    }
+}
+
+#[test]
+fn a_symlink_that_a_container_planted_is_not_followed() {
+    let (volume, outside) = (Volume::new(), local(&[("a", "1")]));
+    volume.upload(&[("sub/a", "1")]);
+    fs::remove_dir_all(volume.data().join("sub")).unwrap();
+    symlink(outside.path(), volume.data().join("sub")).unwrap();
+    assert_eq!(volume.upload(&[("sub/a", "2"), ("sub/b", "2")]).len(), 2);
+    assert_eq!((fs::read_to_string(outside.path().join("a")).unwrap().as_str(), fs::read_dir(outside.path()).unwrap().count()), ("1", 1));
+}
+
+#[test]
+fn a_single_file_counts_as_changed_only_if_its_content_differs() {
+    let (volume, files, path) = (Volume::new(), local(&[("app.ini", "1")]), Path::new("data/file"));
+    volume.merge("web", "data/file", Some(&files.path().join("app.ini")), None);
+    for (text, expected) in [("1", false), ("c", true)] {
+        write(&volume.data(), &[("file", text)]);
+        assert_eq!(is_changed(volume.0.path(), path).unwrap(), expected);
+    }
+}
+
+#[test]
+fn manifests_of_every_earlier_version_are_loaded() {
+    let paths = cluster_golden::golden_paths("uploads.json");
+    assert!(!paths.is_empty());
+    for manifest in paths.iter().map(|path| Manifest::read(path).unwrap()) {
+        assert!(manifest.is_recorded(Path::new("data/caf\u{e9}")) && manifest.items.contains_key(Path::new("data/caf\u{e9}")));
+    }
+}

@@ -1,0 +1,71 @@
+//! Uploads the local files that are too large for configs, as images in the cluster's registry.
+
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io::{self, BufWriter};
+use std::path::{Path, PathBuf};
+
+use cluster_api::pb;
+use cluster_compose::stack::Stack;
+use cluster_types::compose::upload::IMAGE_PATH;
+use cluster_types::{ServiceSpec, Upload};
+use tempfile::TempDir;
+
+use crate::build::{BuildInput, ImageBuilder};
+use crate::{Client, Failure, ServiceView};
+
+/// The name of the archive in the build context. Unlike `COPY`, `ADD` keeps the owners of its files.
+const ARCHIVE: &str = "files.tar";
+
+/// Stores the large files that the stack's services mount, and pins the services to those images.
+/// Files that a deployed service already has are not sent again. `on_start` receives each path
+/// before it is sent.
+pub async fn upload_images(client: &Client, stack: &mut Stack, on_start: impl Fn(&str)) -> Result<(), Failure> {
+    if stack.upload_images.is_empty() {
+        return Ok(());
+    }
+    let deployed = client.all::<ServiceView>().await?;
+    let uploads = deployed.iter().flat_map(|view| view.spec().task.container.uploads());
+    let mut stored: Vec<Upload> = uploads.map(|(_, upload)| upload.clone()).filter(|upload| upload.image.contains('@')).collect();
+    let options = stack.services.iter_mut().filter_map(|service| service.spec.task.container.compose.as_mut());
+    for upload in options.flat_map(|options| options.uploads.values_mut()) {
+        let Some(path) = stack.upload_images.get(&upload.image) else { continue };
+        if let Some(same) = stored.iter().find(|other| (&other.project, &other.digest) == (&upload.project, &upload.digest)) {
+            upload.image.clone_from(&same.image);
+            continue;
+        }
+        on_start(&upload.source);
+        upload.image = format!("{}@{}", upload.image, store(client, path.into(), &upload.image).await?.digest);
+        stored.push(upload.clone());
+    }
+    Ok(())
+}
+
+async fn store(client: &Client, path: PathBuf, name: &str) -> Result<pb::Image, Failure> {
+    let shown = path.display().to_string();
+    let context = tokio::task::spawn_blocking(move || pack(&path)).await.unwrap_or_else(|error| Err(error.into())).map_err(|error| {
+        Failure::usage(format!("cannot archive {shown}: {error}")).fix("if the temporary directory is full, select another with TMPDIR")
+    })?;
+    let order =
+        pb::BuildOrder { dockerfile: format!("FROM scratch\nADD {ARCHIVE} /\n"), names: vec![name.to_owned()], ..Default::default() };
+    let input = BuildInput { file: context.path().join("Dockerfile"), directory: context.path().to_owned(), order };
+    ImageBuilder::connect(client).await?.build(input, |_| Ok(())).await
+}
+
+/// Creates a build context that holds the archive of `path`.
+fn pack(path: &Path) -> io::Result<TempDir> {
+    let context = tempfile::tempdir()?;
+    let archive = BufWriter::new(File::create(context.path().join(ARCHIVE))?);
+    cluster_archive::pack(path, Path::new(IMAGE_PATH), true, archive).map(|()| context)
+}
+
+/// Returns the local paths whose edits the nodes did not apply for the current tasks of `services`.
+pub(super) async fn skipped_edits(client: &Client, services: impl Iterator<Item = &ServiceSpec>) -> Result<BTreeSet<String>, Failure> {
+    let mut paths = BTreeSet::new();
+    for spec in services.filter(|spec| spec.task.container.uploads().next().is_some()) {
+        let service = client.one::<ServiceView>(&spec.name).await?;
+        let tasks = client.tasks_of(&service).await?.into_iter().filter(|view| view.task.spec_version == service.service.spec_version);
+        paths.extend(tasks.filter_map(|view| view.task.status.container).flat_map(|container| container.skipped_edits));
+    }
+    Ok(paths)
+}
