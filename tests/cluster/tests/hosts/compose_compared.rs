@@ -50,7 +50,6 @@ fn run_scenario(lab: &Lab, host: &str, side: &str) -> CommandOutput {
 fn a_compose_project_behaves_as_under_docker() {
     let allowed = parse_allowed(&fs::read_to_string(source("allowed.txt")).expect("the list of differences"));
     assert!(allowed.len() <= MAX_ALLOWED, "allowed.txt lists {} differences, more than {MAX_ALLOWED}", allowed.len());
-    let unresolved = parse_allowed(&fs::read_to_string(source("unresolved.txt")).expect("the list of unresolved differences"));
     let lab = boot();
     let (docker, ours) = std::thread::scope(|scope| {
         let docker = scope.spawn(|| run_scenario(&lab, "d1", "docker"));
@@ -62,7 +61,7 @@ fn a_compose_project_behaves_as_under_docker() {
     assert!(docker.code == 0 && !command_failed, "the scenario failed under Docker:\n{}", docker.err);
 
     let differences = compare(&parse_facts(&docker.out), &parse_facts(&ours.out));
-    let patterns = || allowed.iter().chain(&unresolved).flatten();
+    let patterns = || allowed.iter().flatten();
     let unexplained: Vec<&Difference> = differences.iter().filter(|found| !patterns().any(|pattern| found.matches(pattern))).collect();
     let obsolete: Vec<&Difference> = patterns().filter(|pattern| !differences.iter().any(|found| found.matches(pattern))).collect();
     assert!(

@@ -44,7 +44,7 @@ services:
     ipc: shareable
     networks:
       back: {aliases: [old_cache, db.internal.test]}
-    healthcheck: {test: [CMD, /probe/once.sh, check, health], interval: 500ms, timeout: 10s, retries: 2, start_period: 2m}
+    healthcheck: {test: [CMD, /probe/once.sh, check, health], interval: 500ms, timeout: 1m, retries: 2, start_period: 2m}
 
   Api.v2:
     extends: *probe
