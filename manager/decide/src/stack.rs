@@ -115,8 +115,9 @@ pub fn plan(view: &View, desired: &StackSpec, author: &Author, seed: u128) -> Re
         draft.network(spec);
     }
     // Remove services first, because new services may need their ports and names.
-    for service in view.services().filter(|service| !desired.keeps_others && belongs_to(service, &desired.name)) {
-        if desired.services.iter().all(|wanted| wanted.spec.name != service.spec.name) {
+    for service in view.services().filter(|service| belongs_to(service, &desired.name)) {
+        let wanted = desired.services.iter().find(|wanted| wanted.spec.name == service.spec.name);
+        if wanted.map_or(!desired.keeps_others, |wanted| is_recreated(&service.spec, &wanted.spec)) {
             let remove = Change::Remove { key: ObjectKey::Service(service.id), expect: None };
             draft.push(remove, service.spec.name.clone(), StepAction::Remove);
         }
@@ -137,6 +138,12 @@ pub fn plan(view: &View, desired: &StackSpec, author: &Author, seed: u128) -> Re
     draft.plan.changes_marks = !marks.is_empty();
     draft.plan.changes.extend(marks);
     Ok(draft.plan)
+}
+
+/// Returns whether a service becomes a job or stops being one, which no update can do. In a Compose
+/// file, a change to `restart` or `depends_on` is enough for that.
+fn is_recreated(old: &ServiceSpec, new: &ServiceSpec) -> bool {
+    new.compose().is_some() && old.mode.is_job() != new.mode.is_job() && old.mode.is_global() == new.mode.is_global()
 }
 
 /// Returns the state as it will be after the named secrets and configs are written, and the steps

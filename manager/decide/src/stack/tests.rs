@@ -191,3 +191,17 @@ fn manual_scaling_persists_until_the_files_change_the_replica_count() {
     deploy(&mut state, &asks(3));
     assert_eq!(state.view().service_by_name("shop-app").unwrap().spec.mode, ServiceMode::Replicated { replicas: 3 });
 }
+
+#[test]
+fn a_compose_service_that_becomes_a_job_is_created_again_in_the_same_entry() {
+    let (mut state, mut desired) = (cluster(), stack_spec(&["seed"]));
+    desired.services[0].spec.task.container.compose = Some(Box::default());
+    deploy(&mut state, &desired);
+    desired.keeps_others = true;
+    for mode in [ServiceMode::ReplicatedJob { max_concurrent: 1, total: 1 }, ServiceMode::Replicated { replicas: 1 }] {
+        desired.services[0].spec.mode = mode;
+        assert_eq!(summary(&deploy(&mut state, &desired)), ["-service shop-seed", "+service shop-seed"]);
+    }
+    desired.services[0].spec.mode = ServiceMode::Global;
+    assert!(plan(&state.view(), &desired, &Author::default(), 1).is_err());
+}
