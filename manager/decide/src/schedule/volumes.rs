@@ -11,13 +11,13 @@ use std::sync::Arc;
 
 use cluster_types::volume::is_node_local;
 use cluster_types::{
-    Author, Change, DesiredState, IdStream, Meta, Named, NamedContent, NamedId, NamedStep, NodeId, NodeLossPolicy, NodeState, Object,
+    Author, Change, DesiredState, IdStream, Meta, Named, NamedContent, NamedId, NamedStep, Node, NodeId, NodeLossPolicy, NodeState, Object,
     ServiceMode, ServiceSpec, Task, TaskStep, Volume, VolumeMount, bug,
 };
 
 use crate::draft::Draft;
 use crate::template::TemplateContext;
-use crate::{enforce, file_copies, stop_timeout};
+use crate::{constraint, enforce, file_copies, stop_timeout};
 
 /// The volumes that this pass has created or placed, by name and ID.
 pub(super) type PlacedVolumes = BTreeMap<(String, NamedId), Volume>;
@@ -83,15 +83,7 @@ impl TaskVolumes<'_> {
         let is_own = self.spec.mode.is_global() && found.iter().all(|(_, volume)| volume.each_node);
         if found.iter().all(|(_, volume)| volume.node.is_none()) {
             let options = found.first().map_or(&mount.options, |(_, volume)| &volume.options);
-            let nodes = if is_node_local(options) { self.standalone_nodes(name) } else { Vec::new() };
-            let place = nodes.iter().map(hostname).collect::<Vec<_>>().join(" and ");
-            return (!nodes.is_empty()).then(|| VolumeAffinity {
-                volume: name.to_owned(),
-                nodes,
-                place,
-                returns: false,
-                is_standalone: true,
-            });
+            return is_node_local(options).then(|| self.standalone_affinity(name).or_else(|| self.common_affinity(mount)))?;
         }
         if is_own || found.iter().any(is_free) || bug!(VolumeMoves) {
             return None;
@@ -102,13 +94,31 @@ impl TaskVolumes<'_> {
         Some(VolumeAffinity { volume: name.to_owned(), nodes, place: names.join(" and "), returns, is_standalone: false })
     }
 
-    /// Returns the nodes whose standalone containers have a volume with this name. A global service
-    /// is not restricted to them, because it has a separate volume on each node.
-    fn standalone_nodes(&self, name: &str) -> Vec<NodeId> {
-        if self.spec.mode.is_global() {
-            return Vec::new();
+    /// Restricts a task to the nodes whose standalone containers have a volume with this name. A
+    /// global service is not restricted, because it has a separate volume on each node.
+    fn standalone_affinity(&self, name: &str) -> Option<VolumeAffinity> {
+        let nodes =
+            self.draft.view.nodes().filter(|node| !self.spec.mode.is_global() && node.description.standalone.volumes.contains(name));
+        let nodes: Vec<NodeId> = nodes.map(|node| node.id).collect();
+        let place = nodes.iter().map(|node| self.hostname(node)).collect::<Vec<_>>().join(" and ");
+        (!nodes.is_empty()).then(|| VolumeAffinity { volume: name.to_owned(), nodes, place, returns: false, is_standalone: true })
+    }
+
+    /// Restricts the first user of a Compose volume to the nodes that its other users can run on.
+    /// They would otherwise never reach the volume.
+    fn common_affinity(&self, mount: &VolumeMount) -> Option<VolumeAffinity> {
+        if self.spec.compose().is_none() || self.spec.mode.is_global() || mount.is_anonymous() {
+            return None;
         }
-        self.draft.view.nodes().filter(|node| node.description.standalone.volumes.contains(name)).map(|node| node.id).collect()
+        let is_constrained = |spec: &ServiceSpec| spec.name != self.spec.name && !spec.task.placement.constraints.is_empty();
+        let uses = |spec: &ServiceSpec| spec.task.container.volumes().any(|other| other.name == mount.name);
+        let users: Vec<&ServiceSpec> =
+            self.draft.view.services().map(|service| &*service.spec).filter(|spec| is_constrained(spec) && uses(spec)).collect();
+        let place = format!("a node that {} can run on", users.first()?.name);
+        let suits =
+            |node: &&Arc<Node>| users.iter().copied().chain([self.spec]).all(|spec| constraint::is_eligible(node, &spec.task.placement));
+        let nodes: Vec<NodeId> = self.draft.nodes().filter(suits).map(|node| node.id).collect();
+        (!nodes.is_empty()).then(|| VolumeAffinity { volume: self.name(mount), nodes, place, returns: false, is_standalone: false })
     }
 
     /// Returns the reason if the task must wait for a stopping task that may still write to one of

@@ -53,7 +53,7 @@ impl Placement {
 
     /// Returns whether two services are sure to find a node in common.
     fn can_meet(&self, other: &Self) -> bool {
-        self == other || !self.is_global && !other.is_global && other.constraints.is_empty()
+        self == other || !self.is_global && !other.is_global && (self.constraints.is_empty() || other.constraints.is_empty())
     }
 }
 

@@ -66,6 +66,20 @@ fn each_replica_returns_to_the_node_with_its_volume() {
     assert_eq!(nodes_by_slot(&bed, db), first);
 }
 
+#[test]
+fn a_new_compose_volume_goes_to_a_node_that_all_its_services_can_use() {
+    for node in 1..=3 {
+        let (mut bed, mut backup, mut db) =
+            (Testbed::new(3), ServiceSpec { name: "backup".to_owned(), ..with("data", 1) }, with("data", 0));
+        backup.task.container.compose = Some(Box::default());
+        db.task.placement.constraints = vec![format!("node.id=={}", node_id(node)).parse().unwrap()];
+        bed.create(1, db);
+        bed.create(2, backup);
+        bed.settle();
+        assert_eq!(volumes(&bed)["data"], Some(node_id(node)));
+    }
+}
+
 /// Covers a database that is recreated while the old one is still stopping, and one whose drain is
 /// canceled.
 #[test]
