@@ -49,6 +49,13 @@ pub enum DeployEvent<'a> {
     EditSkipped(&'a str),
     /// The named volume was kept, with its data, although its stack was removed.
     VolumeKept(&'a str),
+    /// A volume's data was kept, because the cluster never deletes what a plugin stores.
+    PluginDataKept {
+        /// The volume's name.
+        volume: &'a str,
+        /// The plugin's name.
+        plugin: &'a str,
+    },
     /// An object that is no longer part of the stack was removed.
     Removed {
         /// The kind of object.

@@ -161,6 +161,7 @@ pub(crate) fn show(event: DeployEvent<'_>) {
         DeployEvent::EditSkipped(path) => format!("warning: your change to {path} was not applied, because a container has changed it too"),
         DeployEvent::Removed { noun, name } => format!("removed {noun} {name}"),
         DeployEvent::Kept { noun, name, users } => format!("kept {noun} {name}: it is used by {}", users.join(", ")),
+        DeployEvent::PluginDataKept { volume, plugin } => format!("kept the data of volume {volume}, which the plugin {plugin} stores"),
         DeployEvent::VolumeKept(name) => format!("kept volume {name}; to delete its data: cluster volume rm {name}"),
     });
 }

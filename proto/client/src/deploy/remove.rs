@@ -3,6 +3,7 @@
 use cluster_api::pb;
 use cluster_compose::stack::Stack;
 use cluster_types::stack_of;
+use cluster_types::volume::plugin;
 
 use super::prune::{leftovers, prune, retry_while_in_use};
 use super::stop_order::remove_dependents;
@@ -40,10 +41,12 @@ pub async fn remove_volumes(client: &Client, stack: &str, with_data: bool, obser
     for view in &volumes {
         if with_data {
             retry_while_in_use(|| remove_volume(client, view)).await?;
-            observer(DeployEvent::Removed { noun: "volume", name: view.name() });
-        } else {
-            observer(DeployEvent::VolumeKept(view.name()));
         }
+        observer(match plugin(&view.volume.options) {
+            Some(plugin) => DeployEvent::PluginDataKept { volume: view.name(), plugin },
+            None if with_data => DeployEvent::Removed { noun: "volume", name: view.name() },
+            None => DeployEvent::VolumeKept(view.name()),
+        });
     }
     Ok(())
 }
