@@ -83,6 +83,8 @@ fn a_restarted_manager_stays_locked_until_it_is_unlocked() {
 }
 
 fn killed_and_unlocked(lab: &mut Lab, key: &str) {
+    // A locked node sends no heartbeats, and on a busy machine the commands below can outlast the default.
+    lab.run_ok("m1", &["update", "--node-timeout", "2m"]);
     let before = containers(lab, "m1", "web");
     assert_eq!(before.len(), 3);
     restart(lab, "m2");
