@@ -34,6 +34,9 @@ pub(crate) const MAX_NAME_BYTES: usize = 1_024;
 /// The maximum number of addresses in one entry of `extra_hosts`.
 pub(crate) const MAX_HOST_ADDRESSES: usize = 1_000;
 
+/// The maximum number of different local paths that a project mounts.
+pub(crate) const MAX_LOCAL_PATHS: usize = 1_000;
+
 /// The maximum number of errors, and of warnings, that are reported.
 pub(crate) const MAX_DIAGNOSTICS: usize = 200;
 /// The maximum number of characters in a message or a hint.

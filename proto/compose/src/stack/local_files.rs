@@ -14,6 +14,7 @@ use cluster_types::{FileKind, FileMount, Mount, MountKind, MountOptions, STACK_L
 
 use super::local_paths::{is_local, within};
 use super::{Converter, LocalTree, MAX_UPLOAD_BYTES, StackFile};
+use crate::limits::MAX_LOCAL_PATHS;
 use crate::model::{self, Service};
 use crate::path::{file_name, relative};
 
@@ -30,7 +31,10 @@ pub(super) struct ConvertedMounts {
 
 impl Converter<'_> {
     pub(super) fn upload_bind_mount(&mut self, path: &str, key: &str, mount: &model::Mount, converted: &mut ConvertedMounts) {
-        let Some(local) = self.paths.get(&mount.source) else { return };
+        let Some(local) = self.paths.get(&mount.source) else {
+            let what = format!("the project mounts more than {MAX_LOCAL_PATHS} local paths");
+            return self.error(path, what, "mount the directories that contain them instead");
+        };
         let source = relative(&self.loaded.directory, &mount.source);
         let tree = match &local.tree {
             Ok(None) if !creates_source(mount) => {
@@ -48,7 +52,10 @@ impl Converter<'_> {
             storage: local.storage.clone(),
             ..Upload::default()
         };
-        self.check_unique_name(path, &mount.source, &upload);
+        if let Some(other) = &local.namesake {
+            let what = format!("{} and {other} would both be stored as {}", upload.source, object_name(&upload.project, other, ""));
+            self.error(path, what, "rename one of them");
+        }
         self.explain_upload(path, mount, &upload);
         if !upload.is_file {
             converted.mounts.push(directory_mount(&upload, &mount.target));
@@ -111,17 +118,6 @@ impl Converter<'_> {
             self.stack.values.push(StackFile { kind: FileKind::Config, name, labels, is_template: false, data });
         }
         mount
-    }
-
-    /// Reports two paths that would share their configs and volumes, such as `a/b` and `a_b`.
-    fn check_unique_name(&mut self, path: &str, absolute: &str, upload: &Upload) {
-        let name = |source: &str| object_name(&upload.project, source, "");
-        let earlier = self.paths.iter().filter(|(other, local)| other.as_str() < absolute && local.is_file() == upload.is_file);
-        let mut others = earlier.map(|(other, _)| relative(&self.loaded.directory, other));
-        if let Some(other) = others.find(|other| name(other) == name(&upload.source)) {
-            let what = format!("{} and {other} would both be stored as {} in the cluster", upload.source, name(&other));
-            self.error(path, what, "rename one of them");
-        }
     }
 
     /// Tells the user where the files end up, because that differs from a single host.

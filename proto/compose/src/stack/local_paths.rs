@@ -1,12 +1,14 @@
 //! Decides how each local path that the project mounts is stored. With Docker, all mounts of a path
 //! and of the paths around it show the same files, so the decision considers all services.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use cluster_types::UploadStorage;
+use cluster_types::compose::upload::object_name;
 
 use super::{LocalFiles, LocalTree, docker};
+use crate::limits::MAX_LOCAL_PATHS;
 use crate::model::{Mount, Project, Service};
 use crate::path::relative;
 
@@ -19,11 +21,13 @@ pub(super) struct LocalPath {
     pub(super) tree: Result<Option<LocalTree>, String>,
     pub(super) storage: UploadStorage,
     /// The services that mount it writable.
-    writers: Vec<Placement>,
+    writers: BTreeSet<Placement>,
+    /// Another path that would share its configs and volumes, as `a/b` does with `a_b`.
+    pub(super) namesake: Option<String>,
 }
 
 /// What restricts the nodes of a service.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Placement {
     is_global: bool,
     constraints: Vec<String>,
@@ -67,7 +71,8 @@ pub(super) fn within<'a>(outer: &str, inner: &'a str) -> Option<&'a str> {
     Path::new(inner).strip_prefix(outer).ok()?.to_str().filter(|rest| !rest.is_empty())
 }
 
-/// Reads each local path once, and decides where it is stored. `directory` is the project's.
+/// Reads each local path once, and decides where it is stored. `directory` is the project's. Paths
+/// beyond the limit are left out.
 pub(super) fn read(project: &Project, directory: &str, files: &dyn LocalFiles) -> LocalPaths {
     let mut users: BTreeMap<&String, Users<'_>> = BTreeMap::new();
     for (key, service) in &project.services {
@@ -75,9 +80,9 @@ pub(super) fn read(project: &Project, directory: &str, files: &dyn LocalFiles) -
             users.entry(&mount.source).or_default().push((key, service, mount));
         }
     }
-    let mut paths = LocalPaths::new();
+    let (mut paths, mut names) = (LocalPaths::new(), BTreeMap::new());
     // A directory sorts before the paths inside it, and the outermost one comes first.
-    for (source, users) in users {
+    for (source, users) in users.into_iter().take(MAX_LOCAL_PATHS) {
         let tree = files.read_tree(source);
         let is_home =
             |path: &LocalPath| path.storage == UploadStorage::Shared && users.iter().all(|(_, service, _)| path.can_share_with(service));
@@ -87,7 +92,9 @@ pub(super) fn read(project: &Project, directory: &str, files: &dyn LocalFiles) -
             None => own_storage(tree.as_ref().ok().and_then(Option::as_ref), &users),
         };
         let writers = users.iter().filter(|(.., mount)| !mount.read_only).map(|(_, service, _)| Placement::of(service)).collect();
-        paths.insert(source.clone(), LocalPath { tree, storage, writers });
+        let (path, name) = (LocalPath { tree, storage, writers, namesake: None }, relative(directory, source));
+        let namesake = names.insert((object_name(&project.name, &name, ""), path.is_file()), name);
+        paths.insert(source.clone(), LocalPath { namesake, ..path });
     }
     paths
 }

@@ -136,3 +136,10 @@ fn build_only_secrets_are_not_created_as_cluster_secrets() {
     let problems = stack(&loaded, &Host).unwrap_err().to_string();
     assert!(problems.contains("the secret token cannot be used in a build") && problems.contains("file not found"), "{problems}");
 }
+
+#[test]
+fn the_number_of_local_paths_is_limited() {
+    let mounts: Vec<String> = (0..1_001).map(|number| format!("./{number}:/x")).collect();
+    let problems = shop(&mounts.iter().map(String::as_str).collect::<Vec<_>>()).unwrap_err().0;
+    assert!(problems.len() == 1 && problems[0].what.contains("more than 1000 local paths"), "{problems:?}");
+}
