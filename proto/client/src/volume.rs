@@ -131,6 +131,12 @@ impl VolumeView {
         if self.volume.each_node { format!("{}@{}", self.named.name, self.node_hostname) } else { self.named.name.clone() }
     }
 
+    /// Returns the name of the volume's plugin, or `local`.
+    #[must_use]
+    pub fn driver(&self) -> &str {
+        cluster_types::volume::plugin(&self.volume.options).unwrap_or("local")
+    }
+
     /// Renders Docker's JSON object, with extra keys for the node, tasks and services.
     #[must_use]
     pub fn inspect(&self) -> Value {
@@ -139,7 +145,7 @@ impl VolumeView {
         json!({
             "ID": self.named.id.to_string(),
             "Name": self.named.name,
-            "Driver": cluster_types::volume::plugin(&self.volume.options).unwrap_or("local"),
+            "Driver": self.driver(),
             "CreatedAt": rfc3339(self.named.meta.created),
             "Labels": self.named.labels,
             "Options": self.volume.options,

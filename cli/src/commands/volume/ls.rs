@@ -35,7 +35,7 @@ fn matches(view: &VolumeView, key: &str, value: &str) -> bool {
     match key {
         // Only its node knows whether a standalone volume is in use.
         "dangling" => (view.users.is_empty() && !view.is_standalone) == matches!(value, "true" | "1"),
-        "driver" => value == "local",
+        "driver" => value == view.driver(),
         "id" => !view.is_standalone && view.named.id.to_string().starts_with(value),
         "label" => has_label(&view.named.labels, value),
         "name" => view.named.name.contains(value),

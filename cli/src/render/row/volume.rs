@@ -33,7 +33,7 @@ impl Row for VolumeView {
         json!({
             "ID": if self.is_standalone { String::new() } else { self.named.id.to_string() },
             "Name": self.named.name,
-            "Driver": cluster_types::volume::plugin(&self.volume.options).unwrap_or("local"),
+            "Driver": self.driver(),
             "Scope": if self.volume.each_node || self.is_standalone { "local" } else { "global" },
             "Labels": self.named.labels.iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(","),
             "CreatedAt": if self.is_standalone { String::new() } else { rfc3339(self.named.meta.created) },
