@@ -24,13 +24,17 @@ pub(super) async fn start(shared: &Arc<Shared>, task: TaskId, values: &[Payload]
         ContainerPhase::Absent | ContainerPhase::Running | ContainerPhase::Exited => return Ok(()),
     }
     inherit::volumes(shared, &container).await?;
-    let volumes = async { uploads::merge_all(&container, values).await.and(volume_plugins::mount_all(&container).await) };
-    if let Err(reason) = volumes.await {
+    if let Err(reason) = prepare_volumes(&container, values).await {
         record_start_failure(shared, &container, &reason).await;
         return Err(RuntimeError::Failed(reason));
     }
     let (contents, sizes) = versioned_files::pack(values).map_err(failed("pass the secrets and configs to the container"))?;
     launch(shared, &container, ShimOperation::Start(sizes), &contents).await
+}
+
+async fn prepare_volumes(container: &Arc<Container>, values: &[Payload]) -> Result<(), String> {
+    uploads::merge_all(container, values).await?;
+    volume_plugins::mount_all(container).await
 }
 
 /// Sends the start request for a prepared container to the shim and handles the reply.
