@@ -257,6 +257,12 @@ services:
     command: ["sleep", "10000"]
     network_mode: service:tunnel
     deploy: {replicas: 2}
+  debug:
+    image: web
+    command: ["sleep", "10000"]
+    pid: service:tunnel
+    ipc: service:tunnel
+    deploy: {replicas: 2}
   user: {image: web, networks: [back]}
 networks: {back: {ipam: {config: [{subnet: 10.99.0.0/24}]}}}
 "#;
@@ -272,21 +278,20 @@ fn a_container_shares_the_network_of_another_and_is_replaced_with_it() {
         for slot in ["1", "2"] {
             let [own, other] = ["app", "tunnel"].map(|service| inside(&format!("net-{service}.{slot}"), "ip -4 -o addr show dev eth0"));
             assert!(own.contains("10.99.0.") && own == other, "{own}{other}");
+            let namespaces = "readlink /proc/self/ns/pid; readlink /proc/self/ns/ipc; stat -c %d /dev/shm";
+            assert_eq!(inside(&format!("net-debug.{slot}"), namespaces), inside(&format!("net-tunnel.{slot}"), namespaces));
             assert!(!inside(&format!("net-app.{slot}"), "wget -qO- http://127.0.0.1/ && grep 10.99.0 /etc/hosts").is_empty());
         }
     };
     together();
     assert!(!inside("net-user", "wget -qO- http://10.99.0.5/").is_empty(), "the service responds at its requested address");
 
-    // When the tunnel's containers are replaced, the other service follows them.
-    let before = shop.containers("net-app");
+    // When the tunnel's containers are replaced, the other services follow them.
+    let before = [shop.containers("net-app"), shop.containers("net-debug")].concat();
     lab.run_ok("m1", &["service", "update", "--force", "net-tunnel"]);
-    lab.until("both tasks are replaced", || {
-        (lab.running("m1", "net-app").len() == 2 && shop.containers("net-app") != before).then_some(())
-    });
-    lab.until("both services are running", || {
-        let tasks = ["net-app", "net-tunnel"].map(|service| lab.running("m1", service).len());
-        (tasks == [2, 2]).then_some(())
+    lab.until("all followers are replaced and running", || {
+        let after = [shop.containers("net-app"), shop.containers("net-debug")].concat();
+        (after.len() == 4 && after.iter().all(|id| !before.contains(id)) && lab.running("m1", "net-tunnel").len() == 2).then_some(())
     });
     together();
     let again = shop.run_ok("deploy").err;
