@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio_stream::wrappers::ReceiverStream;
 
-use crate::{Client, Connection, Failure};
+use crate::{Connection, Failure};
 use builder::BuildService;
 pub use builder::ImageBuilder;
 pub use cluster_dockerfile::limits::MAX_FILE_BYTES;
@@ -37,16 +37,6 @@ pub struct BuildInput {
     pub file: PathBuf,
     /// The request, without the contents of these files.
     pub order: pb::BuildOrder,
-}
-
-/// Builds an image on another node, then publishes it in the cluster under the requested names.
-pub async fn build_on_node(
-    client: &Client,
-    node: &str,
-    input: BuildInput,
-    on_event: impl FnMut(&pb::BuildImageResponse) -> Result<(), Failure>,
-) -> Result<pb::Image, Failure> {
-    ImageBuilder::connect_to(client, node).await?.build(input, on_event).await
 }
 
 /// Runs a build on a daemon and uploads the context when the daemon requests it. An error from

@@ -111,8 +111,8 @@ async fn a_build_for_a_token_needs_a_node_that_supports_it() {
     let old = cluster_types::NodeDescription { format: FormatVersion::SERVERS, ..description("old") };
     bed.join_as(&bed.token(cluster_types::Role::Worker).await, old).await.unwrap();
     let text = token(&bed, "ci", pb::Access::Deploy, None).await.unwrap();
-    let errand = pb::Errand { reference: "old".into(), what: Some(What::Build(pb::Build {})) };
-    let request = tokio_stream::once(pb::ToNode { item: Some(pb::to_node::Item::Errand(errand)) });
+    let build = pb::Errand { reference: "old".into(), what: Some(What::Build(pb::Build {})) };
+    let request = tokio_stream::once(pb::ToNode { item: Some(pb::to_node::Item::Errand(build)) });
     let refusal = control(&bed, &text).relay(request_with_token(&text, request)).await.unwrap_err();
     assert!(refusal.message().contains("older version of cluster, which cannot build"), "{refusal}");
 }

@@ -67,13 +67,6 @@ fn unlink(path: &Path) -> io::Result<()> {
     std::fs::remove_file(path).or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }
 
-impl ContainerConfig {
-    /// Returns whether names and addresses follow Docker instead of Swarm.
-    pub(super) fn behaves_like_docker(&self) -> bool {
-        self.spec.container.compose.is_some() || self.standalone.is_some()
-    }
-}
-
 /// The default entries of `/etc/hosts`, the same as Docker's.
 const LOCAL_HOSTS: &str = "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\nfe00::0\tip6-localnet\nff00::0\tip6-mcastprefix\n\
                            ff02::1\tip6-allnodes\nff02::2\tip6-allrouters\n";
@@ -95,7 +88,7 @@ fn hosts(mut text: String, config: &ContainerConfig, hostname: &str, host: Optio
     let whole = config.spec.container.domain.as_ref().map(|domain| format!("{hostname}.{domain} ")).unwrap_or_default();
     // Programs such as Erlang look up the first label. In other services, that label is the name of
     // the service, as in `web.3`.
-    let label = hostname.split_once('.').filter(|_| config.behaves_like_docker()).map(|(label, _)| format!(" {label}")).unwrap_or_default();
+    let label = hostname.split_once('.').filter(|_| config.follows_docker()).map(|(label, _)| format!(" {label}")).unwrap_or_default();
     for has in &config.addresses {
         let _ = writeln!(text, "{}\t{whole}{hostname}{label}", has.address);
     }

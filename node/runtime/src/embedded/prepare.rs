@@ -64,7 +64,7 @@ fn parent_process(shared: &Shared, config: &ContainerConfig) -> Result<Option<Pr
 /// Returns the network parent of a sidecar that also shares its host name, hosts file and
 /// resolv.conf.
 fn name_parent(shared: &Shared, config: &ContainerConfig) -> Option<Arc<Container>> {
-    shared.map().get(&config.beside.filter(|_| config.behaves_like_docker() && config.spec.sidecar_of().is_some())?).cloned()
+    shared.map().get(&config.beside.filter(|_| config.follows_docker() && config.spec.sidecar_of().is_some())?).cloned()
 }
 
 /// Gives a sidecar its parent's host name and domain, unless it has its own.
@@ -155,7 +155,7 @@ fn attach_options(config: &ContainerConfig) -> AttachOptions {
         // Validation ensures that the servers are IP addresses.
         name_servers: container.dns.iter().filter_map(|server| server.parse().ok()).collect(),
         links: container.compose.as_ref().map(|options| options.links.clone()).unwrap_or_default(),
-        imitates_bridge: config.behaves_like_docker(),
+        imitates_bridge: config.follows_docker(),
     }
 }
 

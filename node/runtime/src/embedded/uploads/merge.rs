@@ -183,7 +183,7 @@ impl Merge<'_> {
         if let Some(access) = access {
             super::source::set_access(&staged, access)?;
         }
-        // A rename cannot put a directory in the place of a file, or the reverse.
+        // A rename cannot replace a file with a directory, or a directory with a file.
         let was_directory = current.map(|current| current.content == Content::Directory);
         if let Some(was_directory) = was_directory.filter(|was| *was != (new.content == Content::Directory))
             && !tree.remove(path, was_directory)?
