@@ -23,6 +23,8 @@ impl Ls {
         let client = &client.allow_stale();
         let filters = self.list.filters(FILTERS)?;
         let mut volumes = VolumeView::all_with_standalone(client).await?;
+        // Scripts pass the output of `--quiet` to `volume rm`, which refuses standalone volumes.
+        volumes.retain(|view| !(self.list.quiet && view.is_standalone));
         volumes.retain(|view| filters.iter().all(|(key, values)| values.iter().any(|value| matches(view, key, value))));
         let warnings = VolumeView::fetch_sizes(client, &mut volumes).await?;
         self.list.show(&volumes)?;
