@@ -7,9 +7,9 @@ use clap::{ArgMatches, CommandFactory as _, FromArgMatches as _, Parser, Subcomm
 use cluster_client::{Failure, Host};
 
 use crate::commands::{
-    attach, backup, certificate, commit, completions, config, context, cp, doctor, events, exec, host, image, init, join, join_token,
-    leave, login, logout, logs, network, node, port_forward, ps, rebalance, recover, registry, restart, rollout, route, run, secret,
-    service, stack, stats, status, system, token, top, uninstall, unlock, unlock_key, update, upgrade, volume, why,
+    attach, backup, backup_target, certificate, commit, completions, config, context, cp, doctor, events, exec, host, image, init, join,
+    join_token, leave, login, logout, logs, network, node, port_forward, ps, rebalance, recover, registry, restart, rollout, route, run,
+    secret, service, stack, stats, status, system, token, top, uninstall, unlock, unlock_key, update, upgrade, volume, why,
 };
 use crate::project::with_full_names;
 use crate::target::{TargetSelection, env_var};
@@ -185,6 +185,9 @@ pub(crate) enum Command {
     /// Manage volumes
     #[command(subcommand)]
     Volume(volume::Volume),
+    /// Manage the buckets and hosts that store backups
+    #[command(subcommand)]
+    BackupTarget(backup_target::BackupTarget),
     /// Manage access tokens for remote users and automation
     #[command(subcommand)]
     Token(token::Token),

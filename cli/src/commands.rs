@@ -3,6 +3,7 @@
 
 pub(crate) mod attach;
 pub(crate) mod backup;
+pub(crate) mod backup_target;
 pub(crate) mod batch;
 pub(crate) mod certificate;
 pub(crate) mod commit;

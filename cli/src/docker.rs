@@ -40,7 +40,6 @@ const COMMANDS: &[(&str, Equivalent)] = &[
     ("compose cp", Renamed("cp")),
     ("compose config", Renamed("config")),
     ("compose", Unsupported("for Compose files, use cluster deploy, plan and down")),
-    ("volume update", Unsupported("a volume's options cannot be changed after it is created")),
     ("plugin", PLUGINS),
     ("context update", Unsupported("a context cannot be updated: run `cluster context rm NAME`, then `cluster context create`")),
     ("context export", CONTEXTS),

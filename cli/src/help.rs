@@ -10,7 +10,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
     ("Application commands", &["deploy", "up", "plan", "down", "ps", "restart", "stack", "service", "scale", "rollout"]),
     ("Diagnostic commands", &["status", "logs", "why", "events", "top", "stats", "doctor", "system"]),
     ("Container commands", &["exec", "run", "cp", "port-forward", "attach", "commit"]),
-    ("Resource commands", &["secret", "config", "volume", "network", "route", "certificate"]),
+    ("Resource commands", &["secret", "config", "volume", "backup-target", "network", "route", "certificate"]),
     ("Image commands", &["image", "login", "logout", "registry"]),
     (
         "Cluster commands",
@@ -28,7 +28,7 @@ pub(crate) fn with_groups(root: Command) -> Command {
         let _ = writeln!(template, "\n{header}{heading}:{header:#}");
         for command in names.iter().filter_map(|name| root.find_subcommand(name)) {
             let about = command.get_about().map(ToString::to_string).unwrap_or_default();
-            let _ = writeln!(template, "  {literal}{:<12}{literal:#}  {about}", command.get_name());
+            let _ = writeln!(template, "  {literal}{:<13}{literal:#} {about}", command.get_name());
         }
     }
     root.help_template(format!("{template}\n{header}Options:{header:#}\n{{options}}{{after-help}}"))

@@ -140,6 +140,7 @@ async fn run_with_client(command: Command, client: &Client) -> Result<(), Failur
         Command::Stack(stack) => stack.run(client).await,
         Command::Secret(secret) => secret.run(client).await,
         Command::Volume(volume) => volume.run(client).await,
+        Command::BackupTarget(target) => target.run(client).await,
         Command::Config(config) => config.run(client).await,
         Command::Token(token) => token.run(client).await,
         Command::Image(image) => image.run(client).await,

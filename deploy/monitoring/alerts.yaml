@@ -112,3 +112,17 @@ groups:
         annotations:
           summary: "{{ $labels.name }} has no certificate, or its certificate expires within two days"
           description: "For the cause, run: cluster certificate ls"
+
+      - alert: ClusterBackupFailing
+        expr: max by (target, repository, operation) (cluster_backup_consecutive_failures{operation!="restore"}) > 1
+        labels: { severity: warning }
+        annotations:
+          summary: "The operation {{ $labels.operation }} keeps failing for {{ $labels.repository }} in {{ $labels.target }}"
+          description: "For the cause, run: cluster status"
+
+      - alert: ClusterBackupOverdue
+        expr: max by (target, repository) (cluster_backup_overdue) == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.repository }} has missed two backups to {{ $labels.target }}"
+          description: "For the cause, run: cluster status"

@@ -10,10 +10,14 @@ use std::path::PathBuf;
 
 use prost_reflect::{DescriptorPool, MethodDescriptor, Value};
 
-const FILES: [&str; 8] = ["options", "types", "relay", "control", "images", "local", "node", "raft"];
+const FILES: [&str; 10] = ["options", "backup", "backup_process", "types", "relay", "control", "images", "local", "node", "raft"];
 
 /// The messages that contain a key or a secret. `src/redact.rs` implements `Debug` for them.
-const REDACTED_MESSAGES: [&str; 12] = [
+const REDACTED_MESSAGES: [&str; 16] = [
+    "BackupTargetSettings",
+    "JobRepository",
+    "JobResult",
+    "OpenJob",
     "ImportCertificateRequest",
     "SetIssuerRequest",
     "InitResponse",
@@ -38,8 +42,12 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     std::fs::write(out.join("places.rs"), rpc_targets(&compiler.descriptor_pool())?)?;
     // Use `Bytes`, so that relayed data is not copied at each hop and network views are not copied
     // for each node.
-    let shared = [".cluster.v1.ToNode", ".cluster.v1.FromNode", ".cluster.v1.NetworkPiece"];
-    let config = shared.into_iter().fold(tonic_prost_build::configure(), tonic_prost_build::Builder::bytes);
+    let shared =
+        ["ToNode", "FromNode", "NetworkPiece", "BackupFrame", "BackupProgress", "StorageRequest", "StorageResponse", "TransferBlock"];
+    let config = shared
+        .map(|message| format!(".cluster.v1.{message}"))
+        .into_iter()
+        .fold(tonic_prost_build::configure(), tonic_prost_build::Builder::bytes);
     let config = config.skip_debug(REDACTED_MESSAGES.map(|message| format!(".cluster.v1.{message}")));
     config.emit_rerun_if_changed(false).compile_fds(compiler.file_descriptor_set())?;
     Ok(())

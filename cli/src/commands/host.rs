@@ -60,12 +60,15 @@ impl HostCommand {
     }
 }
 
-/// Runs the shim or the router if this process was started as one, and returns its exit code. The
-/// shim forks, so this must be called before any thread is spawned.
+/// Runs the shim, the router or a backup process if this process was started as one, and returns its
+/// exit code. The shim forks, so this must be called before any thread is spawned.
 pub(crate) fn run_helper_process() -> Option<ExitCode> {
     let command = std::env::args_os().nth(1)?;
     if command == SHIM_COMMAND {
         cluster_runtime::shim::shim_main();
+    }
+    if let Some(code) = cluster_backup::run_helper(&command) {
+        return Some(code);
     }
     let result = (command == router::SUBCOMMAND).then(|| router::main(cluster_runtime::allocator::trim))?;
     Some(result.map_or_else(|error| crate::report_failure(&error.into()), |()| ExitCode::SUCCESS))

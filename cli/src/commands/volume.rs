@@ -1,13 +1,20 @@
 //! `cluster volume`: manages the volumes that hold container data on nodes.
 
+mod backup;
+mod backups;
 mod create;
 mod export;
 mod import;
 mod inspect;
 mod ls;
+mod output_file;
 mod prune;
 mod relocate;
+mod restore;
 mod rm;
+mod selector;
+mod update;
+mod verify;
 
 use clap::Subcommand;
 use cluster_client::{Client, Failure};
@@ -22,6 +29,16 @@ pub(crate) enum Volume {
     Ls(ls::Ls),
     /// Show detailed information about volumes
     Inspect(inspect::Inspect),
+    /// Change the backup settings of a volume
+    Update(update::Update),
+    /// Back up a volume now
+    Backup(backup::Backup),
+    /// List the backups of volumes
+    Backups(backups::Backups),
+    /// Restore a volume from a backup, or fetch one file from it
+    Restore(restore::Restore),
+    /// Test a backup by restoring it on another host and starting its service there
+    Verify(verify::Verify),
     /// Export the data of a volume on any node as a tar archive
     Export(export::Export),
     /// Import a tar archive into a volume
@@ -42,6 +59,11 @@ impl Volume {
             Self::Create(create) => create.run(client).await,
             Self::Ls(ls) => ls.run(client).await,
             Self::Inspect(inspect) => inspect.run(client).await,
+            Self::Update(update) => update.run(client).await,
+            Self::Backup(backup) => backup.run(client).await,
+            Self::Backups(backups) => backups.run(client).await,
+            Self::Restore(restore) => restore.run(client).await,
+            Self::Verify(verify) => verify.run(client).await,
             Self::Export(export) => export.run(client).await,
             Self::Import(import) => import.run(client).await,
             Self::Move(relocate) => relocate.run(client).await,

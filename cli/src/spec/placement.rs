@@ -23,8 +23,9 @@ pub(crate) struct PlacementFlags {
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     auto_rebalance: Option<bool>,
     /// Action when a node is lost: keep (wait for the node), replace (move tasks that have no
-    /// volume on that node) or fresh (move all tasks, giving them new, EMPTY volumes). Add a delay
-    /// to wait first, such as replace=5m
+    /// volume on that node), restore (move all tasks, restoring their volumes from the newest
+    /// backups) or fresh (move all tasks, giving them new, EMPTY volumes). Add a delay to wait
+    /// first, such as replace=5m
     #[arg(long, value_name = "RULE", value_parser = value::node_loss)]
     on_node_lost: Option<NodeLossPolicy>,
 }

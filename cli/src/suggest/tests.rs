@@ -66,7 +66,6 @@ const SUGGESTIONS: &[(&str, &str)] = &[
 /// Unsupported command lines and a part of the expected explanation.
 const UNSUPPORTED: &[(&str, &str)] = &[
     ("compose pause", "cluster deploy, plan and down"),
-    ("volume update data", "a volume's options cannot be changed"),
     ("container top", "a container's processes"),
     ("swarm update --task-history-limit 3", "the task history limit"),
     ("swarm ca --rotate", "root CA certificate"),

@@ -67,6 +67,9 @@ pub fn issuers(view: &View) -> Vec<Issuer> {
 /// Returns the next action for each name with its due time, earliest first.
 #[must_use]
 pub fn scheduled_actions(view: &View, now: Timestamp) -> Vec<(Timestamp, String, CertificateAction)> {
+    if crate::backup::recovery(view).is_some() {
+        return Vec::new();
+    }
     let issuers = issuers(view);
     let mut wanted = required_names(view, issuers.iter().any(|issuer| issuer.dns_program.is_some()));
     let set_at = view.named_of(NamedKind::Issuer, "").map(|named| named.meta.version).max().unwrap_or_default();

@@ -73,9 +73,10 @@ impl Dirty {
                 }
             }
             Object::Network(_) => self.room = true,
-            // The location or removal of a volume affects which nodes can run a task. Other named
-            // objects do not affect scheduling.
+            // The location or removal of a volume affects which nodes can run a task, and a backup
+            // target holds tasks during a recovery. Other named objects do not affect scheduling.
             Object::Named(named) => {
+                self.all |= named.content.backup_target().is_some();
                 if let NamedContent::Volume(volume) = &named.content {
                     self.room = true;
                     // If the volume is being moved, the tasks that use it must stop, so its current

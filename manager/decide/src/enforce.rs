@@ -79,11 +79,7 @@ fn nodes_due(draft: &mut Draft<'_>) -> BTreeSet<NodeId> {
 /// never replaced. With a zero delay the task is due immediately regardless of `since`, which may
 /// come from a leader whose clock was ahead.
 pub(crate) fn replacement_time(policy: NodeLossPolicy, since: Timestamp) -> Option<Timestamp> {
-    match policy {
-        NodeLossPolicy::Keep => None,
-        NodeLossPolicy::Replace { after } | NodeLossPolicy::Fresh { after } if after.is_zero() => Some(Timestamp::default()),
-        NodeLossPolicy::Replace { after } | NodeLossPolicy::Fresh { after } => Some(since.plus(after)),
-    }
+    policy.delay().map(|after| if after.is_zero() { Timestamp::default() } else { since.plus(after) })
 }
 
 /// Stops each task on a down node once its service's current spec allows it and a replacement can

@@ -7,6 +7,7 @@
 //! Each manager calls this for every change that it applies. Messages are short, because thousands
 //! of them are kept in memory.
 
+mod backup;
 mod certificate;
 mod cluster;
 mod names;
@@ -18,6 +19,7 @@ mod task;
 mod versioned_file;
 mod volume;
 
+pub(crate) use self::backup::age;
 use cluster_types::{Event, EventKind, NamedContent, Object, ObjectKey, ObjectKind};
 
 pub use names::NameCache;
@@ -106,6 +108,14 @@ impl UserEvent {
                 NamedContent::Certificate(it) => {
                     let before = before.and_then(Object::object).and_then(|named| named.content.certificate());
                     (named.name.clone(), certificate::describe(it, before, is_gone))
+                }
+                NamedContent::BackupTarget(target) => {
+                    let before = before.and_then(Object::object).and_then(|named| named.content.backup_target());
+                    (named.name.clone(), Some(backup::describe_target(target, before, is_gone)))
+                }
+                NamedContent::BackupRepository(stored) => {
+                    let before = before.and_then(Object::object).and_then(|named| named.content.repository())?;
+                    (stored.subject.path().trim_start_matches("volumes/").to_owned(), backup::describe(stored, before))
                 }
                 NamedContent::Tag(tag) => (named.name.clone(), tag::describe(tag, before.is_none(), is_gone)),
                 NamedContent::Volume(volume) => {

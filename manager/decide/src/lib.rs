@@ -8,6 +8,7 @@
 pub mod admission;
 mod allocate;
 pub mod assignment;
+pub mod backup;
 pub mod canary;
 pub mod certificates;
 pub mod constraint;

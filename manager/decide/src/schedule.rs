@@ -150,6 +150,9 @@ fn decide_group(
     decisions: &mut Vec<Decision>,
 ) {
     let Some(spec) = draft.spec_of(group[0]) else { return };
+    if let Some(reason) = crate::backup::recovery_hold(draft.view, spec) {
+        return refuse_all(group, &Arc::from(reason), decisions);
+    }
     let unmet = dependency::unmet(draft, spec);
     let (group, blocked): (Vec<&Task>, Vec<&Task>) =
         group.iter().partition(|task| unmet.is_none() || dependency::is_restart(draft, spec, task));

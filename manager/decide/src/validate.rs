@@ -31,6 +31,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
+use crate::backup;
+use cluster_types::backup::POLICY_LABEL;
 use cluster_types::{FileKind, Named, NamedContent, NetworkSpec, NodeSpec, ServiceSpec, limits};
 
 pub use self::references::service_in_cluster;
@@ -63,6 +65,7 @@ pub fn service(spec: &ServiceSpec) -> Vec<Problem> {
     }
     name(&mut problems, "name", &spec.name);
     labels(&mut problems, &spec.labels);
+    backup::check_service_label(&spec.labels).unwrap_or_else(|why| problems.add("labels", format!("{POLICY_LABEL}: {why}")));
     job::check(&mut problems, spec);
     problems.within("task", |problems| task::check(problems, &spec.task));
     networks::addresses(&mut problems, spec);
@@ -78,6 +81,9 @@ pub fn service(spec: &ServiceSpec) -> Vec<Problem> {
 pub fn named(object: &Named) -> Vec<Problem> {
     let mut problems = Problems { list: content(&object.name, &object.content), ..Problems::default() };
     labels(&mut problems, &object.labels);
+    if object.content.volume().is_some() {
+        volumes::backup_policy(&mut problems, &object.labels);
+    }
     problems.list
 }
 
@@ -86,7 +92,8 @@ pub fn named(object: &Named) -> Vec<Problem> {
 pub fn content(called: &str, content: &NamedContent) -> Vec<Problem> {
     let mut problems = Problems::default();
     match content {
-        NamedContent::Token(_) => name(&mut problems, "name", called),
+        NamedContent::BackupRepository(_) => {}
+        NamedContent::Token(_) | NamedContent::BackupTarget(_) => name(&mut problems, "name", called),
         NamedContent::Value(_) => versioned_files::name(&mut problems, called),
         NamedContent::Manifest(manifest) => images::manifest(&mut problems, called, manifest),
         NamedContent::Tag(_) => images::name(&mut problems, called),

@@ -38,7 +38,7 @@ pub fn tasks_using<'v>(view: &'v View, volumes: &[Arc<Named>]) -> impl Iterator<
 
 /// Returns why a volume cannot move.
 fn volume_blocker(view: &View, named: &Named, to: NodeId) -> Option<MoveBlocker> {
-    let NamedContent::Volume(Volume { node, each_node, options, moving, .. }) = &named.content else { return None };
+    let NamedContent::Volume(Volume { node, each_node, options, moving, pending, .. }) = &named.content else { return None };
     let name = &named.name;
     let obstacle = |why: String, fix: String| Some(MoveBlocker { why: format!("volume {name} {why}"), fix });
     if *each_node {
@@ -50,6 +50,9 @@ fn volume_blocker(view: &View, named: &Named, to: NodeId) -> Option<MoveBlocker>
             "has driver options, so the cluster does not manage its data".to_owned(),
             format!("show the options: cluster volume inspect {name}"),
         );
+    }
+    if pending.is_some() {
+        return obstacle("is being restored".to_owned(), "wait for the restore to finish".to_owned());
     }
     if let Some(moving) = moving {
         return obstacle(format!("is already moving to {}", hostname(view, moving.to)), "wait for that move to finish".to_owned());

@@ -105,3 +105,12 @@ fn uploads_hooks_and_cgroup_options_are_readable() {
     assert_eq!((options.pre_stop[0].command[0].as_str(), options.cgroup.devices["/dev/sda"].read_bps), ("warm-up", 4096));
     assert!(options.joins.is_some_and(|joins| joins.pid));
 }
+
+#[test]
+fn the_changes_of_backups_and_restores_are_stored_with_format_17() {
+    let bytes = fs::read(cluster_golden::golden_paths("backup-changes").remove(0)).unwrap();
+    let (changes, mut again) = (codec::read::<Vec<cluster_types::Change>>(&bytes).unwrap(), Vec::new());
+    codec::write(&mut again, &changes).unwrap();
+    assert_eq!((changes.len(), again), (18, bytes));
+    assert!(changes.iter().all(|change| change.format() == cluster_types::FormatVersion::BACKUPS));
+}

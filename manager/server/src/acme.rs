@@ -86,7 +86,7 @@ pub(crate) async fn run(core: &Core) {
 
 fn affects_certificates(event: &Event) -> bool {
     let kind = event.object.object().map(|named| named.content.kind());
-    matches!(kind, Some(NamedKind::Certificate | NamedKind::Issuer)) || routes::are_changed_by(event)
+    matches!(kind, Some(NamedKind::Certificate | NamedKind::Issuer | NamedKind::BackupTarget)) || routes::are_changed_by(event)
 }
 
 impl CertificateJob<'_> {

@@ -6,6 +6,8 @@
 //! There is one submodule per resource.
 
 mod backup;
+mod backup_process;
+mod backups;
 mod caller;
 mod certificate;
 mod cluster;
@@ -45,6 +47,7 @@ use futures::stream::BoxStream;
 use tonic::metadata::MetadataValue;
 use tonic::{Request, Response, Status, Streaming};
 
+use self::backups::BackupLocks;
 use self::caller::Requester;
 use self::volume::migration::{self, ActiveMoves};
 use crate::core::{Core, Freshness};
@@ -61,6 +64,7 @@ pub(crate) struct ControlService {
     pub(crate) relay: Arc<Relay>,
     pub(crate) chronicle: Arc<EventHistory>,
     pub(crate) moves: Arc<ActiveMoves>,
+    pub(crate) backups: Arc<BackupLocks>,
 }
 
 /// Builds a response, and marks it if it may be stale.
@@ -295,6 +299,74 @@ impl Control for ControlService {
         Ok(Response::new(migration::open(self, request).await?))
     }
 
+    async fn update_volume(&self, request: Request<pb::UpdateVolumeRequest>) -> Result<Response<pb::UpdateVolumeResponse>, Status> {
+        write!(self, backups::requests::update_volume, request, "UpdateVolume")
+    }
+
+    type SetBackupTargetStream = backups::ProgressStream;
+
+    async fn set_backup_target(
+        &self,
+        request: Request<pb::SetBackupTargetRequest>,
+    ) -> Result<Response<Self::SetBackupTargetStream>, Status> {
+        let by = self.audit("SetBackupTarget", &request, &request.get_ref().name)?;
+        Ok(Response::new(backups::target::set(self, &by, request.into_inner()).await?))
+    }
+
+    async fn remove_backup_target(&self, request: Request<pb::RemoveNamedRequest>) -> Result<Response<pb::RemoveNamedResponse>, Status> {
+        write!(self, backups::target::remove, request, "RemoveBackupTarget")
+    }
+
+    async fn list_backup_targets(&self, request: Request<pb::ListNamedRequest>) -> Result<Response<pb::ListNamedResponse>, Status> {
+        read!(self, backups::list::targets, request)
+    }
+
+    async fn list_backups(&self, request: Request<pb::ListBackupsRequest>) -> Result<Response<pb::ListBackupsResponse>, Status> {
+        read!(self, backups::list::backups, request)
+    }
+
+    async fn list_backup_problems(
+        &self,
+        request: Request<pb::ListBackupProblemsRequest>,
+    ) -> Result<Response<pb::ListBackupProblemsResponse>, Status> {
+        read!(self, backups::list::problems, request)
+    }
+
+    type BackUpVolumeStream = backups::ProgressStream;
+
+    async fn back_up_volume(&self, request: Request<pb::BackUpVolumeRequest>) -> Result<Response<Self::BackUpVolumeStream>, Status> {
+        self.audit("BackUpVolume", &request, &request.get_ref().volume)?;
+        Ok(Response::new(backups::requests::back_up(self, request.into_inner()).await?))
+    }
+
+    type VerifyBackupStream = backups::ProgressStream;
+
+    async fn verify_backup(&self, request: Request<pb::VerifyBackupRequest>) -> Result<Response<Self::VerifyBackupStream>, Status> {
+        self.audit("VerifyBackup", &request, request.get_ref().backup.as_ref().map_or("", |backup| &backup.volume))?;
+        Ok(Response::new(backups::requests::verify(self, request.into_inner()).await?))
+    }
+
+    type RestoreVolumeStream = backups::ProgressStream;
+
+    async fn restore_volume(&self, request: Request<pb::RestoreVolumeRequest>) -> Result<Response<Self::RestoreVolumeStream>, Status> {
+        self.audit("RestoreVolume", &request, request.get_ref().backup.as_ref().map_or("", |backup| &backup.volume))?;
+        Ok(Response::new(backups::requests::restore(self, request.into_inner()).await?))
+    }
+
+    type ReadBackupFileStream = backups::ProgressStream;
+
+    async fn read_backup_file(&self, request: Request<pb::ReadBackupFileRequest>) -> Result<Response<Self::ReadBackupFileStream>, Status> {
+        self.audit("ReadBackupFile", &request, request.get_ref().backup.as_ref().map_or("", |backup| &backup.volume))?;
+        Ok(Response::new(backups::requests::read_file(self, request.into_inner()).await?))
+    }
+
+    async fn confirm_recovery(
+        &self,
+        request: Request<pb::ConfirmRecoveryRequest>,
+    ) -> Result<Response<pb::ConfirmRecoveryResponse>, Status> {
+        write!(self, backups::target::confirm_recovery, request, "ConfirmRecovery")
+    }
+
     async fn list_tasks(&self, request: Request<pb::ListTasksRequest>) -> Result<Response<pb::ListTasksResponse>, Status> {
         read!(self, task::list, request)
     }
@@ -341,6 +413,13 @@ impl Control for ControlService {
 }
 
 impl ControlService {
+    /// Records the start of a streaming method in the audit log, and returns its caller.
+    fn audit<T>(&self, method: &str, request: &Request<T>, reference: &str) -> Result<Requester, Status> {
+        let by = Requester::of(&self.core, request)?;
+        tracing::info!(target: "audit", method, caller = %by, reference, "control");
+        Ok(by)
+    }
+
     /// Cleans up after volume moves until the future is dropped. Runs on the leader.
     pub(crate) async fn clean_up_volumes(&self) {
         migration::run_cleanup(self).await;

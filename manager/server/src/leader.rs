@@ -142,7 +142,7 @@ async fn lead(control: &ControlService, number: u64, search: Duration) -> TermEn
 }
 
 fn spawn_leader_tasks(control: &ControlService, term: &LeaderTerm, search: Duration) -> JoinSet<()> {
-    let (core, tidier) = (&control.core, control.clone());
+    let (core, tidier, archiver) = (&control.core, control.clone(), control.clone());
     let mut parts = JoinSet::new();
     let [decider, router, reporter, members, looker, orderer, judge] = std::array::from_fn(|_| Arc::clone(core));
     let listening = Arc::new(StallDetector::new(term.since));
@@ -157,6 +157,7 @@ fn spawn_leader_tasks(control: &ControlService, term: &LeaderTerm, search: Durat
     parts.spawn(async move { reporter.reports.run(|changes| reporter.propose_each(changes)).await });
     parts.spawn(async move { membership::reconcile_members(&members).await });
     parts.spawn(async move { tidier.clean_up_volumes().await });
+    parts.spawn(async move { archiver.run_backups().await });
     parts.spawn(async move { acme::run(&orderer).await });
     parts.spawn(async move { canary_analysis::run(&judge).await });
     parts

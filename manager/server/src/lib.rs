@@ -55,6 +55,6 @@ pub use dial::TlsDial;
 pub use leader::MAX_LEADER_SEARCH_TIME;
 pub use manager::recovery;
 pub use manager::{FIRST_RAFT_ID, FirstNode, Manager, NewCluster};
-pub use metrics::{ClusterMetrics, ServiceMetrics};
+pub use metrics::{BackupMetrics, ClusterMetrics, ServiceMetrics};
 pub use prober::{Probe, ProbeResult, ProbeSource, Prober};
 pub use tag_resolver::{ImageDeclarations, LookupFailure, TagResolution, TagResolver};

@@ -61,6 +61,7 @@ impl Manager {
             relay: Arc::clone(&relay),
             chronicle,
             moves: Arc::default(),
+            backups: Arc::default(),
         };
         let dispatcher = DispatcherService { core: Arc::clone(&core), logs, relay };
         let stop = CancellationToken::new();

@@ -4,7 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use cluster_decide::backup::Coverage;
 use cluster_state::View;
+use cluster_types::backup::Repository;
 use cluster_types::{NodeState, Service, ServiceMode, Task, TaskState, UpdateState};
 
 /// The object counts of the cluster.
@@ -18,6 +20,19 @@ pub struct ClusterMetrics {
     pub services: Vec<ServiceMetrics>,
     /// The number of networks.
     pub networks: u64,
+    /// The state of the backups of each subject in each target.
+    pub backups: Vec<BackupMetrics>,
+    /// The number of volumes that have no backup and have not opted out.
+    pub unprotected_volumes: u64,
+}
+
+/// The state of the backups in one repository.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct BackupMetrics {
+    /// The target's name.
+    pub target: String,
+    /// The repository's record, without its key.
+    pub repository: Repository,
 }
 
 /// The task counts of one service.
@@ -48,6 +63,12 @@ impl ClusterMetrics {
         view.nodes().for_each(|node| *tally.nodes.entry(node.status.state).or_default() += 1);
         view.tasks().for_each(|task| *tally.tasks.entry(task.status.state).or_default() += 1);
         tally.services = view.services().map(|service| ServiceMetrics::of(view, service)).collect();
+        let backups = |stored: &Repository| {
+            Some(BackupMetrics { target: view.named(stored.target)?.name.clone(), repository: Repository { key: None, ..stored.clone() } })
+        };
+        let coverage = Coverage::of(view);
+        tally.backups = coverage.repositories(view).filter_map(backups).collect();
+        tally.unprotected_volumes = coverage.unprotected(view).len() as u64;
         tally
     }
 }

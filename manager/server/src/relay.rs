@@ -5,6 +5,7 @@
 //! Messages pass through unchanged and with backpressure: a slow client slows down only its own
 //! process on the node. When one side disconnects, the other side's stream ends.
 
+mod stream;
 mod transfer;
 
 use std::collections::BTreeMap;
@@ -22,6 +23,7 @@ use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
+pub(crate) use stream::pump;
 pub(crate) use transfer::transfer;
 
 use crate::core::Core;

@@ -108,7 +108,9 @@ keyed!(
     CreateVolumeRequest,
     RemoveVolumeRequest,
     RemoveValueRequest,
-    DeployStackRequest
+    DeployStackRequest,
+    UpdateVolumeRequest,
+    ConfirmRecoveryRequest
 );
 
 #[cfg(test)]

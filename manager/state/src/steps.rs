@@ -133,7 +133,9 @@ pub(crate) fn update_named(named: &mut Named, new: &Named) -> Result<(), String>
         | NamedContent::Login(_)
         | NamedContent::Certificate(_)
         | NamedContent::Issuer(_)
-        | NamedContent::Routing(_) => new.content.clone(),
+        | NamedContent::Routing(_)
+        | NamedContent::BackupTarget(_)
+        | NamedContent::BackupRepository(_) => new.content.clone(),
     };
     *named = Named { meta: named.meta, content, ..new.clone() };
     Ok(())

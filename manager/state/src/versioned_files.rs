@@ -88,6 +88,12 @@ impl State {
                 self.check_move(id, step)?;
                 return self.named.change(stamp, id, |named| apply_move_step(named, step));
             }
+            NamedStep::Repository(step) => {
+                return self.named.change(stamp, id, |named| match &mut named.content {
+                    NamedContent::BackupRepository(repository) => repository.step(step, stamp.at),
+                    _ => Err("it is not a backup repository".to_owned()),
+                });
+            }
         };
         let versions = self.named.get(id).and_then(|named| named.content.values()).into_iter().flat_map(|values| &values.versions);
         let kept: Vec<u64> = versions.map(|value| value.number).filter(|number| self.is_version_referenced(id, *number)).collect();

@@ -248,6 +248,12 @@ impl View {
         task.volumes.iter().any(|volume| self.state.is_moving(*volume))
     }
 
+    /// Returns whether the directory `name` on a node still holds data that a restore replaced.
+    #[must_use]
+    pub fn has_replaced_data(&self, name: &str, node: NodeId) -> bool {
+        self.state.has_replaced_data(name, node)
+    }
+
     /// Returns whether the last move of one of a task's volumes was canceled.
     #[must_use]
     pub fn has_canceled_volume_move(&self, task: &Task) -> bool {

@@ -5,7 +5,7 @@
 use cluster_types::compose::upload::{COPY_LABEL, COPY_UNCHANGED};
 use cluster_types::volume::is_node_local;
 use cluster_types::{
-    Named, NamedContent, NamedId, NamedKind, NodeId, NodeState, ObjectKey, Rejection, Task, TaskId, Volume, VolumeStep, bug,
+    Named, NamedContent, NamedId, NamedKind, NodeId, NodeState, ObjectKey, PendingRename, Rejection, Task, TaskId, Volume, VolumeStep, bug,
 };
 
 use crate::State;
@@ -57,12 +57,29 @@ impl State {
         if task.volumes.iter().any(|id| self.is_moving(*id)) {
             return Err(refusal(task.id, "one of its volumes is being moved to another node".to_owned()));
         }
+        if task.volumes.iter().any(|id| self.awaits_rename(*id)) {
+            return Err(refusal(task.id, "one of its volumes is being restored".to_owned()));
+        }
         self.volume_conflict(task, node).map_or(Ok(()), |reason| Err(refusal(task.id, reason)))
     }
 
     /// Returns whether the data of a volume is being moved to another node.
     pub(crate) fn is_moving(&self, id: NamedId) -> bool {
         self.volume(id).is_some_and(|(_, volume)| volume.moving.is_some())
+    }
+
+    /// Returns whether the directory with a volume's name does not hold that volume's data yet.
+    fn awaits_rename(&self, id: NamedId) -> bool {
+        self.volume(id)
+            .is_some_and(|(name, volume)| volume.pending.is_some() || volume.node.is_some_and(|node| self.has_replaced_data(name, node)))
+    }
+
+    /// Returns whether the directory `name` on a node still holds data that a restore replaced.
+    pub(crate) fn has_replaced_data(&self, name: &str, node: NodeId) -> bool {
+        let prefix = Volume::replaced_prefix(name);
+        let range = (NamedKind::Volume, prefix.clone())..=(NamedKind::Volume, format!("{prefix}~"));
+        let is_pending = |volume: &Volume| matches!(&volume.pending, Some(PendingRename::SetAside(from)) if from == name);
+        self.named.index().range(range).filter_map(|id| self.volume(id)).any(|(_, volume)| volume.node == Some(node) && is_pending(volume))
     }
 
     /// Returns whether the last move of a volume was canceled.
@@ -77,14 +94,23 @@ impl State {
         let moving = self.volume(id).and_then(|(_, volume)| volume.moving.as_ref());
         let to = match step {
             VolumeStep::Leave(next) => Some(next.to),
-            VolumeStep::Arrive(_) => moving.map(|moving| moving.to),
-            VolumeStep::Stay(_) | VolumeStep::Clear(_) => None,
+            VolumeStep::Arrive(_) | VolumeStep::Restored(..) => moving.map(|moving| moving.to),
+            VolumeStep::Stay(_) | VolumeStep::Clear(_) | VolumeStep::Renamed(_) => None,
+        };
+        if let (VolumeStep::Leave(next), Some((name, volume))) = (step, self.volume(id)) {
+            let is_unfinished = volume.pending.is_some() && volume.node.is_some_and(|node| self.is_node_up(node));
+            if is_unfinished || (!next.is_restore && self.has_replaced_data(name, next.to)) {
+                return refuse("an earlier restore has not finished yet".to_owned());
+            }
+        }
+        let is_last = match step {
+            VolumeStep::Arrive(_) => !bug!(MoveWaitsForNobody),
+            VolumeStep::Restored(..) => !bug!(RestoreWaitsForNobody),
+            _ => false,
         };
         match (to.filter(|to| self.nodes.get(*to).is_none()), self.volume_user(id)) {
             (Some(gone), _) => Err(Rejection::Missing(ObjectKey::Node(gone))),
-            (None, Some(task)) if matches!(step, VolumeStep::Arrive(_)) && !bug!(MoveWaitsForNobody) => {
-                refuse(format!("it is still in use by task {}", task.id.short()))
-            }
+            (None, Some(task)) if is_last => refuse(format!("it is still in use by task {}", task.id.short())),
             (None, _) => Ok(()),
         }
     }
@@ -109,7 +135,7 @@ impl State {
             return Err(Rejection::Missing(ObjectKey::Node(node)));
         }
         let Some(has) = volume.node.filter(|has| *has != node) else { return Ok(()) };
-        if (volume.each_node || volume.moving.is_some() || self.is_node_up(has)) && !bug!(VolumeMoves) {
+        if (volume.each_node || volume.moving.is_some() || volume.pending.is_some() || self.is_node_up(has)) && !bug!(VolumeMoves) {
             return refuse(format!("its data is on node {has}"));
         }
         match self.volume_user(id) {

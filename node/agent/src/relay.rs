@@ -142,8 +142,13 @@ impl RelayHandler {
                 exec::relay_streams(self.successor.start_upgrade(digest).await, heard, caller).await
             }
             Some(What::RemoveVolume(name)) => runtime.remove_volume(&name).await.map(|()| 0).map_err(|error| error.to_string()),
-            Some(What::ExportVolume(pb::ExportVolume { name })) => {
-                exec::relay_streams(runtime.export_volume(&name).await, heard, caller).await
+            Some(What::RenameVolume(pb::RenameVolume { from, to, is_replaced })) => {
+                runtime.rename_volume(&from, &to, is_replaced).await.map(|()| 0).map_err(|error| error.to_string())
+            }
+            Some(What::ExportVolume(wanted)) => volume::export(runtime, self.store.as_ref(), wanted, heard, caller).await,
+            Some(What::BackupProcess(pb::StartBackupProcess {})) => {
+                let (output, input) = self.store.start_backup_process()?.into_split();
+                connect::proxy(output, input, heard, caller).await
             }
             Some(What::ImportVolume(wanted)) => volume::import(runtime, wanted, heard, caller).await,
             Some(What::Commit(wanted)) => {

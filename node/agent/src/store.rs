@@ -3,6 +3,7 @@
 
 use async_trait::async_trait;
 use cluster_api::pb;
+use cluster_runtime::Execution;
 use cluster_types::TaskId;
 use tokio::net::UnixStream;
 
@@ -32,6 +33,23 @@ pub trait HostStore: Send + Sync {
     /// # Errors
     /// Returns an error message for the client.
     async fn connect_builder(&self) -> Result<UnixStream, String>;
+
+    /// Starts a backup process, and returns the connection for its job.
+    ///
+    /// # Errors
+    /// Returns an error message for the leader.
+    fn start_backup_process(&self) -> Result<UnixStream, String> {
+        Err("this host does not run real containers, so it has no data to back up or restore".to_owned())
+    }
+
+    /// Streams a consistent copy of a volume that containers are writing to, as a tar archive. Returns
+    /// `None` if nothing writes to the volume, so that it can be read directly.
+    ///
+    /// # Errors
+    /// Returns an error message for the client.
+    async fn export_busy_volume(&self, _name: &str, _max_pause_ms: u64) -> Result<Option<Execution>, String> {
+        Ok(None)
+    }
 }
 
 /// An implementation that fails every request, for agents without a real host.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_agent::{DataPath, HostStore, NoDataPath, NoHostStore};
+use cluster_backup::BackupHost;
 use cluster_build::{BuildConcurrency, Builder};
 use cluster_fake_runtime::FakeRuntime;
 use cluster_image::{ImageStore, StoreConfig};
@@ -115,6 +116,7 @@ async fn embedded(config: &DaemonConfig) -> Result<Containers, DaemonError> {
         registry: Arc::clone(&registry),
         network: network.clone(),
         socket: config.socket.clone(),
+        backups: BackupHost::new(runtime.clone(), Arc::clone(&registry) as _, config.data_dir.join("backups")),
     });
     let (images, network) = (Some(ImageService { builder, registry }), Some(network));
     Ok(Containers { runtime: Arc::new(runtime), images, plain, store, network, data_path })

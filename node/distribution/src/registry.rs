@@ -6,6 +6,7 @@
 //! This module connects the two.
 
 mod backend;
+mod blob_access;
 mod catalog;
 mod export;
 mod gc;

@@ -1,13 +1,14 @@
-//! Handles remote requests for this host's images and disk usage.
+//! Handles remote requests for this host's images, backups and disk usage.
 
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use cluster_api::{ApiError, pb};
+use cluster_backup::BackupHost;
 use cluster_build::{Builder, CommitRequest};
 use cluster_image::{DiskUsage, DiskUsageItem};
 use cluster_network::HostNetwork;
-use cluster_runtime::EmbeddedRuntime;
+use cluster_runtime::{EmbeddedRuntime, Execution};
 use cluster_types::{ImageRef, TaskId};
 use tokio::net::UnixStream;
 use tonic::async_trait;
@@ -28,6 +29,8 @@ pub struct HostImageStore {
     pub network: HostNetwork,
     /// The path of the daemon's socket.
     pub socket: PathBuf,
+    /// Runs the backup processes.
+    pub backups: BackupHost,
 }
 
 #[async_trait]
@@ -58,6 +61,14 @@ impl cluster_agent::HostStore for HostImageStore {
         let service =
             SandboxedBuilder { builder: self.builder.clone(), registry: Arc::clone(&self.registry), network: self.network.clone() };
         service.connect().await.map_err(|error| format!("cannot connect to the builder: {error}"))
+    }
+
+    fn start_backup_process(&self) -> Result<UnixStream, String> {
+        self.backups.start().map_err(|error| format!("cannot start the backup process: {error}"))
+    }
+
+    async fn export_busy_volume(&self, name: &str, max_pause_ms: u64) -> Result<Option<Execution>, String> {
+        if self.runtime.has_writers(name) { self.backups.export(name, max_pause_ms).await.map(Some) } else { Ok(None) }
     }
 
     async fn usage(&self) -> Result<pb::DiskUsage, String> {

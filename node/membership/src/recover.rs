@@ -5,6 +5,8 @@
 //! The new Raft log is written next to the old one and takes effect when the node's identity refers
 //! to it. A crash therefore leaves either the old manager or the new one.
 
+mod target;
+
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -12,7 +14,7 @@ use std::time::Duration;
 
 use cluster_api::pb::ca_client::CaClient;
 use cluster_api::{ApiError, ApiErrorKind, pb, tls};
-use cluster_manager::recovery::{self, RecoveredCluster, Survivor};
+use cluster_manager::recovery::{self, RecoveredCluster, RecoverySource, Survivor};
 use cluster_manager::{Clock as _, SystemClock, ca};
 use cluster_raft::{PlaintextDial, RaftConfig, RecoveredState, Timing, force_new_cluster};
 use cluster_types::NodeId;
@@ -41,10 +43,16 @@ pub(crate) struct RecoveryRequest {
 /// There is no state to recover from, the other managers still have a quorum, or the disk fails.
 /// The previous state is kept in these cases.
 pub(crate) async fn recover(host: &Host, slot: &mut Option<Member>, asked: RecoveryRequest) -> Result<pb::RecoverResponse, DaemonError> {
-    let pb::RecoverRequest { confirmed, force, advertise_address, .. } = asked.first;
-    let backup = asked.backup.map(|bytes| recovery::read_backup(&bytes)).transpose()?;
+    let pb::RecoverRequest { confirmed, force, advertise_address, target, .. } = asked.first;
+    let (backup, source) = match target {
+        Some(settings) => {
+            target::fetch_state(host.engine.store.as_ref(), settings).await.map(|(state, source)| (Some(state), Some(source)))?
+        }
+        None => (asked.backup, None),
+    };
+    let backup = backup.map(|bytes| recovery::read_backup(&bytes)).transpose()?;
     let survivor = local_survivor(host, slot.as_ref(), &advertise_address)?;
-    let report = build_report(slot.as_ref(), backup.as_ref(), &survivor).await?;
+    let report = pb::RecoverResponse { is_from_target: source.is_some(), ..build_report(slot.as_ref(), backup.as_ref(), &survivor).await? };
     if !confirmed {
         return Ok(report);
     }
@@ -65,6 +73,7 @@ pub(crate) async fn recover(host: &Host, slot: &mut Option<Member>, asked: Recov
         life: host.config.certificate_life,
         survivor,
         backup,
+        source,
     };
     let founded =
         tokio::task::spawn_blocking(move || founding.write_state()).await.map_err(DaemonError::host("failed to create the new Raft group"));
@@ -155,6 +164,7 @@ async fn build_report(
         tasks: count(view.task_count()),
         given_up: given_up.collect(),
         objection,
+        is_from_target: false,
     })
 }
 
@@ -177,18 +187,20 @@ struct RecoveryInput {
     life: Duration,
     survivor: Survivor,
     backup: Option<RecoveredState>,
+    source: Option<RecoverySource>,
 }
 
 impl RecoveryInput {
     /// Writes the new log and then the identity that refers to it. Performs blocking I/O.
     fn write_state(self) -> Result<StoredIdentity, DaemonError> {
-        let Self { data_dir, sealed, life, survivor, backup } = self;
+        let Self { data_dir, sealed, life, survivor, backup, source } = self;
         let remains = match backup {
             Some(backup) => backup,
             None => RecoveredState::read(&data_dir.join("raft"), sealed.keyring.key_set())
                 .map_err(DaemonError::host("failed to read this manager's Raft log"))?,
         };
-        let RecoveredCluster { state, raft_id } = recovery::recover(remains.state, &survivor, SystemClock::default().wall())?;
+        let RecoveredCluster { state, raft_id } =
+            recovery::recover(remains.state, &survivor, source.as_ref(), SystemClock::default().wall())?;
         let view = state.view();
         let certified =
             ca::issue_own_certificate(&view, survivor.node, life)?.zip(view.cluster().map(|cluster| (cluster.id, cluster.incarnation)));

@@ -6,6 +6,7 @@ use std::time::Duration;
 use cluster_manager::{ClusterMetrics, ServiceMetrics};
 use cluster_raft::Raft;
 use cluster_types::TaskState;
+use cluster_types::backup::{Operation, Repository};
 
 use crate::page::Page;
 use crate::swarm::{self, NODE_STATES};
@@ -34,6 +35,7 @@ pub(crate) fn write(page: &mut Page, raft: Option<&Raft>) {
     }
     page.gauge("cluster_manager_networks", "Number of networks in the cluster.").set(tally.networks);
     write_services(page, &tally.services);
+    write_backups(page, &tally);
     swarm::manager(page, &tally, raft.leadership().borrow().is_self_and_ready);
 }
 
@@ -48,6 +50,34 @@ fn write_services(page: &mut Page, services: &[ServiceMetrics]) {
     for (name, help, count) in families {
         let mut family = page.gauge(name, help);
         services.iter().for_each(|service| family.sample(&[("service", &service.name)], count(service)));
+    }
+}
+
+fn write_backups(page: &mut Page, tally: &ClusterMetrics) {
+    type Reading = fn(&Repository) -> Option<u64>;
+    page.gauge("cluster_backup_unprotected_volumes", "Number of volumes that have no backup and have not opted out.")
+        .set(tally.unprotected_volumes);
+    let families: [(&str, &str, Reading); 4] = [
+        ("cluster_backup_last_success_timestamp_seconds", "Time of the newest backup.", |stored| Some(stored.backups.last()?.at.0 / 1_000)),
+        ("cluster_backup_last_verified_timestamp_seconds", "Time of the newest backup that passed a restore test.", |stored| {
+            Some(stored.last_verified()?.at.0 / 1_000)
+        }),
+        ("cluster_backup_size_bytes", "Size of the files in the newest backup.", |stored| Some(stored.backups.last()?.size)),
+        ("cluster_backup_overdue", "Whether two scheduled backups in a row were missed.", |stored| Some(stored.is_overdue.into())),
+    ];
+    let paths = || tally.backups.iter().map(|backups| (backups.target.as_str(), backups.repository.subject.path(), &backups.repository));
+    for (name, help, read) in families {
+        let mut family = page.gauge(name, help);
+        for (target, path, value) in paths().filter_map(|(target, path, stored)| Some((target, path, read(stored)?))) {
+            family.sample(&[("target", target), ("repository", &path)], value);
+        }
+    }
+    let mut failures = page.gauge("cluster_backup_consecutive_failures", "Number of failures of an operation since its last success.");
+    let operations =
+        [(Operation::Backup, "backup"), (Operation::Verify, "verify"), (Operation::Restore, "restore"), (Operation::Prune, "prune")];
+    for ((target, path, stored), (operation, word)) in paths().flat_map(|found| operations.map(|operation| (found.clone(), operation))) {
+        let count = stored.failure(operation).map_or(0, |failure| u64::from(failure.count));
+        failures.sample(&[("target", target), ("repository", &path), ("operation", word)], count);
     }
 }
 

@@ -27,7 +27,7 @@ use crate::ContainerConfig;
 
 pub(crate) use devices::probe_device_filter;
 pub(crate) use exec_group::ExecCgroup;
-pub(crate) use freezer::Freezer;
+pub use freezer::Freezer;
 pub(crate) use join::CgroupJoiner;
 
 /// The standard mount point of the cgroup hierarchies.

@@ -52,6 +52,7 @@ pub use crate::cgroup::has_cgroup_v2;
 pub use config::{EmbeddedConfig, ImageSource, LocalImage, ShimCommand};
 pub use freeze::FrozenContainer;
 pub use orphans::kill_orphans;
+pub use volumes::{VolumeDirectories, VolumeWriters, export_directory};
 
 use crate::cgroup::{Layout, scope};
 use crate::log::reader;
@@ -277,6 +278,11 @@ impl Runtime for EmbeddedRuntime {
 
     async fn remove_volume(&self, name: &str) -> Result<(), RuntimeError> {
         volumes::remove(&self.shared, name).await
+    }
+
+    async fn rename_volume(&self, from: &str, to: &str, is_replaced: bool) -> Result<(), RuntimeError> {
+        let (shared, from, to) = (Arc::clone(&self.shared), from.to_owned(), to.to_owned());
+        tokio::task::spawn_blocking(move || volumes::rename(&shared, &from, &to, is_replaced)).await.map_err(failed("rename the volume"))?
     }
 
     async fn export_volume(&self, name: &str) -> Result<Execution, RuntimeError> {

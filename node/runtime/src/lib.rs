@@ -30,9 +30,13 @@ mod standalone;
 mod terminal;
 pub mod usage;
 
+pub use cgroup::Freezer;
 pub use cluster_image::remove_tree;
 pub use docker_socket::{DockerSockets, is_docker_socket};
-pub use embedded::{EmbeddedConfig, EmbeddedRuntime, FrozenContainer, ImageSource, LocalImage, ShimCommand, kill_orphans};
+pub use embedded::{
+    EmbeddedConfig, EmbeddedRuntime, FrozenContainer, ImageSource, LocalImage, ShimCommand, VolumeDirectories, VolumeWriters,
+    export_directory, kill_orphans,
+};
 pub use exec::{Control, Exec, Execution, TerminalSize};
 pub use log::LogLimits;
 pub use record::LayerSubtree;

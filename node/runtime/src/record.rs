@@ -211,7 +211,10 @@ impl ContainerDir {
 }
 
 /// Creates a directory that only root can enter. Succeeds if it already exists.
-pub(crate) fn private_dir(path: &Path) -> io::Result<()> {
+///
+/// # Errors
+/// The directory cannot be created.
+pub fn private_dir(path: &Path) -> io::Result<()> {
     std::fs::DirBuilder::new().recursive(true).mode(0o700).create(path)
 }
 

@@ -244,6 +244,12 @@ pub trait Runtime: Send + Sync + 'static {
         Ok(())
     }
 
+    /// Renames a volume to complete a restore. `is_replaced` says whether `from` holds the data that
+    /// was replaced. Fails if a container uses either name.
+    async fn rename_volume(&self, _from: &str, _to: &str, _is_replaced: bool) -> Result<(), RuntimeError> {
+        Err(RuntimeError::Failed("this runtime does not support volumes".to_owned()))
+    }
+
     /// Streams a volume's data as a tar archive on the returned output. Containers may keep using
     /// the volume.
     async fn export_volume(&self, name: &str) -> Result<Execution, RuntimeError> {

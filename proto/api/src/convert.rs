@@ -9,6 +9,7 @@
 //! happens elsewhere.
 
 mod assignment;
+mod backup;
 mod certificate;
 mod compose;
 mod container;
@@ -36,6 +37,7 @@ use std::time::Duration;
 
 use cluster_types::{Meta, Timestamp, Version};
 
+pub use self::backup::backup_target;
 use crate::pb;
 
 /// An invalid field of a message, with its path, such as `spec.task.container.mounts[0].kind`.

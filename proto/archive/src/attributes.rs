@@ -22,7 +22,8 @@ const NO_ATTRIBUTE: Errno = Errno::NOATTR;
 pub type Attributes = Vec<(OsString, Vec<u8>)>;
 
 /// Returns whether an attribute is archived: user attributes, POSIX ACLs and file capabilities.
-pub(crate) fn is_preserved(name: &[u8]) -> bool {
+#[must_use]
+pub fn is_preserved(name: &[u8]) -> bool {
     let is_users = name.starts_with(b"user.") && !name.starts_with(b"user.overlay.");
     is_users || name == b"security.capability" || name.starts_with(b"system.posix_acl_")
 }

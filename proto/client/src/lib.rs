@@ -8,6 +8,7 @@
 //! The workflows are in [`deploy`], [`wait`], [`update`], [`build`] and [`upgrade`]. They report
 //! their progress to a callback as typed events.
 
+mod backup;
 pub mod build;
 mod client;
 mod connect;
@@ -35,6 +36,7 @@ mod versioned_file;
 mod volume;
 pub mod wait;
 
+pub use backup::{BackupTargetView, BackupView};
 pub use client::{Client, call_with_timeout, call_without_timeout, request_id, service_from_response};
 pub use connect::{Authentication, Connection, Host, Target, daemon_connect_error};
 pub use elapsed::format_elapsed;

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use cluster_api::{FieldError, pb};
-use cluster_types::{Author, Meta, Named, NamedContent, NamedId, Node, Volume};
+use cluster_types::{Author, Meta, Named, NamedContent, NamedId, Node, Timestamp, Volume};
 use serde_json::{Value, json};
 
 use crate::client::Client;
@@ -32,23 +32,38 @@ pub struct VolumeView {
     pub size: Option<pb::VolumeUsage>,
     /// Whether the volume belongs to standalone containers. It then has no ID or creation time.
     pub is_standalone: bool,
+    /// The time of the newest backup.
+    pub last_backup: Option<Timestamp>,
+    /// The time of the newest backup that passed a restore test.
+    pub last_verified: Option<Timestamp>,
+    /// Whether backups do not apply to the volume.
+    pub is_not_backed_up: bool,
 }
 
 impl TryFrom<pb::Named> for VolumeView {
     type Error = FieldError;
 
-    fn try_from(mut named: pb::Named) -> Result<Self, FieldError> {
-        let told = match &mut named.content {
-            Some(pb::named::Content::Volume(volume)) => {
-                use std::mem::take;
-                (take(&mut volume.users), take(&mut volume.services), take(&mut volume.node_hostname), take(&mut volume.moves_to))
-            }
-            _ => Default::default(),
+    fn try_from(named: pb::Named) -> Result<Self, FieldError> {
+        let Some(pb::named::Content::Volume(told)) = named.content.clone() else {
+            return Err(FieldError::new("content", "is not a volume"));
         };
         let named = Named::try_from(named)?;
-        let (users, services, node_hostname, moves_to) = told;
-        let volume = named.content.volume().cloned().ok_or_else(|| FieldError::new("content", "is not a volume"))?;
-        Ok(Self { named, volume, node_hostname, moves_to, users, services, size: None, is_standalone: false })
+        let volume = named.content.volume().cloned().unwrap_or_default();
+        let pb::Volume { users, services, node_hostname, moves_to, is_not_backed_up, .. } = told;
+        let (last_backup, last_verified) = (told.last_backup_ms.map(Timestamp), told.last_verified_ms.map(Timestamp));
+        Ok(Self {
+            named,
+            volume,
+            node_hostname,
+            moves_to,
+            users,
+            services,
+            size: None,
+            is_standalone: false,
+            last_backup,
+            last_verified,
+            is_not_backed_up,
+        })
     }
 }
 
@@ -95,6 +110,9 @@ impl VolumeView {
             services: Vec::new(),
             size: None,
             is_standalone: true,
+            last_backup: None,
+            last_verified: None,
+            is_not_backed_up: true,
         }
     }
 
@@ -155,6 +173,8 @@ impl VolumeView {
             "Tasks": self.users,
             "Services": self.services,
             "UsageData": size,
+            "LastBackup": self.last_backup.map(rfc3339),
+            "LastVerifiedBackup": self.last_verified.map(rfc3339),
         })
     }
 }

@@ -99,6 +99,12 @@ bugs! {
     MoveNeverTakenBack,
     /// The stale copy that a volume move leaves behind is not recorded.
     OldCopyStays,
+    /// A restore replaces a volume's data while a task still writes to it.
+    RestoreWaitsForNobody,
+    /// The data that a restore replaces is not recorded as a volume.
+    ReplacedDataForgotten,
+    /// Retention removes the last backup that passed a restore test.
+    VerifiedBackupExpires,
     /// Tasks do not wait for their service's dependencies.
     DependencyIgnored,
     /// A sidecar keeps running after the task whose network namespace it shares has exited.

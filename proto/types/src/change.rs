@@ -212,6 +212,8 @@ pub enum NamedStep {
     /// Advances the migration of a volume to another node. Rejected if the step is invalid or a
     /// task still uses the data that must move.
     Move(VolumeStep),
+    /// Changes the record of a backup repository.
+    Repository(crate::backup::RepositoryStep),
 }
 
 /// The reason that a change was not applied.

@@ -54,8 +54,11 @@ impl FormatVersion {
     pub const SERVERS: Self = Self(15);
     /// Services that behave like the containers of Docker Compose.
     pub const COMPOSE: Self = Self(16);
+    /// Backup targets, their repositories, and restores. This version also signals that nodes can
+    /// run the backup process.
+    pub const BACKUPS: Self = Self(17);
     /// The newest format that this binary supports.
-    pub const NEWEST: Self = Self::COMPOSE;
+    pub const NEWEST: Self = Self::BACKUPS;
 
     /// Returns whether this is the format that all binaries support.
     #[must_use]
@@ -71,6 +74,8 @@ impl Change {
         match self {
             Self::Create(object) | Self::Update { object, .. } => object.format(),
             Self::Remove { key: ObjectKey::Named(_), .. } => FormatVersion::NAMED,
+            Self::Named(_, NamedStep::Repository(_)) => FormatVersion::BACKUPS,
+            Self::Named(_, NamedStep::Move(step)) if step.is_for_restore() => FormatVersion::BACKUPS,
             Self::Named(_, NamedStep::Move(_)) => FormatVersion::VOLUME_MOVES,
             Self::Named(_, NamedStep::Place(_)) | Self::Task(_, TaskStep::Volumes(_)) => FormatVersion::VOLUMES,
             // Older binaries do not send empty contents to nodes, so writing empty data requires a
@@ -120,6 +125,8 @@ impl Named {
         match &self.content {
             NamedContent::Token(_) => FormatVersion::NAMED,
             NamedContent::Value(_) => FormatVersion::SECRETS,
+            NamedContent::BackupTarget(_) | NamedContent::BackupRepository(_) => FormatVersion::BACKUPS,
+            NamedContent::Volume(volume) if volume.is_being_restored() || volume.pending.is_some() => FormatVersion::BACKUPS,
             NamedContent::Volume(volume) if plugin(&volume.options).is_some() => FormatVersion::COMPOSE,
             NamedContent::Volume(volume) if volume.has_moved() => FormatVersion::VOLUME_MOVES,
             NamedContent::Volume(_) => FormatVersion::VOLUMES,
@@ -155,6 +162,7 @@ impl ServiceSpec {
         let has_volume = container.mounts.iter().any(|mount| matches!(mount.kind, MountKind::Volume(_)));
         let asks = self.task.sidecar_of().is_some() || self.task.networks.iter().any(|attachment| attachment.address.is_some());
         let words = [
+            (matches!(self.task.on_node_lost, NodeLossPolicy::Restore { .. }), FormatVersion::BACKUPS),
             (container.compose.is_some() || container.mounts.iter().any(Mount::may_cover_kernel_path), FormatVersion::COMPOSE),
             (container.volumes().any(|volume| plugin(&volume.options).is_some()), FormatVersion::COMPOSE),
             (self.routes.iter().any(|route| route.raw_path), FormatVersion::COMPOSE),

@@ -7,6 +7,7 @@
 
 pub mod access;
 pub mod assignment;
+pub mod backup;
 #[cfg(feature = "bugs")]
 pub mod bug;
 pub mod bytes;
@@ -113,7 +114,7 @@ pub use time::{ClockReading, MonotonicClock, Timestamp};
 pub use token::JoinToken;
 pub use unlock::UnlockKey;
 pub use versioned_file::{FileContent, FileKey, FileKind, FileMount, FileVersion, Payload, VersionedFile};
-pub use volume::{TaskVolumes, Volume, VolumeMount, VolumeMove, VolumeOptions, VolumeStep};
+pub use volume::{PendingRename, TaskVolumes, Volume, VolumeMount, VolumeMove, VolumeOptions, VolumeStep};
 
 /// Evaluates to whether the named bug is planted in this thread. Only simulators are built with the
 /// `bugs` feature; see `bug.rs`.

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::backup::{BackupTarget, Repository};
 use crate::{
     Author, Certificate, FileKind, Issuer, Manifest, Meta, NamedId, RegistryCredentials, RoutingConfig, Tag, TokenRecord, VersionedFile,
     Volume,
@@ -51,6 +52,10 @@ pub enum NamedContent {
     Issuer(Box<Issuer>),
     /// The cluster-wide routing settings.
     Routing(RoutingConfig),
+    /// A place that stores backups.
+    BackupTarget(Box<BackupTarget>),
+    /// The record of a repository in a backup target.
+    BackupRepository(Box<Repository>),
 }
 
 /// The kinds of named objects.
@@ -74,6 +79,10 @@ pub enum NamedKind {
     Issuer,
     /// The cluster-wide routing settings.
     Routing,
+    /// Backup targets.
+    BackupTarget,
+    /// The repositories in backup targets.
+    BackupRepository,
 }
 
 impl NamedContent {
@@ -90,6 +99,8 @@ impl NamedContent {
             Self::Certificate(_) => NamedKind::Certificate,
             Self::Issuer(_) => NamedKind::Issuer,
             Self::Routing(_) => NamedKind::Routing,
+            Self::BackupTarget(_) => NamedKind::BackupTarget,
+            Self::BackupRepository(_) => NamedKind::BackupRepository,
         }
     }
 }
@@ -119,6 +130,8 @@ only! {
     "Returns the certificate" certificate Certificate(Certificate);
     "Returns the issuer" issuer Issuer(Issuer);
     "Returns the routing settings" routing Routing(RoutingConfig);
+    "Returns the backup target" backup_target BackupTarget(BackupTarget);
+    "Returns the backup repository" repository BackupRepository(Repository);
 }
 
 impl Named {
@@ -150,6 +163,8 @@ impl NamedKind {
             Self::Certificate => "certificate",
             Self::Issuer => "issuer",
             Self::Routing => "routing",
+            Self::BackupTarget => "backup-target",
+            Self::BackupRepository => "backup",
         }
     }
 }

@@ -149,6 +149,24 @@ pub enum NodeLossPolicy {
         /// The delay, measured from when the node is marked down.
         after: Duration,
     },
+    /// Like `Replace`, but the volumes on the node are also restored from their newest backups on
+    /// another node.
+    Restore {
+        /// The delay, measured from when the node is marked down.
+        after: Duration,
+    },
+}
+
+impl NodeLossPolicy {
+    /// Returns how long the node must be down before its tasks are replaced, or `None` if they never
+    /// are.
+    #[must_use]
+    pub fn delay(self) -> Option<Duration> {
+        match self {
+            Self::Keep => None,
+            Self::Replace { after } | Self::Fresh { after } | Self::Restore { after } => Some(after),
+        }
+    }
 }
 
 impl Default for NodeLossPolicy {
@@ -165,7 +183,10 @@ impl FromStr for NodeLossPolicy {
             ("keep", "0") => Ok(Self::Keep),
             ("replace", after) => crate::duration::parse(after).map(|after| Self::Replace { after }),
             ("fresh", after) => crate::duration::parse(after).map(|after| Self::Fresh { after }),
-            _ => Err(format!("invalid node-loss policy `{text}`: use keep, replace[=DELAY] or fresh[=DELAY], such as replace=5m")),
+            ("restore", after) => crate::duration::parse(after).map(|after| Self::Restore { after }),
+            _ => Err(format!(
+                "invalid node-loss policy `{text}`: use keep, replace[=DELAY], restore[=DELAY] or fresh[=DELAY], such as replace=5m"
+            )),
         }
     }
 }

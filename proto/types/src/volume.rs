@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::compose::upload::COPY_LABEL;
 use crate::{ContainerSpec, MountKind, NamedId, NodeId};
 
-pub use migration::{VolumeMove, VolumeStep};
+pub use migration::{PendingRename, VolumeMove, VolumeStep};
 
 /// The file system types whose data is not on a node's disk, but on a network share or in memory.
 const NON_LOCAL_FILESYSTEMS: [&str; 5] = ["nfs", "nfs4", "cifs", "smb3", "tmpfs"];
@@ -91,6 +91,9 @@ pub struct Volume {
     /// scheduled on the volume's node again, even if that node accepts no other new tasks.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub returned: bool,
+    /// The directory that the volume's node must rename before the volume can be used.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pending: Option<PendingRename>,
 }
 
 impl Volume {
@@ -101,6 +104,13 @@ impl Volume {
             Some(node) => Self::key_on(name, node),
             None => name.to_owned(),
         }
+    }
+
+    /// Returns the start of the names of the volumes that hold replaced data of the volume `name`.
+    #[must_use]
+    pub fn replaced_prefix(name: &str) -> String {
+        // The names of volumes are limited in length.
+        format!("{}-replaced-", &name[..name.floor_char_boundary(36)])
     }
 
     /// Returns the key of a per-node volume. It cannot collide with a name, because names never

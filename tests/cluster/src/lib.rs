@@ -6,6 +6,7 @@
 
 #![expect(clippy::expect_used, clippy::panic, clippy::print_stderr, reason = "a test harness reports failures by panicking with a message")]
 
+pub mod bucket;
 pub mod container;
 pub mod following;
 pub mod kernel;

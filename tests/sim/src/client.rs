@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use cluster_types::RequestId;
 
-pub(crate) use self::operation::{FileAction, ImageAction, Operation};
+pub(crate) use self::operation::{BackupAction, FileAction, ImageAction, Operation};
 pub(crate) use self::spec::random_operation as random_wish;
 pub(crate) use self::stack::RELEASE_LABEL;
 use crate::context::Context;
@@ -40,7 +40,7 @@ pub(crate) struct Origin {
 pub(crate) enum Reply {
     /// The request was applied by the entry at this index.
     Done(u64),
-    /// The volumes were moved by the entry with this index and key.
+    /// The volumes were moved or restored by the entry with this index and key.
     Moved(Option<(u64, RequestId)>),
     Refused(String),
     /// The manager is not the leader. It may name the manager that is.
@@ -109,7 +109,7 @@ impl Client {
             self.asks = None;
             return self.pause(100..=2_000, context);
         }
-        let is_move = matches!(request.desired, Operation::MoveVolumes(..));
+        let is_move = matches!(request.desired, Operation::MoveVolumes(..) | Operation::Backups(..));
         let manager = self.named.take().unwrap_or_else(|| context.chance.index(self.managers));
         self.hangs_on = Some(manager).filter(|_| is_move);
         let (client, attempt, request) = (self.index, self.attempt, Arc::clone(request));

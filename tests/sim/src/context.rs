@@ -1,6 +1,7 @@
 //! The state that all parts of a simulation share: time, randomness, the event queue, the network
 //! and the invariant checker.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use cluster_seeds::{SeededRng, Trace};
@@ -20,6 +21,8 @@ pub(crate) struct Context {
     pub(crate) queue: Queue,
     pub(crate) links: Links,
     pub(crate) errands: Relays,
+    /// The IDs of the backups that are stored.
+    pub(crate) bucket: BTreeSet<String>,
     pub(crate) trace: Trace,
     pub(crate) conditions: NetworkConditions,
     pub(crate) watch: Checker,

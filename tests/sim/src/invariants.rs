@@ -5,6 +5,7 @@
 mod acknowledged;
 mod addresses;
 mod allocator;
+mod backups;
 mod bounds;
 mod capacity;
 pub(crate) mod convergence;
@@ -77,6 +78,7 @@ pub(crate) struct Checker {
     drains: drains::Drains,
     values: secrets::UnneededFiles,
     volumes: volumes::Volumes,
+    backups: backups::Backups,
     stacks: stacks::Stacks,
 }
 
@@ -158,6 +160,8 @@ impl Checker {
         for event in &applied.events {
             let found = self.volumes.follow(event, &view);
             self.record("volumes", found);
+            let found = self.backups.follow(event, &view);
+            self.record("backups", found);
             self.record("task states", forward::follow(event));
             self.record("assignment", nodes::follow(event));
             self.record("removed", removals::follow(event, &view));
@@ -242,11 +246,21 @@ impl Checker {
     /// Records that a host received all of a volume's data.
     pub(crate) fn copied(&mut self, host: usize, node: NodeId, name: &str, data: u64) {
         self.volumes.copied(host, node, name, data);
+        self.backups.copied(host, node, name, data);
+    }
+
+    /// Records that a leader deleted a backup from the bucket.
+    pub(crate) fn pruned(&mut self, backup: &str) {
+        self.record("backups", self.backups.pruned(backup));
     }
 
     /// Records that a host deleted a volume's directory, with the relay request that asked for it,
     /// if any.
-    pub(crate) fn deleted(&mut self, host: usize, name: &str, errand: Option<RelayId>) {
+    pub(crate) fn deleted(&mut self, host: usize, (name, data): (&str, u64), errand: Option<RelayId>) {
+        if backups::is_restorable(name) {
+            let found = self.backups.deleted(host, name, data, self.volumes.asked_for(errand));
+            return self.record("backups", found);
+        }
         let found = self.volumes.deleted(host, name, errand);
         self.record("volumes", found);
     }
@@ -254,6 +268,10 @@ impl Checker {
     /// Records that a container wrote to a volume.
     pub(crate) fn written(&mut self, (host, node): (usize, NodeId), task: TaskId, name: &str, data: u64) {
         let volume = self.events.volume(task, name).filter(|_| self.events.has_node(node));
+        if backups::is_restorable(name) {
+            let found = volume.map_or(Ok(()), |volume| self.backups.written(host, task, &volume, data));
+            return self.record("backups", found);
+        }
         let found = self.volumes.written(host, volume.as_deref(), name, data);
         self.record("volumes", found);
     }
@@ -261,7 +279,7 @@ impl Checker {
     /// Checks that, once the cluster has settled, each volume's data is only on the node that the
     /// state records.
     pub(crate) fn check_volumes_settled(&self, hosts: &[Host], view: &View) -> CheckResult {
-        self.volumes.check_settled(hosts, view)
+        self.volumes.check_settled(hosts, view).and_then(|()| self.backups.check_settled(hosts, view))
     }
 
     /// Records that a container mounted a volume, possibly while another container was using it.
@@ -318,6 +336,7 @@ impl Checker {
         self.fences.forget(host);
         self.runs.removed(host);
         self.volumes.lost(host);
+        self.backups.lost(host);
     }
 
     /// Records that a host's node was removed. Its containers no longer belong to the cluster.

@@ -3,12 +3,14 @@
 //! This mirrors the I/O layer that `cluster-manager` puts around the pure planning code. It runs
 //! one step at a time, and leadership can end between any two steps.
 
+mod backups;
 mod cleanup;
 mod control;
 mod decide;
 mod moves;
 mod relay;
 mod reports;
+mod restores;
 mod routes;
 mod session;
 mod sessions;
@@ -22,6 +24,7 @@ use cluster_decide::prefetch::PrefetchPlan;
 use cluster_state::Applied;
 use cluster_types::{Event as Changed, NamedContent, NodeId, Object, Rejection, RequestId, Timestamp, Version};
 
+use self::backups::Capture;
 use self::cleanup::Cleanup;
 use self::control::Removal;
 pub(crate) use self::control::{resolved, true_blobs, value_changes};
@@ -29,6 +32,7 @@ use self::decide::LoopState;
 use self::moves::Move;
 use self::relay::PendingRelay;
 use self::reports::Reports;
+use self::restores::Restore;
 use self::session::Session;
 use self::sessions::NodeSessions;
 use crate::client::{Origin, Reply, Request};
@@ -73,6 +77,9 @@ pub(crate) struct Leader {
     removals: BTreeMap<usize, Removal>,
     /// The volume moves in progress.
     moves: BTreeMap<RequestId, Move>,
+    /// The backups in progress, by client.
+    captures: BTreeMap<usize, Capture>,
+    restores: BTreeMap<RequestId, Restore>,
     tidy: Cleanup,
     /// The log index of the current or most recent deployment.
     deploys: Option<u64>,
@@ -90,6 +97,8 @@ enum WaiterKind {
     Client(Origin),
     /// A volume move, with the entry's idempotency key.
     Move(RequestId, RequestId),
+    /// A restore, with the entry's idempotency key.
+    Restore(RequestId, RequestId),
     Cleanup,
     /// A client whose deployment is planned once the entry is applied.
     QueuedDeploy(Origin, Arc<Request>),
@@ -117,6 +126,8 @@ impl Leader {
             called: BTreeMap::new(),
             removals: BTreeMap::new(),
             moves: BTreeMap::new(),
+            captures: BTreeMap::new(),
+            restores: BTreeMap::new(),
             tidy: Cleanup::default(),
             deploys: None,
         }
@@ -138,7 +149,7 @@ impl Leader {
 
     /// Returns whether no work is in progress.
     pub(crate) fn is_idle(&self) -> bool {
-        let has_callers = !self.called.is_empty() || !self.moves.is_empty() || !self.tidy.is_idle();
+        let has_callers = !self.called.is_empty() || !self.moves.is_empty() || !self.restores.is_empty() || !self.tidy.is_idle();
         !has_callers
             && self.waiters.is_empty()
             && self.feed.is_empty()
@@ -160,6 +171,8 @@ impl Manager {
         }
         self.end_idle_sessions(context);
         self.time_out_relays(context);
+        self.poll_restores(context);
+        self.start_due_restores(context);
         self.watch_decider(context);
     }
 
@@ -187,6 +200,9 @@ impl Manager {
                 let step = rejection_reason(&applied.outcomes).map_or(Ok((index, entry)), Err);
                 self.stepped(id, step, context);
             }
+            Some(WaiterKind::Restore(id, entry)) => {
+                self.restore_stepped(id, rejection_reason(&applied.outcomes).map_or(Ok((index, entry)), Err), context);
+            }
             Some(WaiterKind::Cleanup) => self.end_cleanup_action(true, context),
             Some(WaiterKind::QueuedDeploy(origin, request)) => self.deploy(origin, &request, context),
             None => {}
@@ -200,6 +216,7 @@ impl Manager {
             WaiterKind::Reports => self.flushed(index, false, context),
             WaiterKind::Client(origin) | WaiterKind::QueuedDeploy(origin, _) => self.reply(origin, Reply::Unknown, context),
             WaiterKind::Move(id, _) => self.stepped(id, Err("it is not known whether the managers have it".to_owned()), context),
+            WaiterKind::Restore(id, _) => self.end_restore(id, Err("it is not known whether the managers have it"), context),
             WaiterKind::Cleanup => self.end_cleanup_action(false, context),
         }
     }
@@ -229,6 +246,7 @@ impl Manager {
             }
         }
         leader.moves.into_values().for_each(|job| send_reply(job.origin, Reply::Unknown, context));
+        leader.restores.into_values().filter_map(|job| job.origin).for_each(|origin| send_reply(origin, Reply::Unknown, context));
         for (stream, session) in leader.sessions {
             context.send_to_agent(stream, session.stamp, crate::link::ManagerItem::NotLeading(None));
         }

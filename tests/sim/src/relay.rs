@@ -6,6 +6,8 @@
 
 use std::collections::BTreeMap;
 
+use cluster_types::PendingRename;
+
 use crate::context::Context;
 use crate::event::Event;
 
@@ -25,6 +27,10 @@ pub(crate) enum VolumeAction {
     Delete(String),
     Export(String),
     Import(String),
+    /// Restores a backup as a new directory.
+    Download(String),
+    /// Performs the pending rename of the volume with this name.
+    Rename(PendingRename, String),
 }
 
 /// A message on a relay connection.

@@ -18,7 +18,9 @@ const ALLOWED: &[(&str, &[&str])] = &[
     // Replaces a dependency of openraft.
     ("base2histogram", &[]),
     ("cluster-raft", &["cluster-types", "cluster-api", "cluster-state"]),
-    ("cluster-manager", &["cluster-types", "cluster-api", "cluster-state", "cluster-decide", "cluster-raft"]),
+    ("cluster-backup-store", &["cluster-types", "cluster-api"]),
+    ("cluster-backup", &["cluster-types", "cluster-api", "cluster-archive", "cluster-backup-store", "cluster-runtime"]),
+    ("cluster-manager", &["cluster-types", "cluster-api", "cluster-backup-store", "cluster-state", "cluster-decide", "cluster-raft"]),
     ("cluster-image", &["cluster-types", "cluster-oci"]),
     // The registry reaches the cluster's state through a trait.
     ("cluster-registry", &["cluster-types", "cluster-listener", "cluster-oci"]),
@@ -31,6 +33,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "cluster-distribution",
         &[
+            "cluster-backup",
             "cluster-archive",
             "cluster-types",
             "cluster-api",
@@ -49,6 +52,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "cluster-membership",
         &[
+            "cluster-backup-store",
             "cluster-types",
             "cluster-api",
             "cluster-host",
@@ -77,6 +81,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "cluster-daemon",
         &[
+            "cluster-backup",
             "cluster-types",
             "cluster-fake-runtime",
             "cluster-api",
@@ -141,6 +146,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "cluster",
         &[
+            "cluster-backup",
             "cluster-types",
             "cluster-api",
             "cluster-archive",

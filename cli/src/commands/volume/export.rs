@@ -1,20 +1,26 @@
 //! `cluster volume export`: streams the data of a volume from its node as a tar archive.
 
-use std::fs::{self, File};
-use std::io::{self, IsTerminal as _, Write as _};
-use std::path::{Path, PathBuf};
+use std::io::{self, IsTerminal as _};
+use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::Args;
 use cluster_api::pb;
 use cluster_api::pb::errand::What;
-use cluster_client::{Client, Failure, RelayMessage, RelayStream, VolumeView};
+use cluster_client::{Client, Failure, NodeView, RelayMessage, RelayStream, VolumeView};
+use cluster_types::FormatVersion;
+use cluster_types::backup::parse_max_pause;
 
+use super::output_file::OutputFile;
 use super::qualified_name;
 use crate::print;
 
 /// Arguments of `cluster volume export`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
+A volume that is in use is copied on its node first, with a short pause of its writers. The archive \
+then holds the files as they were at one instant.
+
 Examples:
   # Export a volume to a file
   cluster volume export -o db.tar db
@@ -30,6 +36,13 @@ pub(crate) struct Export {
     /// Node to export from, for a volume that exists on several nodes
     #[arg(long, value_name = "NODE")]
     node: Option<String>,
+    /// How long the containers that write to the volume may be paused [default: as for its backups]
+    #[arg(long, value_name = "DURATION", value_parser = parse_max_pause)]
+    max_pause: Option<Duration>,
+    /// Read the files without a pause while they are being written. Such a copy of a database can be
+    /// corrupt
+    #[arg(long, conflicts_with = "max_pause")]
+    live: bool,
 }
 
 impl Export {
@@ -41,32 +54,28 @@ impl Export {
         }
         let reference = qualified_name(&self.volume, self.node.as_deref());
         let view = client.one::<VolumeView>(&reference).await?;
-        if !view.users.is_empty() {
+        if !view.users.is_empty() && (self.live || !can_pause(client, &view).await) {
             let users = view.users.join(", ");
             print::status(&format!(
                 "warning: the volume is in use by {users}, so the copy may be \
                  inconsistent; stop all writers first for a consistent copy"
             ));
         }
-        let mut call = RelayStream::open(client, &reference, What::ExportVolume(pb::ExportVolume::default())).await?;
+        let max_pause_ms = self.max_pause.map_or(0, |limit| limit.as_millis().try_into().unwrap_or(u64::MAX));
+        let wanted = pb::ExportVolume { name: String::new(), live: self.live, max_pause_ms };
+        let mut call = RelayStream::open(client, &reference, What::ExportVolume(wanted)).await?;
         call.sender().close_input().await;
-        let Some(file) = self.output else { return forward_output(&mut call, print::bytes).await };
-        let failed = |error: io::Error| Failure::new("E0902", format!("cannot write {}: {error}", file.display()));
-        let partial = temporary_path(&file);
-        let mut out = File::create(&partial).map_err(failed)?;
-        let written = forward_output(&mut call, |bytes| out.write_all(bytes).map_err(failed)).await;
-        let written = written.and_then(|()| out.sync_all().and_then(|()| fs::rename(&partial, &file)).map_err(failed));
-        // The temporary name is no longer needed, whether or not the write succeeded.
-        let _ = fs::remove_file(&partial);
-        written
+        let Some(path) = self.output else { return forward_output(&mut call, print::bytes).await };
+        let mut file = OutputFile::create(&path)?;
+        forward_output(&mut call, |bytes| file.write(bytes)).await?;
+        file.finish()
     }
 }
 
-/// Returns the temporary path that is written first and then renamed to `file`, so that `file` is
-/// never incomplete.
-fn temporary_path(file: &Path) -> PathBuf {
-    let name = file.file_name().unwrap_or_default().to_string_lossy();
-    file.with_file_name(format!(".{name}.{}", std::process::id()))
+/// Returns whether the volume's node makes a consistent copy. Older versions read the files as they are.
+async fn can_pause(client: &Client, volume: &VolumeView) -> bool {
+    let Some(node) = volume.volume.node else { return true };
+    client.one::<NodeView>(&node.to_string()).await.is_ok_and(|view| view.node.supports(FormatVersion::BACKUPS))
 }
 
 async fn forward_output(call: &mut RelayStream, mut take: impl FnMut(&[u8]) -> Result<(), Failure>) -> Result<(), Failure> {

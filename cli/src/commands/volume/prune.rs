@@ -1,8 +1,10 @@
 //! `cluster volume prune`: removes the volumes that no service refers to. The volumes of a
-//! scaled-down service are kept, because the service reuses them when it scales up again.
+//! scaled-down service are kept, because the service reuses them when it scales up again. So
+//! is the data that a restore has replaced, which only `volume rm` deletes.
 
 use clap::Args;
 use cluster_client::{Client, Failure, VolumeView};
+use cluster_types::backup::{REPLACED_LABEL, SCRATCH_LABEL};
 
 use super::rm::remove;
 use crate::commands::batch::remove_each;
@@ -21,6 +23,7 @@ impl Prune {
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let mut unused = client.all::<VolumeView>().await?;
         unused.retain(|view| view.users.is_empty() && view.services.is_empty());
+        unused.retain(|view| [REPLACED_LABEL, SCRATCH_LABEL].iter().all(|label| !view.named.labels.contains_key(*label)));
         if unused.is_empty() {
             print::status("No volumes to prune: each one is in use or belongs to a service.");
             return Ok(());

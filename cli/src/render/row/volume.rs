@@ -5,9 +5,11 @@ use cluster_types::bytes::format_bytes;
 use serde_json::{Value, json};
 
 use super::Row;
+use crate::render::age;
 
 impl Row for VolumeView {
-    const HEADINGS: &'static [&'static str] = &["VOLUME NAME", "NODE", "SIZE", "USED BY"];
+    const HEADINGS: &'static [&'static str] = &["VOLUME NAME", "NODE", "SIZE", "BACKUP", "VERIFIED", "USED BY"];
+    const OPTIONAL: &'static [&'static str] = &["BACKUP", "VERIFIED"];
     const ELASTIC: &'static str = "USED BY";
 
     /// Returns the name, because Docker identifies volumes by name only.
@@ -25,7 +27,8 @@ impl Row for VolumeView {
         };
         let users = if self.users.is_empty() { self.services.iter().map(|name| format!("({name})")).collect() } else { self.users.clone() };
         let users = if self.is_standalone { "(standalone containers)".to_owned() } else { users.join(", ") };
-        vec![self.named.name.clone(), place, size.unwrap_or_default(), users]
+        let [backup, verified] = [self.last_backup, self.last_verified].map(|at| at.map(|at| age::ago(at, age::now())).unwrap_or_default());
+        vec![self.named.name.clone(), place, size.unwrap_or_default(), backup, verified, users]
     }
 
     /// Returns the labels as one string, to match the Docker client's output.
@@ -42,6 +45,8 @@ impl Row for VolumeView {
             "Tasks": self.users,
             "Services": self.services,
             "Standalone": self.is_standalone,
+            "LastBackup": self.last_backup.map(rfc3339),
+            "LastVerifiedBackup": self.last_verified.map(rfc3339),
         })
     }
 }

@@ -15,6 +15,8 @@ pub(super) fn describe(volume: &Volume, before: Option<&Volume>, is_gone: bool, 
         return Some(volume.node.map_or_else(|| EventDetails::new("create", "created"), |node| on("create", "created on", node)));
     };
     match (&volume.moving, volume.node) {
+        (Some(moving), _) if moving.is_restore => Some(on("update", "is being restored on", moving.to)),
+        (None, Some(node)) if volume.pending.is_some() && volume.pending != before.pending => Some(on("update", "was restored on", node)),
         (Some(moving), _) => Some(on("update", "is moving to", moving.to)),
         (None, Some(node)) if before.node == Some(node) => before.moving.as_ref().map(|_| on("update", "stays on", node)),
         (None, Some(node)) => Some(on("update", "is now on", node)),

@@ -50,7 +50,9 @@ fn volume_reason(fleet: &NodeSet, demand: &TaskRequirements, refusal: impl Fn(us
         Some(refusal) => {
             format!("volume {volume} is on {place}, which {}; to move it, run `cluster volume move {volume} --to NODE`", refusal?)
         }
-        None => format!("volume {volume} is on a node that was removed; to discard its data, run `cluster volume rm --force {volume}`"),
+        None => {
+            format!("volume {volume} is on a node that was removed; to bring it back from a backup, run `cluster volume restore {volume}`")
+        }
     })
 }
 

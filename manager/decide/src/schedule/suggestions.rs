@@ -53,7 +53,7 @@ pub(super) fn suggest(demand: &TaskRequirements, is_empty: bool, refused: &[(&No
         return vec![format!("start with an empty volume on another node: `cluster volume create --node NODE {}`", tie.volume)];
     }
     if let (true, Some(tie)) = (refused.is_empty(), demand.ties.first()) {
-        return vec![format!("discard the data with `cluster volume rm --force {}`", tie.volume)];
+        return vec![format!("restore the data from a backup with `cluster volume restore {}`", tie.volume)];
     }
     let fewest = refused.iter().map(|(_, refusals)| refusals.len()).min().unwrap_or(0);
     let near = refused.iter().filter(|(_, refusals)| refusals.len() == fewest);

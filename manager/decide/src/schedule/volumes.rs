@@ -17,7 +17,7 @@ use cluster_types::{
 
 use crate::draft::Draft;
 use crate::template::TemplateContext;
-use crate::{constraint, enforce, file_copies, stop_timeout};
+use crate::{backup, constraint, enforce, file_copies, stop_timeout};
 
 /// The volumes that this pass has created or placed, by name and ID.
 pub(super) type PlacedVolumes = BTreeMap<(String, NamedId), Volume>;
@@ -69,11 +69,15 @@ impl TaskVolumes<'_> {
     fn affinity(&self, mount: &VolumeMount, name: &str) -> Option<VolumeAffinity> {
         let found = self.volumes_named(name);
         let hostname = |id: &NodeId| self.hostname(id);
-        if let Some(moving) = found.iter().find_map(|(_, volume)| volume.moving.as_ref()) {
+        let destination = |volume: &Volume| {
+            let is_renaming = |node: &NodeId| volume.pending.is_some() && !enforce::is_lost(self.draft.node(*node));
+            volume.moving.as_ref().map(|moving| moving.to).or(volume.node.filter(is_renaming))
+        };
+        if let Some(to) = found.iter().find_map(|(_, volume)| destination(volume)) {
             return Some(VolumeAffinity {
                 volume: name.to_owned(),
                 nodes: Vec::new(),
-                place: format!("its way to {}", hostname(&moving.to)),
+                place: format!("its way to {}", hostname(&to)),
                 returns: false,
                 is_standalone: false,
             });
@@ -215,7 +219,8 @@ impl TaskVolumes<'_> {
     /// the draft, so the decisions of this pass affect it only in the next pass.
     fn may_abandon(&self, id: NamedId, volume: &Volume) -> bool {
         let (view, policy) = (self.draft.view, self.spec.task.on_node_lost);
-        if volume.each_node || !matches!(policy, NodeLossPolicy::Fresh { .. }) {
+        let awaits_data = || volume.pending.is_some() || backup::recovery(view).is_some();
+        if volume.each_node || !matches!(policy, NodeLossPolicy::Fresh { .. }) || awaits_data() {
             return false;
         }
         let is_over = match volume.node.and_then(|node| view.node(node)) {

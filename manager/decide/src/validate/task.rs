@@ -1,7 +1,7 @@
 //! Validates a task spec's resources and restart policy. The container and the placement have their
 //! own modules.
 
-use cluster_types::{Limits, NodeLossPolicy, Reservation, RestartPolicy, TaskSpec, bytes, limits};
+use cluster_types::{Limits, Reservation, RestartPolicy, TaskSpec, bytes, limits};
 
 use super::{Problems, container, duration, networks, placement};
 
@@ -11,7 +11,7 @@ pub(super) fn check(problems: &mut Problems, task: &TaskSpec) {
     problems.within("reservation", |problems| reservation(problems, task.reservation));
     problems.within("limits", |problems| limit(problems, task.limits, task.reservation));
     problems.within("restart", |problems| restart(problems, task.restart));
-    if let NodeLossPolicy::Replace { after } | NodeLossPolicy::Fresh { after } = task.on_node_lost {
+    if let Some(after) = task.on_node_lost.delay() {
         duration(problems, "on_node_lost", after);
     }
     problems.within("placement", |problems| placement::check(problems, &task.placement));

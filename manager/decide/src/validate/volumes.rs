@@ -1,12 +1,15 @@
 //! Validates volumes: their names, which become directory names on nodes, and the options of
 //! Docker's `local` driver.
 
+use std::collections::BTreeMap;
+
+use cluster_types::backup::POLICY_LABEL;
 use cluster_types::volume::plugin;
 use cluster_types::{MountKind, ServiceSpec, VolumeMount, VolumeOptions};
 
 use super::syntax::{self, Quoted};
 use super::{Problems, labels, mounts};
-use crate::template;
+use crate::{backup, template};
 
 /// The supported mount types. `none` binds a directory of the host.
 const MOUNT_TYPES: [&str; 6] = ["none", "tmpfs", "nfs", "nfs4", "cifs", "smb3"];
@@ -26,7 +29,12 @@ pub(super) fn mount(problems: &mut Problems, volume: &VolumeMount) {
         None => name(problems, &volume.name),
     }
     labels(problems, &volume.labels);
+    backup_policy(problems, &volume.labels);
     options(problems, &volume.options);
+}
+
+pub(super) fn backup_policy(problems: &mut Problems, labels: &BTreeMap<String, String>) {
+    backup::check_volume_label(labels).unwrap_or_else(|why| problems.add("labels", format!("{POLICY_LABEL}: {why}")));
 }
 
 pub(super) fn options(problems: &mut Problems, options: &VolumeOptions) {

@@ -70,6 +70,11 @@ pub(super) async fn request_connect_back(core: &Core, by: &Requester, request: p
     if matches!(errand.what, Some(What::RemoveVolume(_))) {
         return Err(ApiError::precondition("a volume cannot be removed through a relay request").hint("use `cluster volume rm NAME`"));
     }
+    if matches!(errand.what, Some(What::BackupProcess(_) | What::RenameVolume(_))) {
+        return Err(
+            ApiError::denied("only the leader may send this relay request").hint("use `cluster volume backup` or `cluster volume restore`")
+        );
+    }
     let summons = pb::Summons { id: request.request_id, manager: request.manager, task: reached.task.clone(), errand: Some(errand) };
     let sent = wait_for_session(core, node).await.is_some_and(|session| session.send(Item::Summons(summons)));
     if sent {

@@ -61,7 +61,7 @@ async fn update_once(core: &Core, key: IdempotencyKey, request: &pb::UpdateNodeR
 /// Removes a node permanently. Its certificate is no longer accepted afterward.
 pub(super) async fn remove(core: &Core, key: IdempotencyKey, request: pb::RemoveNodeRequest) -> Result<pb::RemoveNodeResponse, ApiError> {
     let view = core.read_current().await?;
-    let node = match reference::node(&view, &request.reference) {
+    let node = match reference::unambiguous_node(&view, &request.reference) {
         Ok(node) => node,
         Err(error) if error.kind == ApiErrorKind::NotFound && view.request(key.request()).is_some() => {
             return Ok(pb::RemoveNodeResponse { id: request.reference });

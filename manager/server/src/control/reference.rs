@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use cluster_api::status::{ApiError, ApiErrorKind, code};
 use cluster_state::View;
-use cluster_types::{Named, NamedContent, NamedKind, Network, Node, Service, Task, TaskId};
+use cluster_types::{Named, NamedContent, NamedKind, Network, Node, NodeState, Service, Task, TaskId};
 
 /// The maximum number of candidates listed for an ambiguous reference.
 const MAX_CANDIDATES: usize = 5;
@@ -75,8 +75,17 @@ pub(crate) fn mention_standalone_volume(view: &View, name: &str, error: ApiError
     ApiError { message, ..error }
 }
 
-/// Finds a node by id, hostname or unique id prefix.
+/// Finds a node like [`unambiguous_node`]. A host that has joined again takes precedence over its
+/// earlier nodes, which are down.
 pub(crate) fn node<'v>(view: &'v View, reference: &str) -> Result<&'v Arc<Node>, ApiError> {
+    let mut live = view.nodes_by_hostname(reference).filter(|node| node.status.state == NodeState::Ready);
+    let are_others_down =
+        |found: &&Arc<Node>| view.nodes_by_hostname(reference).all(|node| node.id == found.id || node.status.state == NodeState::Down);
+    unambiguous_node(view, reference).or_else(|error| live.next().filter(are_others_down).ok_or(error))
+}
+
+/// Finds a node by id, hostname or unique id prefix.
+pub(crate) fn unambiguous_node<'v>(view: &'v View, reference: &str) -> Result<&'v Arc<Node>, ApiError> {
     let reference = Reference { noun: "node", text: reference };
     if let Some(node) = reference.text.parse().ok().and_then(|id| view.node(id)) {
         return Ok(node);

@@ -5,17 +5,22 @@
 pub(crate) mod migration;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use cluster_api::pb;
 use cluster_api::pb::errand::What;
 use cluster_api::status::{ApiError, ApiErrorKind, code};
+use cluster_decide::backup::{Policies, awaits_rename, targets};
 use cluster_decide::validate::may_use_volume;
 use cluster_state::View;
+use cluster_types::backup::{BackupPolicy, DEFAULT_MAX_PAUSE, SCRATCH_LABEL};
 use cluster_types::privileges::volume_host_access;
-use cluster_types::{Change, Meta, Named, NamedContent, NamedId, NamedKind, NamedStep, Node, NodeId, NodeState, Object, Task, Volume};
+use cluster_types::{
+    Change, Meta, Named, NamedContent, NamedId, NamedKind, NamedStep, Node, NodeId, NodeState, Object, RequestId, Task, Volume,
+};
 
 use super::caller::Requester;
-use super::{ControlService, connect_back, named, page, reference};
+use super::{ControlService, backups, connect_back, named, page, reference};
 use crate::core::{Core, Freshness};
 use crate::request::IdempotencyKey;
 
@@ -36,7 +41,7 @@ pub(super) async fn create(
     named::validate_new(&view, &made)?;
     let view = core.propose(key, vec![Change::Create(Object::Named(Arc::new(made)))]).await?;
     let made = view.named(id).ok_or_else(|| ApiError::not_found("volume", &id.to_string()))?;
-    Ok(pb::CreateVolumeResponse { volume: Some(volume_message(&view, made)) })
+    Ok(pb::CreateVolumeResponse { volume: Some(volume_message(&view, &Policies::of(&view), made)) })
 }
 
 /// Removes an unused volume and its data. With `only_forget`, removes only the record and leaves
@@ -53,7 +58,10 @@ pub(super) async fn remove(
         if let Some(task) = view.volume_user(named.id) {
             return Err(in_use_error(&view, named, task));
         }
-        check_not_moving(named)?;
+        check_not_moving(&view, named)?;
+        if named.labels.get(SCRATCH_LABEL).is_some_and(|owner| owner.parse::<RequestId>().is_ok()) {
+            return Err(ApiError::precondition(format!("volume `{}` belongs to a restore, and is removed automatically", named.name)));
+        }
         for node in nodes_with_data(&view, named).filter(|_| !request.only_forget) {
             delete_data(control, node, named).await?;
             is_deleted = true;
@@ -99,8 +107,11 @@ pub(super) async fn resolve_relay_target(core: &Core, errand: &mut pb::Errand) -
     if let Some(task) = view.volume_user(named.id).filter(|_| comes) {
         return Err(in_use_error(&view, named, task));
     }
-    if comes {
-        check_not_moving(named)?;
+    if comes || awaits_rename(&view, named) {
+        check_not_moving(&view, named)?;
+    }
+    if let Some(What::ExportVolume(wanted @ pb::ExportVolume { max_pause_ms: 0, .. })) = &mut errand.what {
+        wanted.max_pause_ms = pause_limit(&view, named).as_millis().try_into().unwrap_or(u64::MAX);
     }
     let node = match volume.node {
         Some(node) => node,
@@ -109,6 +120,12 @@ pub(super) async fn resolve_relay_target(core: &Core, errand: &mut pb::Errand) -
     };
     errand.reference = node.to_string();
     Ok(format!("volume {}", named.name))
+}
+
+/// Returns how long an export may pause a volume's writers.
+fn pause_limit(view: &View, named: &Named) -> Duration {
+    let defaults = targets(view).map(|(_, target)| target.defaults.clone());
+    defaults.fold(Policies::of(view).volume(named).settings, BackupPolicy::or).pause_limit().unwrap_or(DEFAULT_MAX_PAUSE)
 }
 
 /// Assigns a volume that has no node to the available node with the fewest tasks.
@@ -121,8 +138,12 @@ async fn assign_node(core: &Core, view: &View, volume: NamedId) -> Result<NodeId
     Ok(node)
 }
 
-/// Fails if the volume is being moved to another node.
-fn check_not_moving(named: &Named) -> Result<(), ApiError> {
+/// Fails if the volume is being restored, or moved to another node.
+fn check_not_moving(view: &View, named: &Named) -> Result<(), ApiError> {
+    if named.content.volume().is_some_and(Volume::is_being_restored) || awaits_rename(view, named) {
+        let error = ApiError::precondition(format!("a restore of volume `{}` has not finished", named.name));
+        return Err(error.hint("wait for it to finish; if the volume's node is gone for good, run `cluster node rm --force HOST` first"));
+    }
     let moves = matches!(&named.content, NamedContent::Volume(volume) if volume.moving.is_some());
     let moving =
         || ApiError::precondition(format!("volume `{}` is being moved to another node", named.name)).hint("wait for the move to finish");
@@ -138,7 +159,8 @@ fn in_use_error(view: &View, named: &Named, task: &Task) -> ApiError {
         Some(node) => {
             let hostname = &node.description.hostname;
             error.hint(format!(
-                "if {hostname} is permanently lost, run `cluster node rm --force {hostname}`, then `cluster volume rm --force {}`",
+                "if {hostname} is permanently lost, bring the data back with `cluster volume restore {}`. To give the data up, \
+                 stop the service first with `cluster service scale {service}=0`; otherwise it starts with an empty volume",
                 named.name
             ))
         }
@@ -164,7 +186,8 @@ async fn delete_data(control: &ControlService, node: &Node, named: &Named) -> Re
 /// that use them.
 pub(super) async fn list(core: &Core, request: pb::ListNamedRequest) -> Result<(pb::ListNamedResponse, Freshness), ApiError> {
     let (view, freshness) = core.read().await;
-    let item = |named: &Arc<Named>| (named.key(), volume_message(&view, named));
+    let policies = Policies::of(&view);
+    let item = |named: &Arc<Named>| (named.key(), volume_message(&view, &policies, named));
     let page = if request.reference.is_empty() {
         page::first_page(view.named_of(NamedKind::Volume, &request.page_token).map(item))
     } else {
@@ -173,7 +196,7 @@ pub(super) async fn list(core: &Core, request: pb::ListNamedRequest) -> Result<(
     Ok((pb::ListNamedResponse { items: page.items, next_page_token: page.next }, freshness))
 }
 
-fn volume_message(view: &View, named: &Named) -> pb::Named {
+fn volume_message(view: &View, policies: &Policies<'_>, named: &Named) -> pb::Named {
     let mut message = pb::Named::from(named);
     if let (Some(pb::named::Content::Volume(told)), NamedContent::Volume(volume)) = (&mut message.content, &named.content) {
         let node = volume.node.and_then(|node| view.node(node));
@@ -186,6 +209,7 @@ fn volume_message(view: &View, named: &Named) -> pb::Named {
         told.users.sort();
         let names = view.services().filter(|service| may_use_volume(&service.spec, &named.name));
         told.services = names.map(|service| service.spec.name.clone()).collect();
+        backups::list::describe_volume(view, policies, named, told);
     }
     message
 }

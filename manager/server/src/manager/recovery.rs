@@ -6,11 +6,13 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use cluster_api::ApiError;
+use cluster_decide::backup::repositories;
 use cluster_raft::RecoveredState;
 use cluster_state::{State, View};
+use cluster_types::backup::{BackupTarget, Bucket, Recovery, Repository};
 use cluster_types::{
-    Change, Cluster, Entry, EntryMode, Meta, Node, NodeDescription, NodeId, NodeNetwork, NodeSpec, NodeStatus, NodeStep, Object,
-    RaftMember, RequestId, Role, Timestamp,
+    Change, Cluster, Entry, EntryMode, Meta, Named, NamedContent, Node, NodeDescription, NodeId, NodeNetwork, NodeSpec, NodeStatus,
+    NodeStep, Object, RaftMember, RequestId, Role, Timestamp,
 };
 
 use crate::core::require_cluster;
@@ -28,6 +30,14 @@ pub struct Survivor {
     pub address: SocketAddr,
     /// The description of the node's host.
     pub description: NodeDescription,
+}
+
+/// The backup target from which a state was fetched.
+pub struct RecoverySource {
+    /// The bucket with its current credentials, or `None` for a host's copy.
+    pub bucket: Option<Bucket>,
+    /// The master key of the state's repository, which identifies the target within the state.
+    pub key: Vec<u8>,
 }
 
 /// The starting point of a new Raft group.
@@ -52,16 +62,47 @@ pub fn read_backup(bytes: &[u8]) -> Result<RecoveredState, ApiError> {
 ///
 /// # Errors
 /// Fails if the state contains no cluster.
-pub fn recover(mut state: State, survivor: &Survivor, now: Timestamp) -> Result<RecoveredCluster, ApiError> {
+pub fn recover(
+    mut state: State,
+    survivor: &Survivor,
+    source: Option<&RecoverySource>,
+    now: Timestamp,
+) -> Result<RecoveredCluster, ApiError> {
     let view = state.view();
     let raft_id = view.index().0 + INDEX_GAP;
     let mut changes = vec![next_incarnation(require_cluster(&view)?, &view, survivor, now)];
     changes.extend(view.nodes().filter(|node| node.id != survivor.node && node.role() == Role::Manager).flat_map(|node| demote(node)));
     changes.extend(make_sole_manager(&view, survivor, RaftMember { raft_id, address: survivor.address }));
+    changes.extend(source.map(|source| begin_restore(&view, source)).transpose()?.into_iter().flatten());
     let entry = Entry { request: RequestId::from_bits(rand::random()), at: now.max(view.time()), mode: EntryMode::Atomic, changes };
     let applied = state.apply(raft_id, &entry);
     applied.outcomes.into_iter().collect::<Result<(), _>>().map_err(ApiError::from)?;
     Ok(RecoveredCluster { state, raft_id })
+}
+
+/// Marks the target as the source of a recovery. All keys are dropped, so that each repository is
+/// opened again and the backups that are newer than the state are found.
+fn begin_restore(view: &View, source: &RecoverySource) -> Result<Vec<Change>, ApiError> {
+    let update = |named: &Named, content| Change::Update {
+        object: Object::Named(Arc::new(Named { content, ..named.clone() })),
+        expect: named.meta.version,
+    };
+    let found = repositories(view).find(|(_, stored)| stored.key.as_ref().is_some_and(|key| key.bytes() == source.key));
+    let target = found.and_then(|(_, stored)| view.named(stored.target)).and_then(|named| Some((named, named.content.backup_target()?)));
+    let (named, target) =
+        target.ok_or_else(|| ApiError::precondition("the state in the backup does not refer to the target that holds it"))?;
+    if target.bucket.is_some() != source.bucket.is_some() {
+        return Err(ApiError::precondition(format!(
+            "these backups were made to {}, so recover from that kind of location",
+            target.location()
+        )));
+    }
+    let recovery = Some(if source.bucket.is_some() { Recovery::RestoringImages } else { Recovery::RestoringVolumes });
+    let target = BackupTarget { bucket: source.bucket.clone(), recovery, ..target.clone() };
+    let reopen =
+        |stored: &Repository| NamedContent::BackupRepository(Box::new(Repository { key: None, failures: Vec::new(), ..stored.clone() }));
+    let records = repositories(view).map(|(named, stored)| update(named, reopen(stored)));
+    Ok(records.chain([update(named, NamedContent::BackupTarget(Box::new(target)))]).collect())
 }
 
 fn next_incarnation(cluster: &Arc<Cluster>, view: &View, survivor: &Survivor, now: Timestamp) -> Change {
@@ -143,10 +184,10 @@ mod tests {
     #[test]
     fn recovery_makes_the_survivor_the_only_manager_and_keeps_others_as_workers() {
         let before = new_cluster_state();
-        let first = recover(before.clone(), &survivor(1), Timestamp(1_000)).unwrap();
+        let first = recover(before.clone(), &survivor(1), None, Timestamp(1_000)).unwrap();
         assert_eq!((managers(&first.state), first.state.view().node_count()), (vec![NodeId::from_bits(1)], 2));
         assert_eq!(first.state.view().cluster().unwrap().given_up, [address(9)]);
-        let second = recover(first.state, &survivor(2), Timestamp(2_000)).unwrap();
+        let second = recover(first.state, &survivor(2), None, Timestamp(2_000)).unwrap();
         assert_eq!((managers(&second.state), second.state.view().node_count()), (vec![NodeId::from_bits(2)], 3));
         assert_eq!(second.state.view().cluster().unwrap().given_up, [address(1), address(9)]);
         assert_ne!(first.raft_id, second.raft_id);
@@ -157,7 +198,7 @@ mod tests {
     fn the_later_of_two_recoveries_of_the_same_state_has_a_higher_incarnation() {
         let before = new_cluster_state();
         let incarnation =
-            |host, now| recover(before.clone(), &survivor(host), Timestamp(now)).unwrap().state.view().cluster().unwrap().incarnation;
+            |host, now| recover(before.clone(), &survivor(host), None, Timestamp(now)).unwrap().state.view().cluster().unwrap().incarnation;
         let (early, late) = (incarnation(1, 5_000), incarnation(2, 5_001));
         assert!(1 < early && early < late);
         assert_eq!(incarnation(1, 0), 2, "a clock that was never set");

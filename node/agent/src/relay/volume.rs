@@ -1,5 +1,5 @@
-//! Imports a volume from a tar archive that a client streams. The client must mark the end of the
-//! archive explicitly. If it disconnects before that, nothing is imported.
+//! Exports and imports volumes as tar archives. A client must mark the end of an archive explicitly.
+//! If it disconnects before that, nothing is imported.
 
 use std::io::{self, Read};
 
@@ -7,16 +7,36 @@ use bytes::{Buf as _, Bytes};
 use cluster_api::pb;
 use cluster_api::pb::to_node::Item as Hear;
 use cluster_runtime::Runtime;
+use cluster_types::backup::DEFAULT_MAX_PAUSE;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tonic::Streaming;
 
-use super::RelaySender;
 use super::input::WINDOW_UPDATE_BYTES;
+use super::{RelaySender, exec, wait_for_disconnect};
+use crate::store::HostStore;
 
 /// The number of chunks that can be queued for the disk. The client sends no more than its flow
 /// control window allows.
 const MAX_QUEUED_CHUNKS: usize = 64;
+
+/// Sends a volume to the client. A leader of an older version sets no limit for the pause.
+pub(super) async fn export(
+    runtime: &dyn Runtime,
+    store: &dyn HostStore,
+    pb::ExportVolume { name, live, max_pause_ms }: pb::ExportVolume,
+    heard: &mut Streaming<pb::ToNode>,
+    caller: &RelaySender,
+) -> Result<i32, String> {
+    let default = || u64::try_from(DEFAULT_MAX_PAUSE.as_millis()).unwrap_or(u64::MAX);
+    let copy = tokio::select! {
+        copy = store.export_busy_volume(&name, if max_pause_ms == 0 { default() } else { max_pause_ms }), if !live => copy?,
+        () = wait_for_disconnect(heard), if !live => return Err("the client disconnected".to_owned()),
+        else => None,
+    };
+    let archive = if let Some(copy) = copy { Ok(copy) } else { runtime.export_volume(&name).await };
+    exec::relay_streams(archive, heard, caller).await
+}
 
 /// Extracts the archive that a client sends into a volume.
 pub(super) async fn import(

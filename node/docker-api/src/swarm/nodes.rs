@@ -104,7 +104,8 @@ fn drain(old: Availability, new: Option<Availability>, now: Timestamp) -> Option
 
 pub(super) async fn remove(engine: &Arc<Engine>, call: Call) -> ApiResult {
     let node = cache::find_one::<NodeView>(&engine.client, &call.object).await?.node;
-    let request = pb::RemoveNodeRequest { reference: node.id.to_string(), force: call.flag("force"), request_id: request_id() };
+    // The leader refuses a host name that several nodes share, although a lookup picks the live one.
+    let request = pb::RemoveNodeRequest { reference: call.object.clone(), force: call.flag("force"), request_id: request_id() };
     let state = if node.manager.is_some() {
         "is a cluster manager and is a member of the raft cluster. It must be demoted to worker before removal"
     } else {

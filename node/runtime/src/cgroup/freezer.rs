@@ -4,11 +4,13 @@ use std::fs;
 use std::io;
 use std::path::PathBuf;
 
+use serde::{Deserialize, Serialize};
+
 use super::Layout;
 
 /// The freezer of one cgroup.
-#[derive(Debug, Clone)]
-pub(crate) struct Freezer {
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Freezer {
     directory: PathBuf,
     is_unified: bool,
 }
@@ -23,7 +25,10 @@ impl Layout {
 
 impl Freezer {
     /// Starts freezing the processes, or thaws them.
-    pub(crate) fn set_frozen(&self, is_held: bool) -> io::Result<()> {
+    ///
+    /// # Errors
+    /// The cgroup no longer exists.
+    pub fn set_frozen(&self, is_held: bool) -> io::Result<()> {
         let (file, word) = match (self.is_unified, is_held) {
             (true, true) => ("cgroup.freeze", "1"),
             (true, false) => ("cgroup.freeze", "0"),
@@ -35,7 +40,10 @@ impl Freezer {
 
     /// Returns whether all processes are frozen. A process that is waiting for disk I/O freezes
     /// slightly later.
-    pub(crate) fn is_frozen(&self) -> io::Result<bool> {
+    ///
+    /// # Errors
+    /// The cgroup no longer exists.
+    pub fn is_frozen(&self) -> io::Result<bool> {
         if self.is_unified {
             return Ok(fs::read_to_string(self.directory.join("cgroup.events"))?.lines().any(|line| line == "frozen 1"));
         }

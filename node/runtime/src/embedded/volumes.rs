@@ -2,7 +2,10 @@
 //! because only the managers track which volumes exist. The node removes a volume only at the
 //! managers' request.
 
+mod directories;
+mod rename;
 mod transfer;
+mod writers;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -17,7 +20,11 @@ use super::{Shared, failed};
 use crate::usage::now_ns;
 use crate::{RuntimeError, VolumeSize, disk, spec};
 
+pub use directories::VolumeDirectories;
+pub(super) use rename::rename;
+pub use transfer::export_directory;
 pub(super) use transfer::{export, import};
+pub use writers::VolumeWriters;
 
 /// The time limit for measuring all requested volumes. It is short because a client is waiting for
 /// the result.

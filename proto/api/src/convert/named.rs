@@ -51,6 +51,8 @@ impl From<&NamedContent> for pb::named::Content {
             NamedContent::Certificate(certificate) => Self::Certificate((&**certificate).into()),
             NamedContent::Issuer(issuer) => Self::Issuer((&**issuer).into()),
             NamedContent::Routing(routing) => Self::Routing(routing.into()),
+            NamedContent::BackupTarget(target) => Self::BackupTarget((&**target).into()),
+            NamedContent::BackupRepository(repository) => Self::BackupRepository((&**repository).into()),
         }
     }
 }
@@ -75,6 +77,9 @@ impl TryFrom<pb::named::Content> for NamedContent {
             pb::named::Content::Certificate(certificate) => Ok(Self::Certificate(Box::new(certificate.into()))),
             pb::named::Content::Issuer(issuer) => Ok(Self::Issuer(Box::new(issuer.try_into()?))),
             pb::named::Content::Routing(routing) => Ok(Self::Routing(routing.try_into()?)),
+            pb::named::Content::BackupTarget(_) | pb::named::Content::BackupRepository(_) => {
+                Err(FieldError::new("content", "is incomplete without its keys, which are never sent"))
+            }
         }
     }
 }

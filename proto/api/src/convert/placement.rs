@@ -62,11 +62,8 @@ fn parse_all<T: std::str::FromStr<Err: std::fmt::Display>>(field: &str, texts: &
 
 impl From<NodeLossPolicy> for pb::NodeLoss {
     fn from(loss: NodeLossPolicy) -> Self {
-        match loss {
-            NodeLossPolicy::Keep => Self { replace_after_ms: None, fresh: false },
-            NodeLossPolicy::Replace { after } => Self { replace_after_ms: Some(millis(after)), fresh: false },
-            NodeLossPolicy::Fresh { after } => Self { replace_after_ms: Some(millis(after)), fresh: true },
-        }
+        let (fresh, restore) = (matches!(loss, NodeLossPolicy::Fresh { .. }), matches!(loss, NodeLossPolicy::Restore { .. }));
+        Self { replace_after_ms: loss.delay().map(millis), fresh, restore }
     }
 }
 
@@ -74,6 +71,7 @@ impl From<pb::NodeLoss> for NodeLossPolicy {
     fn from(loss: pb::NodeLoss) -> Self {
         match (loss.replace_after_ms.map(Duration::from_millis), loss.fresh) {
             (None, _) => Self::Keep,
+            (Some(after), _) if loss.restore => Self::Restore { after },
             (Some(after), false) => Self::Replace { after },
             (Some(after), true) => Self::Fresh { after },
         }

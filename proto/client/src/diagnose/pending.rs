@@ -3,7 +3,7 @@
 //! The scheduler stores its reason for not assigning a task. That text is used here to find the
 //! dependency or volume in question, so the diagnosis cannot disagree with the scheduler.
 
-use cluster_types::{NodeLossPolicy, NodeState, Task, TaskState};
+use cluster_types::{NodeState, Task, TaskState};
 
 use super::replicas::{self, Replica};
 use super::{Finding, FindingKind, Focus, Severity, lifecycle};
@@ -101,14 +101,10 @@ pub(super) fn on_unavailable_node(replica: &Replica<'_>) -> Finding {
     if let Some(finding) = snapshot.volumes.iter().filter(is_mounted).find_map(|volume| unavailable_volume(replica, volume)) {
         return finding;
     }
-    let outlook = match service.spec().task.on_node_lost {
-        NodeLossPolicy::Keep => "The task is not replaced, because its node loss policy is `keep`.".to_owned(),
-        NodeLossPolicy::Replace { after } | NodeLossPolicy::Fresh { after } if node.status.since.plus(after) > snapshot.now => {
-            format!("Its replacement is due {}.", snapshot.due(node.status.since.plus(after)))
-        }
-        NodeLossPolicy::Replace { .. } | NodeLossPolicy::Fresh { .. } => {
-            "The task is replaced as soon as another node can run it.".to_owned()
-        }
+    let outlook = match service.spec().task.on_node_lost.delay().map(|after| node.status.since.plus(after)) {
+        None => "The task is not replaced, because its node loss policy is `keep`.".to_owned(),
+        Some(due) if due > snapshot.now => format!("Its replacement is due {}.", snapshot.due(due)),
+        Some(_) => "The task is replaced as soon as another node can run it.".to_owned(),
     };
     replica
         .report(FindingKind::NodeUnavailable, Severity::Failing, format!("{name} is on {host}, which is down."))
@@ -140,6 +136,9 @@ fn unavailable_volume(replica: &Replica<'_>, view: &VolumeView) -> Option<Findin
         }
         None => (report(format!("{name} cannot start: its volume {volume} is on {host}.")), String::new()),
     };
+    if view.last_backup.is_some() && !view.volume.each_node {
+        return Some(finding.with_step(format!("{condition}restore the newest backup"), format!("cluster volume restore {volume}")));
+    }
     // Scaling down comes first, because the service would otherwise start on an empty volume.
     let Some(replicas) = replica.service.spec().mode.tasks() else { return Some(finding) };
     let scale = |replicas| format!("cluster service scale --detach {}={replicas}", replica.service.name());

@@ -262,7 +262,7 @@ fn a_lost_or_moving_volume_is_reported_instead_of_an_old_failure() {
     cluster.add_volume(Volume { node: Some(node_id(7)), ..Volume::default() });
     cluster.assert_cause(FindingKind::VolumeUnavailable, "web.1 cannot start: its volume data is on a node that was removed.");
     assert_eq!(cluster.findings().len(), 1);
-    let moving = Some(VolumeMove { id: RequestId::from_bits(1), to: node_id(2) });
+    let moving = Some(VolumeMove { id: RequestId::from_bits(1), to: node_id(2), is_restore: false });
     cluster.volumes[0].volume = Volume { node: Some(node_id(1)), moving, ..Volume::default() };
     cluster.assert_cause(FindingKind::VolumeMoving, "web.1 is waiting for its volume data, which is being moved from n1 to n2.");
 }

@@ -324,6 +324,7 @@ pub fn node_loss(loss: NodeLossPolicy) -> String {
         NodeLossPolicy::Keep => return "keep".to_owned(),
         NodeLossPolicy::Replace { after } => ("replace", after),
         NodeLossPolicy::Fresh { after } => ("fresh", after),
+        NodeLossPolicy::Restore { after } => ("restore", after),
     };
     if after == Duration::ZERO {
         return rule.to_owned();

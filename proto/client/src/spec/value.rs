@@ -89,7 +89,10 @@ pub fn node_loss(text: &str) -> Result<NodeLossPolicy, String> {
         ("keep", "0") => Ok(NodeLossPolicy::Keep),
         ("replace", after) => duration(after).map(|after| NodeLossPolicy::Replace { after }),
         ("fresh", after) => duration(after).map(|after| NodeLossPolicy::Fresh { after }),
-        _ => Err(format!("invalid node-loss policy `{text}`: use keep, replace[=DELAY] or fresh[=DELAY], such as replace=5m")),
+        ("restore", after) => duration(after).map(|after| NodeLossPolicy::Restore { after }),
+        _ => Err(format!(
+            "invalid node-loss policy `{text}`: use keep, replace[=DELAY], restore[=DELAY] or fresh[=DELAY], such as replace=5m"
+        )),
     }
 }
 

@@ -2,6 +2,7 @@
 //! Compose has no key: the flag `--NAME` is the key `x-NAME`, and flags that only refine another
 //! one, such as `--time-zone`, are entries of that key's map.
 
+mod backup;
 mod canary;
 mod job;
 mod labels;
@@ -93,12 +94,14 @@ impl Converter<'_> {
                 target.report(result);
             }
         }
+        backup::apply(&mut target);
         job::report_ignored(&mut target);
     }
 
     /// Reports the values in the whole project that have no effect.
     pub(super) fn report_project(&mut self) {
         self.report_near_misses();
+        self.report_misplaced_backup_keys();
         self.report_ignored();
         let loaded = self.loaded;
         for (kind, key) in &loaded.unused {
@@ -124,7 +127,7 @@ fn restart_max_delay(target: &mut Target<'_, '_>, setting: &Setting) -> Result<(
 }
 
 fn on_node_lost(target: &mut Target<'_, '_>, setting: &Setting) -> Result<(), InvalidSetting> {
-    let help = "use keep, replace[=DELAY] or fresh[=DELAY], such as replace=5m";
+    let help = "use keep, replace[=DELAY], restore[=DELAY] or fresh[=DELAY], such as replace=5m";
     target.spec.task.on_node_lost = setting.read(help, |text| text.parse().ok())?;
     Ok(())
 }

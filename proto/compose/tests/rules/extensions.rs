@@ -267,3 +267,41 @@ fn holders_of_anchors_and_keys_of_other_tools_are_not_reported() {
     assert_eq!(notes(&file, "x-"), []);
     assert_eq!(web(&file).task.on_node_lost, NodeLossPolicy::Keep);
 }
+
+/// Returns a file in which `web` and `cron` mount the volume `data`, which has these keys.
+fn shared_volume(keys: &str) -> String {
+    format!(
+        "services:\n  web: {{image: x, volumes: ['data:/data']}}\n  cron: {{image: x, volumes: ['data:/data']}}\nvolumes:\n  data:\n    {keys}\n"
+    )
+}
+
+#[test]
+fn the_backup_settings_of_a_volume_become_a_label_of_its_services() {
+    let label = |keys: &str| web(&shared_volume(keys)).labels["cluster.backup"].clone();
+    assert_eq!(label("x-backup: no"), r#"{"project_data":{"enabled":false}}"#);
+    let dump = "schedule: 15m, dump: {command: save, restore: [load, -]}";
+    assert_eq!(label(&format!("x-backup: {{service: cron, {dump}}}")), r#"{"project_data":{"schedule":"15m"}}"#);
+    assert!(
+        label(&format!("x-backup: {{service: web, {dump}}}")).contains(r#"{"command":["/bin/sh","-ec","save"],"restore":["load","-"]}"#)
+    );
+    assert_eq!(notes(&shared_volume("x-backups: false"), "x-backups has no effect").len(), 1);
+    assert_eq!(notes(&service("x-backup: false"), "x-backup has no effect").len(), 1);
+}
+
+#[test]
+fn invalid_backup_settings_are_reported_once_with_their_line() {
+    for (value, what) in [
+        ("sometimes", "invalid x-backup"),
+        ("{shedule: 1h}", "unknown key"),
+        ("{retention: 7}", "it must be a map"),
+        ("{retention: {daily: -1}}", "x-backup.retention.daily"),
+        ("{max_pause: 1h}", "x-backup.max_pause"),
+        ("{service: web, dump: {command: save}}", "\"restore\" is missing"),
+        ("{verify_command: check}", "several services"),
+        ("{service: db}", "x-backup.service"),
+    ] {
+        let Diagnostics(problems) = convert(&[&shared_volume(&format!("x-backup: {value}"))]).unwrap_err();
+        let [problem] = problems.as_slice() else { panic!("{value}: {problems:?}") };
+        assert!(problem.what.contains(what) && problem.place.as_ref().unwrap().line == 6, "{value}: {problem}");
+    }
+}

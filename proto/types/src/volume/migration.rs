@@ -1,4 +1,4 @@
-//! The migration of a volume's data to another node.
+//! The replacement of a volume's directory, by a copy on another node or by a restored backup.
 //!
 //! Each move has an id, so only the current move can be completed or aborted. The process that
 //! copies the data is not part of the state. See docs/decisions/0026.
@@ -16,6 +16,20 @@ pub struct VolumeMove {
     pub id: RequestId,
     /// The destination node.
     pub to: NodeId,
+    /// Whether the destination gets a backup instead of the current data. It may then be the
+    /// volume's own node.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_restore: bool,
+}
+
+/// A rename that a committed restore still requires. The leader repeats it until it has succeeded,
+/// which for a lost node is when that node returns.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PendingRename {
+    /// The volume's data is still in the directory of the volume with this name, which was restored.
+    SetAside(String),
+    /// The volume's data is still in the directory of the scratch volume with this name.
+    Adopt(String),
 }
 
 /// A step of a volume move.
@@ -29,12 +43,33 @@ pub enum VolumeStep {
     Stay(RequestId),
     /// Records that a node has deleted its stale copy.
     Clear(NodeId),
+    /// Completes a restore. The data is in the scratch volume with this name.
+    Restored(RequestId, String),
+    /// Records that the volume's node has performed the pending rename.
+    Renamed(PendingRename),
+}
+
+impl VolumeStep {
+    /// Returns whether only a restore takes this step.
+    pub(crate) fn is_for_restore(&self) -> bool {
+        match self {
+            Self::Leave(next) => next.is_restore,
+            Self::Restored(..) | Self::Renamed(_) => true,
+            Self::Arrive(_) | Self::Stay(_) | Self::Clear(_) => false,
+        }
+    }
 }
 
 impl Volume {
     /// Returns whether the volume has any state related to a move.
     pub(crate) fn has_moved(&self) -> bool {
         self.moving.is_some() || !self.remains.is_empty() || self.returned
+    }
+
+    /// Returns whether the volume's tasks are being stopped for a restore.
+    #[must_use]
+    pub fn is_being_restored(&self) -> bool {
+        self.moving.as_ref().is_some_and(|moving| moving.is_restore)
     }
 
     /// Records that `node` now stores the data, and returns the previous node.
@@ -57,10 +92,19 @@ impl Volume {
                 self.remains.extend(left.filter(|_| !crate::bug!(OldCopyStays)));
             }
             VolumeStep::Stay(id) => {
+                // A restore leaves no partial copy under the volume's name.
+                let has_copy = !self.is_being_restored();
                 let to = self.end_move(*id)?;
-                self.remains.insert(to);
+                self.remains.extend(has_copy.then_some(to));
                 self.returned = true;
             }
+            VolumeStep::Restored(id, scratch) => {
+                let to = self.end_move(*id)?;
+                // The tasks may return to their node even if it is being drained.
+                self.returned = self.set_node(to) == Some(to);
+                self.pending = Some(PendingRename::Adopt(scratch.clone()));
+            }
+            VolumeStep::Renamed(done) => drop(self.pending.take_if(|pending| pending == done)),
             VolumeStep::Clear(node) => drop(self.remains.remove(node)),
         }
         Ok(())
@@ -70,10 +114,11 @@ impl Volume {
         if self.moving.as_ref().is_some_and(|moving| moving != next) {
             return Err("the volume is already being moved".to_owned());
         }
-        if self.each_node || !self.options.is_empty() {
+        let is_in_place = next.is_restore && self.node == Some(next.to);
+        if (self.each_node && !is_in_place) || !self.options.is_empty() {
             return Err("per-node volumes and volumes with mount options cannot be moved".to_owned());
         }
-        if self.node.is_none_or(|node| node == next.to) {
+        if !next.is_restore && (self.pending.is_some() || self.node.is_none_or(|node| node == next.to)) {
             return Err(format!("there is no data to move to node {}", next.to));
         }
         if self.remains.contains(&next.to) {
@@ -98,7 +143,7 @@ mod tests {
     fn only_the_active_migration_can_finish_and_stale_copies_are_tracked() {
         let [one, two, three] = [1, 2, 3].map(NodeId::from_bits);
         let [first, second] = [1, 2].map(RequestId::from_bits);
-        let leave = |id, to| VolumeStep::Leave(VolumeMove { id, to });
+        let leave = |id, to| VolumeStep::Leave(VolumeMove { id, to, is_restore: false });
         let mut volume = Volume { node: Some(one), ..Volume::default() };
         assert!(volume.step(&leave(first, one)).is_err(), "the volume is already on that node");
         volume.step(&leave(first, two)).unwrap();

@@ -5,6 +5,7 @@ mod addresses;
 mod adoption;
 mod attacks;
 mod autolock;
+mod backups;
 mod benchmarks;
 mod canary;
 mod certificates;

@@ -63,7 +63,7 @@ fn every_replica_keeps_its_volume_across_updates_scaling_and_restarts() {
     assert!(waits.contains(&format!("which is down and has volume {volume}")), "{waits}");
     lab.until_running("m1", "db", 3);
     let refused = lab.try_run("m1", &["volume", "rm", &volume]);
-    assert!(refused.code != 0 && refused.err.contains("is used by db.") && refused.err.contains("--force"), "{refused:?}");
+    assert!(refused.code != 0 && refused.err.contains("is used by db.") && refused.err.contains("cluster volume restore"), "{refused:?}");
     lab.power_on("w2");
     lab.until("the replica is back", || {
         let answer = lab.try_run("m1", &["exec", &volume.replace("data-", "db."), "cat", "/www/who"]);
@@ -119,11 +119,7 @@ fn check_volume_moves(lab: &mut Lab, volume: &str) {
     lab.run_ok("m1", &["exec", &task, "sh", "-c", fill]);
     let copy = format!("{cluster} volume export {volume} 2>/run/said | {cluster} volume import --node m1 copy; cat /run/said");
     let copied = lab.shell("m1", &copy);
-    assert!(
-        copied.err.contains("ok  imported the data into copy on m1")
-            && copied.out.contains(&format!("{task}, so the copy may be inconsistent")),
-        "{copied:?}"
-    );
+    assert!(copied.err.contains("ok  imported the data into copy on m1") && copied.out.is_empty(), "{copied:?}");
     let kept = lab.shell("m1", "cd /var/lib/cluster/volumes/copy/data; stat -c '%a %u %g %h' who; du -m holes | cut -f 1; cat too");
     assert!(kept.out.starts_with("4750 7 8 2\n0\nslot"), "{kept:?}");
     let again = lab.shell("m1", &format!("tar c /etc/hostname | {cluster} volume import copy"));
@@ -133,7 +129,7 @@ fn check_volume_moves(lab: &mut Lab, volume: &str) {
     // The destination's disk fills up during the move.
     assert_eq!(lab.shell("w2", "mount -t tmpfs -o size=8m none /var/lib/cluster/volumes").code, 0);
     let full = lab.try_run("m1", &["volume", "move", volume, "--to", "w2"]);
-    assert!(full.code != 0 && full.err.contains("the move was rolled back") && full.err.contains("No space left"), "{full:?}");
+    assert!(full.code != 0 && full.err.contains("w2: the disk of the data directory is nearly full"), "{full:?}");
     assert_eq!(lab.shell("w2", "umount -l /var/lib/cluster/volumes").code, 0);
 
     let comes = |lab: &Lab| std::fs::read_dir(lab.disk("w2").join("volumes")).is_ok_and(|mut entries| entries.next().is_some());
@@ -143,10 +139,9 @@ fn check_volume_moves(lab: &mut Lab, volume: &str) {
         lab.until("data arrives", || comes(lab).then_some(()));
         match victim {
             "client" => {
-                let other = lab.try_run("m1", &["volume", "move", volume, "--to", "m1"]);
-                assert!(other.code != 0 && other.err.contains("is already moving to w2"), "{other:?}");
+                // The task keeps running during the first copy.
                 let removed = lab.try_run("m1", &["volume", "rm", volume]);
-                assert!(removed.code != 0 && removed.err.contains("is being moved to another node"), "{removed:?}");
+                assert!(removed.code != 0 && removed.err.contains(&format!("is used by {task}")), "{removed:?}");
                 lab.shell("m1", "kill -KILL $(cat /run/move)");
             }
             host => {

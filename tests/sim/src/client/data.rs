@@ -2,7 +2,8 @@
 //!
 //! A volume's name determines its guarantees. `fresh-…` and `data-…` volumes each belong to one
 //! slot. A `fresh-…` volume may restart empty on another node if its node is lost, and a `data-…`
-//! volume never does. `shared` is used by several services, and `own` exists on every node.
+//! volume never does. A `kept-…` volume also belongs to one slot, and is backed up and restored.
+//! `shared` is used by several services, and `own` exists on every node.
 
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use cluster_types::{
     FileKind, FileMount, Mount, MountKind, NamedId, NamedKind, NodeId, NodeLossPolicy, ServiceMode, ServiceSpec, VolumeMount,
 };
 
-use super::operation::{FileAction, ImageAction, Operation};
+use super::operation::{BackupAction, FileAction, ImageAction, Operation};
 
 /// The maximum number of secrets, and also of configs.
 const MAX_FILES_PER_KIND: u64 = 2;
@@ -21,21 +22,21 @@ const MAX_FILES_PER_KIND: u64 = 2;
 #[derive(Debug, Clone, Default)]
 pub(crate) struct VolumeSetup {
     volumes: &'static [&'static str],
-    fresh_after: Option<Duration>,
+    on_node_lost: Option<NodeLossPolicy>,
 }
 
 impl VolumeSetup {
     pub(super) fn of(volumes: &'static [&'static str]) -> Self {
-        Self { volumes, fresh_after: None }
+        Self { volumes, on_node_lost: None }
     }
 
     pub(super) fn apply(self, spec: &mut ServiceSpec) {
         let volume = |name: &str| MountKind::Volume(VolumeMount { name: name.to_owned(), ..VolumeMount::default() });
         let mount = |name: &&str| Mount { kind: volume(name), target: format!("/{}", name.len()), read_only: false };
         spec.task.container.mounts = self.volumes.iter().map(mount).collect();
-        match (self.fresh_after, spec.task.on_node_lost) {
-            (Some(after), _) => spec.task.on_node_lost = NodeLossPolicy::Fresh { after },
-            (None, NodeLossPolicy::Fresh { .. }) => spec.task.on_node_lost = NodeLossPolicy::default(),
+        match (self.on_node_lost, spec.task.on_node_lost) {
+            (Some(policy), _) => spec.task.on_node_lost = policy,
+            (None, NodeLossPolicy::Fresh { .. } | NodeLossPolicy::Restore { .. }) => spec.task.on_node_lost = NodeLossPolicy::default(),
             (None, _) => {}
         }
     }
@@ -48,8 +49,14 @@ pub(super) fn random(mode: ServiceMode, chance: &mut SeededRng) -> VolumeSetup {
         1 => VolumeSetup::of(&["data-{{.Service.Name}}-{{.Task.Slot}}", "data-log-{{.Service.Name}}-{{.Task.Slot}}"]),
         2 => VolumeSetup::of(&["shared"]),
         3 if !mode.is_global() => {
-            VolumeSetup { volumes: &["fresh-{{.Service.Name}}-{{.Task.Slot}}"], fresh_after: Some(Duration::from_secs(chance.below(15))) }
+            let policy = NodeLossPolicy::Fresh { after: Duration::from_secs(chance.below(15)) };
+            VolumeSetup { volumes: &["fresh-{{.Service.Name}}-{{.Task.Slot}}"], on_node_lost: Some(policy) }
         }
+        4 if !mode.is_global() => VolumeSetup::of(&["kept-{{.Service.Name}}-{{.Task.Slot}}"]),
+        5 if !mode.is_global() => VolumeSetup {
+            volumes: &["kept-{{.Service.Name}}-{{.Task.Slot}}", "kept-log-{{.Service.Name}}-{{.Task.Slot}}"],
+            on_node_lost: Some(NodeLossPolicy::Restore { after: Duration::from_secs(chance.below(10)) }),
+        },
         _ => VolumeSetup::default(),
     }
 }
@@ -82,6 +89,22 @@ fn random_move(view: &View, chance: &mut SeededRng) -> Option<Operation> {
         used[chance.index(used.len())].clone()
     };
     Some(Operation::MoveVolumes(names, to))
+}
+
+/// Returns a random operation on the backups of a restorable volume. A few volumes get most of them,
+/// so that they have several backups.
+pub(super) fn random_backup(view: &View, chance: &mut SeededRng) -> Option<Operation> {
+    let volumes = view.named_of(NamedKind::Volume, "").map(|named| named.name.as_str());
+    let names: Vec<&str> = volumes.filter(|name| name.starts_with("kept") && !name.contains("-replaced-")).collect();
+    let name = chance.pick(&names[..names.len().min(2)]).filter(|_| chance.percent(80)).or_else(|| chance.pick(&names))?;
+    let action = match chance.below(10) {
+        0..=3 => BackupAction::BackUp,
+        4 | 5 => BackupAction::Verify,
+        6 => BackupAction::Prune,
+        7 => BackupAction::Restore(chance.pick(&view.nodes().map(|node| node.id).collect::<Vec<_>>())),
+        _ => BackupAction::Restore(None),
+    };
+    Some(Operation::Backups(name.to_owned(), action))
 }
 
 /// Returns a random image operation. There are few tags and contents, so that operations conflict.

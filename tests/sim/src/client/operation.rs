@@ -39,8 +39,20 @@ pub(crate) enum Operation {
     RemoveVolume(String, bool),
     /// Moves volumes, and the tasks that use them, to another node.
     MoveVolumes(Vec<String>, NodeId),
+    /// Acts on the backups of the named volume.
+    Backups(String, BackupAction),
     /// Deploys a stack.
     Deploy(Box<stack::StackSpec>),
+}
+
+/// An action on the backups of a volume.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum BackupAction {
+    BackUp,
+    Verify,
+    Prune,
+    /// Restores the newest backup, on this node or on one that the leader chooses.
+    Restore(Option<NodeId>),
 }
 
 /// An action on a secret or config.
@@ -185,6 +197,7 @@ impl fmt::Display for Operation {
             Self::Image(deed) => write!(f, "images: {deed:?}"),
             Self::RemoveVolume(name, only_forget) => write!(f, "remove volume {name}, only from the state: {only_forget}"),
             Self::MoveVolumes(names, node) => write!(f, "move {} to node {}", names.join(" and "), node.short()),
+            Self::Backups(name, action) => write!(f, "backups of {name}: {action:?}"),
             Self::Deploy(desired) => write!(f, "deploy {}: {}", desired.name, super::stack::describe(desired)),
             Self::Join(node, description) => write!(f, "join {} as {}", node.short(), description.hostname),
         }

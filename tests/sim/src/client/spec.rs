@@ -217,6 +217,11 @@ fn drain(chance: &mut SeededRng) -> NodeEdit {
 /// Returns a random operation that suits the current state.
 pub(crate) fn random_operation(view: &View, chance: &mut SeededRng) -> Option<Operation> {
     use cluster_types::{Availability, NetworkSpec, Role, RolloutAction};
+    if chance.percent(15)
+        && let Some(desired) = data::random_backup(view, chance)
+    {
+        return Some(desired);
+    }
     if chance.percent(20) {
         return Some(if chance.percent(40) { stack::random_deploy(view, chance) } else { data::random_operation(view, chance) });
     }

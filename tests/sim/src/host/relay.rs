@@ -1,6 +1,7 @@
 //! Models how the agent and the runtime handle relay requests for volumes.
 
 use super::Host;
+use super::volumes::new_directory;
 use crate::context::Context;
 use crate::event::Event;
 use crate::fault::Class;
@@ -65,10 +66,19 @@ impl Host {
                 context.send_relay(errand, false, RelayMessage::Done);
                 return Ok(());
             }
+            VolumeAction::Rename(pending, name) => {
+                self.rename_volume(&pending, &name, context)?;
+                context.send_relay(errand, false, RelayMessage::Done);
+                return Ok(());
+            }
             VolumeAction::Export(name) => {
                 let data = self.volumes.get(&name).ok_or("it has no data of the volume")?;
                 self.schedule_copy(errand, 5..=4_000, context);
                 Transfer::Exporting(name, data)
+            }
+            VolumeAction::Download(name) => {
+                self.schedule_copy(errand, 1..=4_000, context);
+                Transfer::Importing(name, new_directory(context))
             }
             VolumeAction::Import(name) => {
                 self.check_importable(&name)?;

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use cluster_types::{ContainerPhase, TaskId};
+use cluster_types::{ContainerPhase, PendingRename, TaskId};
 
 use super::Host;
 use crate::context::Context;
@@ -17,6 +17,16 @@ const WRITE_COUNTER_RANGE: u64 = 1 << 20;
 /// with each write.
 #[derive(Debug, Default)]
 pub(crate) struct Volumes(BTreeMap<String, u64>);
+
+/// Returns the content of a new directory.
+pub(super) fn new_directory(context: &mut Context) -> u64 {
+    directory_of(context.chance.next_u64()) * WRITE_COUNTER_RANGE
+}
+
+/// Returns the number that identifies the directory with this content.
+pub(crate) fn directory_of(data: u64) -> u64 {
+    data / WRITE_COUNTER_RANGE
+}
 
 impl Volumes {
     /// Removes all directories, as on a new disk.
@@ -38,7 +48,7 @@ impl Volumes {
 
     /// Returns whether the directory is the one that held `data`, regardless of later writes.
     pub(super) fn is_same_directory(&self, name: &str, data: u64) -> bool {
-        self.get(name).is_some_and(|now| now / WRITE_COUNTER_RANGE == data / WRITE_COUNTER_RANGE)
+        self.get(name).is_some_and(|now| directory_of(now) == directory_of(data))
     }
 }
 
@@ -46,11 +56,7 @@ impl Host {
     /// Mounts a container's volumes, creating missing directories, and writes to them.
     pub(super) fn open_volumes(&mut self, task: TaskId, context: &mut Context) {
         for name in self.volumes_of(task) {
-            let data = *self
-                .volumes
-                .0
-                .entry(name.clone())
-                .or_insert_with(|| context.chance.next_u64() / WRITE_COUNTER_RANGE * WRITE_COUNTER_RANGE);
+            let data = *self.volumes.0.entry(name.clone()).or_insert_with(|| new_directory(context));
             let others: Vec<TaskId> = self.runtime.running().map(|(other, _)| other).filter(|other| *other != task).collect();
             let beside = others.into_iter().find(|other| self.volumes_of(*other).contains(&name));
             context.log(&format!("host {}: container {} has volume {name}", self.index, task.short()));
@@ -75,9 +81,27 @@ impl Host {
         if self.uses(name) {
             return Err("a container uses it".to_owned());
         }
-        if self.volumes.0.remove(name).is_some() {
+        if let Some(data) = self.volumes.0.remove(name) {
             context.log(&format!("host {} deletes volume {name}", self.index));
-            context.watch.deleted(self.index, name, Some(errand));
+            context.watch.deleted(self.index, (name, data), Some(errand));
+        }
+        Ok(())
+    }
+
+    /// Renames a directory as the runtime does. A repeated request has no effect.
+    pub(super) fn rename_volume(&mut self, pending: &PendingRename, to: &str, context: &mut Context) -> Result<(), String> {
+        let (PendingRename::SetAside(from) | PendingRename::Adopt(from)) = pending;
+        let is_replaced = matches!(pending, PendingRename::SetAside(_));
+        if self.volumes.get(to).is_some() && (is_replaced || self.volumes.get(from).is_none()) {
+            return Ok(());
+        }
+        if self.uses(from) || self.uses(to) {
+            return Err("a container uses it".to_owned());
+        }
+        let data = self.volumes.0.remove(from).or_else(|| is_replaced.then(|| new_directory(context))).ok_or("it has no such directory")?;
+        context.log(&format!("host {} renames volume {from} to {to}", self.index));
+        if let Some(found) = self.volumes.0.insert(to.to_owned(), data) {
+            self.volumes.put(&format!("{to}-found-{}", context.now), found);
         }
         Ok(())
     }
@@ -85,8 +109,8 @@ impl Host {
     /// Deletes a container's volumes. Only a planted bug does this.
     pub(super) fn delete_volumes_of(&mut self, task: TaskId, context: &mut Context) {
         for name in self.volumes_of(task) {
-            self.volumes.0.remove(&name);
-            context.watch.deleted(self.index, &name, None);
+            let data = self.volumes.0.remove(&name).unwrap_or_default();
+            context.watch.deleted(self.index, (&name, data), None);
         }
     }
 

@@ -107,6 +107,8 @@ fn objects(view: &View) -> BTreeMap<ObjectKey, Object> {
         NamedKind::Manifest,
         NamedKind::Tag,
         NamedKind::Credentials,
+        NamedKind::BackupTarget,
+        NamedKind::BackupRepository,
     ]);
     let named = kinds.flat_map(|kind| view.named_of(kind, "")).cloned().map(Object::Named);
     cluster

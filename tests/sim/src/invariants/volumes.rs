@@ -3,7 +3,8 @@
 //!
 //! Two tasks of one slot never write to it at the same time, and no task writes to a stale copy. A
 //! move is complete: the data that arrives is the data from when the last user stopped. Volumes
-//! whose name starts with `fresh` may restart empty on another node if their node is lost.
+//! whose name starts with `fresh` may restart empty on another node if their node is lost. Restorable
+//! volumes have [their own invariants](super::backups).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,6 +12,7 @@ use cluster_state::View;
 use cluster_types::{Event, EventKind, Named, NamedContent, NamedId, NodeId, NodeState, Object, TaskId, Volume};
 
 use super::CheckResult;
+use super::backups::is_restorable;
 use crate::host::Host;
 use crate::relay::RelayId;
 
@@ -45,7 +47,7 @@ impl Volumes {
     /// Processes a change to a volume's record.
     pub(super) fn follow(&mut self, event: &Event, view: &View) -> CheckResult {
         let Object::Named(named) = &event.object else { return Ok(()) };
-        let Some(now) = volume(&event.object) else { return Ok(()) };
+        let Some(now) = volume(&event.object).filter(|_| !is_restorable(&named.name)) else { return Ok(()) };
         if event.kind == EventKind::Removed {
             let left = self.data.remove(&named.id);
             self.left.extend(left.map(|data| (data.host, data.name)));
@@ -88,6 +90,11 @@ impl Volumes {
         self.asked.insert(errand, volume);
     }
 
+    /// Returns the volume that a client has asked to delete with this request.
+    pub(super) fn asked_for(&self, errand: Option<RelayId>) -> Option<NamedId> {
+        self.asked.get(&errand?).copied()
+    }
+
     /// Records that a client removed only the record of a volume.
     pub(super) fn forgets(&mut self, name: &str) {
         self.forgotten.insert(name.to_owned());
@@ -100,9 +107,9 @@ impl Volumes {
 
     /// Checks that a host was allowed to delete a volume's directory.
     pub(super) fn deleted(&mut self, host: usize, name: &str, errand: Option<RelayId>) -> CheckResult {
-        let asked = errand.and_then(|errand| self.asked.get(&errand));
+        let asked = self.asked_for(errand);
         let is_here = |data: &Data| data.host == host && data.name == name;
-        let lost = self.data.iter().find(|(id, data)| is_here(data) && asked != Some(id));
+        let lost = self.data.iter().find(|(id, data)| is_here(data) && asked != Some(**id));
         if lost.is_some() || errand.is_none() {
             return Err(format!("host {host} deleted the data of volume {name} without a request"));
         }
@@ -125,9 +132,12 @@ impl Volumes {
     ) -> CheckResult {
         let name = &volume.name;
         self.hosts.insert(node, host);
-        let is_of_one = name.starts_with("data") || may_restart_empty(name);
+        let is_of_one = name.starts_with("data") || is_restorable(name) || may_restart_empty(name);
         if let Some(other) = beside.filter(|_| is_of_one) {
             return Err(format!("tasks {} and {} both write to volume {name}", task.short(), other.short()));
+        }
+        if is_restorable(name) {
+            return Ok(());
         }
         if may_restart_empty(name) && matches!(&volume.content, NamedContent::Volume(volume) if volume.node != Some(node)) {
             // The host was declared lost, and has not yet learned that the volume was recreated
@@ -183,7 +193,11 @@ impl Volumes {
             |named: &std::sync::Arc<Named>| matches!(&named.content, NamedContent::Volume(volume) if volume.node == Some(host.node));
         let is_known = view.volumes_named(name).any(is_its);
         let is_left = self.forgotten.contains(name) || self.left.contains(&(host.index, name.to_owned()));
-        if is_known || is_left { Ok(()) } else { Err(format!("host {} still has a copy of volume {name}", host.index)) }
+        if is_known || is_left || is_restorable(name) {
+            Ok(())
+        } else {
+            Err(format!("host {} still has a copy of volume {name}", host.index))
+        }
     }
 }
 

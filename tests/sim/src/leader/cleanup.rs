@@ -1,11 +1,16 @@
-//! Models the leader's cleanup after volume moves, which rolls back abandoned moves and deletes
-//! stale copies.
+//! Models the leader's cleanup after volume moves and restores. It rolls back abandoned ones, renames
+//! restored directories, and deletes stale copies and scratch volumes.
 //!
 //! Each round takes its actions from the state at its start, and performs them one at a time.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
-use cluster_types::{Change, Entry, EntryMode, NamedId, NamedKind, NamedStep, NodeId, NodeState, RequestId, VolumeStep, bug};
+use cluster_decide::backup::{awaits_rename, next_renames};
+use cluster_types::backup::SCRATCH_LABEL;
+use cluster_types::{
+    Change, Entry, EntryMode, Named, NamedId, NamedKind, NamedStep, NodeId, NodeState, ObjectKey, PendingRename, RequestId, VolumeStep, bug,
+};
 
 use super::WaiterKind;
 use super::moves::volume;
@@ -43,6 +48,10 @@ enum State {
 enum CleanupAction {
     AbortMove(NamedId, RequestId),
     Delete(NamedId, String, NodeId),
+    Rename(NamedId, String, NodeId, PendingRename),
+    /// Commits an empty entry, after which the state includes the last entry of each ended restore.
+    Barrier,
+    DeleteScratch(NamedId),
 }
 
 impl Cleanup {
@@ -80,7 +89,19 @@ impl Manager {
                 None => chores.extend(volume.remains.iter().map(|node| CleanupAction::Delete(named.id, named.name.clone(), *node))),
             }
         }
-        leader.tidy = Cleanup { chores, is_tidy: true, is_stale: false, state: State::Running };
+        let rename = |(named, node, pending): (&Arc<Named>, _, &PendingRename)| {
+            CleanupAction::Rename(named.id, named.name.clone(), node, pending.clone())
+        };
+        chores.extend(next_renames(&view).into_iter().map(rename));
+        let mut is_tidy = true;
+        for named in view.named_of(NamedKind::Volume, "") {
+            let owner = named.labels.get(SCRATCH_LABEL).and_then(|owner| owner.parse().ok());
+            is_tidy &= owner.is_none() && !awaits_rename(&view, named);
+            if owner.is_some_and(|owner| !leader.restores.contains_key(&owner)) {
+                chores.extend([CleanupAction::Barrier, CleanupAction::DeleteScratch(named.id)]);
+            }
+        }
+        leader.tidy = Cleanup { chores, is_tidy, is_stale: false, state: State::Running };
         self.next_cleanup_action(context);
     }
 
@@ -97,51 +118,71 @@ impl Manager {
             };
         };
         match chore {
-            CleanupAction::AbortMove(volume, id) => {
+            CleanupAction::AbortMove(_, id) => {
                 tidy.is_tidy = false;
-                let step = Change::Named(*volume, NamedStep::Move(VolumeStep::Stay(*id)));
-                if leader.moves.contains_key(id) || bug!(MoveNeverTakenBack) {
+                if leader.moves.contains_key(id) || leader.restores.contains_key(id) || bug!(MoveNeverTakenBack) {
                     self.end_cleanup_action(true, context)
                 } else {
-                    self.clear(step, context)
+                    self.record_cleanup(context)
                 }
             }
-            CleanupAction::Delete(volume, name, node) => {
-                let (deed, node, gone) =
-                    (VolumeAction::Delete(name.clone()), *node, Change::Named(*volume, NamedStep::Move(VolumeStep::Clear(*node))));
-                match view.node(node).map(|node| node.status.state) {
-                    None => self.clear(gone, context),
-                    Some(NodeState::Ready) if self.open_relay(node, deed, RelayOwner::Cleanup, context).is_ok() => {}
-                    Some(_) => self.end_cleanup_action(false, context),
-                }
+            CleanupAction::Delete(_, name, node) => {
+                let (action, node) = (VolumeAction::Delete(name.clone()), *node);
+                self.ask_node(node, action, context);
             }
+            CleanupAction::Rename(_, name, node, pending) => {
+                let (action, node) = (VolumeAction::Rename(pending.clone(), name.clone()), *node);
+                self.ask_node(node, action, context);
+            }
+            CleanupAction::Barrier => self.record_cleanup(context),
+            CleanupAction::DeleteScratch(id) => match view.named(*id).and_then(|named| Some((named.name.clone(), volume(named)?.node?))) {
+                Some((name, node)) => self.ask_node(node, VolumeAction::Delete(name), context),
+                None => self.end_cleanup_action(true, context),
+            },
         }
     }
 
-    /// Handles a node's response to the deletion of a stale copy.
-    pub(super) fn on_cleanup_message(&mut self, word: RelayMessage, context: &mut Context) {
-        match (word, self.leader.as_ref().and_then(|leader| leader.tidy.chores.front())) {
-            (RelayMessage::Done, Some(CleanupAction::Delete(volume, _, node))) => {
-                let gone = Change::Named(*volume, NamedStep::Move(VolumeStep::Clear(*node)));
-                self.clear(gone, context);
-            }
-            (RelayMessage::Failed(_) | RelayMessage::Disconnected, _) => self.end_cleanup_action(false, context),
-            _ => {}
+    /// Asks a node to perform the current action. A node that was removed has nothing to do.
+    fn ask_node(&mut self, node: NodeId, action: VolumeAction, context: &mut Context) {
+        match self.state.view().node(node).map(|node| node.status.state) {
+            None if !matches!(action, VolumeAction::Rename(..)) => self.record_cleanup(context),
+            Some(NodeState::Ready) if self.open_relay(node, action, RelayOwner::Cleanup, context).is_ok() => {}
+            Some(_) | None => self.end_cleanup_action(false, context),
         }
     }
 
-    fn clear(&mut self, change: Change, context: &mut Context) {
-        let entry = Entry { request: context.chance.id(), at: self.now(context), mode: EntryMode::Each, changes: vec![change] };
+    /// Proposes the change that records the current action.
+    fn record_cleanup(&mut self, context: &mut Context) {
+        let step = |volume: &NamedId, step| vec![Change::Named(*volume, NamedStep::Move(step))];
+        let changes = match self.leader.as_ref().and_then(|leader| leader.tidy.chores.front()) {
+            Some(CleanupAction::AbortMove(volume, id)) => step(volume, VolumeStep::Stay(*id)),
+            Some(CleanupAction::Delete(volume, _, node)) => step(volume, VolumeStep::Clear(*node)),
+            Some(CleanupAction::Rename(volume, _, _, pending)) => step(volume, VolumeStep::Renamed(pending.clone())),
+            Some(CleanupAction::DeleteScratch(volume)) => vec![Change::Remove { key: ObjectKey::Named(*volume), expect: None }],
+            Some(CleanupAction::Barrier) | None => Vec::new(),
+        };
+        let entry = Entry { request: context.chance.id(), at: self.now(context), mode: EntryMode::Each, changes };
         match self.propose(entry, context) {
             Some(index) => self.wait_for(index, WaiterKind::Cleanup, context),
             None => self.end_cleanup_action(false, context),
         }
     }
 
+    /// Handles a node's response to the current action.
+    pub(super) fn on_cleanup_message(&mut self, word: RelayMessage, context: &mut Context) {
+        match word {
+            RelayMessage::Done => self.record_cleanup(context),
+            RelayMessage::Failed(_) | RelayMessage::Disconnected => self.end_cleanup_action(false, context),
+            RelayMessage::Connected | RelayMessage::Start | RelayMessage::Data(_) => {}
+        }
+    }
+
     /// Records the result of the current action and starts the next.
     pub(super) fn end_cleanup_action(&mut self, is_done: bool, context: &mut Context) {
         let Some(leader) = &mut self.leader else { return };
-        leader.tidy.chores.pop_front();
+        if matches!(leader.tidy.chores.pop_front(), Some(CleanupAction::Barrier)) && !is_done {
+            leader.tidy.chores.pop_front();
+        }
         leader.tidy.is_tidy &= is_done;
         self.next_cleanup_action(context);
     }

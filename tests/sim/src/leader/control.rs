@@ -37,6 +37,7 @@ impl Manager {
         match &request.desired {
             Operation::Deploy(_) => return self.queue_deploy(origin, request, context),
             Operation::MoveVolumes(names, to) => return self.begin_move(origin, (names, *to), context),
+            Operation::Backups(name, action) => return self.serve_backups(origin, request.key, (name, *action), context),
             Operation::RemoveVolume(name, only_forget) => return self.remove_volume(origin, request, (name, *only_forget), context),
             _ => {}
         }
@@ -49,7 +50,7 @@ impl Manager {
     }
 
     /// Proposes a client's changes. Returns the index that the entry will have if it is committed.
-    fn submit(&mut self, origin: Origin, request: RequestId, changes: Vec<Change>, context: &mut Context) -> Option<u64> {
+    pub(super) fn submit(&mut self, origin: Origin, request: RequestId, changes: Vec<Change>, context: &mut Context) -> Option<u64> {
         let entry = Entry { request, at: self.now(context), mode: EntryMode::Atomic, changes };
         let index = self.propose(entry, context);
         match index {
@@ -105,7 +106,7 @@ fn changes(view: &View, request: &Request, now: Timestamp) -> Result<Vec<Change>
         }
         Operation::File(kind, name, deed) => versioned_file::changes(view, (*kind, name), deed, request.key),
         Operation::Image(deed) => image::changes(view, deed, now, request.key),
-        Operation::Deploy(_) | Operation::RemoveVolume(..) | Operation::MoveVolumes(..) => {
+        Operation::Deploy(_) | Operation::RemoveVolume(..) | Operation::MoveVolumes(..) | Operation::Backups(..) => {
             Err("it takes more than one look at the state".to_owned())
         }
         Operation::CreateNetwork(spec) => create_network(view, made.clone().next_id(), spec),

@@ -133,7 +133,7 @@ impl Manager {
         }
         job.stage = Stage::Starting;
         let to = job.to;
-        self.step_move(id, &VolumeStep::Leave(VolumeMove { id, to }), context);
+        self.step_move(id, &VolumeStep::Leave(VolumeMove { id, to, is_restore: false }), context);
     }
 
     /// Proposes the step for all volumes in one atomic entry.
@@ -250,8 +250,14 @@ impl Manager {
         }
     }
 
-    /// Aborts the moves of a client that has disconnected.
+    /// Aborts the moves and restores of a client that has disconnected.
     pub(crate) fn hang_up(&mut self, client: usize, attempt: u64, context: &mut Context) {
+        let mut restores = self.leader.iter().flat_map(|leader| &leader.restores);
+        if let Some((&id, _)) =
+            restores.find(|(_, job)| job.origin.is_some_and(|origin| (origin.client, origin.attempt) == (client, attempt)))
+        {
+            self.end_restore(id, Err("nobody waits for it"), context);
+        }
         let moves = self.leader.iter().flat_map(|leader| &leader.moves);
         let his = |job: &Move| (job.origin.client, job.origin.attempt) == (client, attempt) && !matches!(job.stage, Stage::RollingBack(_));
         let his: Vec<RequestId> = moves.filter(|(_, job)| his(job)).map(|(id, _)| *id).collect();

@@ -30,6 +30,9 @@ pub(super) enum RelayOwner {
     CheckAbsent(RequestId),
     Import(RequestId),
     Export(RequestId),
+    /// A backup for this client.
+    Capture(usize),
+    Restore(RequestId),
 }
 
 impl Manager {
@@ -73,6 +76,8 @@ impl Manager {
             RelayOwner::CheckAbsent(id) => self.on_destination_checked(id, word, context),
             RelayOwner::Import(id) => self.on_import_message(id, errand, word, context),
             RelayOwner::Export(id) => self.on_export_message(id, word, context),
+            RelayOwner::Capture(client) => self.on_capture_message(client, word, context),
+            RelayOwner::Restore(id) => self.on_restore_message(id, word, context),
         }
     }
 

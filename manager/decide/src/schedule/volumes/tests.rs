@@ -171,10 +171,13 @@ fn a_replica_waits_for_its_lost_node_and_reports_why() {
     // A replacement also waits after the node is removed. Only a user can discard the data.
     bed.remove(ObjectKey::Node(home));
     bed.settle();
-    assert_eq!(errors(&bed, db), ["volume data is on a node that was removed; to discard its data, run `cluster volume rm --force data`"]);
+    assert_eq!(
+        errors(&bed, db),
+        ["volume data is on a node that was removed; to bring it back from a backup, run `cluster volume restore data`"]
+    );
     let view = bed.view();
     let table = why(&view, bed.now, Subject::Service(db)).unwrap();
-    assert_eq!(table.remedies, ["discard the data with `cluster volume rm --force data`"]);
+    assert_eq!(table.remedies, ["restore the data from a backup with `cluster volume restore data`"]);
     let id = view.volumes_named("data").next().unwrap().id;
     bed.remove(ObjectKey::Named(id));
     bed.settle();
@@ -227,7 +230,7 @@ fn a_task_follows_its_volume_once_the_move_completes() {
     bed.settle();
     let home = nodes_by_slot(&bed, db)[&1];
     let (to, id) = (node_id(home.bits() % 3 + 1), RequestId::from_bits(7));
-    let leave = VolumeStep::Leave(VolumeMove { id, to });
+    let leave = VolumeStep::Leave(VolumeMove { id, to, is_restore: false });
     step(&mut bed, "data", leave.clone());
     bed.settle();
     assert_eq!(nodes_by_slot(&bed, db), BTreeMap::new(), "the task has stopped, and no other starts");
@@ -258,7 +261,7 @@ fn a_task_returns_to_a_drained_node_when_its_volume_move_is_canceled() {
     bed.update_node(home.bits(), |spec| spec.availability = Availability::Drain);
     bed.settle();
     let before = bed.wanted(db).len();
-    step(&mut bed, "data", VolumeStep::Leave(VolumeMove { id, to }));
+    step(&mut bed, "data", VolumeStep::Leave(VolumeMove { id, to, is_restore: false }));
     bed.settle();
     assert_eq!(nodes_by_slot(&bed, db), BTreeMap::new());
     step(&mut bed, "data", VolumeStep::Stay(id));
@@ -282,7 +285,7 @@ fn a_job_does_not_return_to_a_drained_node() {
     bed.update_node(home.bits(), |spec| spec.availability = Availability::Drain);
     bed.settle();
     assert_eq!(nodes_by_slot(&bed, db), BTreeMap::new());
-    step(&mut bed, "data", VolumeStep::Leave(VolumeMove { id, to }));
+    step(&mut bed, "data", VolumeStep::Leave(VolumeMove { id, to, is_restore: false }));
     bed.settle();
     step(&mut bed, "data", VolumeStep::Stay(id));
     bed.settle();

@@ -1,6 +1,6 @@
-//! Moves volumes to another node. The tasks that use the volumes are stopped, and the data is
-//! streamed between the nodes through the leader. The volumes are then reassigned, and the tasks
-//! restart on the new node. A move only continues while its client is waiting for it
+//! Moves volumes to another node. The data is streamed between the nodes through the leader while
+//! the tasks keep running. They are stopped for the last changes, the volumes are reassigned, and the
+//! tasks restart on the new node. A move only continues while its client is waiting for it
 //! (docs/decisions/0026-atomic-volume-moves.md).
 //!
 //! The state records only that a volume is moving, with the id and target of the move. If no client
@@ -9,6 +9,7 @@
 //! [`cleanup`] also deletes stale copies.
 
 mod cleanup;
+mod precopy;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,9 +18,12 @@ use std::time::Duration;
 
 use cluster_api::pb::errand::What;
 use cluster_api::{ApiError, pb};
+use cluster_decide::backup::DataVersion;
 use cluster_decide::volume_move::find_blocker;
 use cluster_types::bytes::format_bytes;
-use cluster_types::{Change, Named, NamedContent, NamedId, NamedStep, Node, NodeId, NodeState, RequestId, VolumeMove, VolumeStep};
+use cluster_types::{
+    Change, FormatVersion, Named, NamedContent, NamedId, NamedStep, Node, NodeId, NodeState, RequestId, VolumeMove, VolumeStep,
+};
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use tokio::sync::{RwLock, mpsc};
@@ -27,6 +31,7 @@ use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
+use self::precopy::Precopy;
 use super::super::{ControlService, connect_back, reference};
 use crate::core::LeaderTerm;
 use crate::relay;
@@ -47,7 +52,7 @@ const PROGRESS_BUFFER: usize = 4;
 /// The stream of progress messages for the client.
 pub(crate) type ProgressStream = BoxStream<'static, Result<pb::MoveVolumesResponse, Status>>;
 
-/// The moves in progress on the leader.
+/// The moves and restores in progress on the leader.
 #[derive(Default)]
 pub(crate) struct ActiveMoves {
     /// The ids of the moves that a client is waiting for.
@@ -55,23 +60,28 @@ pub(crate) struct ActiveMoves {
     /// Prevents a move from starting during a volume removal. Each removal holds a read lock, and
     /// the start of a move takes the write lock. A removal deletes the data before it updates the
     /// state, so a move that started in between would copy incomplete data.
-    pub(super) removals: RwLock<()>,
+    pub(crate) removals: RwLock<()>,
 }
 
 impl ActiveMoves {
+    /// Returns whether the operation with this id is still running.
+    pub(crate) fn is_awaited(&self, id: RequestId) -> bool {
+        self.lock().contains(&id)
+    }
+
     fn lock(&self) -> MutexGuard<'_, BTreeSet<RequestId>> {
         self.awaited.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// A guard that marks a move as having a waiting client. Dropping the guard removes the mark.
-struct MoveGuard {
+pub(crate) struct MoveGuard {
     moves: Arc<ActiveMoves>,
-    id: RequestId,
+    pub(crate) id: RequestId,
 }
 
 impl MoveGuard {
-    fn begin(moves: &Arc<ActiveMoves>) -> Self {
+    pub(crate) fn begin(moves: &Arc<ActiveMoves>) -> Self {
         let id = RequestId::from_bits(rand::random());
         moves.lock().insert(id);
         Self { moves: Arc::clone(moves), id }
@@ -134,10 +144,16 @@ impl MoveJob {
     async fn execute(&self, id: RequestId) -> Result<(), ApiError> {
         self.wait_for_stale_copies().await?;
         let size = self.check_capacity().await?;
+        let versions = || self.volumes.iter().map(|named| DataVersion::of(&self.control.core.raft.view(), named.id)).collect::<Vec<_>>();
+        let before = versions();
+        let started = self.precopy(size).await?;
         self.mark_moving(id).await?;
         self.began.store(true, Ordering::Relaxed);
+        if versions() != before {
+            return Err(ApiError::conflict("a volume was moved or restored in the meantime").hint("run the command again"));
+        }
         tokio::select! {
-            copied = self.copy(size) => copied?,
+            copied = self.copy(started, size) => copied?,
             error = self.wait_for_node_loss() => return Err(error),
         }
         self.propose_step(VolumeStep::Arrive(id)).await
@@ -148,7 +164,7 @@ impl MoveJob {
     async fn mark_moving(&self, id: RequestId) -> Result<(), ApiError> {
         let busy = |_| ApiError::unavailable("a volume is currently being removed").hint("try again");
         let _alone = self.control.moves.removals.try_write().map_err(busy)?;
-        self.propose_step(VolumeStep::Leave(VolumeMove { id, to: self.to.id })).await
+        self.propose_step(VolumeStep::Leave(VolumeMove { id, to: self.to.id, is_restore: false })).await
     }
 
     /// Applies a step to all volumes atomically.
@@ -216,9 +232,46 @@ impl MoveJob {
             .hint(format!("if that data is not needed, delete volumes/{name} in the data directory of {host}"))
     }
 
-    /// Waits for the tasks to stop, then copies the volumes one at a time.
-    async fn copy(&self, size: u64) -> Result<(), ApiError> {
-        self.wait_for_tasks_to_stop(size).await;
+    /// Copies the volumes while they are in use. Returns no copies if a node cannot do that.
+    async fn precopy(&self, size: u64) -> Result<Vec<Precopy>, ApiError> {
+        let (view, homes) = (self.control.core.raft.view(), self.current_nodes());
+        // A node without a registry has the fake runtime, which has no backup process.
+        let is_able = |node: &NodeId| {
+            view.node(*node).is_some_and(|node| node.supports(FormatVersion::BACKUPS) && node.description.registry.is_some())
+        };
+        if !homes.values().chain([&self.to.id]).all(is_able) {
+            return Ok(Vec::new());
+        }
+        let (mut copies, mut copied) = (Vec::new(), 0);
+        for named in &self.volumes {
+            let from = homes.get(&named.id).ok_or_else(|| ApiError::not_found("volume", &named.name))?;
+            let now = format!("copying {}", named.name);
+            self.send_progress(&now, copied, size).await;
+            copies.push(Precopy::start(&self.control, &named.name, *from, self.to.id, self.counter(&now, &mut copied, size)).await?);
+        }
+        Ok(copies)
+    }
+
+    /// Returns a function that adds to the number of copied bytes, and reports it at intervals.
+    fn counter<'a>(&'a self, now: &'a str, copied: &'a mut u64, size: u64) -> impl FnMut(u64) + 'a {
+        let mut told = *copied;
+        move |bytes| {
+            *copied += bytes;
+            if *copied - told >= PROGRESS_INTERVAL_BYTES {
+                told = *copied;
+                // Drop progress messages if the client is slow.
+                let _ = self.tell.try_send(Ok(progress(now, *copied, size)));
+            }
+        }
+    }
+
+    /// Waits for the tasks to stop. Then completes the started copies, or else copies everything.
+    async fn copy(&self, started: Vec<Precopy>, size: u64) -> Result<(), ApiError> {
+        self.wait_for_tasks_to_stop(if started.is_empty() { 0 } else { size }, size).await;
+        if !started.is_empty() {
+            self.send_progress("copying the last changes", size, size).await;
+            return futures::future::try_join_all(started.into_iter().map(Precopy::finish)).await.map(drop);
+        }
         let mut copied = 0;
         for named in &self.volumes {
             copied = self.copy_volume(named, copied, size).await?;
@@ -226,12 +279,12 @@ impl MoveJob {
         Ok(())
     }
 
-    async fn wait_for_tasks_to_stop(&self, size: u64) {
+    async fn wait_for_tasks_to_stop(&self, copied: u64, size: u64) {
         let (view, mut known) = (|| self.control.core.raft.view(), String::new());
         while let Some(task) = self.volumes.iter().find_map(|named| view().volume_user(named.id).cloned()) {
             let name = view().service(task.service).map(|service| task.name(&service.spec.name)).unwrap_or_default();
             if known != name {
-                self.send_progress(&format!("stopping {name}"), 0, size).await;
+                self.send_progress(&format!("stopping {name}"), copied, size).await;
                 known = name;
             }
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -251,17 +304,8 @@ impl MoveJob {
             called.map_err(|error| ApiError { message: format!("{host}: {}", error.message), ..error })
         };
         let to = call(&self.to, What::ImportVolume(pb::ImportVolume { name: name.clone(), replace: false })).await?;
-        let from = call(from, What::ExportVolume(pb::ExportVolume { name })).await?;
-        let mut told = copied;
-        let passed = |bytes| {
-            copied += bytes;
-            if copied - told >= PROGRESS_INTERVAL_BYTES {
-                told = copied;
-                // Drop progress messages if the client is slow.
-                let _ = self.tell.try_send(Ok(progress(&now, copied, size)));
-            }
-        };
-        relay::transfer(from, to, passed).await?;
+        let from = call(from, What::ExportVolume(pb::ExportVolume { name, ..Default::default() })).await?;
+        relay::transfer(from, to, self.counter(&now, &mut copied, size)).await?;
         Ok(copied)
     }
 

@@ -4,7 +4,6 @@
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Read};
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -12,7 +11,7 @@ use rustix::fs::{CWD, FlockOperation, Mode, RenameFlags, chmod, flock, renameat_
 use tokio_util::sync::CancellationToken;
 
 use super::super::streams::Streams;
-use super::{DELETING_PREFIX, IMPORTING_PREFIX, Shared, container_using, delete_in_background, failed, validate_name};
+use super::{DELETING_PREFIX, IMPORTING_PREFIX, Shared, VolumeDirectories, container_using, delete_in_background, failed, validate_name};
 use crate::record::private_dir;
 use crate::usage::now_ns;
 use crate::{Execution, RuntimeError};
@@ -30,27 +29,31 @@ pub(crate) fn export(shared: &Shared, name: &str) -> Result<Execution, RuntimeEr
     if !data.is_dir() {
         return Err(RuntimeError::Failed(format!("this node has no data for volume `{name}`")));
     }
-    let Streams { input, output, errors, control, theirs: [_, out, _] } = Streams::pipes().map_err(failed("create a pipe"))?;
-    let (dir, name) = (shared.config.volumes_dir.clone(), name.to_owned());
-    let packing = tokio::task::spawn_blocking(move || {
-        let before = stable_inode(&dir, &name)?;
-        archive::pack_volume(&data, BufWriter::with_capacity(WRITE_BUFFER_BYTES, File::from(out)))?;
-        let stayed = stable_inode(&dir, &name)? == before;
+    let (volumes, name) = (VolumeDirectories(shared.config.volumes_dir.clone()), name.to_owned());
+    stream_archive(move |out| {
+        let before = volumes.stable_inode(&name)?;
+        archive::pack_volume(&data, out)?;
+        let stayed = volumes.stable_inode(&name)? == before;
         if stayed { Ok(()) } else { Err(io::Error::other("the volume data was removed or replaced during the export")) }
-    });
+    })
+}
+
+/// Streams a copy of a volume's data as a tar archive.
+///
+/// # Errors
+/// No pipe can be created.
+pub fn export_directory(directory: PathBuf) -> Result<Execution, RuntimeError> {
+    stream_archive(move |out| archive::pack_volume(&directory, out).map(drop))
+}
+
+fn stream_archive(pack: impl FnOnce(BufWriter<File>) -> io::Result<()> + Send + 'static) -> Result<Execution, RuntimeError> {
+    let Streams { input, output, errors, control, theirs: [_, out, _] } = Streams::pipes().map_err(failed("create a pipe"))?;
+    let packing = tokio::task::spawn_blocking(move || pack(BufWriter::with_capacity(WRITE_BUFFER_BYTES, File::from(out))));
     let ended = Box::pin(async move {
         let packed = packing.await.map_err(failed("read the volume"))?;
         packed.map(|()| 0).map_err(failed("read the volume"))
     });
     Ok(Execution { input, output, errors, control, ended })
-}
-
-/// Returns the inode of a volume's data directory, if it exists. Fails if an import is in progress.
-fn stable_inode(dir: &Path, name: &str) -> io::Result<Option<u64>> {
-    if !imports_in_progress(dir, name)?.is_empty() {
-        return Err(io::Error::other("an import into the volume is in progress: try again when it has finished"));
-    }
-    Ok(fs::metadata(dir.join(name).join("data")).ok().map(|data| data.ino()))
 }
 
 /// Returns the temporary directories of a volume's imports.

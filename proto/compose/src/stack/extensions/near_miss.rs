@@ -3,7 +3,7 @@
 
 use serde_json::Value;
 
-use super::{Converter, known_keys};
+use super::{Converter, backup, known_keys};
 use crate::diagnostic::Location;
 use crate::read::{EXTENSIONS, join};
 use crate::stack::Stack;
@@ -43,6 +43,21 @@ struct NearMiss {
 }
 
 impl Converter<'_> {
+    /// Warns of `x-backup` on a service, and of misspellings of it on a volume.
+    pub(super) fn report_misplaced_backup_keys(&mut self) {
+        let project = &self.loaded.project;
+        let services = project.services.iter().map(|(key, service)| (format!("services.{key}"), &service.extensions));
+        for (parent, extensions) in
+            services.chain(project.volumes.iter().map(|(key, volume)| (format!("volumes.{key}"), &volume.extensions)))
+        {
+            let is_read = |key: &&String| *key == backup::KEY && parent.starts_with("volumes.");
+            for key in extensions.keys().filter(|key| !is_read(key) && strsim::osa_distance(&normalize(key), "backup") <= 1) {
+                let help = "write x-backup under the volume's entry in the top-level volumes".to_owned();
+                self.warn_of_mistake(&join(&parent, key), format!("{key} has no effect in {parent}"), help);
+            }
+        }
+    }
+
     pub(super) fn report_near_misses(&mut self) {
         let mut found = Vec::new();
         search(&serde_json::to_value(&self.loaded.project).unwrap_or_default(), "", 0, &mut found);

@@ -106,8 +106,17 @@ impl Setting {
     /// Reads a map with the entry `main` and any of the entries `optional`. A value that is not a
     /// map is the short syntax for the main entry.
     pub(super) fn entries(&self, main: &str, optional: &[&str]) -> Result<Entries<'_>, InvalidSetting> {
-        let Content::Map(map) = &self.content else { return Ok(Entries { main: self, map: None }) };
-        let allowed = [&[main], optional].concat();
+        let Content::Map(_) = &self.content else { return Ok(Entries { main: self, map: None }) };
+        let map = self.map(&[&[main], optional].concat())?;
+        let entry = map.get(main).ok_or_else(|| self.invalid(&format!("the key \"{main}\" is missing"), &format!("add \"{main}\"")))?;
+        Ok(Entries { main: entry, map: Some(map) })
+    }
+
+    /// Reads a map that has no other keys than `allowed`.
+    pub(super) fn map(&self, allowed: &[&str]) -> Result<&BTreeMap<String, Self>, InvalidSetting> {
+        let Content::Map(map) = &self.content else {
+            return Err(self.invalid("it must be a map", &format!("allowed keys: {}", allowed.join(", "))));
+        };
         if let Some((key, entry)) = map.iter().find(|(key, _)| !allowed.contains(&key.as_str())) {
             let help = suggest::did_you_mean(key, allowed.iter().copied());
             return Err(InvalidSetting {
@@ -116,8 +125,7 @@ impl Setting {
                 help: help.unwrap_or_else(|| format!("allowed keys: {}", allowed.join(", "))),
             });
         }
-        let entry = map.get(main).ok_or_else(|| self.invalid(&format!("the key \"{main}\" is missing"), &format!("add \"{main}\"")))?;
-        Ok(Entries { main: entry, map: Some(map) })
+        Ok(map)
     }
 }
 

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use cluster_decide::backup::awaits_rename;
 use cluster_types::{Change, NamedId, NodeId, ObjectKey, RequestId};
 
 use crate::client::{Origin, Reply, Request};
@@ -10,6 +11,7 @@ use crate::context::Context;
 use crate::event::Event;
 use crate::leader::moves::{Move, volume};
 use crate::leader::relay::RelayOwner;
+use crate::leader::restores::Restore;
 use crate::manager::Manager;
 use crate::relay::{RelayMessage, VolumeAction};
 
@@ -36,7 +38,7 @@ impl Manager {
         context: &mut Context,
     ) {
         let Some(leader) = &self.leader else { return };
-        if leader.moves.values().any(Move::is_starting) {
+        if leader.moves.values().any(Move::is_starting) || leader.restores.values().any(Restore::is_starting) {
             let Origin { client, attempt } = origin;
             let request = Arc::clone(request);
             return context.after(RETRY_DELAY_MS, Event::Request { manager: self.id, client, attempt, request });
@@ -53,8 +55,8 @@ impl Manager {
         if let Some(task) = view.volume_user(named.id) {
             return self.reply(origin, Reply::Refused(format!("task {} uses it", task.id.short())), context);
         }
-        if data.is_some_and(|volume| volume.moving.is_some()) {
-            return self.reply(origin, Reply::Refused("it moves to another node".to_owned()), context);
+        if data.is_some_and(|volume| volume.moving.is_some()) || awaits_rename(&view, named) {
+            return self.reply(origin, Reply::Refused("it is being moved or restored".to_owned()), context);
         }
         let holders = data.into_iter().filter(|_| !only_forget).flat_map(|volume| volume.node.iter().chain(&volume.remains));
         let holders = holders.copied().filter(|node| view.node(*node).is_some()).collect();

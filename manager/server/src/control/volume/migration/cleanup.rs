@@ -42,7 +42,7 @@ async fn clean_up_once(control: &ControlService) -> bool {
         let NamedContent::Volume(volume) = &named.content else { continue };
         let step = |step| vec![Change::Named(named.id, NamedStep::Move(step))];
         if let Some(moving) = &volume.moving {
-            if !control.moves.lock().contains(&moving.id) {
+            if !control.moves.is_awaited(moving.id) {
                 tracing::info!(volume = named.name, "rolling back a volume move that no client is waiting for");
                 // The next pass sees whether this succeeded.
                 let _ = control.core.propose_each(step(VolumeStep::Stay(moving.id))).await;

@@ -1,0 +1,86 @@
+//! `cluster volume restore`: restores a volume from a backup, or fetches one file from it.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use cluster_api::pb;
+use cluster_client::{Client, Failure};
+
+use super::output_file::OutputFile;
+use super::selector::Selector;
+use crate::commands::backup_target::progress::Follower;
+use crate::{print, terminal};
+
+/// Arguments of `cluster volume restore`.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+The tasks that use the volume keep running until the backup is on the disk. They are then stopped and \
+started again. The data that the backup replaces is kept in a new volume.
+
+Examples:
+  # Bring a volume back on another host after its own has died
+  cluster volume restore shop_db
+
+  # Restore the data of two hours ago into a new volume
+  cluster volume restore --at 2h --as shop_db_old shop_db
+
+  # Fetch one file
+  cluster volume restore --file images/logo.png -o logo.png shop_uploads")]
+pub(crate) struct Restore {
+    #[command(flatten)]
+    backup: Selector,
+    /// Node to restore on [default: the volume's node, or another one if that is not ready]
+    #[arg(long, value_name = "NODE")]
+    node: Option<String>,
+    /// Restore into a new volume with this name, and leave the original as it is
+    #[arg(long = "as", value_name = "NEW")]
+    new_name: Option<String>,
+    /// Only print this file from the backup, or list this directory
+    #[arg(long, value_name = "PATH", conflicts_with_all = ["node", "new_name"])]
+    file: Option<String>,
+    /// Write the file here instead of to standard output
+    #[arg(short, long, value_name = "FILE", requires = "file")]
+    output: Option<PathBuf>,
+    /// Do not prompt for confirmation
+    #[arg(short, long)]
+    yes: bool,
+    /// Suppress progress output
+    #[arg(short, long)]
+    quiet: bool,
+}
+
+impl Restore {
+    pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
+        let follower = Follower { name: &self.backup.volume, quiet: self.quiet, check: "cluster volume ls" };
+        if let Some(path) = &self.file {
+            return self.fetch(client, path, Follower { quiet: true, ..follower }).await;
+        }
+        let (node, new_name) = (self.node.clone().unwrap_or_default(), self.new_name.clone().unwrap_or_default());
+        let request = pb::RestoreVolumeRequest { backup: Some(self.backup.message()), node, new_name, dry_run: false };
+        if !self.yes && self.new_name.is_none() {
+            let preview = pb::RestoreVolumeRequest { dry_run: true, ..request.clone() };
+            Follower { quiet: false, ..follower }.follow(client.control().restore_volume(preview)).await?;
+            confirm(client)?;
+        }
+        follower.follow(client.control().restore_volume(request)).await
+    }
+
+    async fn fetch(&self, client: &Client, path: &str, follower: Follower<'_>) -> Result<(), Failure> {
+        let mut control = client.control();
+        let call = control.read_backup_file(pb::ReadBackupFileRequest { backup: Some(self.backup.message()), path: path.to_owned() });
+        let Some(output) = &self.output else { return follower.follow_with(call, print::bytes).await };
+        let mut file = OutputFile::create(output)?;
+        follower.follow_with(call, |bytes| file.write(bytes)).await?;
+        file.finish()
+    }
+}
+
+fn confirm(client: &Client) -> Result<(), Failure> {
+    if !terminal::stdin_is_terminal() {
+        let failure = Failure::usage("cannot prompt for confirmation because standard input is not a terminal");
+        return Err(failure.fix("add --yes to restore without a prompt").note("Nothing was changed."));
+    }
+    terminal::confirm(client, "Continue?")?
+        .then_some(())
+        .ok_or_else(|| Failure::new("E0420", "the restore was canceled").note("Nothing was changed."))
+}

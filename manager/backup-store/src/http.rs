@@ -1,0 +1,172 @@
+//! Sends requests to presigned S3 URLs, with retries, and explains the errors of S3 servers.
+//!
+//! No error contains a URL's query, because the signature in it grants access.
+
+use std::error::Error;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use reqwest::header::{CONTENT_LENGTH, RANGE};
+use reqwest::{Method, StatusCode, Url};
+use tokio::sync::Notify;
+
+use crate::frame::MAX_FRAME_BYTES;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a request may make no progress. A slow transfer has no other limit.
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// The delays before the retries of a request that failed temporarily.
+const RETRY_DELAYS: [Duration; 3] = [Duration::from_millis(250), Duration::from_secs(1), Duration::from_secs(4)];
+/// The size of the pieces in which a body is sent, each of which counts as progress.
+const PIECE_BYTES: usize = 256 << 10;
+const MAX_MESSAGE_CHARS: usize = 200;
+
+/// An HTTP client for presigned URLs.
+#[derive(Debug, Clone)]
+pub struct Http(reqwest::Client);
+
+/// A request to a presigned URL.
+#[derive(Debug, Clone)]
+pub enum Request {
+    /// Reads an object, or a part of it.
+    Get(Option<Range<u64>>),
+    /// Checks that an object exists.
+    Head,
+    /// Writes an object that consists of these parts.
+    Put(Vec<Bytes>),
+    /// Deletes an object.
+    Delete,
+}
+
+enum Failure {
+    Temporary(String),
+    Stalled,
+    Permanent(String),
+}
+
+impl Http {
+    /// Creates a client that trusts `ca_certificates`, or the system's certificates if that is empty.
+    ///
+    /// # Errors
+    /// The certificates are not valid PEM.
+    pub fn new(ca_certificates: &str) -> Result<Self, String> {
+        let mut builder = reqwest::Client::builder().user_agent("cluster").connect_timeout(CONNECT_TIMEOUT);
+        if !ca_certificates.is_empty() {
+            let roots = reqwest::Certificate::from_pem_bundle(ca_certificates.as_bytes()).ok().filter(|roots| !roots.is_empty());
+            builder = builder.tls_certs_only(roots.ok_or("the CA file contains no certificate in PEM format")?);
+        }
+        builder.redirect(reqwest::redirect::Policy::none()).build().map(Self).map_err(|error| root_cause(&error))
+    }
+
+    /// Sends a request and returns the response's body, or `None` if the object does not exist.
+    ///
+    /// # Errors
+    /// Describes the failure for a user.
+    pub async fn send(&self, url: &str, request: &Request) -> Result<Option<Bytes>, String> {
+        let url = Url::parse(url).map_err(|error| format!("the URL of the S3 server is not valid: {error}"))?;
+        let server = url.origin().ascii_serialization();
+        let (mut delays, mut has_stalled) = (RETRY_DELAYS.iter(), false);
+        loop {
+            let reason = match self.send_once(&url, request).await {
+                Ok(body) => return Ok(body),
+                Err(Failure::Permanent(reason)) => return Err(format!("the S3 server at {server} {reason}")),
+                Err(Failure::Temporary(reason)) => reason,
+                Err(Failure::Stalled) if !std::mem::replace(&mut has_stalled, true) => continue,
+                Err(Failure::Stalled) => {
+                    return Err(format!("the S3 server at {server} did not respond for {} s", STALL_TIMEOUT.as_secs()));
+                }
+            };
+            let delay = delays.next().ok_or_else(|| format!("the S3 server at {server} {reason}"))?;
+            tokio::time::sleep(*delay).await;
+        }
+    }
+
+    async fn send_once(&self, url: &Url, request: &Request) -> Result<Option<Bytes>, Failure> {
+        let progress = Arc::new(Notify::new());
+        let stalled = async { while tokio::time::timeout(STALL_TIMEOUT, progress.notified()).await.is_ok() {} };
+        let (status, body) = tokio::select! {
+            response = self.exchange(url, request, &progress) => response?,
+            () = stalled => return Err(Failure::Stalled),
+        };
+        match request {
+            Request::Get(Some(range)) if status.is_success() && body.len() as u64 != range.end - range.start => {
+                Err(Failure::Permanent(format!("returned the wrong number of bytes of {}, so that file is damaged", url.path())))
+            }
+            _ if status.is_success() => Ok(Some(body)),
+            Request::Put(_) => Err(explain(status, &body)),
+            _ if status == StatusCode::NOT_FOUND && element(&body, "Code") != "NoSuchBucket" => Ok(None),
+            _ => Err(explain(status, &body)),
+        }
+    }
+
+    async fn exchange(&self, url: &Url, request: &Request, progress: &Arc<Notify>) -> Result<(StatusCode, Bytes), Failure> {
+        let start = |method| self.0.request(method, url.clone());
+        let request = match request {
+            Request::Get(None) => start(Method::GET),
+            Request::Get(Some(range)) => start(Method::GET).header(RANGE, format!("bytes={}-{}", range.start, range.end.saturating_sub(1))),
+            Request::Head => start(Method::HEAD),
+            Request::Delete => start(Method::DELETE),
+            Request::Put(parts) => {
+                start(Method::PUT).header(CONTENT_LENGTH, parts.iter().map(Bytes::len).sum::<usize>()).body(body(parts, progress))
+            }
+        };
+        let broken = |error: reqwest::Error| Failure::Temporary(format!("cannot be reached: {}", root_cause(&error.without_url())));
+        let mut response = request.send().await.map_err(broken)?;
+        let mut body =
+            Vec::with_capacity(response.content_length().and_then(|length| usize::try_from(length).ok()).unwrap_or(0).min(MAX_FRAME_BYTES));
+        while let Some(chunk) = response.chunk().await.map_err(broken)? {
+            if body.len() + chunk.len() > MAX_FRAME_BYTES {
+                return Err(Failure::Permanent(format!("sent more than the limit of {MAX_FRAME_BYTES} bytes for one request")));
+            }
+            body.extend_from_slice(&chunk);
+            progress.notify_one();
+        }
+        Ok((response.status(), body.into()))
+    }
+}
+
+fn body(parts: &[Bytes], progress: &Arc<Notify>) -> reqwest::Body {
+    let pieces: Vec<Bytes> = parts.iter().flat_map(|part| part.chunks(PIECE_BYTES).map(|piece| part.slice_ref(piece))).collect();
+    let progress = Arc::clone(progress);
+    let pieces = pieces.into_iter().inspect(move |_| progress.notify_one()).map(Ok::<_, std::io::Error>);
+    reqwest::Body::wrap_stream(futures::stream::iter(pieces))
+}
+
+/// Describes an error response.
+fn explain(status: StatusCode, body: &[u8]) -> Failure {
+    let (code, message) = (element(body, "Code"), element(body, "Message"));
+    let details = [status.as_str(), &code, &message].into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join(" ");
+    let mentions = |word: &str| details.to_lowercase().contains(word);
+    let meaning = match code.as_str() {
+        "NoSuchBucket" => "has no such bucket: create the bucket, or correct its name",
+        "RequestTimeTooSkewed" => "rejected the request because of its time: correct the clocks",
+        _ if status == StatusCode::INSUFFICIENT_STORAGE || mentions("quota") || mentions("storagefull") => {
+            "is full: free space or raise the bucket's quota"
+        }
+        _ if status.is_redirection() || mentions("region") || mentions("scope") => "expects another region: set AWS_REGION or --region",
+        _ if [StatusCode::FORBIDDEN, StatusCode::UNAUTHORIZED].contains(&status) => {
+            "denied access: check the access key, the secret key and the key's permissions for the bucket"
+        }
+        _ if status.is_server_error()
+            || [StatusCode::TOO_MANY_REQUESTS, StatusCode::REQUEST_TIMEOUT].contains(&status)
+            || code == "RequestTimeout" =>
+        {
+            return Failure::Temporary(format!("failed repeatedly, and may be full or overloaded ({details})"));
+        }
+        _ => "rejected a request",
+    };
+    Failure::Permanent(format!("{meaning} ({details})"))
+}
+
+/// Returns the text of the first XML element with a name, or an empty string.
+fn element(body: &[u8], name: &str) -> String {
+    let text = String::from_utf8_lossy(body);
+    let inside = text.split_once(&format!("<{name}>")).and_then(|(_, rest)| rest.split_once('<')).map_or("", |(inside, _)| inside);
+    inside.chars().filter(|c| !c.is_control()).take(MAX_MESSAGE_CHARS).collect()
+}
+
+fn root_cause(error: &(dyn Error + 'static)) -> String {
+    std::iter::successors(Some(error), |error| (*error).source()).last().map(ToString::to_string).unwrap_or_default()
+}

@@ -1,0 +1,115 @@
+//! A repository in an S3 bucket.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use cluster_api::pb::RepositoryFile;
+use cluster_types::backup::Bucket;
+use rusty_s3::actions::ListObjectsV2;
+use rusty_s3::{Credentials, S3Action as _, UrlStyle};
+
+use crate::http::{Http, Request};
+use crate::store::{File, Listing, Store, directory};
+
+/// How long a presigned URL is valid. It allows for a slow upload and for a small clock difference.
+const LINK_LIFETIME: Duration = Duration::from_secs(900);
+
+/// A repository in an S3 bucket.
+pub struct S3Store {
+    http: Http,
+    bucket: rusty_s3::Bucket,
+    credentials: Credentials,
+    /// The prefix of the repository's keys, with a trailing slash.
+    prefix: String,
+}
+
+impl S3Store {
+    /// Returns the store for the repository at `path` below the bucket's prefix.
+    ///
+    /// # Errors
+    /// The endpoint or the certificates are not valid.
+    pub fn new(settings: &Bucket, path: &str) -> Result<Self, String> {
+        let Bucket { name, prefix, endpoint, region, .. } = settings;
+        // Amazon's certificate does not cover host names with further dots.
+        let style = if endpoint.is_empty() && !name.contains('.') { UrlStyle::VirtualHost } else { UrlStyle::Path };
+        let endpoint =
+            if endpoint.is_empty() { format!("https://s3.{region}.amazonaws.com") } else { format!("{}/", endpoint.trim_end_matches('/')) };
+        let invalid = || format!("`{}` is not the URL of an S3 server: use a URL such as https://s3.example.com", settings.endpoint);
+        let url =
+            reqwest::Url::parse(&endpoint).ok().filter(|url| url.username().is_empty() && url.query().is_none()).ok_or_else(invalid)?;
+        let bucket = rusty_s3::Bucket::new(url, style, name.clone(), region.clone()).map_err(|_| invalid())?;
+        let [secret, token] = [&settings.secret_key, &settings.session_token].map(|text| String::from_utf8_lossy(text.bytes()));
+        let credentials = match token.is_empty() {
+            true => Credentials::new(&settings.access_key, secret),
+            false => Credentials::new_with_token(&settings.access_key, secret, token),
+        };
+        let prefix = if prefix.is_empty() { format!("{path}/") } else { format!("{prefix}/{path}/") };
+        Ok(Self { http: Http::new(&settings.ca_certificates)?, bucket, credentials, prefix })
+    }
+
+    fn key(&self, file: &File) -> String {
+        format!("{}{}", self.prefix, file.path())
+    }
+
+    fn get_url(&self, file: &File) -> String {
+        self.bucket.get_object(Some(&self.credentials), &self.key(file)).sign(LINK_LIFETIME).into()
+    }
+
+    fn put_url(&self, file: &File) -> String {
+        self.bucket.put_object(Some(&self.credentials), &self.key(file)).sign(LINK_LIFETIME).into()
+    }
+}
+
+#[async_trait]
+impl Store for S3Store {
+    async fn list(&self, kind: RepositoryFile) -> Result<Listing, String> {
+        let (mut files, mut token) = (Listing::new(), None::<String>);
+        loop {
+            let mut action = self.bucket.list_objects_v2(Some(&self.credentials));
+            action.with_prefix(format!("{}{}", self.prefix, directory(kind)));
+            // Keys need no encoding, because only names in hexadecimal are used.
+            action.query_mut().remove("encoding-type");
+            token.iter().for_each(|token| action.with_continuation_token(token.clone()));
+            let body = self.http.send(action.sign(LINK_LIFETIME).as_str(), &Request::Get(None)).await?;
+            let page = body.and_then(|body| ListObjectsV2::parse_response(&String::from_utf8_lossy(&body)).ok());
+            let page = page.ok_or_else(|| format!("{} does not respond like an S3 bucket: check the endpoint", self.bucket.base_url()))?;
+            for object in page.contents {
+                let name = if kind == RepositoryFile::FileConfig { "" } else { object.key.rsplit('/').next().unwrap_or_default() };
+                let file = File::new(kind, name).ok().filter(|file| self.key(file) == object.key);
+                files.extend(file.map(|file| (file.name, object.size.unwrap_or_default())));
+            }
+            match page.next_continuation_token.filter(|next| !next.is_empty() && Some(next) != token.as_ref()) {
+                Some(next) => token = Some(next),
+                None => return Ok(files),
+            }
+        }
+    }
+
+    async fn get(&self, file: &File, range: Option<Range<u64>>) -> Result<Option<Bytes>, String> {
+        self.http.send(&self.get_url(file), &Request::Get(range)).await
+    }
+
+    async fn put(&self, file: &File, data: Bytes) -> Result<(), String> {
+        self.http.send(&self.put_url(file), &Request::Put(vec![data])).await.map(drop)
+    }
+
+    async fn delete(&self, file: &File) -> Result<(), String> {
+        let url = self.bucket.delete_object(Some(&self.credentials), &self.key(file)).sign(LINK_LIFETIME);
+        self.http.send(url.as_str(), &Request::Delete).await.map(drop)
+    }
+
+    fn read_link(&self, file: &File) -> Option<String> {
+        Some(self.get_url(file))
+    }
+
+    async fn create_link(&self, file: &File) -> Result<Option<String>, String> {
+        // Conditional writes cannot replace this check, because some servers silently ignore them.
+        let url = self.bucket.head_object(Some(&self.credentials), &self.key(file)).sign(LINK_LIFETIME);
+        match self.http.send(url.as_str(), &Request::Head).await? {
+            Some(_) => Err(format!("{} already exists, and may not be overwritten", file.path())),
+            None => Ok(Some(self.put_url(file))),
+        }
+    }
+}

@@ -1,0 +1,74 @@
+//! Decisions about backups: which work is due, which backups expire, where a volume is restored, and
+//! what a restore test runs. The leader performs the work and records its outcome.
+
+mod agenda;
+mod capture;
+mod placement;
+mod policy;
+mod problems;
+mod restore;
+mod restore_plan;
+mod retention;
+mod schedule;
+mod trial;
+
+use std::sync::Arc;
+
+use cluster_state::View;
+use cluster_types::backup::{BackupTarget, Recovery, Repository, Subject};
+use cluster_types::{Named, NamedId, NamedKind, ServiceSpec};
+
+pub use agenda::{Job, Lane, agenda, fingerprint, image_blobs, lane};
+pub use capture::{CapturePlan, DataVersion, plan_capture};
+pub use placement::choose_holders;
+pub use policy::{Policies, VolumePolicy, check_defaults, check_policy, is_eligible, parse_policy};
+pub(crate) use policy::{check_service_label, check_volume_label};
+pub use problems::{BackupProblem, Coverage, problems};
+pub use restore::{BackupChoice, RestoredVolume, awaits_rename, commit_restore, lost_together, next_renames, scratch_volume};
+pub use restore_plan::{
+    PlannedVolume, RestoreOptions, RestorePlan, SelectedBackup, TestPlan, dump_loader, is_on_lost_node, plan_restore, plan_test,
+    select_backup,
+};
+pub use retention::expired_backups;
+pub use trial::{Trial, TrialState, trial, trial_state};
+
+/// Returns the targets, by name.
+pub fn targets(view: &View) -> impl Iterator<Item = (&Arc<Named>, &BackupTarget)> {
+    view.named_of(NamedKind::BackupTarget, "").filter_map(|named| Some((named, named.content.backup_target()?)))
+}
+
+/// Returns the repositories of all targets.
+pub fn repositories(view: &View) -> impl Iterator<Item = (&Arc<Named>, &Repository)> {
+    view.named_of(NamedKind::BackupRepository, "").filter_map(|named| Some((named, named.content.repository()?)))
+}
+
+/// Returns the repository of a subject in a target.
+#[must_use]
+pub fn repository<'v>(view: &'v View, target: NamedId, subject: &Subject) -> Option<&'v Repository> {
+    view.named_by_name(NamedKind::BackupRepository, &subject.record_name(target))?.content.repository()
+}
+
+/// Returns the repositories of a subject in all targets.
+pub fn repositories_of<'v>(view: &'v View, subject: &Subject) -> impl Iterator<Item = &'v Repository> {
+    targets(view).filter_map(|(target, _)| repository(view, target.id, subject))
+}
+
+/// Returns the progress of a recovery from a target that no user has confirmed yet. The old cluster
+/// may be alive until then, so nothing may happen that would conflict with it.
+#[must_use]
+pub fn recovery(view: &View) -> Option<Recovery> {
+    targets(view).find_map(|(_, target)| target.recovery)
+}
+
+/// Returns the reason if a recovery prevents a service's tasks from being scheduled.
+pub(crate) fn recovery_hold(view: &View, spec: &ServiceSpec) -> Option<String> {
+    match recovery(view)? {
+        Recovery::RestoringImages => Some("waits for the images to be restored from the backup target".to_owned()),
+        Recovery::RestoringVolumes => {
+            spec.schedule.is_some().then(|| "scheduled jobs are off until `cluster recover --confirm` is run".to_owned())
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,220 @@
+//! Lists the work that backups require, each item with the time at which it is due.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use cluster_state::View;
+use cluster_types::backup::{BackupPolicy, BackupTarget, Operation, Recovery, Repository, Subject};
+use cluster_types::{Blob, Named, NamedId, NamedKind, NodeId, NodeLossPolicy, NodeState, Timestamp};
+
+use super::policy::{Policies, is_eligible};
+use super::restore::lost_together;
+use super::schedule::Cadence;
+use super::{recovery, repositories, repositories_of, repository, targets};
+use crate::enforce::is_lost;
+use crate::validate::may_use_volume;
+
+/// The delay before the first backup of a new volume, in which its service can initialize it.
+const FIRST_BACKUP_DELAY: Duration = Duration::from_secs(60);
+/// The shortest time between two backups of the state, or of the images, that changes cause.
+const CHANGE_INTERVAL: Duration = Duration::from_secs(60);
+/// The shortest time between two prunes of a repository. A prune reads all of its metadata.
+const PRUNE_INTERVAL: Duration = Duration::from_secs(6 * 3_600);
+/// The delay after the first failure of an operation. It doubles with each further failure.
+const FIRST_RETRY_DELAY: Duration = Duration::from_secs(30);
+
+/// A piece of work. The first ID is that of the target, unless it says otherwise.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Job {
+    /// Backs up a subject.
+    BackUp(NamedId, Subject),
+    /// Tests the newest backup of a volume.
+    Verify(NamedId, Subject),
+    /// Deletes the data of expired backups.
+    Prune(NamedId, Subject),
+    /// Records that the backups of a subject are overdue.
+    MarkOverdue(NamedId, Subject),
+    /// Restores the images after a recovery.
+    RestoreImages(NamedId),
+    /// Restores the volume with this ID, whose node is lost.
+    Restore(NamedId),
+    /// Copies the services' policy to the labels of the volume with this ID.
+    Inherit(NamedId),
+}
+
+/// A group of jobs of which only one runs at a time.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Lane {
+    /// The backups of the volumes on a node.
+    Node(NodeId),
+    /// The restore tests, which are expensive.
+    Tests,
+    /// The prunes, which run on the leader's host.
+    Prunes,
+    /// This job, and those that would repeat it.
+    Only(Job),
+}
+
+/// Returns the lane of a job.
+#[must_use]
+pub fn lane(view: &View, job: &Job) -> Lane {
+    let shared = match job {
+        Job::BackUp(_, Subject::Volume(key)) => {
+            view.named_by_name(NamedKind::Volume, key).and_then(|named| named.content.volume()?.node).map(Lane::Node)
+        }
+        Job::Verify(..) => Some(Lane::Tests),
+        Job::Prune(..) => Some(Lane::Prunes),
+        Job::Restore(volume) => {
+            view.named(*volume).and_then(|named| Some(Lane::Only(Job::Restore(lost_together(view, named).first()?.id))))
+        }
+        Job::BackUp(..) | Job::MarkOverdue(..) | Job::RestoreImages(_) | Job::Inherit(_) => None,
+    };
+    shared.unwrap_or_else(|| Lane::Only(job.clone()))
+}
+
+type Agenda = Vec<(Timestamp, Job)>;
+
+/// Returns all work with its due time, earliest first.
+#[must_use]
+pub fn agenda(view: &View) -> Agenda {
+    let mut agenda = Agenda::new();
+    if targets(view).next().is_none() {
+        return agenda;
+    }
+    let (policies, recovery) = (Policies::of(view), recovery(view));
+    for volume in view.named_of(NamedKind::Volume, "").filter(|named| is_eligible(named)) {
+        let policy = policies.volume(volume).settings;
+        agenda.extend(policies.labels_to_inherit(volume).map(|_| (Timestamp::default(), Job::Inherit(volume.id))));
+        agenda.extend(restore_time(view, volume, &policy, recovery).map(|at| (at, Job::Restore(volume.id))));
+        for (target, settings) in targets(view).filter(|_| recovery.is_none()) {
+            add_volume_jobs(&mut agenda, view, target, volume, &policy.clone().or(settings.defaults.clone()));
+        }
+    }
+    for (target, settings) in targets(view) {
+        if settings.recovery == Some(Recovery::RestoringImages) {
+            let images = repository(view, target.id, &Subject::Images);
+            agenda.push((retry_time(images, Operation::Restore), Job::RestoreImages(target.id)));
+        } else if recovery.is_none() {
+            add_cluster_jobs(&mut agenda, view, target, settings);
+        }
+    }
+    for (_, stored) in repositories(view).filter(|(_, stored)| recovery.is_none() && !stored.expired.is_empty()) {
+        let at = stored.pruned.plus(PRUNE_INTERVAL).max(retry_time(Some(stored), Operation::Prune));
+        agenda.push((at, Job::Prune(stored.target, stored.subject.clone())));
+    }
+    agenda.sort();
+    agenda
+}
+
+fn add_volume_jobs(agenda: &mut Agenda, view: &View, target: &Named, named: &Named, policy: &BackupPolicy) {
+    let Some(volume) = named.content.volume().filter(|_| policy.enabled != Some(false)) else { return };
+    let subject = Subject::Volume(named.key());
+    let stored = repository(view, target.id, &subject);
+    let cadence = Cadence::of_backups(policy.schedule.as_deref());
+    let earliest = named.meta.created.plus(FIRST_BACKUP_DELAY);
+    let due = match stored.and_then(|stored| stored.backups.last()).filter(|last| last.at >= named.meta.created) {
+        Some(last) => cadence.after(last.at),
+        None => cadence.after(named.meta.created).map(|at| at.min(earliest).max(target.meta.created)),
+    };
+    let is_reachable = volume.node.and_then(|node| view.node(node)).is_some_and(|node| node.status.state == NodeState::Ready);
+    if let Some(at) = due.filter(|_| is_reachable && volume.moving.is_none() && volume.pending.is_none()) {
+        agenda.push((at.max(retry_time(stored, Operation::Backup)), Job::BackUp(target.id, subject.clone())));
+    }
+    if let Some(at) = due.and_then(|due| cadence.after(due)).filter(|_| stored.is_none_or(|stored| !stored.is_overdue)) {
+        agenda.push((at, Job::MarkOverdue(target.id, subject.clone())));
+    }
+    if let Some(at) = stored.and_then(|stored| test_time(stored, policy)) {
+        agenda.push((at.max(retry_time(stored, Operation::Verify)), Job::Verify(target.id, subject)));
+    }
+}
+
+/// Returns when the newest backup must be tested. The first backup is tested at once.
+fn test_time(stored: &Repository, policy: &BackupPolicy) -> Option<Timestamp> {
+    let (newest, cadence) = (stored.backups.last()?, Cadence::of_tests(policy.verify.as_deref()));
+    match stored.backups.iter().filter_map(|backup| backup.verified.as_ref()).map(|test| test.at).max() {
+        Some(last) => cadence.after(last),
+        None => cadence.after(newest.at).map(|_| newest.at),
+    }
+}
+
+fn add_cluster_jobs(agenda: &mut Agenda, view: &View, target: &Named, settings: &BackupTarget) {
+    // The registry already keeps copies of the images on several hosts.
+    let subjects = [Some(Subject::State), settings.bucket.as_ref().map(|_| Subject::Images)];
+    for subject in subjects.into_iter().flatten() {
+        let stored = repository(view, target.id, &subject);
+        let due = match stored.and_then(|stored| stored.backups.last()) {
+            None => Some(Timestamp::default()),
+            Some(last) if last.fingerprint != fingerprint(view, &subject) => Some(last.at.plus(CHANGE_INTERVAL)),
+            Some(last) if subject == Subject::State => Cadence::of_backups(settings.defaults.schedule.as_deref()).after(last.at),
+            Some(_) => None,
+        };
+        agenda.extend(due.map(|at| (at.max(retry_time(stored, Operation::Backup)), Job::BackUp(target.id, subject))));
+    }
+}
+
+/// Returns when a volume on a lost node is restored without a user's request, if ever.
+fn restore_time(view: &View, named: &Named, policy: &BackupPolicy, recovery: Option<Recovery>) -> Option<Timestamp> {
+    let volume = named.content.volume().filter(|volume| !volume.each_node && volume.moving.is_none())?;
+    let node = view.node(volume.node?);
+    if !is_lost(node) {
+        return None;
+    }
+    let subject = Subject::Volume(named.key());
+    let has_backup = repositories_of(view, &subject).any(|stored| !stored.backups.is_empty());
+    // After a recovery, the target may have backups that are newer than the recovered state.
+    let may_have_backup = policy.enabled != Some(false) && repositories_of(view, &subject).all(|stored| stored.key.is_none());
+    let delay = if recovery.is_some() && (has_backup || may_have_backup) {
+        Duration::ZERO
+    } else {
+        let users = view.services().filter(|service| has_backup && may_use_volume(&service.spec, &named.name));
+        let delay = |policy| if let NodeLossPolicy::Restore { after } = policy { Some(after) } else { None };
+        users.filter_map(|service| delay(service.spec.task.on_node_lost)).max()?
+    };
+    let retry = repositories_of(view, &subject).map(|stored| retry_time(Some(stored), Operation::Restore)).max().unwrap_or_default();
+    Some(node.map(|node| node.status.since.plus(delay)).unwrap_or_default().max(retry))
+}
+
+/// Returns the earliest time for another attempt of an operation.
+fn retry_time(stored: Option<&Repository>, operation: Operation) -> Timestamp {
+    // A service is down until a restore succeeds, whereas a restore test is expensive.
+    let max_doublings = match operation {
+        Operation::Restore => 2,
+        Operation::Backup => 6,
+        Operation::Verify | Operation::Prune => 10,
+    };
+    let failure = stored.and_then(|stored| stored.failure(operation));
+    failure
+        .map(|failure| failure.at.plus(FIRST_RETRY_DELAY * (1 << failure.count.saturating_sub(1).min(max_doublings))))
+        .unwrap_or_default()
+}
+
+/// Returns a hash of everything in the state or the images that a recovery must not lose. Tasks and
+/// the lists of backups are left out, because a recovered cluster derives them again.
+#[must_use]
+pub fn fingerprint(view: &View, subject: &Subject) -> u64 {
+    let mix = |hash: u64, number: u64| (hash ^ number).wrapping_mul(0x0100_0000_01b3).rotate_left(17);
+    if *subject == Subject::Images {
+        return image_blobs(view).iter().flat_map(|blob| blob.digest.bytes()).map(u64::from).fold(1, mix);
+    }
+    use NamedKind::{BackupTarget, Certificate, Credentials, File, Issuer, Manifest, Routing, Tag, Token, Volume};
+    let files = [cluster_types::FileKind::Secret, cluster_types::FileKind::Config].map(File);
+    let kinds = [BackupTarget, Certificate, Credentials, Issuer, Manifest, Routing, Tag, Token, Volume].into_iter().chain(files);
+    let named = kinds.flat_map(|kind| view.named_of(kind, "")).map(|named| named.meta.version.0);
+    let services = view.services().map(|service| service.spec_version.0);
+    let created = view.networks().map(|network| network.meta.created.0).chain(view.nodes().map(|node| node.meta.created.0));
+    // Only the state says which hosts have a repository.
+    let holders = repositories(view).flat_map(|(_, stored)| &stored.holders).flat_map(|node| node.bits().to_le_bytes()).map(u64::from);
+    named.chain(services).chain(created).chain(holders).chain(view.cluster().map(|cluster| cluster.meta.version.0)).fold(1, mix)
+}
+
+/// Returns the blobs of the images that no external registry has, by digest.
+#[must_use]
+pub fn image_blobs(view: &View) -> Vec<Blob> {
+    let mut sizes = BTreeMap::new();
+    for named in view.named_of(NamedKind::Manifest, "") {
+        let Some(manifest) = named.content.manifest().filter(|manifest| manifest.origin.is_none()) else { continue };
+        sizes.extend(named.name.rsplit_once('@').map(|(_, digest)| (digest, manifest.size)));
+        sizes.extend(manifest.blobs.iter().map(|blob| (blob.digest.as_str(), blob.size)));
+    }
+    sizes.into_iter().map(|(digest, size)| Blob { digest: digest.to_owned(), size }).collect()
+}

@@ -1,0 +1,84 @@
+//! Chooses the nodes that receive a restored volume, and those that store a repository.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use cluster_state::View;
+use cluster_types::backup::Repository;
+use cluster_types::{Availability, FormatVersion, Named, NamedKind, Node, NodeId, NodeState, Timestamp, rank_blob_holders};
+
+use crate::constraint;
+use crate::schedule::failure_after_volume_move;
+use crate::validate::may_use_volume;
+use crate::volume_move::tasks_using;
+
+/// The number of hosts that store each repository of a `hosts` target.
+const COPIES: usize = 2;
+
+fn can_run_backups(node: &Node) -> bool {
+    node.status.state == NodeState::Ready && node.supports(FormatVersion::BACKUPS)
+}
+
+/// Returns the least loaded node on which the users of `volumes` can run. `avoid` is chosen only if
+/// no other node qualifies. With `only`, that node is the one candidate.
+///
+/// # Errors
+/// Describes why no node qualifies.
+pub(super) fn choose_node(
+    view: &View,
+    now: Timestamp,
+    volumes: &[Arc<Named>],
+    avoid: Option<NodeId>,
+    only: Option<NodeId>,
+) -> Result<NodeId, String> {
+    let mut load: BTreeMap<NodeId, u64> = view.node_usage().map(|(node, usage)| (node, u64::from(usage.tasks))).collect();
+    for node in view.named_of(NamedKind::Volume, "").filter_map(|named| named.content.volume()?.node) {
+        *load.entry(node).or_default() += 1;
+    }
+    let mut candidates: Vec<&Arc<Node>> = view.nodes().filter(|node| only.is_none_or(|only| only == node.id)).collect();
+    candidates.sort_by_key(|node| (!can_run_backups(node), avoid == Some(node.id), load.get(&node.id).copied(), node.id));
+    let mut first_objection = None;
+    for node in candidates {
+        let Some(objection) = objection(view, now, volumes, node) else { return Ok(node.id) };
+        first_objection.get_or_insert(objection);
+    }
+    Err(first_objection.unwrap_or_else(|| "the cluster has no such node".to_owned()))
+}
+
+/// Returns the reason why `volumes` cannot be placed on a node.
+fn objection(view: &View, now: Timestamp, volumes: &[Arc<Named>], node: &Node) -> Option<String> {
+    let host = &node.description.hostname;
+    if !can_run_backups(node) {
+        return Some(format!("{host} is not ready"));
+    }
+    let states = || volumes.iter().filter_map(|named| named.content.volume());
+    if !volumes.is_empty() && states().all(|volume| volume.node == Some(node.id)) {
+        return None;
+    }
+    if !node.is_schedulable() {
+        return Some(format!("{host} does not accept new tasks"));
+    }
+    if states().any(|volume| volume.remains.contains(&node.id)) {
+        return Some(format!("{host} is still deleting a stale copy of the volume"));
+    }
+    let names: Vec<&str> = volumes.iter().map(|named| named.name.as_str()).collect();
+    let mut users = view.services().filter(|service| names.iter().any(|name| may_use_volume(&service.spec, name)));
+    if let Some(user) = users.find(|service| !constraint::is_eligible(node, &service.spec.task.placement)) {
+        return Some(format!("{host} does not satisfy the placement constraints of service {}", user.spec.name));
+    }
+    tasks_using(view, volumes).find_map(|task| {
+        let refusal = failure_after_volume_move(view, now, task, &names, node.id)?;
+        Some(format!("{} cannot run there: {host} {refusal}", task.name(&view.spec_of(task)?.name)))
+    })
+}
+
+/// Returns the nodes that should store a repository of a `hosts` target. `source` is the node that
+/// has the original data. Nodes that already have a copy are preferred.
+#[must_use]
+pub fn choose_holders(view: &View, repository: &Repository, source: Option<NodeId>) -> BTreeSet<NodeId> {
+    let candidates = view.nodes().filter(|node| can_run_backups(node) && Some(node.id) != source).map(|node| node.id);
+    let mut ranked = rank_blob_holders(&repository.subject.path(), candidates);
+    let is_drained = |id: &NodeId| view.node(*id).is_some_and(|node| node.spec.availability == Availability::Drain);
+    ranked.sort_by_key(|id| (is_drained(id), !repository.holders.contains(id)));
+    ranked.into_iter().take(COPIES).collect()
+}

@@ -1,0 +1,129 @@
+//! Finds what a user must know about backups: volumes without one, failures and overdue backups.
+
+use std::collections::BTreeSet;
+
+use cluster_state::View;
+use cluster_types::backup::{Operation, Recovery, Repository, Subject};
+use cluster_types::{Named, NamedKind, NodeState};
+
+use super::policy::{Policies, is_eligible};
+use super::restore_plan::is_on_lost_node;
+use super::{recovery, repositories, repositories_of, targets};
+
+/// The number of volumes that one problem names.
+const MAX_NAMED_VOLUMES: usize = 5;
+
+/// A problem, and the next step.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct BackupProblem {
+    /// What is wrong.
+    pub what: String,
+    /// What to do.
+    pub fix: String,
+}
+
+/// Returns all problems, the most urgent first.
+#[must_use]
+pub fn problems(view: &View) -> Vec<BackupProblem> {
+    let mut problems = Vec::from_iter(recovery(view).map(recovery_problem));
+    let coverage = Coverage::of(view);
+    let lost = view.named_of(NamedKind::Volume, "").filter(|named| is_eligible(named) && is_on_lost_node(view, named));
+    problems.extend(lost.filter_map(|named| lost_problem(view, named, coverage.0.contains(&named.key()))));
+    problems.extend(coverage.repositories(view).flat_map(|stored| repository_problems(view, stored)));
+    problems.extend(unprotected_problem(view, &coverage.unprotected(view)));
+    problems
+}
+
+/// The keys of the volumes that should be backed up.
+pub struct Coverage(BTreeSet<String>);
+
+impl Coverage {
+    /// Finds the volumes that are eligible and have not opted out.
+    #[must_use]
+    pub fn of(view: &View) -> Self {
+        let policies = Policies::of(view);
+        let volumes = view.named_of(NamedKind::Volume, "").filter(|named| is_eligible(named));
+        Self(volumes.filter(|named| policies.volume(named).settings.enabled != Some(false)).map(|named| named.key()).collect())
+    }
+
+    /// Returns the repositories that should get new backups.
+    pub fn repositories<'v>(&'v self, view: &'v View) -> impl Iterator<Item = &'v Repository> {
+        repositories(view)
+            .map(|(_, stored)| stored)
+            .filter(|stored| !matches!(&stored.subject, Subject::Volume(key) if !self.0.contains(key)))
+    }
+
+    /// Returns the volumes that have no backup.
+    #[must_use]
+    pub fn unprotected(&self, view: &View) -> Vec<&str> {
+        let has_backup = |key: &String| repositories_of(view, &Subject::Volume(key.clone())).any(|stored| !stored.backups.is_empty());
+        self.0.iter().filter(|key| !has_backup(key)).map(String::as_str).collect()
+    }
+}
+
+fn recovery_problem(recovery: Recovery) -> BackupProblem {
+    let progress = if recovery == Recovery::RestoringImages { " and is restoring its images" } else { "" };
+    BackupProblem {
+        what: format!(
+            "the cluster was recovered from a backup target{progress}; scheduled jobs, certificate orders, backups and pruning are off"
+        ),
+        fix: "when the data is back and the old cluster is gone for good: cluster recover --confirm".to_owned(),
+    }
+}
+
+/// Describes a volume on a lost node. Only a volume that has opted out is suggested to start empty.
+fn lost_problem(view: &View, named: &Named, is_covered: bool) -> Option<BackupProblem> {
+    let (name, volume) = (&named.name, named.content.volume().filter(|volume| !volume.each_node)?);
+    let fix = match repositories_of(view, &Subject::Volume(named.key())).any(|stored| !stored.backups.is_empty()) {
+        true => format!("if that node is gone for good: cluster volume restore {name}"),
+        false if is_covered => return None,
+        false => format!("it has opted out of backups; to start with an empty one: cluster volume rm --force {name}"),
+    };
+    let place = view
+        .node(volume.node?)
+        .map_or("a node that was removed".to_owned(), |node| format!("{}, which is down", node.description.hostname));
+    Some(BackupProblem { what: format!("volume {name} is on {place}"), fix })
+}
+
+fn repository_problems(view: &View, stored: &Repository) -> Vec<BackupProblem> {
+    let (subject, target) = (&stored.subject, view.named(stored.target).map_or("", |target| &target.name));
+    let fix = |operation| match (subject, operation) {
+        (Subject::Volume(key), Operation::Backup) => format!("remove the cause, then run: cluster volume backup {key}"),
+        (Subject::Volume(key), Operation::Verify) => format!("remove the cause, then run: cluster volume verify {key}"),
+        (Subject::Volume(key), Operation::Restore) => format!("remove the cause, or choose another backup: cluster volume backups {key}"),
+        _ => format!("remove the cause; the cluster retries by itself. To test the target: cluster backup-target update {target}"),
+    };
+    let mut problems = Vec::new();
+    // A restore is no longer needed once the volume's node has returned.
+    let is_back = |key: &String| view.named_by_name(NamedKind::Volume, key).is_some_and(|named| !is_on_lost_node(view, named));
+    let is_moot = |operation| operation == Operation::Restore && matches!(subject, Subject::Volume(key) if is_back(key));
+    for failure in stored.failures.iter().filter(|failure| !is_moot(failure.operation)) {
+        let what = format!("the last {} of {subject} in target {target} failed: {}", failure.operation.noun(), failure.reason);
+        problems.push(BackupProblem { what, fix: fix(failure.operation) });
+    }
+    if stored.is_overdue && stored.failure(Operation::Backup).is_none() {
+        let what = format!("the backup of {subject} in target {target} is overdue");
+        problems.push(BackupProblem { what, fix: "check the volume's node: cluster volume ls, cluster node ls".to_owned() });
+    }
+    let is_up = |id: &&_| view.node(**id).is_some_and(|node| node.status.state != NodeState::Down);
+    if !stored.holders.is_empty() && !stored.holders.iter().any(|id| is_up(&id)) {
+        let what = format!("all hosts that store the backups of {subject} in target {target} are down");
+        problems.push(BackupProblem { what, fix: "start one of them, or give up those backups: cluster node rm --force HOST".to_owned() });
+    }
+    problems
+}
+
+fn unprotected_problem(view: &View, volumes: &[&str]) -> Option<BackupProblem> {
+    let first = volumes.first()?;
+    let names = volumes[..volumes.len().min(MAX_NAMED_VOLUMES)].join(", ");
+    let what = match volumes.len() {
+        1 => format!("volume {first} has no backup"),
+        count if count <= MAX_NAMED_VOLUMES => format!("{count} volumes have no backup: {names}"),
+        count => format!("{count} volumes have no backup: {names} and others"),
+    };
+    let fix = match targets(view).next() {
+        None => "protect all volumes: cluster backup-target create --help".to_owned(),
+        Some(_) => format!("wait for the schedule, or run: cluster volume backup {first}"),
+    };
+    Some(BackupProblem { what, fix })
+}

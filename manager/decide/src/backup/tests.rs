@@ -1,0 +1,179 @@
+//! Tests of schedules, retention, restores and trials, on a cluster with one database.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use cluster_types::backup::*;
+use cluster_types::*;
+
+use super::*;
+use crate::testbed::{Testbed, node_id, spec};
+
+const HOUR: Duration = Duration::from_secs(3_600);
+const TARGET: NamedId = NamedId::from_bits(1);
+const RECORD: NamedId = NamedId::from_bits(2);
+
+fn subject() -> Subject {
+    Subject::Volume("data".to_owned())
+}
+
+fn create(id: NamedId, name: String, content: NamedContent) -> Change {
+    Change::Create(Object::Named(Arc::new(Named {
+        meta: Meta::default(),
+        id,
+        name,
+        labels: [].into(),
+        author: Author::default(),
+        content,
+    })))
+}
+
+/// Returns a cluster with a target, and with the service `db` whose volume `data` has no backup yet.
+fn cluster(edit: impl FnOnce(&mut ServiceSpec)) -> (Testbed, ServiceId) {
+    let (mut bed, mut spec) = (Testbed::new(3), spec("db", 1));
+    let volume = VolumeMount { name: "data".to_owned(), ..VolumeMount::default() };
+    spec.task.container.mounts = vec![Mount { kind: MountKind::Volume(volume), target: "/data".to_owned(), read_only: false }];
+    edit(&mut spec);
+    let db = bed.create(1, spec);
+    let target = BackupTarget { bucket: None, passphrase: vec![1].into(), defaults: BackupPolicy::default(), recovery: None };
+    let record = NamedContent::BackupRepository(Box::new(Repository::new(TARGET, subject())));
+    bed.apply(vec![
+        create(TARGET, "peers".to_owned(), NamedContent::BackupTarget(Box::new(target))),
+        create(RECORD, subject().record_name(TARGET), record),
+    ]);
+    bed.settle();
+    (bed, db)
+}
+
+fn step(bed: &mut Testbed, step: RepositoryStep) {
+    bed.apply(vec![Change::Named(RECORD, NamedStep::Repository(step))]);
+}
+
+fn store(bed: &mut Testbed, id: &str) {
+    let backup = BackupRecord { id: id.to_owned(), at: bed.now, ..BackupRecord::default() };
+    step(bed, RepositoryStep::Stored(backup));
+}
+
+fn due_in(bed: &Testbed, job: &Job) -> Option<Duration> {
+    agenda(&bed.view()).into_iter().find(|(_, found)| found == job).map(|(at, _)| at.since(bed.now))
+}
+
+fn volume(bed: &Testbed) -> Arc<Named> {
+    Arc::clone(bed.view().volumes_named("data").next().unwrap())
+}
+
+fn home(bed: &Testbed) -> NodeId {
+    volume(bed).content.volume().unwrap().node.unwrap()
+}
+
+fn newest(bed: &Testbed) -> SelectedBackup {
+    select_backup(&bed.view(), &subject(), None, &BackupChoice::Newest).unwrap()
+}
+
+#[test]
+fn backups_are_hourly_and_failures_are_retried_with_a_growing_delay() {
+    let (mut bed, _) = cluster(|_| {});
+    let [back_up, verify, overdue] = [Job::BackUp, Job::Verify, Job::MarkOverdue].map(|job| job(TARGET, subject()));
+    assert!(problems(&bed.view())[0].what.contains("volume data has no backup"));
+    store(&mut bed, "a");
+    assert_eq!([&back_up, &verify, &overdue].map(|job| due_in(&bed, job)), [Some(HOUR), Some(Duration::ZERO), Some(2 * HOUR)]);
+    assert_eq!(problems(&bed.view()), []);
+    bed.now = bed.now.plus(HOUR);
+    for seconds in [30, 60, 120] {
+        step(&mut bed, RepositoryStep::Failed(Operation::Backup, "the bucket is full".to_owned()));
+        assert_eq!(due_in(&bed, &back_up), Some(Duration::from_secs(seconds)));
+    }
+    assert!(problems(&bed.view())[0].what.ends_with("failed: the bucket is full"));
+}
+
+#[test]
+fn a_volume_that_opts_out_is_neither_backed_up_nor_reported() {
+    let (bed, _) = cluster(|spec| spec.labels.extend([(POLICY_LABEL.to_owned(), r#"{"data":{"enabled":false}}"#.to_owned())]));
+    assert_eq!((due_in(&bed, &Job::BackUp(TARGET, subject())), problems(&bed.view())), (None, Vec::new()));
+    assert!(due_in(&bed, &Job::Inherit(volume(&bed).id)).is_some());
+}
+
+#[test]
+fn retention_keeps_the_newest_backup_of_each_period_and_the_last_verified_one() {
+    let mut stored = Repository::new(TARGET, subject());
+    stored.backups =
+        (0..72).map(|hour| BackupRecord { id: hour.to_string(), at: Timestamp(hour * 3_600_000), ..BackupRecord::default() }).collect();
+    stored.backups[5].verified = Some(Verification { at: Timestamp(0), summary: String::new() });
+    let expired = expired_backups(&stored, "hourly=2,daily=3".parse().unwrap());
+    let kept: Vec<&str> = stored.backups.iter().map(|backup| backup.id.as_str()).filter(|id| !expired.contains(*id)).collect();
+    assert_eq!(kept, ["5", "23", "47", "70", "71"]);
+}
+
+#[test]
+fn invalid_policies_are_rejected_with_the_setting_named() {
+    let cases = [
+        (r#"{"schedule":"1s"}"#, "schedule"),
+        (r#"{"verify":"often"}"#, "verify"),
+        (r#"{"max_pause":"1h"}"#, "max_pause"),
+        (r#"{"retention":{}}"#, "retention"),
+        (r#"{"keep":1}"#, "keep"),
+    ];
+    for (text, setting) in cases {
+        assert!(parse_policy(text).unwrap_err().contains(setting), "{text}");
+    }
+    assert!(parse_policy(r#"{"schedule":"0 3 * * *","verify":"7d"}"#).is_ok());
+}
+
+#[test]
+fn only_a_service_that_asks_for_it_is_restored_automatically_and_only_from_a_backup() {
+    for (policy, has_backup, expected) in [("restore=1h", true, Some(HOUR)), ("restore=1h", false, None), ("replace", true, None)] {
+        let (mut bed, _) = cluster(|spec| spec.task.on_node_lost = policy.parse().unwrap());
+        has_backup.then(|| store(&mut bed, "a"));
+        let restore = Job::Restore(volume(&bed).id);
+        assert_eq!(due_in(&bed, &restore), None);
+        bed.set_node(home(&bed).bits(), NodeState::Down);
+        assert_eq!(due_in(&bed, &restore), expected, "{policy}");
+    }
+}
+
+#[test]
+fn a_restore_after_a_node_loss_starts_the_task_only_on_the_restored_data() {
+    let (mut bed, db) = cluster(|_| {});
+    store(&mut bed, "a");
+    let (lost, id, owner) = (home(&bed), volume(&bed).id, RequestId::from_bits(7));
+    assert_eq!(plan_restore(&bed.view(), bed.now, &newest(&bed), &RestoreOptions::default()).unwrap().node, lost);
+    bed.set_node(lost.bits(), NodeState::Down);
+    let to = plan_restore(&bed.view(), bed.now, &newest(&bed), &RestoreOptions::default()).unwrap().node;
+    let (scratch, leave) = (scratch_volume(owner, 0, to), VolumeStep::Leave(VolumeMove { id: owner, to, is_restore: true }));
+    bed.apply(vec![Change::Create(Object::Named(Arc::clone(&scratch))), Change::Named(id, NamedStep::Move(leave))]);
+    bed.settle();
+    let (changes, kept) = commit_restore(&bed.view(), bed.now, owner, &[RestoredVolume { name: "data".to_owned(), id: Some(id), scratch }]);
+    bed.apply(changes);
+    bed.settle();
+    assert!(!bed.running(db).contains_key(&to.bits()));
+
+    let renames = |bed: &Testbed| {
+        next_renames(&bed.view()).into_iter().map(|(named, node, pending)| (named.name.clone(), node, pending.clone())).collect::<Vec<_>>()
+    };
+    let (_, node, pending) = renames(&bed).pop().unwrap();
+    bed.apply(vec![Change::Named(id, NamedStep::Move(VolumeStep::Renamed(pending)))]);
+    bed.settle();
+    assert_eq!((node, bed.wanted(db).pop().unwrap().node), (to, Some(to)));
+    bed.set_node(lost.bits(), NodeState::Ready);
+    assert_eq!(renames(&bed), [(kept[0].clone(), lost, PendingRename::SetAside("data".to_owned()))]);
+}
+
+#[test]
+fn a_test_runs_on_another_node_without_a_network_or_real_data() {
+    let bind = Mount { kind: MountKind::Bind { source: "/srv".to_owned() }, target: "/srv".to_owned(), read_only: false };
+    let (mut bed, _) = cluster(|spec| spec.task.container.mounts.push(bind));
+    store(&mut bed, "a");
+    let plan = plan_test(&bed.view(), bed.now, &newest(&bed)).unwrap();
+    assert_ne!(plan.node, home(&bed));
+    let scratch = BTreeMap::from([("data".to_owned(), "scratch".to_owned())]);
+    let spec = trial(&bed.view(), &plan.service.unwrap(), RequestId::from_bits(7), plan.node, &scratch).unwrap().spec;
+    assert_eq!((spec.task.network, spec.task.container.mounts.len()), (NetworkMode::None, 1));
+    assert_eq!(spec.task.container.volumes().next().unwrap().name, "scratch");
+}
+
+#[test]
+fn copies_are_kept_on_two_other_hosts() {
+    let (bed, _) = cluster(|_| {});
+    let holders = choose_holders(&bed.view(), &Repository::new(TARGET, subject()), Some(node_id(2)));
+    assert_eq!(holders, [node_id(1), node_id(3)].into());
+}

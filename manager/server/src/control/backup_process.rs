@@ -1,0 +1,56 @@
+//! Starts a backup process on a node, and connects the leader to it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster_api::pb::backup_frame::Item;
+use cluster_api::pb::errand::What;
+use cluster_api::{ApiError, pb};
+use cluster_backup_store::{Grant, Process, frame};
+use cluster_state::View;
+use cluster_types::{FormatVersion, NodeId, NodeState};
+use tokio::io::AsyncWriteExt as _;
+
+use super::{ControlService, connect_back};
+use crate::core::Core;
+use crate::relay;
+
+const BUFFER_BYTES: usize = 512 << 10;
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Starts a job on a node. The job fails as soon as the node is marked down.
+pub(super) async fn start(control: &ControlService, node: NodeId, job: pb::BackupJob, grants: Vec<Grant>) -> Result<Process, ApiError> {
+    let view = control.core.raft.view();
+    let host = hostname(&view, node);
+    let found = view.node(node).ok_or_else(|| ApiError::precondition(format!("node {host} was removed from the cluster")))?;
+    if !found.supports(FormatVersion::BACKUPS) {
+        let error = ApiError::precondition(format!("{host} has an older version of cluster, which does not support backups"));
+        return Err(error.hint("upgrade it: cluster upgrade FILE"));
+    }
+    let connection = connect_back::connect(control, found, What::BackupProcess(pb::StartBackupProcess {})).await;
+    let connection = connection.map_err(|error| ApiError::precondition(format!("{host} cannot be reached: {}", error.message)))?;
+    let ((ours, theirs), core) = (tokio::io::duplex(BUFFER_BYTES), Arc::clone(&control.core));
+    tokio::spawn(async move {
+        let (input, mut output) = tokio::io::split(ours);
+        let outcome = tokio::select! {
+            outcome = relay::pump(connection, input, &mut output) => outcome,
+            () = wait_until_down(&core, node) => Ok(()),
+        };
+        if let Err(reason) = outcome {
+            // Nobody needs the reason if the job has been dropped.
+            let _ = output.write_all(&frame::encode(Item::Failed(reason))).await;
+        }
+    });
+    Ok(Process::start(theirs, &host, job, grants))
+}
+
+async fn wait_until_down(core: &Core, node: NodeId) {
+    while core.raft.view().node(node).is_some_and(|node| node.status.state != NodeState::Down) {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Returns a node's host name, or its ID if the node was removed.
+pub(super) fn hostname(view: &View, node: NodeId) -> String {
+    view.node(node).map_or_else(|| node.short(), |node| node.description.hostname.clone())
+}

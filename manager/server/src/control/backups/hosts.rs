@@ -1,0 +1,114 @@
+//! Reaches the copies of a repository on the cluster's own hosts, and keeps them complete.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use cluster_api::pb::backup_job::What;
+use cluster_api::{ApiError, pb};
+use cluster_backup_store::{MirroredStore, RemoteStore, Store};
+use cluster_decide::backup::choose_holders;
+use cluster_state::View;
+use cluster_types::backup::RepositoryStep;
+use cluster_types::{Change, NamedKind, NodeId, NodeState, ObjectKey};
+use futures::future::join_all;
+
+use super::failed;
+use super::repository::Location;
+use super::run::Run;
+use crate::control::backup_process::{self, hostname};
+
+type Copies = BTreeMap<NodeId, Arc<RemoteStore>>;
+
+/// Returns the copies that can be reached, for reading.
+pub(super) async fn connect(run: &Run, location: &Location) -> Result<Arc<dyn Store>, ApiError> {
+    Ok(Arc::new(mirror(&connect_holders(run, location).await?)))
+}
+
+/// Returns the copies that should exist, for writing. They are completed first, and then the copies
+/// on other nodes are deleted.
+pub(super) async fn prepare(run: &Run, location: &Location, source: Option<NodeId>) -> Result<Arc<dyn Store>, ApiError> {
+    forget_removed_holders(run, location).await?;
+    let record = location.record(&run.view());
+    let chosen = choose_holders(&run.view(), &record, source);
+    if chosen.is_empty() {
+        return Err(failed("no other host is ready to store the backup").hint("check the nodes: cluster node ls"));
+    }
+    let mut copies = if record.holders.is_empty() { Copies::new() } else { connect_holders(run, location).await? };
+    let (existing, mut wanted) = (mirror(&copies), Copies::new());
+    let snapshots = record.backups.iter().map(|backup| backup.id.as_str()).collect();
+    for node in chosen {
+        let copy = match copies.remove(&node) {
+            Some(copy) => copy,
+            None => connect_node(run, location, node).await?,
+        };
+        if !record.holders.contains(&node) {
+            // Whatever is there may belong to an earlier repository, which had another key.
+            copy.destroy().await.map_err(failed)?;
+        }
+        run.activity(format!("completing the copy on {}", hostname(&run.view(), node)));
+        existing.complete(copy.as_ref(), &snapshots).await.map_err(failed)?;
+        if !record.holders.contains(&node) {
+            location.step(run, RepositoryStep::Holder(node, true)).await?;
+        }
+        wanted.insert(node, copy);
+    }
+    // A copy on a host that is down may have backups that the others lack, and stays on record.
+    if let Ok(_unread) = run.control.backups.readers.get(location.name()).try_write_owned() {
+        for (node, copy) in copies {
+            location.step(run, RepositoryStep::Holder(node, false)).await?;
+            copy.destroy().await.map_err(failed)?;
+        }
+    }
+    Ok(Arc::new(mirror(&wanted)))
+}
+
+/// Drops the holders that have left the cluster. If none remains, the backups are lost and the record
+/// is removed, so that a new repository can be created.
+async fn forget_removed_holders(run: &Run, location: &Location) -> Result<(), ApiError> {
+    let view = run.view();
+    let holders = location.record(&view).holders;
+    let removed: Vec<&NodeId> = holders.iter().filter(|node| view.node(**node).is_none()).collect();
+    match view.named_by_name(NamedKind::BackupRepository, &location.name()) {
+        Some(record) if !removed.is_empty() && removed.len() == holders.len() => {
+            run.warn(format!("the earlier backups of {} are lost, because all hosts that stored them were removed", location.subject))
+                .await;
+            run.propose(vec![Change::Remove { key: ObjectKey::Named(record.id), expect: None }]).await?;
+        }
+        _ => {
+            for node in removed {
+                location.step(run, RepositoryStep::Holder(*node, false)).await?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Connects to the holders that are ready. Fails if none can be reached.
+async fn connect_holders(run: &Run, location: &Location) -> Result<Copies, ApiError> {
+    let view = run.view();
+    let holders = location.record(&view).holders;
+    let ready = holders.iter().filter(|node| is_ready(&view, **node));
+    let outcomes = join_all(ready.map(|node| connect_node(run, location, *node)).collect::<Vec<_>>()).await;
+    let ready = holders.iter().filter(|node| is_ready(&view, **node));
+    let copies: Copies = ready.zip(outcomes).filter_map(|(node, copy)| Some((*node, copy.ok()?))).collect();
+    if copies.is_empty() {
+        let hosts = holders.iter().map(|node| hostname(&view, *node)).collect::<Vec<_>>().join(", ");
+        let error = failed(format!("none of the hosts that store the backups of {} can be reached: {hosts}", location.subject));
+        return Err(error.hint("start one of them, or give up those backups by removing the hosts: cluster node rm --force HOST"));
+    }
+    Ok(copies)
+}
+
+fn is_ready(view: &View, node: NodeId) -> bool {
+    view.node(node).is_some_and(|node| node.status.state == NodeState::Ready)
+}
+
+async fn connect_node(run: &Run, location: &Location, node: NodeId) -> Result<Arc<RemoteStore>, ApiError> {
+    let job = pb::BackupJob { what: Some(What::Serve(format!("{}/{}", location.target, location.subject.path()))), ..Default::default() };
+    let process = backup_process::start(&run.control, node, job, Vec::new()).await?;
+    Ok(Arc::new(RemoteStore::new(&hostname(&run.view(), node), process)))
+}
+
+fn mirror(copies: &Copies) -> MirroredStore {
+    MirroredStore(copies.values().map(|copy| Arc::clone(copy) as _).collect())
+}

@@ -1,0 +1,55 @@
+//! Control methods that list backup targets, backups and their problems.
+
+use cluster_api::{ApiError, pb};
+use cluster_decide::backup::{self, Policies, is_eligible, repositories_of};
+use cluster_state::View;
+use cluster_types::backup::{Repository, Subject};
+use cluster_types::{Named, NamedKind};
+
+use super::requests::find_subject;
+use crate::control::backup_process::hostname;
+use crate::control::{named, page};
+use crate::core::{Core, Freshness};
+
+pub(crate) async fn targets(core: &Core, request: pb::ListNamedRequest) -> Result<(pb::ListNamedResponse, Freshness), ApiError> {
+    named::list(core, NamedKind::BackupTarget, request).await
+}
+
+pub(crate) async fn backups(core: &Core, request: pb::ListBackupsRequest) -> Result<(pb::ListBackupsResponse, Freshness), ApiError> {
+    let (view, freshness) = core.read().await;
+    let only = (!request.volume.is_empty()).then(|| find_subject(&view, &request.volume)).transpose()?;
+    if only.as_ref().is_some_and(|(subject, volume)| volume.is_none() && repositories_of(&view, subject).next().is_none()) {
+        return Err(ApiError::not_found("volume", &request.volume));
+    }
+    let records = view
+        .named_of(NamedKind::BackupRepository, &request.page_token)
+        .filter_map(|named| Some((&named.name, named.content.repository()?)));
+    let wanted = records.filter(|(_, stored)| only.as_ref().is_none_or(|(subject, _)| *subject == stored.subject));
+    let page = page::first_page(wanted.filter_map(|(name, stored)| Some((name, message(&view, stored)?))));
+    Ok((pb::ListBackupsResponse { repositories: page.items, next_page_token: page.next }, freshness))
+}
+
+fn message(view: &View, stored: &Repository) -> Option<pb::BackupRepository> {
+    let holders = stored.holders.iter().map(|node| hostname(view, *node)).collect();
+    Some(pb::BackupRepository { target: view.named(stored.target)?.name.clone(), holders, ..stored.into() })
+}
+
+pub(crate) async fn problems(
+    core: &Core,
+    _: pb::ListBackupProblemsRequest,
+) -> Result<(pb::ListBackupProblemsResponse, Freshness), ApiError> {
+    /// Keeps the response well within the size of a message.
+    const MAX_PROBLEMS: usize = 200;
+    let (view, freshness) = core.read().await;
+    let problems = backup::problems(&view).into_iter().take(MAX_PROBLEMS);
+    let problems = problems.map(|problem| pb::BackupProblem { what: problem.what, fix: problem.fix }).collect();
+    Ok((pb::ListBackupProblemsResponse { problems }, freshness))
+}
+
+/// Adds the times of a volume's last backups to its message.
+pub(crate) fn describe_volume(view: &View, policies: &Policies<'_>, named: &Named, message: &mut pb::Volume) {
+    let subject = Subject::Volume(named.key());
+    message.last_backup_ms = repositories_of(view, &subject).filter_map(|stored| stored.backups.last()).map(|backup| backup.at.0).max();
+    message.last_verified_ms = repositories_of(view, &subject).filter_map(Repository::last_verified).map(|backup| backup.at.0).max();
+    message.is_not_backed_up = !is_eligible(named) || policies.volume(named).settings.enabled == Some(false);
+}

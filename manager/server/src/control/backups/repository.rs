@@ -1,0 +1,221 @@
+//! Opens repositories for reading and for writing, and keeps their records.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster_api::pb::RepositoryFile;
+use cluster_api::pb::backup_job::What;
+use cluster_api::{ApiError, pb};
+use cluster_backup_store::{Access, Grant, Process, RepositoryLock, S3Store, Store};
+use cluster_state::View;
+use cluster_types::backup::{BackupRecord, BackupTarget, CaptureMethod, Operation, Repository, RepositoryStep, Subject};
+use cluster_types::{Author, Change, Meta, Named, NamedContent, NamedId, NamedKind, NamedStep, NodeId, Object, Timestamp};
+use futures::FutureExt as _;
+use tokio::sync::{OwnedMutexGuard, OwnedRwLockReadGuard};
+
+use super::run::Run;
+use super::{failed, hosts};
+use crate::control::backup_process;
+use crate::core::require_cluster;
+
+/// Identifies a repository.
+#[derive(Debug, Clone)]
+pub(super) struct Location {
+    pub(super) target: NamedId,
+    pub(super) subject: Subject,
+}
+
+/// A repository whose files the leader can reach, and whose key it has.
+pub(super) struct Opened {
+    pub(super) store: Arc<dyn Store>,
+    key: Vec<u8>,
+    ca_certificates: String,
+}
+
+/// A repository from which no backup is deleted while this value exists.
+pub(super) struct Reader {
+    pub(super) opened: Opened,
+    _guard: OwnedRwLockReadGuard<()>,
+}
+
+/// A repository that only the owner of this value changes.
+pub(super) struct Writer {
+    pub(super) location: Location,
+    pub(super) opened: Opened,
+    pub(super) lock: RepositoryLock,
+    guard: OwnedMutexGuard<()>,
+}
+
+impl Location {
+    /// Returns the name of the record, which is also the key of the locks.
+    pub(super) fn name(&self) -> String {
+        self.subject.record_name(self.target)
+    }
+
+    /// Returns the target's name and settings.
+    pub(super) fn target<'v>(&self, view: &'v View) -> Result<(&'v str, &'v BackupTarget), ApiError> {
+        let found = view.named(self.target).and_then(|named| Some((named.name.as_str(), named.content.backup_target()?)));
+        found.ok_or_else(|| failed("the backup target was removed"))
+    }
+
+    /// Returns the record, which is empty if the state has none.
+    pub(super) fn record(&self, view: &View) -> Repository {
+        let found = cluster_decide::backup::repository(view, self.target, &self.subject);
+        found.cloned().unwrap_or_else(|| Repository::new(self.target, self.subject.clone()))
+    }
+
+    /// Returns the changes that apply a step to the record, which is created first if necessary.
+    pub(super) fn changes(&self, view: &View, step: RepositoryStep) -> Result<Vec<Change>, ApiError> {
+        self.target(view)?;
+        let (name, step) = (self.name(), NamedStep::Repository(step));
+        if let Some(record) = view.named_by_name(NamedKind::BackupRepository, &name) {
+            return Ok(vec![Change::Named(record.id, step)]);
+        }
+        let (id, content) = (NamedId::from_bits(rand::random()), NamedContent::BackupRepository(Box::new(self.record(view))));
+        let record = Named { meta: Meta::default(), id, name, labels: BTreeMap::new(), author: Author::default(), content };
+        Ok(vec![Change::Create(Object::Named(Arc::new(record))), Change::Named(id, step)])
+    }
+
+    /// Applies a step to the record.
+    pub(super) async fn step(&self, run: &Run, step: RepositoryStep) -> Result<(), ApiError> {
+        run.propose(self.changes(&run.view(), step)?).await.map(drop)
+    }
+
+    /// Records the failure of an operation, and passes its outcome on.
+    pub(super) async fn record_failure<T>(&self, run: &Run, operation: Operation, outcome: Result<T, ApiError>) -> Result<T, ApiError> {
+        if let Err(error) = &outcome {
+            let reason = error.hint.iter().fold(error.message.clone(), |reason, hint| format!("{reason}; {hint}"));
+            tracing::warn!(subject = %self.subject, reason, "a {} failed", operation.noun());
+            // If this fails too, the operation is still due and is attempted again.
+            let _ = self.step(run, RepositoryStep::Failed(operation, reason)).await;
+        }
+        outcome
+    }
+
+    /// Reads the list of backups from the repository, if it exists and has not been opened yet.
+    pub(super) async fn discover(&self, run: &Run) -> Result<(), ApiError> {
+        if self.record(&run.view()).key.is_some() {
+            return Ok(());
+        }
+        let _guard = run.control.backups.writers.get(self.name()).lock_owned().await;
+        let store = match self.bucket(&run.view())? {
+            Some(store) => store,
+            None if self.record(&run.view()).holders.is_empty() => return Ok(()),
+            None => hosts::connect(run, self).await?,
+        };
+        if store.list(RepositoryFile::FileConfig).await.map_err(failed)?.is_empty() {
+            Ok(())
+        } else {
+            self.open(run, store).await.map(drop)
+        }
+    }
+
+    /// Opens a repository that has backups.
+    pub(super) async fn read(&self, run: &Run) -> Result<Reader, ApiError> {
+        let guard = run.control.backups.readers.get(self.name()).read_owned().await;
+        let store = match self.bucket(&run.view())? {
+            Some(store) => store,
+            None => hosts::connect(run, self).await?,
+        };
+        Ok(Reader { opened: self.open(run, store).await?, _guard: guard })
+    }
+
+    /// Opens and locks the repository, creating it if necessary. `source` is the node that has the
+    /// original data.
+    pub(super) async fn write(&self, run: &Run, source: Option<NodeId>, is_exclusive: bool) -> Result<Writer, ApiError> {
+        let guard = run.control.backups.writers.get(self.name()).lock_owned().await;
+        let store = match self.bucket(&run.view())? {
+            Some(store) => store,
+            None => hosts::prepare(run, self, source).await?,
+        };
+        let opened = self.open(run, store).await?;
+        let lock = RepositoryLock::acquire(Arc::clone(&opened.store), &opened.key, &lock_owner(&run.view())?, is_exclusive).await;
+        Ok(Writer { location: self.clone(), opened, lock: lock.map_err(failed)?, guard })
+    }
+
+    fn bucket(&self, view: &View) -> Result<Option<Arc<dyn Store>>, ApiError> {
+        bucket_store(self.target(view)?.1, &self.subject)
+    }
+
+    async fn open(&self, run: &Run, store: Arc<dyn Store>) -> Result<Opened, ApiError> {
+        let view = run.view();
+        let target = self.target(&view)?.1;
+        let key = match self.record(&view).key {
+            Some(key) => key.bytes().to_vec(),
+            None => {
+                let pb::JobResult { key, snapshots } = unlock(run, target, Arc::clone(&store), true).await?;
+                self.step(run, RepositoryStep::Opened(key.clone().into(), snapshots.iter().map(backup_record).collect())).await?;
+                key
+            }
+        };
+        Ok(Opened { store, key, ca_certificates: ca_certificates(target) })
+    }
+}
+
+/// Returns the store of a repository, unless the target is the cluster's hosts.
+pub(super) fn bucket_store(target: &BackupTarget, subject: &Subject) -> Result<Option<Arc<dyn Store>>, ApiError> {
+    let store = target.bucket.as_ref().map(|bucket| S3Store::new(bucket, &subject.path())).transpose().map_err(failed)?;
+    Ok(store.map(|store| Arc::new(store) as _))
+}
+
+/// Returns the name in this cluster's lock files. A recovered cluster has another name, so that it
+/// respects the locks of the original.
+pub(super) fn lock_owner(view: &View) -> Result<String, ApiError> {
+    require_cluster(view).map(|cluster| format!("cluster-{}-{}", cluster.id, cluster.incarnation))
+}
+
+fn ca_certificates(target: &BackupTarget) -> String {
+    target.bucket.as_ref().map(|bucket| bucket.ca_certificates.clone()).unwrap_or_default()
+}
+
+/// Opens a repository with the passphrase. The job runs on the leader's own host, so that workers
+/// never see the passphrase.
+pub(super) async fn unlock(run: &Run, target: &BackupTarget, store: Arc<dyn Store>, create: bool) -> Result<pb::JobResult, ApiError> {
+    run.activity("opening the repository");
+    let open = pb::OpenJob { passphrase: String::from_utf8_lossy(target.passphrase.bytes()).into_owned(), create };
+    let opened = Opened { store, key: Vec::new(), ca_certificates: ca_certificates(target) };
+    run.finish(&mut start(run, run.control.core.node, What::Open(open), &[(&opened, "")], Access::Manage).await?).await
+}
+
+/// Starts a job with access to repositories, each with the snapshot that the job starts from.
+pub(super) async fn start(
+    run: &Run,
+    node: NodeId,
+    what: What,
+    repositories: &[(&Opened, &str)],
+    access: Access,
+) -> Result<Process, ApiError> {
+    let settings = |(opened, snapshot): &(&Opened, &str)| pb::JobRepository { key: opened.key.clone(), snapshot: (*snapshot).to_owned() };
+    let ca_certificates = repositories.first().map(|(opened, _)| opened.ca_certificates.clone()).unwrap_or_default();
+    let job = pb::BackupJob { repositories: repositories.iter().map(settings).collect(), ca_certificates, what: Some(what) };
+    let grant = |(opened, _): &(&Opened, &str)| {
+        let core = Arc::clone(&run.control.core);
+        let fence = move || {
+            let core = Arc::clone(&core);
+            async move { core.read_current().await.map(drop).map_err(|error| error.message) }.boxed()
+        };
+        Grant { store: Arc::clone(&opened.store), access, fence: Some(Arc::new(fence)) }
+    };
+    backup_process::start(&run.control, node, job, repositories.iter().map(grant).collect()).await
+}
+
+pub(super) fn backup_record(snapshot: &pb::JobSnapshot) -> BackupRecord {
+    BackupRecord {
+        id: snapshot.id.clone(),
+        at: Timestamp(snapshot.time_ms),
+        method: CaptureMethod::from_name(&snapshot.method).unwrap_or_default(),
+        size: snapshot.size,
+        added: snapshot.added,
+        pause: Duration::from_micros(snapshot.pause_us),
+        ..BackupRecord::default()
+    }
+}
+
+impl Writer {
+    /// Releases the lock in the repository before another operation can begin.
+    pub(super) async fn close(self) {
+        self.lock.release().await;
+        drop(self.guard);
+    }
+}

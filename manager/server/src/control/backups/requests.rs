@@ -1,0 +1,156 @@
+//! Control methods that back up, test, restore and read one volume, or change its settings.
+
+use std::sync::Arc;
+
+use cluster_api::pb::backup_job::What;
+use cluster_api::pb::backup_selector::Choice;
+use cluster_api::{ApiError, ApiErrorKind, pb};
+use cluster_backup_store::Access;
+use cluster_decide::backup::{
+    BackupChoice, RestoreOptions, SelectedBackup, parse_policy, plan_capture, plan_restore, recovery, repositories_of, select_backup,
+    targets,
+};
+use cluster_decide::validate;
+use cluster_state::View;
+use cluster_types::backup::{POLICY_LABEL, Subject};
+use cluster_types::{Change, Named, NamedContent, NamedId, NamedKind, Object, Timestamp, Volume};
+
+use super::repository::{self, Location};
+use super::run::{self, ProgressStream, Run};
+use super::{capture, cluster_data, failed, restore, verify};
+use crate::control::{ControlService, named, reference, required};
+use crate::core::Core;
+use crate::request::IdempotencyKey;
+
+/// Backs up a volume to one target or to all. A recovery also needs the state and the images, so
+/// they are backed up too if they have changed.
+pub(crate) async fn back_up(control: &ControlService, request: pb::BackUpVolumeRequest) -> Result<ProgressStream, ApiError> {
+    let view = control.core.read_current().await?;
+    let (volume, only) = (Arc::clone(reference::volume(&view, &request.volume)?), find_target(&view, &request.target)?);
+    if recovery(&view).is_some() {
+        return Err(
+            failed("backups are off until the recovery is confirmed").hint("when the old cluster is gone: cluster recover --confirm")
+        );
+    }
+    let chosen: Vec<Arc<Named>> =
+        targets(&view).map(|(named, _)| named).filter(|named| only.is_none_or(|id| id == named.id)).cloned().collect();
+    chosen.iter().try_for_each(|target| plan_capture(&view, target.id, volume.id).map(drop).map_err(failed))?;
+    run::stream(control, async move |run| {
+        let mut failures = Vec::new();
+        for target in &chosen {
+            if let Err(error) = capture::back_up_volume(&run, target.id, &volume).await {
+                failures.push(ApiError { message: format!("the backup to {} failed: {}", target.name, error.message), ..error });
+            } else if let Err(error) = cluster_data::refresh(&run, target.id).await {
+                run.warn(format!("the cluster state or the images were not backed up to {}: {}", target.name, error.message)).await;
+            }
+        }
+        let all = failures.into_iter().reduce(|one, other| ApiError { message: format!("{}; {}", one.message, other.message), ..one });
+        all.map_or(Ok(()), Err)
+    })
+}
+
+pub(crate) async fn verify(control: &ControlService, request: pb::VerifyBackupRequest) -> Result<ProgressStream, ApiError> {
+    let selector = Selector::parse(&*control.core.read_current().await?, request.backup)?;
+    run::stream(control, async move |run| verify::verify(&run, &selector.select(&run).await?).await)
+}
+
+pub(crate) async fn restore(control: &ControlService, request: pb::RestoreVolumeRequest) -> Result<ProgressStream, ApiError> {
+    let view = control.core.read_current().await?;
+    let selector = Selector::parse(&view, request.backup)?;
+    let node = (!request.node.is_empty()).then(|| reference::node(&view, &request.node)).transpose()?.map(|node| node.id);
+    let new_name = Some(request.new_name).filter(|name| !name.is_empty());
+    new_name.as_deref().map_or(Ok(()), check_volume_name)?;
+    let options = RestoreOptions { node, new_name, choice: selector.choice.clone() };
+    run::stream(control, async move |run| {
+        let selected = selector.select(&run).await?;
+        let plan = plan_restore(&run.view(), run.control.core.clock.now(), &selected, &options).map_err(failed)?;
+        for warning in plan.warnings.clone() {
+            run.warn(warning).await;
+        }
+        if request.dry_run {
+            run.outcome(plan.describe(&run.view(), run.control.core.clock.now())).await;
+            return Ok(());
+        }
+        restore::execute(&run, &plan, false).await
+    })
+}
+
+pub(crate) async fn read_file(control: &ControlService, request: pb::ReadBackupFileRequest) -> Result<ProgressStream, ApiError> {
+    let selector = Selector::parse(&*control.core.read_current().await?, request.backup)?;
+    run::stream(control, async move |run| {
+        let selected = selector.select(&run).await?;
+        let reader = Location::from(&selected).read(&run).await?;
+        let source = [(&reader.opened, selected.backup.id.as_str())];
+        let mut process = repository::start(&run, run.control.core.node, What::Read(request.path), &source, Access::Read).await?;
+        run.finish(&mut process).await.map(drop)
+    })
+}
+
+/// Changes the backup settings in a volume's label.
+pub(crate) async fn update_volume(
+    core: &Core,
+    key: IdempotencyKey,
+    request: pb::UpdateVolumeRequest,
+) -> Result<pb::UpdateVolumeResponse, ApiError> {
+    let view = core.read_current().await?;
+    let known = reference::volume(&view, &request.reference)?;
+    let mut labels = known.labels.clone();
+    let old = labels.remove(POLICY_LABEL).filter(|_| !request.reset_backup).and_then(|text| parse_policy(&text).ok());
+    let policy = parse_policy(if request.backup.is_empty() { "{}" } else { &request.backup }).map_err(failed)?.or(old.unwrap_or_default());
+    labels.extend(serde_json::to_string(&policy).ok().filter(|text| text != "{}").map(|text| (POLICY_LABEL.to_owned(), text)));
+    let changed = Named { labels, ..Named::clone(known) };
+    named::reject_problems(validate::named(&changed))?;
+    core.propose(key, vec![Change::Update { object: Object::Named(Arc::new(changed)), expect: known.meta.version }]).await?;
+    Ok(pb::UpdateVolumeResponse {})
+}
+
+/// Returns the target that a request names, or `None` for all targets. Fails if there is none.
+fn find_target(view: &View, name: &str) -> Result<Option<NamedId>, ApiError> {
+    if targets(view).next().is_none() {
+        return Err(failed("the cluster has no backup target").hint("create one: cluster backup-target create --help"));
+    }
+    (!name.is_empty()).then(|| reference::named(view, NamedKind::BackupTarget, name).map(|named| named.id)).transpose()
+}
+
+/// Resolves the reference to a volume, which may have been removed since it was backed up.
+pub(super) fn find_subject(view: &View, text: &str) -> Result<(Subject, Option<NamedId>), ApiError> {
+    let subject = Subject::Volume(text.to_owned());
+    let is_known = repositories_of(view, &subject).next().is_some();
+    match reference::volume(view, text) {
+        // The name of a removed volume takes precedence over the prefix of an ID.
+        Ok(named) if !is_known || named.name == text || named.key() == text => Ok((Subject::Volume(named.key()), Some(named.id))),
+        Err(error) if !is_known && (error.kind != ApiErrorKind::NotFound || check_volume_name(text).is_err()) => Err(error),
+        _ => Ok((subject, None)),
+    }
+}
+
+fn check_volume_name(name: &str) -> Result<(), ApiError> {
+    named::reject_problems(validate::content(name, &NamedContent::Volume(Volume::default())))
+}
+
+/// A request's choice of a backup.
+struct Selector {
+    subject: Subject,
+    volume: Option<NamedId>,
+    target: Option<NamedId>,
+    choice: BackupChoice,
+}
+
+impl Selector {
+    fn parse(view: &View, message: Option<pb::BackupSelector>) -> Result<Self, ApiError> {
+        let message = required("backup", message)?;
+        let (target, (subject, volume)) = (find_target(view, &message.target)?, find_subject(view, &message.volume)?);
+        let choice = match message.choice {
+            None => BackupChoice::Newest,
+            Some(Choice::Id(prefix)) => BackupChoice::Id(prefix),
+            Some(Choice::AtMs(time)) => BackupChoice::At(Timestamp(time)),
+        };
+        Ok(Self { subject, volume, target, choice })
+    }
+
+    async fn select(&self, run: &Run) -> Result<SelectedBackup, ApiError> {
+        restore::discover(run, &self.subject, self.volume).await?;
+        select_backup(&run.view(), &self.subject, self.target, &self.choice)
+            .map_err(|why| failed(why).hint("list the backups: cluster volume backups"))
+    }
+}

@@ -1,0 +1,56 @@
+//! Restores a backup into a scratch volume, which no service uses.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use cluster_api::ApiError;
+use cluster_api::pb::backup_job::What;
+use cluster_backup_store::Access;
+use cluster_decide::backup::{SelectedBackup, dump_loader, scratch_volume};
+use cluster_types::backup::CaptureMethod;
+use cluster_types::{Change, Named, NodeId, Object};
+
+use super::failed;
+use super::repository::{self, Location, Reader};
+use super::run::Run;
+use super::trial::RunningTrial;
+use crate::control::backup_process::hostname;
+
+/// A scratch volume with the data of a backup.
+pub(super) struct Scratch {
+    pub(super) volume: Arc<Named>,
+    /// Keeps the backup from expiring.
+    _reader: Reader,
+}
+
+/// Restores each backup into a scratch volume on `node`.
+pub(super) async fn fill(run: &Run, node: NodeId, backups: &[SelectedBackup]) -> Result<Vec<Scratch>, ApiError> {
+    let mut filled = Vec::new();
+    for (number, selected) in (0..).zip(backups) {
+        run.activity(format!("restoring {} on {}", selected.subject, hostname(&run.view(), node)));
+        let reader = Location::from(selected).read(run).await?;
+        let volume = scratch_volume(run.id(), number, node);
+        run.propose(vec![Change::Create(Object::Named(Arc::clone(&volume)))]).await?;
+        let source = [(&reader.opened, selected.backup.id.as_str())];
+        if selected.backup.method == CaptureMethod::Dump {
+            let (service, command) = dump_loader(&run.view(), selected).map_err(failed)?;
+            let part = run.part();
+            let trial =
+                RunningTrial::start(&part, &service, node, &BTreeMap::from([(selected.name().to_owned(), volume.name.clone())])).await?;
+            trial.settle().await?;
+            trial.execute(command, &source).await.map_err(|error| failed(format!("the dump cannot be loaded: {}", error.message)))?;
+            trial.stop().await?;
+        } else {
+            let what = What::RestoreVolume(volume.name.clone());
+            run.finish(&mut repository::start(run, node, what, &source, Access::Read).await?).await?;
+        }
+        filled.push(Scratch { volume, _reader: reader });
+    }
+    Ok(filled)
+}
+
+impl From<&SelectedBackup> for Location {
+    fn from(selected: &SelectedBackup) -> Self {
+        Self { target: selected.target, subject: selected.subject.clone() }
+    }
+}

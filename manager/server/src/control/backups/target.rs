@@ -1,0 +1,141 @@
+//! Control methods to create, change and remove backup targets.
+
+use std::sync::Arc;
+
+use cluster_api::convert::backup_target;
+use cluster_api::{ApiError, pb};
+use cluster_backup_store::RepositoryLock;
+use cluster_decide::backup::{check_defaults, repositories, repository, targets};
+use cluster_state::View;
+use cluster_types::backup::{BackupTarget, Recovery, Subject};
+use cluster_types::{Author, Change, FormatVersion, Meta, Named, NamedContent, NamedId, NamedKind, Object, ObjectKey};
+
+use super::repository::{Location, bucket_store, lock_owner, unlock};
+use super::run::{self, ProgressStream, Run};
+use super::{cluster_data, failed};
+use crate::control::caller::Requester;
+use crate::control::{ControlService, named, reference, required};
+use crate::core::{Core, require_cluster};
+use crate::request::IdempotencyKey;
+
+/// Tests a target, and then creates or changes it.
+pub(crate) async fn set(control: &ControlService, by: &Requester, request: pb::SetBackupTargetRequest) -> Result<ProgressStream, ApiError> {
+    let view = control.core.read_current().await?;
+    let known = request.update.then(|| reference::named(&view, NamedKind::BackupTarget, &request.name)).transpose()?.cloned();
+    let before = known.as_ref().and_then(|known| known.content.backup_target());
+    let target = backup_target(required("settings", request.settings)?, before)?;
+    check_defaults(&target.defaults).map_err(failed)?;
+    let author = by.author(String::new())?;
+    if let Some(known) = known {
+        return run::stream(control, |run| update(run, known, author, target));
+    }
+    let (id, content) = (NamedId::from_bits(rand::random()), NamedContent::BackupTarget(Box::new(target.clone())));
+    named::validate_new(
+        &view,
+        &Named { meta: Meta::default(), id, name: request.name.clone(), labels: [].into(), author: author.clone(), content },
+    )?;
+    check_new(&view, &target)?;
+    run::stream(control, |run| create(run, request.name, author, target))
+}
+
+fn check_new(view: &View, target: &BackupTarget) -> Result<(), ApiError> {
+    let place = |target: &BackupTarget| (target.location(), target.bucket.as_ref().map(|bucket| bucket.endpoint.clone()));
+    if let Some((other, _)) = targets(view).find(|(_, other)| place(other) == place(target)) {
+        return Err(failed(format!("backup target {} already uses {}", other.name, target.location())));
+    }
+    if let Some(old) = view.nodes().find(|node| node.manager.is_some() && !node.supports(FormatVersion::BACKUPS)) {
+        let error = failed(format!("manager {} has an older version of cluster, which does not support backups", old.description.hostname));
+        return Err(error.hint("upgrade the cluster first: cluster upgrade FILE"));
+    }
+    if target.bucket.is_none() && view.node_count() < 2 {
+        let error = failed("the cluster has only one host, so no other host can store its backups");
+        return Err(error.hint("add a host, or use a bucket: cluster backup-target create NAME s3://BUCKET/PREFIX"));
+    }
+    Ok(())
+}
+
+async fn create(run: Run, name: String, author: Author, target: BackupTarget) -> Result<(), ApiError> {
+    test_bucket(&run, &target, true).await?;
+    let (location, content) = (target.location(), NamedContent::BackupTarget(Box::new(target)));
+    let id = run.control.core.upsert_named(IdempotencyKey::random(), None, &name, author, content).await?.id;
+    if let Err(error) = cluster_data::back_up(&run, &Location { target: id, subject: Subject::State }).await {
+        run.propose(removal(&run.view(), id)).await?;
+        return Err(ApiError { message: format!("the target was not created, because a first backup failed: {}", error.message), ..error });
+    }
+    run.outcome(format!("Created backup target {name} at {location}.")).await;
+    Ok(())
+}
+
+async fn update(run: Run, known: Arc<Named>, author: Author, target: BackupTarget) -> Result<(), ApiError> {
+    let (view, key) = (run.view(), test_bucket(&run, &target, false).await?);
+    let stored = repository(&view, known.id, &Subject::State).and_then(|stored| stored.key.as_ref());
+    if key.zip(stored).is_some_and(|(key, stored)| key != stored.bytes()) {
+        return Err(failed("these settings lead to another repository than the target's").hint("create a new target for it"));
+    }
+    let content = NamedContent::BackupTarget(Box::new(target));
+    run.control.core.upsert_named(IdempotencyKey::random(), Some(&known), &known.name, author, content).await?;
+    run.outcome(format!("Updated backup target {}.", known.name)).await;
+    Ok(())
+}
+
+/// Checks that files can be listed, read, written and deleted in a bucket, and that the passphrase
+/// is right. Returns the key of the state's repository, or `None` if the target has no bucket.
+async fn test_bucket(run: &Run, target: &BackupTarget, create: bool) -> Result<Option<Vec<u8>>, ApiError> {
+    let Some(store) = bucket_store(target, &Subject::State)? else { return Ok(None) };
+    let (view, opened) = (run.view(), unlock(run, target, Arc::clone(&store), create).await?);
+    if opened.key.is_empty() {
+        return Err(failed(format!("there are no backups at {}", target.location())).hint("check the endpoint"));
+    }
+    let cluster = require_cluster(&view)?.id.to_string();
+    if opened.snapshots.iter().any(|snapshot| snapshot.cluster != cluster) {
+        let error = failed(format!("{} holds the backups of another cluster", target.location()));
+        return Err(
+            error.hint("use another prefix, or bring that cluster back on an empty host: cluster recover --from s3://BUCKET/PREFIX")
+        );
+    }
+    // The name differs from that of a running backup, whose lock would otherwise be removed.
+    let lock = RepositoryLock::acquire(store, &opened.key, &format!("{}-test", lock_owner(&view)?), false).await;
+    lock.map_err(failed)?.try_release().await.map_err(failed)?;
+    Ok(Some(opened.key))
+}
+
+/// Removes a target and the records of its repositories. The backups stay where they are.
+pub(crate) async fn remove(core: &Core, key: IdempotencyKey, request: pb::RemoveNamedRequest) -> Result<pb::RemoveNamedResponse, ApiError> {
+    let view = core.read_current().await?;
+    let Ok(found) = reference::named(&view, NamedKind::BackupTarget, &request.reference) else {
+        return named::remove(core, key, NamedKind::BackupTarget, request).await;
+    };
+    if found.content.backup_target().is_some_and(|target| target.recovery.is_some()) {
+        return Err(failed("the cluster is being recovered from this target").hint("finish the recovery first: cluster recover --confirm"));
+    }
+    core.propose(key, removal(&view, found.id)).await?;
+    Ok(pb::RemoveNamedResponse { id: found.id.to_string() })
+}
+
+fn removal(view: &View, target: NamedId) -> Vec<Change> {
+    let records = repositories(view).filter(|(_, stored)| stored.target == target).map(|(named, _)| named.id);
+    records.chain([target]).map(|id| Change::Remove { key: ObjectKey::Named(id), expect: None }).collect()
+}
+
+/// Resumes everything that a recovery has suspended.
+pub(crate) async fn confirm_recovery(
+    core: &Core,
+    key: IdempotencyKey,
+    _: pb::ConfirmRecoveryRequest,
+) -> Result<pb::ConfirmRecoveryResponse, ApiError> {
+    let view = core.read_current().await?;
+    let recovering = targets(&view).filter(|(_, target)| target.recovery.is_some());
+    let changes: Vec<Change> = recovering.filter_map(|(named, _)| with_recovery(named, None)).collect();
+    if !changes.is_empty() {
+        core.propose(key, changes).await?;
+    } else if view.request(key.request()).is_none() {
+        return Err(failed("there is nothing to confirm: the cluster is not being recovered from a backup target"));
+    }
+    Ok(pb::ConfirmRecoveryResponse {})
+}
+
+/// Returns the change that sets the progress of the recovery from a target.
+pub(super) fn with_recovery(named: &Named, recovery: Option<Recovery>) -> Option<Change> {
+    let content = NamedContent::BackupTarget(Box::new(BackupTarget { recovery, ..named.content.backup_target()?.clone() }));
+    Some(Change::Update { object: Object::Named(Arc::new(Named { content, ..named.clone() })), expect: named.meta.version })
+}

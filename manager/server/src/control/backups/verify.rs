@@ -1,0 +1,48 @@
+//! Tests a backup by restoring it on another host and starting its service on the restored data.
+
+use cluster_api::ApiError;
+use cluster_decide::backup::{SelectedBackup, TestPlan, plan_test};
+use cluster_types::backup::{Operation, RepositoryStep, Verification};
+
+use super::repository::Location;
+use super::run::Run;
+use super::trial::RunningTrial;
+use super::{failed, scratch};
+use crate::control::backup_process::hostname;
+
+/// Tests a backup, and records the outcome.
+pub(super) async fn verify(run: &Run, selected: &SelectedBackup) -> Result<(), ApiError> {
+    let location = Location::from(selected);
+    let outcome = async {
+        let plan = plan_test(&run.view(), run.control.core.clock.now(), selected).map_err(failed)?;
+        let filled = scratch::fill(run, plan.node, &plan.backups).await?;
+        let summary = format!("restored on {}; {}", hostname(&run.view(), plan.node), exercise(run, &plan, &filled).await?);
+        let test = Verification { at: run.control.core.clock.now(), summary: summary.clone() };
+        location.step(run, RepositoryStep::Verified(selected.backup.id.clone(), test)).await?;
+        run.outcome(format!("Backup {} of {} passed its test: {summary}.", selected.backup.short_id(), selected.subject)).await;
+        Ok(())
+    };
+    location.record_failure(run, Operation::Verify, outcome.await).await
+}
+
+/// Runs the service on the restored data, and returns a description of what that proved.
+async fn exercise(run: &Run, plan: &TestPlan, filled: &[scratch::Scratch]) -> Result<String, ApiError> {
+    let service = match &plan.service {
+        Ok(service) => service,
+        Err(reason) => return Ok(format!("no container was started, because {reason}")),
+    };
+    let scratch =
+        plan.backups.iter().zip(filled).map(|(selected, filled)| (selected.name().to_owned(), filled.volume.name.clone())).collect();
+    let advice = |error: ApiError| error.hint("if the service cannot run without a network, set `verify_start: false` in `x-backup`");
+    let trial = RunningTrial::start(run, service, plan.node, &scratch).await.map_err(advice)?;
+    let mut proved = format!("{} passed its health check", service.spec.name);
+    if !trial.has_health_check {
+        trial.settle().await.map_err(advice)?;
+        proved = format!("{} started and kept running", service.spec.name);
+    }
+    if let Some(command) = &plan.command {
+        trial.execute(command.clone(), &[]).await.map_err(|error| failed(format!("`verify_command` failed: {}", error.message)))?;
+        proved.push_str(", and `verify_command` succeeded");
+    }
+    Ok(proved)
+}

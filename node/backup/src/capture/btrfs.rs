@@ -1,0 +1,73 @@
+//! Captures volumes with a btrfs snapshot, which needs no pause.
+//!
+//! A volume is an ordinary directory, so the snapshot is one of the subvolume that contains it. That
+//! also covers all volumes of a task at one instant.
+
+use std::fs;
+use std::io;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::SystemTime;
+
+use super::Capture;
+use crate::tree::Source;
+
+const BTRFS_MAGIC: u32 = 0x9123_683e;
+/// The inode number of the root directory of every subvolume.
+const SUBVOLUME_INODE: u64 = 256;
+/// The inode number of the empty directory that stands for a nested subvolume in a snapshot.
+const PLACEHOLDER_INODE: u64 = 2;
+const SNAPSHOT_DIRECTORY: &str = "snapshot";
+
+/// Takes a snapshot below `work`, and scans the directories in it. Returns `None` if no single
+/// snapshot can hold all of their data, or if btrfs-progs is not installed.
+pub(crate) fn snapshot(directories: &[PathBuf], work: &Path) -> Option<Vec<Capture>> {
+    let directories: Vec<PathBuf> = directories.iter().map(|directory| fs::canonicalize(directory).ok()).collect::<Option<_>>()?;
+    let subvolume = subvolume_of(directories.first()?)?;
+    if directories.iter().any(|directory| subvolume_of(directory) != Some(subvolume)) {
+        return None;
+    }
+    let (copy, now) = (work.join(SNAPSHOT_DIRECTORY), SystemTime::now());
+    btrfs(&["subvolume", "snapshot"], &[subvolume, &copy])?;
+    let scan = |directory: &PathBuf| {
+        let source = Source::open(&snapshot_path(directory, work).ok()?).ok()?;
+        let capture = Capture::new(source, PathBuf::new(), now).ok()?;
+        // A nested subvolume may also have a device number of its own.
+        capture.entries.iter().all(|entry| entry.stamp.inode != PLACEHOLDER_INODE && entry.stamp.inode >> 40 == 0).then_some(capture)
+    };
+    let captures = directories.iter().map(scan).collect::<Option<_>>();
+    if captures.is_none() {
+        delete_snapshot(work);
+    }
+    captures
+}
+
+/// Returns the path that a directory has in the snapshot below `work`.
+pub(crate) fn snapshot_path(directory: &Path, work: &Path) -> io::Result<PathBuf> {
+    let directory = fs::canonicalize(directory)?;
+    let within = subvolume_of(&directory).and_then(|subvolume| directory.strip_prefix(subvolume).ok());
+    Ok(work.join(SNAPSHOT_DIRECTORY).join(within.ok_or(io::ErrorKind::NotFound)?))
+}
+
+/// Deletes the snapshot below `work`, if there is one. That is much faster than deleting its files.
+pub(crate) fn delete_snapshot(work: &Path) {
+    let copy = work.join(SNAPSHOT_DIRECTORY);
+    if copy.exists() {
+        btrfs(&["subvolume", "delete"], &[&copy]);
+    }
+}
+
+fn subvolume_of(directory: &Path) -> Option<&Path> {
+    let device = fs::metadata(directory)
+        .ok()
+        .filter(|_| rustix::fs::statfs(directory).is_ok_and(|disk| u32::try_from(disk.f_type) == Ok(BTRFS_MAGIC)))?
+        .dev();
+    let within = directory.ancestors().map_while(|path| Some((path, fs::metadata(path).ok().filter(|found| found.dev() == device)?.ino())));
+    within.into_iter().find(|(_, inode)| *inode == SUBVOLUME_INODE).map(|(path, _)| path)
+}
+
+fn btrfs(words: &[&str], paths: &[&Path]) -> Option<()> {
+    let status = Command::new("btrfs").args(words).args(paths).stdin(Stdio::null()).stdout(Stdio::null()).status();
+    status.ok()?.success().then_some(())
+}

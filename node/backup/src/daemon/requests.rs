@@ -1,0 +1,117 @@
+//! Serves the requests of one backup process to its daemon.
+
+use std::io;
+
+use cluster_runtime::{Exec, Execution, Runtime as _};
+use futures::StreamExt as _;
+use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader};
+use tokio::net::UnixStream;
+
+use super::BackupHost;
+use crate::host::{Message, Setup, encode};
+
+const CHUNK_BYTES: usize = 256 << 10;
+/// How much of the end of a command's error output is shown if the command fails.
+const ERROR_TAIL_BYTES: usize = 500;
+
+type Stream = BufReader<UnixStream>;
+
+/// Serves requests until the connection ends.
+pub(super) async fn serve(host: &BackupHost, setup: &Setup, stream: UnixStream) -> io::Result<()> {
+    let (mut stream, mut held) = (BufReader::new(stream), None);
+    stream.write_all(&encode(setup)?).await?;
+    loop {
+        let response = match receive(&mut stream).await? {
+            Message::FindWriters { volumes, hold } => match host.runtime.volume_writers(volumes, hold).await {
+                Ok(writers) => Message::Writers(held.insert(writers).freezers.clone()),
+                Err(error) => Message::End(Err(error.to_string())),
+            },
+            Message::Release => {
+                let is_complete = held.take().is_some_and(|writers| writers.are_all(&host.runtime));
+                Message::End(is_complete.then_some(()).ok_or_else(|| "another container started to write during the pause".to_owned()))
+            }
+            Message::Exec { task, command, has_input } => Message::End(exec(host, &mut stream, &task, command, has_input).await),
+            Message::ReadBlob { digest, size } => Message::End(send_blob(host, &mut stream, &digest, size).await),
+            Message::AdoptBlob { digest, path } => Message::End(host.blobs.adopt(&digest, &path).await),
+            Message::Writers(_) | Message::Data(_) | Message::End(_) => return Err(io::ErrorKind::InvalidData.into()),
+        };
+        stream.write_all(&encode(&response)?).await?;
+    }
+}
+
+async fn receive(stream: &mut Stream) -> io::Result<Message> {
+    let mut line = String::new();
+    stream.read_line(&mut line).await?;
+    Ok(serde_json::from_str(&line)?)
+}
+
+async fn send_data(stream: &mut Stream, data: &[u8]) -> io::Result<()> {
+    stream.write_all(&encode(&Message::Data(data.len()))?).await?;
+    stream.write_all(data).await
+}
+
+async fn send_blob(host: &BackupHost, stream: &mut Stream, digest: &str, size: u64) -> Result<(), String> {
+    let mut chunks = host.blobs.read(digest, size).await?;
+    while let Some(chunk) = chunks.next().await {
+        send_data(stream, &chunk?).await.map_err(|error| error.to_string())?;
+    }
+    Ok(())
+}
+
+/// Runs a command, which must exit with code 0.
+async fn exec(host: &BackupHost, stream: &mut Stream, task: &str, command: Vec<String>, has_input: bool) -> Result<(), String> {
+    let started = match task.parse() {
+        Ok(task) => host.runtime.exec(task, Exec { command, ..Exec::default() }).await.map_err(|error| error.to_string()),
+        Err(_) => Err("the task ID is not valid".to_owned()),
+    };
+    let Execution { input, output, errors, ended, .. } = match started {
+        Ok(execution) => execution,
+        Err(reason) if has_input => return feed(stream, tokio::io::sink()).await.map_err(|error| error.to_string()).and(Err(reason)),
+        Err(reason) => return Err(reason),
+    };
+    let transfer = async {
+        if has_input {
+            return tokio::join!(feed(stream, input), tail(output)).0;
+        }
+        drop(input);
+        forward(output, stream).await
+    };
+    let (transferred, errors, code) = tokio::join!(transfer, tail(errors), ended);
+    match code.map_err(|error| error.to_string())? {
+        0 => transferred.map_err(|error| error.to_string()),
+        code => Err(format!("the command exited with code {code}{}{errors}", if errors.is_empty() { "" } else { ": " })),
+    }
+}
+
+/// Writes the process's data to a command. It reads all of the data even if the command does not.
+async fn feed(stream: &mut Stream, mut input: impl AsyncWrite + Unpin) -> io::Result<()> {
+    let mut outcome = Ok(());
+    while let Message::Data(length) = receive(stream).await? {
+        let mut data = vec![0; length];
+        stream.read_exact(&mut data).await?;
+        if outcome.is_ok() {
+            outcome = input.write_all(&data).await.map_err(|_| io::Error::other("the command did not read the whole dump"));
+        }
+    }
+    outcome
+}
+
+async fn forward(mut output: impl AsyncRead + Unpin, stream: &mut Stream) -> io::Result<()> {
+    let mut chunk = vec![0; CHUNK_BYTES];
+    loop {
+        match output.read(&mut chunk).await? {
+            0 => return Ok(()),
+            length => send_data(stream, &chunk[..length]).await?,
+        }
+    }
+}
+
+/// Reads a stream to its end and returns its last part, on one line.
+async fn tail(mut stream: impl AsyncRead + Unpin) -> String {
+    let (mut kept, mut chunk) = (Vec::new(), [0; 4096]);
+    while let Ok(length @ 1..) = stream.read(&mut chunk).await {
+        kept.extend_from_slice(&chunk[..length]);
+        kept.drain(..kept.len().saturating_sub(ERROR_TAIL_BYTES));
+    }
+    String::from_utf8_lossy(&kept).split(char::is_control).filter(|line| !line.is_empty()).collect::<Vec<_>>().join(" ")
+}

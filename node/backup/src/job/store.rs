@@ -1,0 +1,86 @@
+//! The jobs that store a snapshot of something other than a volume's files.
+
+use std::io::{self, Read};
+use std::sync::Arc;
+
+use bytes::{Buf as _, Bytes};
+use cluster_api::pb;
+use cluster_api::pb::backup_frame::Item;
+use cluster_api::pb::store_job::Source;
+use cluster_types::backup::CaptureMethod;
+use rustix::fs::FileType;
+
+use super::{Job, volumes};
+use crate::host::Message;
+use crate::leader::Leader;
+use crate::limits::in_background;
+use crate::repository::{Archive, Content, Opener};
+use crate::tree::{Entry, Stamp};
+
+/// Stores a snapshot in each of the job's repositories.
+pub(super) fn run(job: &Job, store: &pb::StoreJob) -> io::Result<Vec<pb::JobSnapshot>> {
+    let (content, method) = match store.source.as_ref().ok_or(io::ErrorKind::InvalidInput)? {
+        Source::Volumes(source) => return volumes::back_up(job, store, source),
+        Source::Dump(command) => (dump(job, command.clone(), store.time_ms), CaptureMethod::Dump),
+        Source::Input(name) => {
+            let leader = Arc::clone(&job.leader);
+            let open: Opener = Arc::new(move |_| Ok(Some(Box::new(Input { leader: Arc::clone(&leader), data: Some(Bytes::new()) }))));
+            (single_file(name, store.time_ms, open), CaptureMethod::Idle)
+        }
+        Source::Blobs(blobs) => (images(job, blobs), CaptureMethod::Idle),
+    };
+    job.leader
+        .begin(format!("storing the {}", content.root.file_name().unwrap_or_default().to_string_lossy().replace("blobs", "images")), 0);
+    in_background(|| Archive::open(job.repository()?)?.store(content, store, method)).map(|snapshot| vec![snapshot])
+}
+
+fn single_file(name: &str, time_ms: u64, open: Opener) -> Content {
+    let stamp = Stamp { modified: ((time_ms / 1_000).cast_signed(), 0), ..Stamp::default() };
+    Content { root: format!("/{name}").into(), entries: vec![Entry { stamp, ..Entry::private("", FileType::RegularFile) }], open }
+}
+
+fn dump(job: &Job, pb::CommandJob { task, command }: pb::CommandJob, time_ms: u64) -> Content {
+    let (host, request) = (Arc::clone(&job.host), Message::Exec { task, command, has_input: false });
+    let open: Opener = Arc::new(move |_| {
+        let (mut output, mut first) = (host.request(&request)?, [0]);
+        let failed = || crate::context("the dump failed");
+        if output.read(&mut first).map_err(failed())? == 0 {
+            return Err(failed()(io::Error::other("the command wrote nothing to its standard output")));
+        }
+        Ok(Some(Box::new(Read::chain(io::Cursor::new(first), output))))
+    });
+    single_file("dump", time_ms, open)
+}
+
+/// Returns the blobs as files that are named by their digests. They never change, so only those that
+/// the parent snapshot lacks are read.
+fn images(job: &Job, blobs: &pb::BlobSource) -> Content {
+    let file = |(digest, size): (&String, &u64)| {
+        let stamp = Stamp { size: *size, ..Stamp::default() };
+        Entry { stamp, is_settled: true, ..Entry::private(digest.replacen(':', "-", 1), FileType::RegularFile) }
+    };
+    let mut entries: Vec<Entry> = blobs.sizes.iter().map(file).chain([Entry::private("", FileType::Directory)]).collect();
+    entries.sort_by(|one, other| one.path.cmp(&other.path));
+    let host = Arc::clone(&job.host);
+    let open: Opener = Arc::new(move |entry| {
+        let digest = entry.path.to_string_lossy().replacen('-', ":", 1);
+        Ok(Some(Box::new(host.request(&Message::ReadBlob { digest, size: entry.stamp.size })?)))
+    });
+    Content { root: "/blobs".into(), entries, open }
+}
+
+/// Reads the data that the leader sends.
+struct Input {
+    leader: Arc<Leader>,
+    /// The rest of the current frame, or `None` after the last one.
+    data: Option<Bytes>,
+}
+
+impl Read for Input {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while self.data.as_ref().is_some_and(Bytes::is_empty) {
+            self.data = if let Item::Data(data) = self.leader.receive()? { Some(data) } else { None };
+        }
+        self.data.as_mut().map_or(Ok(0), |data| data.reader().read(buffer))
+    }
+}

@@ -1,0 +1,138 @@
+//! Reads snapshots.
+//!
+//! A restore downloads each pack once and writes its blobs wherever they belong, so its speed does not
+//! depend on the sizes of the files, and its memory use does not depend on the size of the data.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+use cluster_backup_store::sha256;
+use rustic_core::repofile::{BlobType, Node};
+use rustic_core::{DataId, Id, IndexedFullStatus, TreeId};
+
+use super::Repository;
+use super::node::to_entry;
+use crate::limits::{check_space, in_parallel};
+use crate::tree::{TreeWriter, write_sparse};
+
+/// The deepest tree that is restored. The kernel's limit for paths allows no deeper one.
+const MAX_DEPTH: usize = 2_048;
+
+/// A snapshot that is open for reading.
+pub(crate) struct Snapshot<'a> {
+    repository: &'a Repository,
+    indexed: rustic_core::Repository<IndexedFullStatus>,
+    tree: TreeId,
+}
+
+/// Where the blobs of one pack belong: by offset in the pack, each blob's ID, its stored length, and
+/// the file numbers and offsets that it is written to.
+type PackPlan = BTreeMap<u32, (DataId, u32, Vec<(usize, u64)>)>;
+
+/// The content that a restore must write.
+#[derive(Default)]
+struct Plan {
+    files: Vec<PathBuf>,
+    packs: BTreeMap<Id, PackPlan>,
+    bytes: u64,
+}
+
+impl<'a> Snapshot<'a> {
+    pub(crate) fn open(repository: &'a Repository) -> io::Result<Self> {
+        let indexed = repository.open()?.to_indexed().map_err(repository.explain())?;
+        let snapshot = indexed.get_snapshots(&[&repository.snapshot]).map_err(repository.explain())?.pop();
+        Ok(Self { repository, tree: snapshot.ok_or(io::ErrorKind::NotFound)?.tree, indexed })
+    }
+
+    /// Returns the entries of a directory, or of the snapshot itself.
+    pub(crate) fn children(&self, directory: Option<&Node>) -> io::Result<Vec<Node>> {
+        let Some(tree) = directory.map_or(Some(self.tree), |directory| directory.subtree) else { return Ok(Vec::new()) };
+        Ok(self.indexed.get_tree(&tree).map_err(self.repository.explain())?.nodes)
+    }
+
+    /// Returns the snapshot's only top-level entry.
+    pub(crate) fn root(&self) -> io::Result<Node> {
+        let mut nodes = self.children(None)?;
+        nodes
+            .pop()
+            .filter(|_| nodes.is_empty())
+            .ok_or_else(|| io::Error::other("the snapshot was not made by cluster; restore it with restic"))
+    }
+
+    /// Passes the content of a file to `write`, in order.
+    pub(crate) fn read(&self, file: &Node, mut write: impl FnMut(Bytes) -> io::Result<()>) -> io::Result<()> {
+        for id in file.content.iter().flatten() {
+            let data = self.blob(id)?;
+            self.repository.backend.leader().advance(data.len());
+            write(data)?;
+        }
+        Ok(())
+    }
+
+    /// Restores the snapshot as the directory `destination`. A dump becomes a file in that directory.
+    pub(crate) fn restore(&self, destination: &Path) -> io::Result<()> {
+        let (root, mut plan, mut writer) = (self.root()?, Plan::default(), TreeWriter::new(destination.to_owned()));
+        let mut pending = vec![(if root.is_dir() { PathBuf::new() } else { root.name().into_owned().into() }, root.clone())];
+        if !root.is_dir() {
+            writer.add(crate::tree::Entry::private("", rustix::fs::FileType::Directory), |_| Ok(()))?;
+        }
+        while let Some((path, node)) = pending.pop() {
+            if path.components().count() > MAX_DEPTH {
+                return Err(io::Error::other(format!("the snapshot has more than {MAX_DEPTH} levels of directories")));
+            }
+            let children = if node.is_dir() { self.children(Some(&node))? } else { Vec::new() };
+            pending.extend(children.into_iter().rev().map(|child| (path.join(child.name()), child)));
+            writer.add(to_entry(path, &node), |path| self.plan_file(&mut plan, path, &node))?;
+        }
+        self.repository.backend.leader().begin("downloading the data", plan.bytes);
+        let packs: Vec<_> = plan.packs.iter().collect();
+        in_parallel(&packs, |(pack, blobs)| self.write_pack(pack, blobs, &plan.files, destination))?;
+        writer.finish()
+    }
+
+    /// Creates a file that consists of a hole, and adds its content to the plan.
+    fn plan_file(&self, plan: &mut Plan, path: &Path, node: &Node) -> io::Result<()> {
+        let mut size = 0;
+        for id in node.content.iter().flatten() {
+            let found = self.indexed.get_index_entry(id).map_err(|_| io::Error::other("a part of it is missing from the repository"))?;
+            let blobs = plan.packs.entry(*found.pack).or_default();
+            blobs.entry(found.location.offset).or_insert((*id, found.location.length, Vec::new())).2.push((plan.files.len(), size));
+            size += u64::from(found.data_length());
+        }
+        plan.bytes += size;
+        plan.files.push(path.to_owned());
+        File::create_new(path)?.set_len(size)
+    }
+
+    fn write_pack(&self, pack: &Id, blobs: &PackPlan, files: &[PathBuf], destination: &Path) -> io::Result<()> {
+        let (Some((start, _)), Some((last, (_, length, _)))) = (blobs.first_key_value(), blobs.last_key_value()) else { return Ok(()) };
+        let backend = &self.repository.backend;
+        backend.with_prefetched(pack, u64::from(*start)..u64::from(*last) + u64::from(*length), || {
+            for (id, _, places) in blobs.values() {
+                let data = self.blob(id)?;
+                for (file, offset) in places {
+                    check_space(destination, data.len() as u64)?;
+                    write_sparse(&File::options().write(true).open(&files[*file])?, *offset, &data)?;
+                    backend.leader().advance(data.len());
+                }
+            }
+            Ok(())
+        })
+    }
+
+    /// Returns a blob, after checking that it has the content that its ID stands for.
+    fn blob(&self, id: &DataId) -> io::Result<Bytes> {
+        let data = self.indexed.get_blob_cached(&(*id).into(), BlobType::Data).ok();
+        data.filter(|data| Id::new(sha256(data)) == **id).ok_or_else(|| {
+            let pack = self.indexed.get_index_entry(id).map(|found| found.pack.to_hex().to_string());
+            io::Error::other(match (self.repository.backend.take_failure(), pack) {
+                (Some(reason), _) => reason,
+                (None, Ok(pack)) => format!("pack {pack} is damaged; run `restic repair packs {pack}` on the repository, so that the next backup stores its data again"),
+                (None, Err(_)) => "a part of a file is missing from the repository".to_owned(),
+            })
+        })
+    }
+}

@@ -1,0 +1,63 @@
+//! Reads and writes directory trees with all of their metadata.
+
+mod content;
+mod scan;
+mod writer;
+
+use std::path::PathBuf;
+
+use cluster_archive::attributes::Attributes;
+use rustix::fs::FileType;
+
+pub(crate) use content::{BLOCK_BYTES, patch, read_block, write_sparse};
+pub(crate) use scan::{SETTLE_TIME, Source};
+pub(crate) use writer::TreeWriter;
+
+/// A time as seconds and nanoseconds since the epoch.
+pub(crate) type FileTime = (i64, u32);
+
+/// The properties of a file of which at least one changes with each write.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
+pub(crate) struct Stamp {
+    /// Identifies the file within the tree. Hard links share it.
+    pub(crate) inode: u64,
+    pub(crate) size: u64,
+    pub(crate) modified: FileTime,
+    pub(crate) changed: FileTime,
+}
+
+/// A file, directory, symlink or FIFO. As in an export, sockets and devices are left out.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(crate) struct Entry {
+    /// The path within the tree, which is empty for the root.
+    pub(crate) path: PathBuf,
+    pub(crate) stamp: Stamp,
+    /// Whether the last change is so old that any further one results in another stamp.
+    pub(crate) is_settled: bool,
+    /// The type and the permissions.
+    pub(crate) mode: u32,
+    pub(crate) user: u32,
+    pub(crate) group: u32,
+    pub(crate) links: u64,
+    pub(crate) link_target: PathBuf,
+    pub(crate) attributes: Attributes,
+}
+
+impl Entry {
+    pub(crate) fn kind(&self) -> FileType {
+        FileType::from_raw_mode(self.mode)
+    }
+
+    pub(crate) fn is_file(&self) -> bool {
+        self.kind() == FileType::RegularFile
+    }
+
+    /// Returns an entry that only root can use.
+    pub(crate) fn private(path: impl Into<PathBuf>, kind: FileType) -> Self {
+        let permissions = if kind == FileType::Directory { 0o700 } else { 0o600 };
+        Self { path: path.into(), mode: kind.as_raw_mode() | permissions, links: 1, ..Self::default() }
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests;

@@ -1,0 +1,139 @@
+//! Lists and opens the files of a volume while containers may be changing them.
+//!
+//! A container can replace any path with a symlink or a device at any time. Paths are therefore
+//! resolved without following symlinks, and a file is opened only after its type has been checked.
+
+use std::ffi::OsString;
+use std::fs::{self, File};
+use std::io;
+use std::os::fd::{AsRawFd as _, OwnedFd};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use cluster_archive::attributes;
+use rustix::fs::{FileType, Mode, OFlags, ResolveFlags, fstatfs, llistxattr_query, openat2};
+use rustix::io::Errno;
+
+use super::{Entry, Stamp};
+
+/// How long after a change a further one may still get the same timestamp.
+pub(crate) const SETTLE_TIME: Duration = Duration::from_secs(1);
+/// The number of files above which flushing the whole file system is faster than flushing each.
+const MAX_SINGLE_FLUSHES: usize = 64;
+const TMPFS_MAGIC: u32 = 0x0102_1994;
+
+/// The root of a tree that is being read.
+#[derive(Debug)]
+pub(crate) struct Source {
+    root: File,
+    device: u64,
+    /// On tmpfs, writes through a memory mapping never change a timestamp.
+    has_reliable_stamps: bool,
+}
+
+impl Source {
+    pub(crate) fn open(path: &Path) -> io::Result<Self> {
+        let root = File::open(path)?;
+        let has_reliable_stamps = u32::try_from(fstatfs(&root)?.f_type) != Ok(TMPFS_MAGIC);
+        Ok(Self { device: root.metadata()?.dev(), root, has_reliable_stamps })
+    }
+
+    /// Lists the tree by name, with each directory before its contents. Entries that disappear during
+    /// the scan are left out, and any other error fails it. `now` must not be later than the scan.
+    pub(crate) fn scan(&self, now: SystemTime) -> io::Result<Vec<Entry>> {
+        let horizon = (now - SETTLE_TIME).duration_since(UNIX_EPOCH).unwrap_or_default();
+        let mut entries = Vec::new();
+        let mut pending = vec![self.entry(PathBuf::new(), &descriptor_path(&self.root).join("."))?];
+        while let Some(next) = pending.pop() {
+            let Some(mut entry) = next else { continue };
+            let changed = Duration::new(entry.stamp.changed.0.try_into().unwrap_or(0), entry.stamp.changed.1);
+            entry.is_settled = self.has_reliable_stamps && changed < horizon;
+            if entry.kind() == FileType::Directory {
+                pending.extend(self.children(&entry.path).map_err(|error| unreadable(&entry.path, &error))?.into_iter().rev());
+            }
+            entries.push(entry);
+        }
+        Ok(entries)
+    }
+
+    fn children(&self, path: &Path) -> io::Result<Vec<Option<Entry>>> {
+        let Some(directory) = self.resolve(path, OFlags::RDONLY | OFlags::DIRECTORY)? else { return Ok(Vec::new()) };
+        let location = descriptor_path(&directory);
+        let Some(listing) = unless_gone(fs::read_dir(&location))? else { return Ok(Vec::new()) };
+        let mut names: Vec<OsString> = listing.map(|found| Ok(found?.file_name())).collect::<io::Result<_>>()?;
+        names.sort();
+        names.iter().map(|name| Ok(unless_gone(self.entry(path.join(name), &location.join(name)))?.flatten())).collect()
+    }
+
+    /// Describes the entry at `location`, whose parent directory is pinned by a descriptor.
+    fn entry(&self, path: PathBuf, location: &Path) -> io::Result<Option<Entry>> {
+        let found = fs::symlink_metadata(location)?;
+        let (mode, user, group, links) = (found.mode(), found.uid(), found.gid(), found.nlink());
+        let mut entry = Entry { path, stamp: self.stamp(&found), mode, user, group, links, ..Entry::default() };
+        match entry.kind() {
+            FileType::Symlink => entry.link_target = fs::read_link(location)?,
+            FileType::Fifo => {}
+            FileType::RegularFile | FileType::Directory => {
+                let has_attributes = llistxattr_query(location) != Ok(0);
+                if let Some(file) = has_attributes.then(|| self.open_file(&entry)).transpose()?.flatten() {
+                    entry.attributes = attributes::read(file)?;
+                    entry.attributes.sort();
+                }
+            }
+            _ => return Ok(None),
+        }
+        Ok(Some(entry))
+    }
+
+    pub(crate) fn stamp(&self, found: &fs::Metadata) -> Stamp {
+        // The inode numbers of a nested file system can collide with those of the volume's own.
+        let inode = found.ino() ^ (found.dev() ^ self.device).rotate_right(24);
+        let time = |seconds, nanoseconds: i64| (seconds, u32::try_from(nanoseconds).unwrap_or(0));
+        let size = if found.is_file() { found.len() } else { 0 };
+        Stamp { inode, size, modified: time(found.mtime(), found.mtime_nsec()), changed: time(found.ctime(), found.ctime_nsec()) }
+    }
+
+    /// Opens a file or directory for reading. Returns `None` if its path now leads to something else.
+    pub(crate) fn open_file(&self, entry: &Entry) -> io::Result<Option<File>> {
+        let open = || {
+            let Some(handle) = self.resolve(&entry.path, OFlags::PATH)?.map(File::from) else { return Ok(None) };
+            let found = handle.metadata()?;
+            let is_same = FileType::from_raw_mode(found.mode()) == entry.kind() && self.stamp(&found).inode == entry.stamp.inode;
+            is_same.then(|| File::open(descriptor_path(&handle))).transpose()
+        };
+        open().map_err(|error| unreadable(&entry.path, &error))
+    }
+
+    fn resolve(&self, path: &Path, flags: OFlags) -> io::Result<Option<OwnedFd>> {
+        let (path, how) = (Path::new(".").join(path), ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS);
+        match openat2(&self.root, path, flags | OFlags::CLOEXEC, Mode::empty(), how) {
+            Ok(handle) => Ok(Some(handle)),
+            Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) => Ok(None),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Writes the files' dirty pages to disk. A further write to a dirty page through a memory mapping
+    /// changes no timestamp, so a stamp vouches only for content that was read after a flush.
+    pub(crate) fn flush(&self, files: &[&Entry]) -> io::Result<()> {
+        if files.len() > MAX_SINGLE_FLUSHES {
+            return Ok(rustix::fs::syncfs(&self.root)?);
+        }
+        files.iter().try_for_each(|entry| self.open_file(entry)?.map_or(Ok(()), |file| file.sync_data()))
+    }
+}
+
+fn descriptor_path(descriptor: &impl std::os::fd::AsFd) -> PathBuf {
+    format!("/proc/self/fd/{}", descriptor.as_fd().as_raw_fd()).into()
+}
+
+/// Treats an entry that was removed or replaced during the scan as absent.
+fn unless_gone<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    let is_gone = |error: &io::Error| matches!(Errno::from_io_error(error), Some(Errno::NOENT | Errno::INVAL));
+    result.map(Some).or_else(|error| if is_gone(&error) { Ok(None) } else { Err(error) })
+}
+
+fn unreadable(path: &Path, error: &io::Error) -> io::Error {
+    io::Error::other(format!("cannot read {:?} in the volume: {error}", Path::new("/").join(path)))
+}

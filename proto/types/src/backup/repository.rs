@@ -1,0 +1,341 @@
+//! The cluster's record of one repository: its key, its backups and the outcome of recent work.
+//!
+//! The record outlives its volume, so a removed volume can still be restored.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{NamedId, NodeId, Payload, Timestamp, bug};
+
+/// The longest reason that is stored for a failure, in bytes.
+const MAX_REASON_BYTES: usize = 1_000;
+
+/// What a repository holds.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Subject {
+    /// The cluster state.
+    State,
+    /// The content of the images that exist only in the cluster.
+    Images,
+    /// The volume with this key; see [`crate::Volume::key`].
+    Volume(String),
+}
+
+/// A repository in a target.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Repository {
+    /// The target.
+    pub target: NamedId,
+    /// What the repository holds.
+    pub subject: Subject,
+    /// The master key, in restic's JSON form. It is `None` until the repository has been opened with
+    /// the passphrase, which also reads the list of backups.
+    pub key: Option<Payload>,
+    /// The backups, oldest first.
+    pub backups: Vec<BackupRecord>,
+    /// The IDs of the backups that retention has dropped, and that are still stored.
+    pub expired: BTreeSet<String>,
+    /// The time of the last prune.
+    pub pruned: Timestamp,
+    /// The backup that was last restored, and when.
+    pub restored: Option<(BackupRecord, Timestamp)>,
+    /// The operations whose last attempt failed.
+    pub failures: Vec<FailedOperation>,
+    /// Whether two scheduled backups in a row have been missed.
+    pub is_overdue: bool,
+    /// The nodes that may have a copy, if the target is the cluster's hosts.
+    pub holders: BTreeSet<NodeId>,
+}
+
+/// One backup, which is a snapshot in the repository.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct BackupRecord {
+    /// The ID of the snapshot.
+    pub id: String,
+    /// When the backup started. Volumes that were captured together have the same time.
+    pub at: Timestamp,
+    /// How the data was captured.
+    pub method: CaptureMethod,
+    /// The total size of the files.
+    pub size: u64,
+    /// The number of bytes that the backup added to the repository.
+    pub added: u64,
+    /// The longest time for which the writers were paused.
+    pub pause: Duration,
+    /// For the state and the images, a hash that changes when another backup is needed.
+    pub fingerprint: u64,
+    /// The last successful restore test.
+    pub verified: Option<Verification>,
+}
+
+/// How the data of a backup was captured.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum CaptureMethod {
+    /// Nothing changed the files while they were read, so no pause was needed.
+    #[default]
+    Idle,
+    /// The last changes were copied while the writers were paused.
+    Pause,
+    /// The files were read from a snapshot of the file system.
+    Snapshot,
+    /// The backup holds the output of a dump command.
+    Dump,
+    /// The files were read while they were being written, at the user's request.
+    Live,
+}
+
+/// A successful restore test.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Verification {
+    /// When the test ended.
+    pub at: Timestamp,
+    /// What the test covered, for users.
+    pub summary: String,
+}
+
+/// The operations on a repository.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the names are those of the commands")]
+pub enum Operation {
+    Backup,
+    Verify,
+    Restore,
+    Prune,
+}
+
+/// The last failure of an operation.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct FailedOperation {
+    /// The operation.
+    pub operation: Operation,
+    /// When it failed.
+    pub at: Timestamp,
+    /// The number of failures in a row.
+    pub count: u32,
+    /// The reason, for users.
+    pub reason: String,
+}
+
+/// A change to the record of a repository.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RepositoryStep {
+    /// Records the master key, and the backups that the repository really has.
+    Opened(Payload, Vec<BackupRecord>),
+    /// Records a backup whose data is stored.
+    Stored(BackupRecord),
+    /// Records that the backup with this ID passed a restore test.
+    Verified(String, Verification),
+    /// Records that this backup was restored.
+    Restored(BackupRecord),
+    /// Records the failure of an operation, with its reason.
+    Failed(Operation, String),
+    /// Records that the backups are overdue.
+    Overdue,
+    /// Drops the backups with these IDs from the list.
+    Expire(BTreeSet<String>),
+    /// Records that the expired backups with these IDs were deleted.
+    Pruned(BTreeSet<String>),
+    /// Records that a node may have a copy, or that it no longer has one.
+    Holder(NodeId, bool),
+}
+
+impl Subject {
+    /// Returns the repository's path within its target.
+    #[must_use]
+    pub fn path(&self) -> String {
+        match self {
+            Self::State => "cluster".to_owned(),
+            Self::Images => "images".to_owned(),
+            Self::Volume(key) => format!("volumes/{key}"),
+        }
+    }
+
+    /// Returns the name of the repository's record. All records of a subject share a prefix.
+    #[must_use]
+    pub fn record_name(&self, target: NamedId) -> String {
+        format!("{} {target}", self.path())
+    }
+}
+
+impl fmt::Display for Subject {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::State => f.write_str("the cluster state"),
+            Self::Images => f.write_str("the images"),
+            Self::Volume(key) => write!(f, "volume {key}"),
+        }
+    }
+}
+
+impl CaptureMethod {
+    /// Returns the name shown to users, which is also stored in a tag of the snapshot.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Idle => "idle",
+            Self::Pause => "pause",
+            Self::Snapshot => "snapshot",
+            Self::Dump => "dump",
+            Self::Live => "live",
+        }
+    }
+
+    /// Returns the method with this name.
+    #[must_use]
+    pub fn from_name(name: &str) -> Option<Self> {
+        [Self::Idle, Self::Pause, Self::Snapshot, Self::Dump, Self::Live].into_iter().find(|method| method.as_str() == name)
+    }
+}
+
+impl Operation {
+    /// Returns the noun for messages.
+    #[must_use]
+    pub fn noun(self) -> &'static str {
+        match self {
+            Self::Backup => "backup",
+            Self::Verify => "restore test",
+            Self::Restore => "restore",
+            Self::Prune => "prune",
+        }
+    }
+}
+
+impl BackupRecord {
+    /// Returns the abbreviated ID, as restic shows it.
+    #[must_use]
+    pub fn short_id(&self) -> &str {
+        self.id.get(..8).unwrap_or(&self.id)
+    }
+}
+
+impl Repository {
+    /// Returns the record of a repository that has not been opened yet.
+    #[must_use]
+    pub fn new(target: NamedId, subject: Subject) -> Self {
+        let (backups, expired, pruned, failures, holders) = Default::default();
+        Self { target, subject, key: None, backups, expired, pruned, restored: None, failures, is_overdue: false, holders }
+    }
+
+    /// Returns the newest backup that passed a restore test.
+    #[must_use]
+    pub fn last_verified(&self) -> Option<&BackupRecord> {
+        self.backups.iter().rfind(|backup| backup.verified.is_some())
+    }
+
+    /// Returns the failure of the last attempt of an operation.
+    #[must_use]
+    pub fn failure(&self, operation: Operation) -> Option<&FailedOperation> {
+        self.failures.iter().find(|failure| failure.operation == operation)
+    }
+
+    /// Returns whether a backup must be kept whatever the retention is.
+    #[must_use]
+    pub fn is_protected(&self, id: &str) -> bool {
+        let verified = self.last_verified().filter(|_| !bug!(VerifiedBackupExpires));
+        self.backups.last().into_iter().chain(verified).any(|backup| backup.id == id)
+    }
+
+    /// Applies a step that was proposed at the time `at`.
+    ///
+    /// # Errors
+    /// Returns the reason that the step is invalid, and leaves the record unchanged.
+    pub fn step(&mut self, step: &RepositoryStep, at: Timestamp) -> Result<(), String> {
+        match step {
+            RepositoryStep::Opened(key, stored) => self.adopt(key, stored),
+            RepositoryStep::Stored(backup) => {
+                self.backups.retain(|known| known.id != backup.id);
+                self.backups.push(backup.clone());
+                self.is_overdue = false;
+                self.clear_failure(Operation::Backup);
+            }
+            RepositoryStep::Verified(id, verification) => {
+                let backup = self.backups.iter_mut().find(|backup| backup.id == *id).ok_or("the backup has expired")?;
+                backup.verified = Some(verification.clone());
+                self.clear_failure(Operation::Verify);
+            }
+            RepositoryStep::Restored(backup) => {
+                self.restored = Some((backup.clone(), at));
+                self.clear_failure(Operation::Restore);
+            }
+            RepositoryStep::Failed(operation, reason) => self.record_failure(*operation, reason, at),
+            RepositoryStep::Overdue => self.is_overdue = true,
+            RepositoryStep::Expire(ids) => {
+                if let Some(id) = ids.iter().find(|id| self.is_protected(id)) {
+                    return Err(format!("backup {id} is the newest one or the last verified one"));
+                }
+                self.expired.extend(self.backups.extract_if(.., |backup| ids.contains(&backup.id)).map(|backup| backup.id));
+            }
+            RepositoryStep::Pruned(ids) => {
+                self.expired.retain(|id| !ids.contains(id));
+                self.pruned = at;
+                self.clear_failure(Operation::Prune);
+            }
+            RepositoryStep::Holder(node, true) => drop(self.holders.insert(*node)),
+            RepositoryStep::Holder(node, false) => drop(self.holders.remove(node)),
+        }
+        Ok(())
+    }
+
+    /// Replaces the list of backups with those in `stored`, keeping what is known about each.
+    fn adopt(&mut self, key: &Payload, stored: &[BackupRecord]) {
+        let known = |backup: &BackupRecord| self.backups.iter().find(|known| known.id == backup.id).unwrap_or(backup).clone();
+        let mut backups: Vec<BackupRecord> = stored.iter().filter(|backup| !self.expired.contains(&backup.id)).map(known).collect();
+        backups.sort_by_key(|backup| backup.at);
+        (self.key, self.backups) = (Some(key.clone()), backups);
+    }
+
+    fn record_failure(&mut self, operation: Operation, reason: &str, at: Timestamp) {
+        let count = self.failure(operation).map_or(1, |before| before.count.saturating_add(1));
+        let reason = reason[..reason.floor_char_boundary(MAX_REASON_BYTES)].to_owned();
+        self.clear_failure(operation);
+        self.failures.push(FailedOperation { operation, at, count, reason });
+    }
+
+    fn clear_failure(&mut self, operation: Operation) {
+        self.failures.retain(|failure| failure.operation != operation);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn backup(id: &str, at: u64) -> BackupRecord {
+        BackupRecord { id: id.to_owned(), at: Timestamp(at), ..BackupRecord::default() }
+    }
+
+    fn with_backups() -> Repository {
+        let mut repository = Repository::new(NamedId::from_bits(1), Subject::State);
+        for (at, id) in (1..).zip(["a", "b", "c"]) {
+            repository.step(&RepositoryStep::Stored(backup(id, at)), Timestamp(at)).unwrap();
+        }
+        let verification = Verification { at: Timestamp(9), summary: String::new() };
+        repository.step(&RepositoryStep::Verified("a".to_owned(), verification), Timestamp(9)).unwrap();
+        repository
+    }
+
+    #[test]
+    fn the_newest_and_the_last_verified_backup_cannot_expire() {
+        let mut repository = with_backups();
+        let mut expire = |id: &str| repository.step(&RepositoryStep::Expire([id.to_owned()].into()), Timestamp(10)).is_ok();
+        assert_eq!(["a", "b", "c"].map(&mut expire), [false, true, false]);
+        assert_eq!(repository.expired, ["b".to_owned()].into());
+    }
+
+    #[test]
+    fn opening_a_repository_adds_newer_backups_and_drops_missing_ones() {
+        let mut repository = with_backups();
+        let stored = vec![backup("d", 4), backup("a", 1), backup("c", 3)];
+        repository.step(&RepositoryStep::Opened(Payload::default(), stored), Timestamp(10)).unwrap();
+        assert_eq!(repository.backups.iter().map(|backup| backup.id.as_str()).collect::<Vec<_>>(), ["a", "c", "d"]);
+        assert_eq!(repository.last_verified().unwrap().id, "a");
+    }
+}
