@@ -38,7 +38,6 @@ pub(crate) fn node(number: u128) -> Node {
             hostname: format!("node-{number}"),
             capacity: Reservation { nano_cpus: 4_000_000_000, memory: 8 << 30 },
             data_address: Some(Ipv4Addr::from(0xC0A8_0000 + u32::try_from(number).unwrap())),
-            format: cluster_types::FormatVersion::NEWEST,
             ..NodeDescription::default()
         },
         status: NodeStatus { state: NodeState::Ready, ..NodeStatus::default() },

@@ -34,6 +34,8 @@ fn cluster(edit: impl FnOnce(&mut ServiceSpec)) -> (Testbed, ServiceId) {
     let volume = VolumeMount { name: "data".to_owned(), ..VolumeMount::default() };
     spec.task.container.mounts = vec![Mount { kind: MountKind::Volume(volume), target: "/data".to_owned(), read_only: false }];
     edit(&mut spec);
+    let describe = |node: &Arc<Node>| NodeStep::Describe(NodeDescription { format: FormatVersion::BACKUPS, ..node.description.clone() });
+    bed.apply(bed.view().nodes().map(|node| Change::Node(node.id, describe(node))).collect());
     let db = bed.create(1, spec);
     let target = BackupTarget { bucket: None, passphrase: vec![1].into(), defaults: BackupPolicy::default(), recovery: None };
     let record = NamedContent::BackupRepository(Box::new(Repository::new(TARGET, subject())));
