@@ -98,8 +98,8 @@ impl Host {
         if let Some(stream) = agent.stream() {
             context.send_to_manager(stream, crate::link::AgentMessage::Closed);
         }
-        let (index, life) = (self.index, self.life);
-        context.end_relays(|ends| ends.host.0 == index && ends.host == (index, life), true, false);
+        let ended = (self.index, self.life - 1);
+        context.end_relays(|ends| ends.host == ended, true, false);
         // A prefix of the records that it was writing may have reached the kernel.
         if let Some(round) = agent.round {
             let written = context.chance.index(round.records.len() + 1);
@@ -117,8 +117,8 @@ impl Host {
         self.life += 1;
         self.boot += 1;
         self.is_on = false;
-        let (index, life) = (self.index, self.life);
-        context.end_relays(|ends| ends.host.0 == index && ends.host == (index, life), true, true);
+        let ended = (self.index, self.life - 1);
+        context.end_relays(|ends| ends.host == ended, true, true);
         self.ledger.lose_power(&mut context.chance);
         let ended = self.runtime.lose_power(&mut context.chance);
         ended.into_iter().for_each(|task| context.watch.stopped(self.index, task));

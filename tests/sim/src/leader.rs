@@ -171,6 +171,7 @@ impl Manager {
         }
         self.end_idle_sessions(context);
         self.time_out_relays(context);
+        self.poll_captures(context);
         self.poll_restores(context);
         self.start_due_restores(context);
         self.watch_decider(context);

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cluster_decide::backup::{self, DataVersion, Job, expired_backups, plan_capture};
+use cluster_decide::backup::{self, DataVersion, Job, expired_backups, is_on_lost_node, plan_capture};
 use cluster_state::View;
 use cluster_types::backup::{
     BackupPolicy, BackupRecord, BackupTarget, NEVER, Repository, RepositoryStep, Retention, Subject, Verification,
@@ -89,6 +89,15 @@ impl Manager {
         after.backups.push(backup.clone());
         let steps = [RepositoryStep::Stored(backup), RepositoryStep::Expire(expired_backups(&after, RETENTION))];
         self.submit(origin, key, record(&view, &subject, steps, key), context);
+    }
+
+    /// Fails the backups whose nodes are down or were removed.
+    pub(super) fn poll_captures(&mut self, context: &mut Context) {
+        let captures = self.leader.iter().flat_map(|leader| &leader.captures);
+        let lost = captures.filter(|(_, capture)| is_on_lost_node(&self.state.view(), &capture.volume));
+        for client in lost.map(|(client, _)| *client).collect::<Vec<_>>() {
+            self.on_capture_message(client, RelayMessage::Disconnected, context);
+        }
     }
 
     /// Starts the restores that are due without a client's request.
