@@ -7,10 +7,10 @@ use cluster_api::pb::backup_frame::Item;
 use cluster_api::pb::errand::What;
 use cluster_api::{ApiError, pb};
 use cluster_backup_store::{Grant, Process, frame};
-use cluster_state::View;
 use cluster_types::{FormatVersion, NodeId, NodeState};
 use tokio::io::AsyncWriteExt as _;
 
+use super::explain::hostname;
 use super::{ControlService, connect_back};
 use crate::core::Core;
 use crate::relay;
@@ -48,9 +48,4 @@ async fn wait_until_down(core: &Core, node: NodeId) {
     while core.raft.view().node(node).is_some_and(|node| node.status.state != NodeState::Down) {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-}
-
-/// Returns a node's host name, or its ID if the node was removed.
-pub(super) fn hostname(view: &View, node: NodeId) -> String {
-    view.node(node).map_or_else(|| node.short(), |node| node.description.hostname.clone())
 }

@@ -19,18 +19,17 @@ use crate::tree::{Entry, Stamp};
 
 /// Stores a snapshot in each of the job's repositories.
 pub(super) fn run(job: &Job, store: &pb::StoreJob) -> io::Result<Vec<pb::JobSnapshot>> {
-    let (content, method) = match store.source.as_ref().ok_or(io::ErrorKind::InvalidInput)? {
+    let (noun, content, method) = match store.source.as_ref().ok_or(io::ErrorKind::InvalidInput)? {
         Source::Volumes(source) => return volumes::back_up(job, store, source),
-        Source::Dump(command) => (dump(job, command.clone(), store.time_ms), CaptureMethod::Dump),
+        Source::Dump(command) => ("dump", dump(job, command.clone(), store.time_ms), CaptureMethod::Dump),
         Source::Input(name) => {
             let leader = Arc::clone(&job.leader);
             let open: Opener = Arc::new(move |_| Ok(Some(Box::new(Input { leader: Arc::clone(&leader), data: Some(Bytes::new()) }))));
-            (single_file(name, store.time_ms, open), CaptureMethod::Idle)
+            (name.as_str(), single_file(name, store.time_ms, open), CaptureMethod::Idle)
         }
-        Source::Blobs(blobs) => (images(job, blobs), CaptureMethod::Idle),
+        Source::Blobs(blobs) => ("images", images(job, blobs), CaptureMethod::Idle),
     };
-    job.leader
-        .begin(format!("storing the {}", content.root.file_name().unwrap_or_default().to_string_lossy().replace("blobs", "images")), 0);
+    job.leader.begin(format!("storing the {noun}"), 0);
     in_background(|| Archive::open(job.repository()?)?.store(content, store, method)).map(|snapshot| vec![snapshot])
 }
 

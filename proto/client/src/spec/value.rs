@@ -85,15 +85,7 @@ pub fn update_order(text: &str) -> Result<UpdateOrder, String> {
 
 /// Parses the policy for the tasks of a lost node.
 pub fn node_loss(text: &str) -> Result<NodeLossPolicy, String> {
-    match text.split_once('=').unwrap_or((text, "0")) {
-        ("keep", "0") => Ok(NodeLossPolicy::Keep),
-        ("replace", after) => duration(after).map(|after| NodeLossPolicy::Replace { after }),
-        ("fresh", after) => duration(after).map(|after| NodeLossPolicy::Fresh { after }),
-        ("restore", after) => duration(after).map(|after| NodeLossPolicy::Restore { after }),
-        _ => Err(format!(
-            "invalid node-loss policy `{text}`: use keep, replace[=DELAY], restore[=DELAY] or fresh[=DELAY], such as replace=5m"
-        )),
-    }
+    text.parse()
 }
 
 #[cfg(test)]

@@ -194,3 +194,28 @@ fn volumes_with_docker_options_are_mounted_and_leak_no_mounts() {
     lab.until("nothing uses it", || (lab.try_run("m1", &["volume", "rm", "site"]).code == 0).then_some(()));
     assert_eq!(lab.shell("m1", "cat /run/site/index").out, "hello\n", "removing the volume must not delete the host directory");
 }
+
+#[test]
+fn a_move_that_is_stopping_its_task_excludes_other_changes_and_is_rolled_back() {
+    let lab = Lab::cluster(&["m1"], &["w1"]);
+    lab.run_ok("m1", &["volume", "create", "--node", "w1", "data"]);
+    // The task stops only when the test lets it.
+    let script = "trap 'until [ -e /data/stop ]; do usleep 50000; done; exit' TERM; echo start >>/data/log; while :; do usleep 50000; done";
+    let flags = ["--mount", "source=data,target=/data", "--stop-grace-period", "5m"];
+    lab.run_ok("m1", &[&["service", "create", "--name", "db"][..], &flags, &["web", "sh", "-c", script]].concat());
+    let script = format!("echo $$ >/run/move; exec {} volume move data --to m1", binary().display());
+    let mut client = lab.spawn_program("m1", "sh", &["-c", &script]);
+    lab.until("the move stops the task", || lab.run_ok("m1", &["volume", "ls"]).out.contains("w1 -> m1").then_some(()));
+    let other = lab.try_run("m1", &["volume", "move", "data", "--to", "m1"]);
+    assert!(other.code != 0 && other.err.contains("is already moving to m1"), "{other:?}");
+    assert_ne!(lab.try_run("m1", &["volume", "rm", "data"]).code, 0);
+
+    lab.shell("m1", "kill -KILL $(cat /run/move)");
+    assert!(!client.wait().unwrap().success());
+    lab.until("the move is rolled back", || (!lab.run_ok("m1", &["volume", "ls"]).out.contains("->")).then_some(()));
+    lab.shell("w1", "touch /var/lib/cluster/volumes/data/data/stop");
+    lab.until("the task runs on its data again", || {
+        (lab.try_run("m1", &["exec", "db", "cat", "/data/log"]).out == "start\nstart\n").then_some(())
+    });
+    lab.until("no partial copy is left", || lab.shell("m1", "ls -A /var/lib/cluster/volumes").out.is_empty().then_some(()));
+}

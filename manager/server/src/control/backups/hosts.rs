@@ -15,7 +15,8 @@ use futures::future::join_all;
 use super::failed;
 use super::repository::Location;
 use super::run::Run;
-use crate::control::backup_process::{self, hostname};
+use crate::control::backup_process;
+use crate::control::explain::hostname;
 
 type Copies = BTreeMap<NodeId, Arc<RemoteStore>>;
 
@@ -87,10 +88,9 @@ async fn forget_removed_holders(run: &Run, location: &Location) -> Result<(), Ap
 async fn connect_holders(run: &Run, location: &Location) -> Result<Copies, ApiError> {
     let view = run.view();
     let holders = location.record(&view).holders;
-    let ready = holders.iter().filter(|node| is_ready(&view, **node));
-    let outcomes = join_all(ready.map(|node| connect_node(run, location, *node)).collect::<Vec<_>>()).await;
-    let ready = holders.iter().filter(|node| is_ready(&view, **node));
-    let copies: Copies = ready.zip(outcomes).filter_map(|(node, copy)| Some((*node, copy.ok()?))).collect();
+    let ready: Vec<NodeId> = holders.iter().copied().filter(|node| is_ready(&view, *node)).collect();
+    let outcomes = join_all(ready.iter().map(|node| connect_node(run, location, *node))).await;
+    let copies: Copies = ready.into_iter().zip(outcomes).filter_map(|(node, copy)| Some((node, copy.ok()?))).collect();
     if copies.is_empty() {
         let hosts = holders.iter().map(|node| hostname(&view, *node)).collect::<Vec<_>>().join(", ");
         let error = failed(format!("none of the hosts that store the backups of {} can be reached: {hosts}", location.subject));

@@ -7,7 +7,7 @@ use cluster_types::backup::{Repository, Subject};
 use cluster_types::{Named, NamedKind};
 
 use super::requests::find_subject;
-use crate::control::backup_process::hostname;
+use crate::control::explain::hostname;
 use crate::control::{named, page};
 use crate::core::{Core, Freshness};
 

@@ -13,7 +13,7 @@ use cluster_types::{Change, NamedId, NamedStep, NodeState, VolumeMove, VolumeSte
 use super::repository::Location;
 use super::run::Run;
 use super::{failed, scratch};
-use crate::control::backup_process::hostname;
+use crate::control::explain::hostname;
 
 /// Reads the lists of backups that the state lacks, for a subject and for the volumes that were lost
 /// with it. A target that fails is skipped if another one has backups.

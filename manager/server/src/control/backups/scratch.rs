@@ -14,7 +14,7 @@ use super::failed;
 use super::repository::{self, Location, Reader};
 use super::run::Run;
 use super::trial::RunningTrial;
-use crate::control::backup_process::hostname;
+use crate::control::explain::hostname;
 
 /// A scratch volume with the data of a backup.
 pub(super) struct Scratch {

@@ -62,8 +62,20 @@ async fn create(run: Run, name: String, author: Author, target: BackupTarget) ->
         run.propose(removal(&run.view(), id)).await?;
         return Err(ApiError { message: format!("the target was not created, because a first backup failed: {}", error.message), ..error });
     }
+    find_earlier_backups(&run, id).await;
     run.outcome(format!("Created backup target {name} at {location}.")).await;
     Ok(())
+}
+
+/// Lists the backups that an earlier target with the same location has made of the current volumes.
+async fn find_earlier_backups(run: &Run, target: NamedId) {
+    let keys: Vec<String> = run.view().named_of(NamedKind::Volume, "").map(|named| named.key()).collect();
+    for key in keys {
+        let location = Location { target, subject: Subject::Volume(key) };
+        if let Err(error) = location.discover(run).await {
+            run.warn(format!("the earlier backups of {} cannot be read: {}", location.subject, error.message)).await;
+        }
+    }
 }
 
 async fn update(run: Run, known: Arc<Named>, author: Author, target: BackupTarget) -> Result<(), ApiError> {

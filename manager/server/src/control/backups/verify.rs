@@ -8,7 +8,7 @@ use super::repository::Location;
 use super::run::Run;
 use super::trial::RunningTrial;
 use super::{failed, scratch};
-use crate::control::backup_process::hostname;
+use crate::control::explain::hostname;
 
 /// Tests a backup, and records the outcome.
 pub(super) async fn verify(run: &Run, selected: &SelectedBackup) -> Result<(), ApiError> {

@@ -61,6 +61,7 @@ fn restic_and_the_cluster_restore_the_same_files_from_seaweedfs() {
     assert_eq!(lab.shell("w1", &format!("cat /var/lib/cluster/volumes/{kept}/data/note")).out, "fourth\n");
     until_tidy(&lab, "m1", &["m1", "w1"]);
     check_damaged_packs(&lab);
+    check_new_target_at_same_location(&lab);
 }
 
 fn check_bad_targets(lab: &Lab) {
@@ -112,4 +113,19 @@ fn check_damaged_packs(lab: &Lab) {
     let status = lab.run_ok("m1", &["status"]).out;
     assert!(status.contains("the last restore test of volume data in target offsite failed"), "{status}");
     until_tidy(lab, "m1", &["m1", "w1"]);
+}
+
+/// A new target lists the backups that are already in the bucket, also those of a removed volume once
+/// it is restored.
+fn check_new_target_at_same_location(lab: &Lab) {
+    lab.run_ok("m1", &["volume", "backup", "copy"]);
+    lab.run_ok("m1", &["volume", "rm", "copy"]);
+    lab.run_ok("m1", &["backup-target", "rm", "offsite"]);
+    lab.create_bucket_target("m1", MANUAL);
+    assert_eq!(backups(lab, "m1", "data").len(), 3);
+    lab.run_ok("m1", &["volume", "restore", "--yes", "--node", "m1", "copy"]);
+    assert_eq!(
+        (lab.shell("m1", "cat /var/lib/cluster/volumes/copy/data/note").out.as_str(), backups(lab, "m1", "copy").len()),
+        ("first\n", 1)
+    );
 }
