@@ -52,11 +52,8 @@ impl Http {
     /// # Errors
     /// The certificates are not valid PEM.
     pub fn new(ca_certificates: &str) -> Result<Self, String> {
-        let mut builder = reqwest::Client::builder().user_agent("cluster").connect_timeout(CONNECT_TIMEOUT);
-        if !ca_certificates.is_empty() {
-            let roots = reqwest::Certificate::from_pem_bundle(ca_certificates.as_bytes()).ok().filter(|roots| !roots.is_empty());
-            builder = builder.tls_certs_only(roots.ok_or("the CA file contains no certificate in PEM format")?);
-        }
+        let tls = cluster_trust::client_config(Some(ca_certificates).filter(|pem| !pem.is_empty()))?;
+        let builder = reqwest::Client::builder().user_agent("cluster").connect_timeout(CONNECT_TIMEOUT).tls_backend_preconfigured(tls);
         builder.redirect(reqwest::redirect::Policy::none()).build().map(Self).map_err(|error| root_cause(&error))
     }
 
@@ -112,11 +109,10 @@ impl Http {
                 start(Method::PUT).header(CONTENT_LENGTH, parts.iter().map(Bytes::len).sum::<usize>()).body(body(parts, progress))
             }
         };
-        let broken = |error: reqwest::Error| Failure::Temporary(format!("cannot be reached: {}", root_cause(&error.without_url())));
-        let mut response = request.send().await.map_err(broken)?;
+        let mut response = request.send().await.map_err(explain_connection)?;
         let mut body =
             Vec::with_capacity(response.content_length().and_then(|length| usize::try_from(length).ok()).unwrap_or(0).min(MAX_FRAME_BYTES));
-        while let Some(chunk) = response.chunk().await.map_err(broken)? {
+        while let Some(chunk) = response.chunk().await.map_err(explain_connection)? {
             if body.len() + chunk.len() > MAX_FRAME_BYTES {
                 return Err(Failure::Permanent(format!("sent more than the limit of {MAX_FRAME_BYTES} bytes for one request")));
             }
@@ -132,6 +128,16 @@ fn body(parts: &[Bytes], progress: &Arc<Notify>) -> reqwest::Body {
     let progress = Arc::clone(progress);
     let pieces = pieces.into_iter().inspect(move |_| progress.notify_one()).map(Ok::<_, std::io::Error>);
     reqwest::Body::wrap_stream(futures::stream::iter(pieces))
+}
+
+/// Describes a connection that failed.
+fn explain_connection(error: reqwest::Error) -> Failure {
+    match root_cause(&error.without_url()) {
+        reason if cluster_trust::is_untrusted(&reason) => {
+            Failure::Permanent(format!("has a certificate that is not trusted: name its CA certificate with --ca-file ({reason})"))
+        }
+        reason => Failure::Temporary(format!("cannot be reached: {reason}")),
+    }
 }
 
 /// Describes an error response.

@@ -11,6 +11,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("cluster-types", &[]),
     ("cluster-listener", &[]),
     ("cluster-oci", &[]),
+    ("cluster-trust", &[]),
     ("cluster-api", &["cluster-types", "cluster-listener"]),
     ("cluster-state", &["cluster-types"]),
     ("cluster-task", &["cluster-types"]),
@@ -18,10 +19,13 @@ const ALLOWED: &[(&str, &[&str])] = &[
     // Replaces a dependency of openraft.
     ("base2histogram", &[]),
     ("cluster-raft", &["cluster-types", "cluster-api", "cluster-state"]),
-    ("cluster-backup-store", &["cluster-types", "cluster-api"]),
+    ("cluster-backup-store", &["cluster-types", "cluster-api", "cluster-trust"]),
     ("cluster-backup", &["cluster-types", "cluster-api", "cluster-archive", "cluster-backup-store", "cluster-runtime"]),
-    ("cluster-manager", &["cluster-types", "cluster-api", "cluster-backup-store", "cluster-state", "cluster-decide", "cluster-raft"]),
-    ("cluster-image", &["cluster-types", "cluster-oci"]),
+    (
+        "cluster-manager",
+        &["cluster-types", "cluster-api", "cluster-backup-store", "cluster-state", "cluster-decide", "cluster-raft", "cluster-trust"],
+    ),
+    ("cluster-image", &["cluster-types", "cluster-oci", "cluster-trust"]),
     // The registry reaches the cluster's state through a trait.
     ("cluster-registry", &["cluster-types", "cluster-listener", "cluster-oci"]),
     ("cluster-network", &["cluster-types"]),

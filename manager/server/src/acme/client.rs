@@ -35,11 +35,8 @@ struct HttpsClient(reqwest::Client);
 
 impl HttpsClient {
     fn for_issuer(issuer: &Issuer) -> Result<Self, String> {
-        let mut client = reqwest::Client::builder().https_only(true).timeout(REQUEST_TIMEOUT).user_agent("cluster");
-        if let Some(roots) = &issuer.roots {
-            client =
-                client.tls_certs_only(reqwest::Certificate::from_pem_bundle(roots.as_bytes()).map_err(|error| with_root_cause(&error))?);
-        }
+        let client = reqwest::Client::builder().https_only(true).timeout(REQUEST_TIMEOUT).user_agent("cluster");
+        let client = client.tls_backend_preconfigured(cluster_trust::client_config(issuer.roots.as_deref())?);
         client.build().map(Self).map_err(|error| with_root_cause(&error))
     }
 }

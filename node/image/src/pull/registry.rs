@@ -323,7 +323,7 @@ impl Registry {
              or set insecure-registry in /etc/cluster/config.toml on each host"
                 .to_owned();
         } else if let Some(dir) = self.config.certificate_dirs.first()
-            && ["UnknownIssuer", "CaUsedAsEndEntity", "BadSignature"].iter().any(|words| reason.contains(words))
+            && cluster_trust::is_untrusted(&reason)
         {
             reason += &format!("; to trust its CA, save the CA certificate as {}/{}/ca.crt on each host", dir.display(), self.name);
         }

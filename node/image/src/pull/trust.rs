@@ -6,15 +6,11 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{WebPkiSupportedAlgorithms, aws_lc_rs, verify_tls12_signature, verify_tls13_signature};
+use cluster_trust::Servers;
 use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use rustls::server::ParsedCertificate;
-use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::{ClientConfig, Error};
 
 use crate::error::ImageError;
 
@@ -86,86 +82,14 @@ fn unusable(path: &Path, reason: impl ToString) -> ImageError {
 /// A host without any can still use plain HTTP.
 pub(super) fn client_config(trust: Trust, files: &CertificateFiles) -> Result<ClientConfig, ImageError> {
     let failed = |error: Error| ImageError::io("cannot set up TLS for the registry", io::Error::other(error));
-    let provider = Arc::new(aws_lc_rs::default_provider());
     let trusted = match trust {
-        Trust::Verified => [rustls_native_certs::load_native_certs().certs, files.authorities()?].concat(),
-        Trust::Unverified | Trust::PlainHttp => Vec::new(),
+        Trust::Verified => Servers::Trusted([cluster_trust::host_roots(), files.authorities()?].concat()),
+        Trust::Unverified => Servers::Any,
+        Trust::PlainHttp => Servers::Trusted(Vec::new()),
     };
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(trusted.iter().cloned());
-    let verifier = Arc::new(Verifier { trust, trusted, roots, algorithms: provider.signature_verification_algorithms });
-    let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions().map_err(failed)?;
-    let builder = builder.dangerous().with_custom_certificate_verifier(verifier);
+    let builder = cluster_trust::client_builder(trusted).map_err(failed)?;
     match files.identity()? {
         Some((chain, key)) => builder.with_client_auth_cert(chain, key).map_err(failed),
         None => Ok(builder.with_no_client_auth()),
     }
-}
-
-/// A verifier that behaves like the default one in rustls, except that it also accepts a server
-/// certificate that is itself in the trust store, as Go does. This is needed for self-signed
-/// certificates from `openssl req -x509`: they are marked as CAs, and rustls rejects CA
-/// certificates as server certificates.
-#[derive(Debug)]
-struct Verifier {
-    trust: Trust,
-    trusted: Vec<CertificateDer<'static>>,
-    roots: RootCertStore,
-    algorithms: WebPkiSupportedAlgorithms,
-}
-
-impl ServerCertVerifier for Verifier {
-    fn verify_server_cert(
-        &self,
-        server: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        name: &ServerName<'_>,
-        _ocsp: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        if self.trust == Trust::Unverified {
-            return Ok(ServerCertVerified::assertion());
-        }
-        if self.roots.is_empty() {
-            return Err(Error::General("this host has no root certificates: install the package ca-certificates".to_owned()));
-        }
-        let parsed = ParsedCertificate::try_from(server)?;
-        if self.trusted.iter().any(|trusted| trusted.as_ref() == server.as_ref()) {
-            check_validity(server, now)?;
-        } else {
-            verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, intermediates, now, self.algorithms.all)?;
-        }
-        verify_server_name(&parsed, name).map(|()| ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        server: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, server, signature, &self.algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        server: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, server, signature, &self.algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
-    }
-}
-
-fn check_validity(certificate: &CertificateDer<'_>, now: UnixTime) -> Result<(), CertificateError> {
-    let (_, parsed) = x509_parser::parse_x509_certificate(certificate).map_err(|_| CertificateError::BadEncoding)?;
-    let (validity, now) = (parsed.validity(), i64::try_from(now.as_secs()).unwrap_or(i64::MAX));
-    if now < validity.not_before.timestamp() {
-        return Err(CertificateError::NotValidYet);
-    }
-    if now > validity.not_after.timestamp() { Err(CertificateError::Expired) } else { Ok(()) }
 }

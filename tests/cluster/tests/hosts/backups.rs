@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a missing value fails the test")]
 
+mod bucket;
 mod capture;
 mod faults;
 mod format;

@@ -12,12 +12,15 @@ const FILL: &str = r#"
     echo linked >one; ln one deep/two; chown 1234:5678 one; chmod 4750 one; chown 7:8 deep; chmod 2770 deep
     ln -s ../note deep/link; ln -s /nowhere dangling; chown -h 9:9 dangling; mkfifo pipe
     setfattr -n user.color -v blue note; setfattr -n user.bytes -v 0x00ff00 deep; touch -d '2001-02-03 04:05:06.789' note
+    setfattr -n security.capability -v 0x0100000200040000000000000000000000000000 one
+    acl=0x0200000001000600ffffffff02000400d204000004000400ffffffff10000400ffffffff20000400ffffffff
+    setfattr -n system.posix_acl_access -v $acl note; setfattr -n system.posix_acl_default -v $acl deep
     chown 70:71 .; chmod 700 ."#;
 
 /// Describes every property of a directory tree that a restore must preserve.
 fn describe(lab: &Lab, host: &str, directory: &str) -> String {
     let script = "find . -printf '%p %y %m %U %G %n %l %T@\\n' | sort; find . -type f -exec sha256sum {} + | sort; \
-                  getfattr -hd -e hex note deep; test $(du -m holes | cut -f 1) -lt 10";
+                  getfattr -hd -m - -e hex note one deep deep/er deep/er/large; test $(du -m holes | cut -f 1) -lt 10";
     let described = lab.shell(host, &format!("set -e; export LC_ALL=C; cd {directory}; {script}"));
     assert_eq!(described.code, 0, "{described:?}");
     described.out
