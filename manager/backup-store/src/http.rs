@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use reqwest::header::{CONTENT_LENGTH, RANGE};
-use reqwest::{Method, StatusCode, Url};
-use tokio::sync::Notify;
+use reqwest::{Client, Method, StatusCode, Url};
+use tokio::sync::{Notify, OnceCell};
 
 use crate::frame::MAX_FRAME_BYTES;
 
@@ -25,7 +25,10 @@ const MAX_MESSAGE_CHARS: usize = 200;
 
 /// An HTTP client for presigned URLs.
 #[derive(Debug, Clone)]
-pub struct Http(reqwest::Client);
+pub struct Http {
+    ca_file: Option<Arc<str>>,
+    client: Arc<OnceCell<Client>>,
+}
 
 /// A request to a presigned URL.
 #[derive(Debug, Clone)]
@@ -48,13 +51,19 @@ enum Failure {
 
 impl Http {
     /// Creates a client that trusts `ca_certificates`, or the system's certificates if that is empty.
-    ///
-    /// # Errors
-    /// The certificates are not valid PEM.
-    pub fn new(ca_certificates: &str) -> Result<Self, String> {
-        let tls = cluster_trust::client_config(Some(ca_certificates).filter(|pem| !pem.is_empty()))?;
-        let builder = reqwest::Client::builder().user_agent("cluster").connect_timeout(CONNECT_TIMEOUT).tls_backend_preconfigured(tls);
-        builder.redirect(reqwest::redirect::Policy::none()).build().map(Self).map_err(|error| root_cause(&error))
+    #[must_use]
+    pub fn new(ca_certificates: &str) -> Self {
+        Self { ca_file: Some(ca_certificates).filter(|pem| !pem.is_empty()).map(Arc::from), client: Arc::default() }
+    }
+
+    /// Returns the client, which is built for the first request.
+    async fn client(&self) -> Result<&Client, String> {
+        let build = async || {
+            let tls = cluster_trust::client_config(self.ca_file.as_deref()).await?;
+            let builder = Client::builder().user_agent("cluster").connect_timeout(CONNECT_TIMEOUT).tls_backend_preconfigured(tls);
+            builder.redirect(reqwest::redirect::Policy::none()).build().map_err(|error| root_cause(&error))
+        };
+        self.client.get_or_try_init(build).await
     }
 
     /// Sends a request and returns the response's body, or `None` if the object does not exist.
@@ -63,10 +72,10 @@ impl Http {
     /// Describes the failure for a user.
     pub async fn send(&self, url: &str, request: &Request) -> Result<Option<Bytes>, String> {
         let url = Url::parse(url).map_err(|error| format!("the URL of the S3 server is not valid: {error}"))?;
-        let server = url.origin().ascii_serialization();
+        let (client, server) = (self.client().await?, url.origin().ascii_serialization());
         let (mut delays, mut has_stalled) = (RETRY_DELAYS.iter(), false);
         loop {
-            let reason = match self.send_once(&url, request).await {
+            let reason = match Self::send_once(client, &url, request).await {
                 Ok(body) => return Ok(body),
                 Err(Failure::Permanent(reason)) => return Err(format!("the S3 server at {server} {reason}")),
                 Err(Failure::Temporary(reason)) => reason,
@@ -80,11 +89,11 @@ impl Http {
         }
     }
 
-    async fn send_once(&self, url: &Url, request: &Request) -> Result<Option<Bytes>, Failure> {
+    async fn send_once(client: &Client, url: &Url, request: &Request) -> Result<Option<Bytes>, Failure> {
         let progress = Arc::new(Notify::new());
         let stalled = async { while tokio::time::timeout(STALL_TIMEOUT, progress.notified()).await.is_ok() {} };
         let (status, body) = tokio::select! {
-            response = self.exchange(url, request, &progress) => response?,
+            response = Self::exchange(client, url, request, &progress) => response?,
             () = stalled => return Err(Failure::Stalled),
         };
         match request {
@@ -98,8 +107,8 @@ impl Http {
         }
     }
 
-    async fn exchange(&self, url: &Url, request: &Request, progress: &Arc<Notify>) -> Result<(StatusCode, Bytes), Failure> {
-        let start = |method| self.0.request(method, url.clone());
+    async fn exchange(client: &Client, url: &Url, request: &Request, progress: &Arc<Notify>) -> Result<(StatusCode, Bytes), Failure> {
+        let start = |method| client.request(method, url.clone());
         let request = match request {
             Request::Get(None) => start(Method::GET),
             Request::Get(Some(range)) => start(Method::GET).header(RANGE, format!("bytes={}-{}", range.start, range.end.saturating_sub(1))),

@@ -29,7 +29,7 @@ impl S3Store {
     /// Returns the store for the repository at `path` below the bucket's prefix.
     ///
     /// # Errors
-    /// The endpoint or the certificates are not valid.
+    /// The endpoint is not valid.
     pub fn new(settings: &Bucket, path: &str) -> Result<Self, String> {
         let Bucket { name, prefix, endpoint, region, .. } = settings;
         // Amazon's certificate does not cover host names with further dots.
@@ -46,7 +46,7 @@ impl S3Store {
             false => Credentials::new_with_token(&settings.access_key, secret, token),
         };
         let prefix = if prefix.is_empty() { format!("{path}/") } else { format!("{prefix}/{path}/") };
-        Ok(Self { http: Http::new(&settings.ca_certificates)?, bucket, credentials, prefix })
+        Ok(Self { http: Http::new(&settings.ca_certificates), bucket, credentials, prefix })
     }
 
     fn key(&self, file: &File) -> String {

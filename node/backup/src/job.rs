@@ -55,8 +55,8 @@ fn run(leader: &Arc<Leader>, host: Arc<Host>) -> io::Result<pb::JobResult> {
         return Err(io::Error::other("this host's version of cluster does not know the job; upgrade it"));
     };
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
-    let http = (!repositories.is_empty()).then(|| Http::new(&ca_certificates)).transpose().map_err(io::Error::other)?;
-    let backends = (0..).map_while(|position| Some(Backend::new(Arc::clone(leader), position, http.clone()?, runtime.handle().clone())));
+    let http = Http::new(&ca_certificates);
+    let backends = (0..).map(|position| Backend::new(Arc::clone(leader), position, http.clone(), runtime.handle().clone()));
     let repositories = repositories.into_iter().zip(backends).map(|(settings, backend)| Repository::new(backend, settings)).collect();
     let job = Job { leader: Arc::clone(leader), host, repositories };
     let done = |outcome: io::Result<()>| outcome.map(|()| pb::JobResult::default());

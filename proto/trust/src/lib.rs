@@ -46,11 +46,11 @@ pub fn client_builder(servers: Servers) -> Result<ConfigBuilder<ClientConfig, Wa
 ///
 /// # Errors
 /// The text contains no certificate.
-pub fn client_config(ca_file: Option<&str>) -> Result<ClientConfig, String> {
+pub async fn client_config(ca_file: Option<&str>) -> Result<ClientConfig, String> {
     let parse = |pem: &str| CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<Vec<_>, _>>().ok();
     let trusted = match ca_file {
         Some(pem) => parse(pem).filter(|found| !found.is_empty()).ok_or("the CA file contains no certificate in PEM format")?,
-        None => host_roots(),
+        None => tokio::task::spawn_blocking(host_roots).await.map_err(|error| error.to_string())?,
     };
     client_builder(Servers::Trusted(trusted))
         .map(ConfigBuilder::<_, WantsClientCert>::with_no_client_auth)

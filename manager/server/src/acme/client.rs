@@ -34,9 +34,9 @@ pub(super) const ACCOUNT_NOT_FOUND: &str = "the cluster's account no longer exis
 struct HttpsClient(reqwest::Client);
 
 impl HttpsClient {
-    fn for_issuer(issuer: &Issuer) -> Result<Self, String> {
+    async fn for_issuer(issuer: &Issuer) -> Result<Self, String> {
         let client = reqwest::Client::builder().https_only(true).timeout(REQUEST_TIMEOUT).user_agent("cluster");
-        let client = client.tls_backend_preconfigured(cluster_trust::client_config(issuer.roots.as_deref())?);
+        let client = client.tls_backend_preconfigured(cluster_trust::client_config(issuer.roots.as_deref()).await?);
         client.build().map(Self).map_err(|error| with_root_cause(&error))
     }
 }
@@ -59,13 +59,13 @@ impl HttpClient for HttpsClient {
 /// # Errors
 /// Returns the connection error or the HTTP error status.
 pub(crate) async fn check_reachable(issuer: &Issuer) -> Result<(), String> {
-    let answer = HttpsClient::for_issuer(issuer)?.0.get(&issuer.directory).timeout(REACHABILITY_TIMEOUT).send().await;
+    let answer = HttpsClient::for_issuer(issuer).await?.0.get(&issuer.directory).timeout(REACHABILITY_TIMEOUT).send().await;
     answer.and_then(reqwest::Response::error_for_status).map(drop).map_err(|error| with_root_cause(&error))
 }
 
 /// Returns the cluster's ACME account, and creates it on first use.
 pub(super) async fn account(core: &Core, issuer: &Issuer) -> Result<Account, AttemptError> {
-    let builder = Account::builder_with_http(Box::new(HttpsClient::for_issuer(issuer).map_err(AttemptError::transient)?));
+    let builder = Account::builder_with_http(Box::new(HttpsClient::for_issuer(issuer).await.map_err(AttemptError::transient)?));
     let turn = if issuer.account.is_none() { Some(core.enrolments.lock().await) } else { None };
     let view = core.raft.view();
     let is_same = |now: &Issuer| now.directory == issuer.directory;
