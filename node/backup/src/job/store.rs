@@ -22,11 +22,7 @@ pub(super) fn run(job: &Job, store: &pb::StoreJob) -> io::Result<Vec<pb::JobSnap
     let (noun, content, method) = match store.source.as_ref().ok_or(io::ErrorKind::InvalidInput)? {
         Source::Volumes(source) => return volumes::back_up(job, store, source),
         Source::Dump(command) => ("dump", dump(job, command.clone(), store.time_ms), CaptureMethod::Dump),
-        Source::Input(name) => {
-            let leader = Arc::clone(&job.leader);
-            let open: Opener = Arc::new(move |_| Ok(Some(Box::new(Input { leader: Arc::clone(&leader), data: Some(Bytes::new()) }))));
-            (name.as_str(), single_file(name, store.time_ms, open), CaptureMethod::Idle)
-        }
+        Source::Input(name) => (name.as_str(), single_file(name, store.time_ms, receive_input(&job.leader)?), CaptureMethod::Idle),
         Source::Blobs(blobs) => ("images", images(job, blobs), CaptureMethod::Idle),
     };
     job.leader.begin(format!("storing the {noun}"), 0);
@@ -68,18 +64,13 @@ fn images(job: &Job, blobs: &pb::BlobSource) -> Content {
     Content { root: "/blobs".into(), entries, open }
 }
 
-/// Reads the data that the leader sends.
-struct Input {
-    leader: Arc<Leader>,
-    /// The rest of the current frame, or `None` after the last one.
-    data: Option<Bytes>,
-}
-
-impl Read for Input {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        while self.data.as_ref().is_some_and(Bytes::is_empty) {
-            self.data = if let Item::Data(data) = self.leader.receive()? { Some(data) } else { None };
-        }
-        self.data.as_mut().map_or(Ok(0), |data| data.reader().read(buffer))
+/// Receives all data that the leader sends. This must come before any storage request, because the
+/// response would wait behind data that nobody reads.
+fn receive_input(leader: &Leader) -> io::Result<Opener> {
+    let mut input = Vec::new();
+    while let Item::Data(data) = leader.receive()? {
+        input.extend_from_slice(&data);
     }
+    let input = Bytes::from(input);
+    Ok(Arc::new(move |_| Ok(Some(Box::new(input.clone().reader())))))
 }

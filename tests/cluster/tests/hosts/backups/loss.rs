@@ -27,6 +27,12 @@ fn node_of(lab: &Lab, manager: &str, volume: &str) -> String {
     volumes(lab, manager).into_iter().find(|(name, _)| name == volume).unwrap().1
 }
 
+/// Makes the state larger than any buffer or message on its way to the bucket and back.
+fn enlarge_state(lab: &Lab) {
+    let script = "for n in $(seq 12); do head -c 400000 /dev/urandom | cluster config create large$n - || exit; done";
+    assert_eq!(lab.with_credentials("m1", script).code, 0);
+}
+
 #[test]
 fn volumes_come_back_from_garage_after_losing_one_host_and_then_all() {
     let mut lab = Lab::cluster_with_extra_hosts(&["m1"], &["w1", "w2"], &[S3]);
@@ -48,6 +54,7 @@ fn volumes_come_back_from_garage_after_losing_one_host_and_then_all() {
     exec(&lab, "m1", "db", "echo unsaved >/data/note");
 
     lose_one_host(&mut lab);
+    enlarge_state(&lab);
     exec(&lab, "m1", "db", "echo newest >/data/note");
     lab.run_ok("m1", &["volume", "backup", "data"]);
     // The state does not change, so the recovered state does not know of this backup.
@@ -90,6 +97,7 @@ fn lose_all_hosts(lab: &mut Lab) {
     let recovered = recover(lab, LOCATION, "$RESTIC_PASSWORD_FILE");
     assert_eq!(recovered.code, 0, "{recovered:?}");
     lab.join("m1", "worker", &["w1", "w2"]);
+    assert_eq!(lab.run_ok("m1", &["config", "ls"]).out.matches("large").count(), 12);
     lab.until("the volumes are back", || {
         (volumes(lab, "m1").iter().filter(|(name, _)| name.contains("-replaced-")).count() == 6).then_some(())
     });
