@@ -6,6 +6,7 @@ mod leadership;
 mod managers;
 mod no_leader_cache;
 mod proposing;
+mod reconnects;
 mod recovery_check;
 
 use std::collections::BTreeMap;

@@ -17,11 +17,10 @@ use crate::relay;
 
 const BUFFER_BYTES: usize = 512 << 10;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// How long a job waits for a node that is ready but has lost its session, as happens on a slow host.
-const RECONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Starts a job on a node. The job fails as soon as the node is marked down.
 pub(super) async fn start(control: &ControlService, node: NodeId, job: pb::BackupJob, grants: Vec<Grant>) -> Result<Process, ApiError> {
+    control.core.wait_for_reconnects(&[node]).await;
     let view = control.core.raft.view();
     let host = hostname(&view, node);
     let found = view.node(node).ok_or_else(|| ApiError::precondition(format!("node {host} was removed from the cluster")))?;
@@ -29,8 +28,6 @@ pub(super) async fn start(control: &ControlService, node: NodeId, job: pb::Backu
         let error = ApiError::precondition(format!("{host} has an older version of cluster, which does not support backups"));
         return Err(error.hint("upgrade it: cluster upgrade FILE"));
     }
-    // After a timeout, the next step reports that the node is not connected.
-    let _ = tokio::time::timeout(RECONNECT_TIMEOUT, wait_while_reconnecting(&control.core, node)).await;
     let connection = connect_back::connect(control, found, What::BackupProcess(pb::StartBackupProcess {})).await;
     let connection = connection.map_err(|error| ApiError::precondition(format!("{host} cannot be reached: {}", error.message)))?;
     let ((ours, theirs), core) = (tokio::io::duplex(BUFFER_BYTES), Arc::clone(&control.core));
@@ -46,12 +43,6 @@ pub(super) async fn start(control: &ControlService, node: NodeId, job: pb::Backu
         }
     });
     Ok(Process::start(theirs, &host, job, grants))
-}
-
-async fn wait_while_reconnecting(core: &Core, node: NodeId) {
-    while core.sessions.get(node).is_none() && core.raft.view().node(node).is_some_and(|node| node.status.state == NodeState::Ready) {
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
 }
 
 async fn wait_until_down(core: &Core, node: NodeId) {

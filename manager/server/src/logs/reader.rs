@@ -10,11 +10,11 @@ use cluster_api::pb::logs_response::Item as Answered;
 use cluster_api::pb::manager_message::Item;
 use cluster_raft::StateUpdate;
 use cluster_state::View;
-use cluster_types::{NodeId, NodeState, Object, ServiceId, Task, TaskId, TaskState};
+use cluster_types::{NodeId, Object, ServiceId, Task, TaskId, TaskState};
 use futures::stream::BoxStream;
 use futures::{FutureExt as _, StreamExt as _};
 use tokio::sync::mpsc;
-use tokio::time::{MissedTickBehavior, sleep, timeout};
+use tokio::time::{MissedTickBehavior, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
@@ -105,7 +105,7 @@ impl LogReader {
         let mut lines = LogMerger::new(if self.wanted.follow { MERGE_DELAY } else { FIRST_RESPONSE_TIMEOUT });
         let goes_on = self.follows_new_tasks();
         if !goes_on {
-            self.await_sessions(&view, &tasks).await;
+            self.await_sessions(&tasks).await;
         }
         self.request_logs(&view, &tasks, &mut lines).await;
         let is_there = || self.wanted.of.iter().any(|of| self.core.raft.view().service(of.service).is_some());
@@ -150,16 +150,10 @@ impl LogReader {
 
     /// Waits briefly for the tasks' nodes to connect, for example after a daemon restart. Nodes
     /// that are down are not waited for.
-    async fn await_sessions(&self, view: &View, tasks: &[Arc<Task>]) {
-        let may_come = |node: &NodeId| view.node(*node).is_some_and(|node| node.status.state != NodeState::Down);
-        let nodes: BTreeSet<NodeId> = tasks.iter().filter_map(|task| task.node).filter(may_come).collect();
-        let all_there = async {
-            while nodes.iter().any(|node| self.core.sessions.get(*node).is_none()) {
-                sleep(POLL_INTERVAL).await;
-            }
-        };
+    async fn await_sessions(&self, tasks: &[Arc<Task>]) {
+        let nodes: BTreeSet<NodeId> = tasks.iter().filter_map(|task| task.node).collect();
         // A node that is still not connected is reported when its logs are requested.
-        let _ = timeout(FIRST_RESPONSE_TIMEOUT, all_there).await;
+        let _ = timeout(FIRST_RESPONSE_TIMEOUT, self.core.wait_for_reconnects(&Vec::from_iter(nodes))).await;
     }
 
     /// Requests the logs of tasks from their nodes. Removed nodes are skipped.

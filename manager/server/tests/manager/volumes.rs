@@ -153,3 +153,27 @@ async fn a_volume_that_was_moved_concurrently_is_copied_from_its_current_node() 
     next_request_id(&second.1, |what| matches!(what, What::ExportVolume(_))).await;
     assert!(late.message().await.unwrap().is_some());
 }
+
+/// After a leader change or a daemon restart, a node has no session for a moment.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_move_waits_for_a_node_that_is_reconnecting() {
+    let bed = TestBed::new().await;
+    let mut hosts = hosts(&bed, ["w1", "w2"]).await;
+    let (own, agent) = hosts.pop().unwrap();
+    agent.kill();
+    bed.until_state("w2", pb::NodeState::NodeDisconnected).await;
+    let mut moving = move_to(&bed, "w2").await;
+    let agent = Agent::start("w2", "n", bed.channel(&own));
+    report_volumes(&hosts[0].1, &["db"]).await;
+    report_volumes(&agent, &[]).await;
+    assert_eq!(moving.message().await.unwrap().unwrap().now, "copying db");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_move_fails_if_a_node_does_not_reconnect() {
+    let bed = TestBed::new().await;
+    let mut hosts = hosts(&bed, ["w1", "w2"]).await;
+    hosts.pop().unwrap().1.kill();
+    bed.until_state("w2", pb::NodeState::NodeDisconnected).await;
+    assert_eq!(move_to(&bed, "w2").await.message().await.unwrap_err().message(), "w2 is down");
+}

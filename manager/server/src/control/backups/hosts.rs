@@ -22,6 +22,7 @@ type Copies = BTreeMap<NodeId, Arc<RemoteStore>>;
 
 /// Returns the copies that can be reached, for reading.
 pub(super) async fn connect(run: &Run, location: &Location) -> Result<Arc<dyn Store>, ApiError> {
+    run.control.core.wait_for_reconnects(&Vec::from_iter(location.record(&run.view()).holders)).await;
     Ok(Arc::new(mirror(&connect_holders(run, location).await?)))
 }
 
@@ -30,6 +31,7 @@ pub(super) async fn connect(run: &Run, location: &Location) -> Result<Arc<dyn St
 pub(super) async fn prepare(run: &Run, location: &Location, source: Option<NodeId>) -> Result<Arc<dyn Store>, ApiError> {
     forget_removed_holders(run, location).await?;
     let record = location.record(&run.view());
+    run.control.core.wait_for_reconnects(&Vec::from_iter(record.holders.clone())).await;
     let chosen = choose_holders(&run.view(), &record, source);
     if chosen.is_empty() {
         return Err(failed("no other host is ready to store the backup").hint("check the nodes: cluster node ls"));

@@ -13,7 +13,7 @@ use cluster_decide::backup::{
 use cluster_decide::validate;
 use cluster_state::View;
 use cluster_types::backup::{POLICY_LABEL, Subject};
-use cluster_types::{Change, Named, NamedContent, NamedId, NamedKind, Object, Timestamp, Volume};
+use cluster_types::{Change, Named, NamedContent, NamedId, NamedKind, NodeId, Object, Timestamp, Volume};
 
 use super::repository::{self, Location};
 use super::run::{self, ProgressStream, Run};
@@ -34,8 +34,9 @@ pub(crate) async fn back_up(control: &ControlService, request: pb::BackUpVolumeR
     }
     let chosen: Vec<Arc<Named>> =
         targets(&view).map(|(named, _)| named).filter(|named| only.is_none_or(|id| id == named.id)).cloned().collect();
-    chosen.iter().try_for_each(|target| plan_capture(&view, target.id, volume.id).map(drop).map_err(failed))?;
     run::stream(control, async move |run| {
+        wait_for_nodes(&run, Some(volume.id), None).await;
+        chosen.iter().try_for_each(|target| plan_capture(&run.view(), target.id, volume.id).map(drop).map_err(failed))?;
         let mut failures = Vec::new();
         for target in &chosen {
             if let Err(error) = capture::back_up_volume(&run, target.id, &volume).await {
@@ -62,6 +63,7 @@ pub(crate) async fn restore(control: &ControlService, request: pb::RestoreVolume
     new_name.as_deref().map_or(Ok(()), check_volume_name)?;
     let options = RestoreOptions { node, new_name, choice: selector.choice.clone() };
     run::stream(control, async move |run| {
+        wait_for_nodes(&run, selector.volume.filter(|_| options.new_name.is_none()), node).await;
         let selected = selector.select(&run).await?;
         let plan = plan_restore(&run.view(), run.control.core.clock.now(), &selected, &options).map_err(failed)?;
         for warning in plan.warnings.clone() {
@@ -102,6 +104,12 @@ pub(crate) async fn update_volume(
     named::reject_problems(validate::named(&changed))?;
     core.propose(key, vec![Change::Update { object: Object::Named(Arc::new(changed)), expect: known.meta.version }]).await?;
     Ok(pb::UpdateVolumeResponse {})
+}
+
+/// Waits for the node of a volume, and for the node that the user chose, if they are reconnecting.
+async fn wait_for_nodes(run: &Run, volume: Option<NamedId>, chosen: Option<NodeId>) {
+    let home = volume.and_then(|id| run.view().named(id)?.content.volume()?.node);
+    run.control.core.wait_for_reconnects(&Vec::from_iter(home.into_iter().chain(chosen))).await;
 }
 
 /// Returns the target that a request names, or `None` for all targets. Fails if there is none.

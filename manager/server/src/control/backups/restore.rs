@@ -104,7 +104,8 @@ async fn stop_users(run: &Run, plan: &RestorePlan, volumes: &[NamedId]) -> Resul
     drop(no_removal);
     run.activity("stopping the tasks that use the volume");
     run.wait_for(|view| volumes.iter().all(|id| view.volume_user(*id).is_none()).then_some(())).await;
-    // The scratch volumes would be out of reach.
+    // If the node is lost, the scratch volumes are out of reach.
+    run.control.core.wait_for_reconnects(&[plan.node]).await;
     let view = run.view();
     let is_ready = view.node(plan.node).is_some_and(|node| node.status.state == NodeState::Ready);
     if is_ready { Ok(()) } else { Err(failed(format!("{} is no longer ready, so nothing was changed", hostname(&view, plan.node)))) }

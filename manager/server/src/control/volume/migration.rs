@@ -20,6 +20,7 @@ use cluster_api::pb::errand::What;
 use cluster_api::{ApiError, pb};
 use cluster_decide::backup::DataVersion;
 use cluster_decide::volume_move::find_blocker;
+use cluster_state::View;
 use cluster_types::bytes::format_bytes;
 use cluster_types::{
     Change, FormatVersion, Named, NamedContent, NamedId, NamedStep, Node, NodeId, NodeState, RequestId, VolumeMove, VolumeStep,
@@ -33,7 +34,7 @@ use tonic::Status;
 
 use self::precopy::Precopy;
 use super::super::{ControlService, connect_back, reference};
-use crate::core::LeaderTerm;
+use crate::core::{Core, LeaderTerm};
 use crate::relay;
 use crate::request::IdempotencyKey;
 use crate::usage;
@@ -94,26 +95,44 @@ impl Drop for MoveGuard {
     }
 }
 
-/// Checks that the move is possible, and starts it.
+/// Starts a move. The stream reports the reason if the move is not possible.
 pub(crate) async fn open(control: &ControlService, request: pb::MoveVolumesRequest) -> Result<ProgressStream, Status> {
-    let core = &control.core;
-    let term = core.term().ok_or_else(|| core.not_leader_error())?;
-    let view = core.read_current().await?;
+    let term = control.core.term().ok_or_else(|| control.core.not_leader_error())?;
+    let (volumes, to) = resolve(&*control.core.read_current().await?, &request)?;
+    let nodes: Vec<NodeId> = volumes.iter().filter_map(|named| volume_node(named)).chain([to.id]).collect();
+    let ((tell, told), control) = (mpsc::channel(PROGRESS_BUFFER), control.clone());
+    tokio::spawn(async move {
+        control.core.wait_for_reconnects(&nodes).await;
+        match check(&control.core, &request) {
+            Ok((volumes, to)) => run(MoveJob { control, volumes, to, tell, began: AtomicBool::new(false) }, term).await,
+            Err(error) => drop(tell.send(Err(error.into())).await),
+        }
+    });
+    Ok(ReceiverStream::new(told).boxed())
+}
+
+/// Returns the volumes and the target node that a request names.
+fn resolve(view: &View, request: &pb::MoveVolumesRequest) -> Result<(Vec<Arc<Named>>, Arc<Node>), ApiError> {
     let mut volumes = BTreeMap::new();
     for text in &request.references {
-        let named = reference::volume(&view, text)?;
+        let named = reference::volume(view, text)?;
         volumes.insert(named.id, Arc::clone(named));
     }
-    let (volumes, to) = (volumes.into_values().collect::<Vec<_>>(), Arc::clone(reference::node(&view, &request.node)?));
+    let to = Arc::clone(reference::node(view, &request.node)?);
     if volumes.is_empty() {
-        return Err(ApiError::precondition("no volume was specified").into());
+        return Err(ApiError::precondition("no volume was specified"));
     }
-    if let Some(found) = find_blocker(&view, core.clock.now(), &volumes, &to) {
-        return Err(ApiError::precondition(found.why).hint(found.fix).into());
+    Ok((volumes.into_values().collect(), to))
+}
+
+/// Resolves a request in the current state, and fails if the move is not possible.
+fn check(core: &Core, request: &pb::MoveVolumesRequest) -> Result<(Vec<Arc<Named>>, Arc<Node>), ApiError> {
+    let view = core.raft.view();
+    let (volumes, to) = resolve(&view, request)?;
+    match find_blocker(&view, core.clock.now(), &volumes, &to) {
+        Some(found) => Err(ApiError::precondition(found.why).hint(found.fix)),
+        None => Ok((volumes, to)),
     }
-    let (tell, told) = mpsc::channel(PROGRESS_BUFFER);
-    tokio::spawn(run(MoveJob { control: control.clone(), volumes, to, tell, began: AtomicBool::new(false) }, term));
-    Ok(ReceiverStream::new(told).boxed())
 }
 
 /// Runs a move to completion, or rolls it back.
