@@ -28,7 +28,21 @@ pub use names::NameCache;
 const MAX_MESSAGE_BYTES: usize = 300;
 
 /// The object types that events can be about.
-pub const TYPES: &[&str] = &["certificate", "cluster", "config", "image", "network", "node", "secret", "service", "task", "volume"];
+pub const TYPES: &[&str] = &[
+    "backup",
+    "backup-target",
+    "certificate",
+    "cluster",
+    "config",
+    "image",
+    "login",
+    "network",
+    "node",
+    "secret",
+    "service",
+    "task",
+    "volume",
+];
 /// The event actions. For a task, the action is the state that it reached or its health status.
 pub const ACTIONS: &[&str] = &[
     "create",
@@ -43,6 +57,12 @@ pub const ACTIONS: &[&str] = &[
     "failed",
     "rejected",
     "orphaned",
+    "fail",
+    "overdue",
+    "restore",
+    "verify",
+    "set",
+    "removed",
 ];
 
 /// A user-facing event.
@@ -128,6 +148,7 @@ impl UserEvent {
             Object::Task(task) => (names.task(task), task::describe(task, before.and_then(Object::task), names)),
         };
         let EventDetails { action, mut words, facts } = told?;
+        debug_assert!(TYPES.contains(&noun) && ACTIONS.contains(&action), "no filter accepts the event {noun} {action}");
         words.truncate(words.floor_char_boundary(MAX_MESSAGE_BYTES));
         Some(Self { about: event.object.key(), noun, name, action, words, facts })
     }

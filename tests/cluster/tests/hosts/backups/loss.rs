@@ -69,7 +69,8 @@ fn lose_one_host(lab: &mut Lab) {
     lab.run_ok("m1", &["volume", "restore", "--yes", "data"]);
     assert_eq!(exec(lab, "m1", "db", "cat /data/note"), "saved\n");
     assert_eq!(exec(lab, "m1", "shop-app", "cat /files/note /index/note"), "file\nentry\n");
-    let events = lab.run_ok("m1", &["events", "--since", "1h", "--until", "now"]).out;
+    let events =
+        lab.run_ok("m1", &["events", "--since", "1h", "--until", "now", "--filter", "type=backup", "--filter", "event=restore"]).out;
     assert!(events.contains("restored volume shop_files from backup") && events.contains("seconds old"), "{events}");
 
     // The returning host sets its copies aside, and starts nothing on them.
