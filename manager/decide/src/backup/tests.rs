@@ -179,3 +179,16 @@ fn copies_are_kept_on_two_other_hosts() {
     let holders = choose_holders(&bed.view(), &Repository::new(TARGET, subject()), Some(node_id(2)));
     assert_eq!(holders, [node_id(1), node_id(3)].into());
 }
+
+#[test]
+fn scaling_and_node_labels_change_the_state_but_liveness_does_not() {
+    let (mut bed, db) = cluster(|_| {});
+    let mut last = fingerprint(&bed.view(), &Subject::State);
+    let mut has_changed = |bed: &Testbed| std::mem::replace(&mut last, fingerprint(&bed.view(), &Subject::State)) != last;
+    bed.update(db, |spec| spec.mode = ServiceMode::Replicated { replicas: 0 });
+    assert!(has_changed(&bed));
+    bed.update_node(1, |spec| spec.labels = [("zone".to_owned(), "a".to_owned())].into());
+    assert!(has_changed(&bed));
+    bed.set_node(1, NodeState::Down);
+    assert!(!has_changed(&bed));
+}
