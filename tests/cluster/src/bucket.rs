@@ -54,6 +54,12 @@ impl Lab {
         assert_eq!(created.code, 0, "{created:?}\n{}", self.logs());
     }
 
+    /// Creates the target `peers`, which keeps backups on other hosts, with further flags.
+    pub fn create_hosts_target(&self, manager: &str, flags: &str) {
+        let command = format!("backup-target create peers hosts --passphrase-file {} {flags}", self.passphrase_file());
+        self.run_ok(manager, &command.split_whitespace().collect::<Vec<_>>());
+    }
+
     /// Runs restic on a repository below [`LOCATION`], and asserts that it succeeds.
     #[expect(clippy::must_use_candidate, reason = "many callers only need the command to succeed")]
     pub fn restic(&self, repository: &str, arguments: &str) -> String {

@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a missing value fails the test")]
 
+mod btrfs;
 mod bucket;
 mod capture;
 mod faults;
@@ -52,4 +53,10 @@ fn until_tidy(lab: &Lab, manager: &str, hosts: &[&str]) {
 #[track_caller]
 fn assert_fails(answer: &CommandOutput, words: &str) {
     assert!(answer.code != 0 && answer.err.contains(words), "expected a failure with `{words}`: {answer:?}");
+}
+
+/// Asserts that the files were captured between two writes, given their sizes in the order of writing.
+#[track_caller]
+fn assert_consistent(sizes: &[usize]) {
+    assert!(sizes[0] > 0 && sizes.is_sorted_by(|one, next| one >= next) && sizes[0] - sizes[sizes.len() - 1] <= 1, "{sizes:?}");
 }

@@ -2,7 +2,7 @@
 
 use cluster_lab::{Lab, Project, binary};
 
-use super::{assert_fails, backups, exec, until_tidy};
+use super::{MANUAL, assert_consistent, assert_fails, backups, exec, until_tidy};
 
 /// The writer of `ledger` appends each number to one volume and then to the other.
 const STACK: &str = r#"
@@ -27,12 +27,6 @@ volumes:
       verify_command: [grep, -q, words, /data/text]
 "#;
 
-/// Asserts that the files were captured between two writes, given their sizes in the order of writing.
-#[track_caller]
-fn assert_consistent(sizes: &[usize]) {
-    assert!(sizes[0] > 0 && sizes.is_sorted_by(|one, next| one >= next) && sizes[0] - sizes[sizes.len() - 1] <= 1, "{sizes:?}");
-}
-
 #[test]
 fn busy_volumes_are_captured_at_one_instant_or_as_a_dump() {
     let lab = Lab::cluster(&["m1"], &["w1"]);
@@ -41,9 +35,7 @@ fn busy_volumes_are_captured_at_one_instant_or_as_a_dump() {
     project.run_ok(&lab, "m1", "deploy");
     exec(&lab, "m1", "app-notes", "echo some words >/data/text");
     exec(&lab, "m1", "app-ledger", "test -s /b/b");
-    let passphrase = lab.passphrase_file();
-    let manual = ["--schedule", "never", "--verify", "never", "--max-pause", "10s"];
-    lab.run_ok("m1", &[&["backup-target", "create", "peers", "hosts", "--passphrase-file", &passphrase][..], &manual].concat());
+    lab.create_hosts_target("m1", &format!("{MANUAL} --max-pause 10s"));
 
     let size = |volume: &str, file: &str| lab.run_ok("m1", &["volume", "restore", "--file", file, volume]).out.len();
     for _ in 0..2 {
