@@ -6,10 +6,8 @@ mod style;
 use clap::Args;
 use cluster_api::pb;
 use cluster_client::spec::timestamp::TimeArg;
-use cluster_client::{Client, Failure, LogCursor, ServiceView};
-use cluster_types::Timestamp;
-use futures::StreamExt;
-use tonic::Streaming;
+use cluster_client::{Client, Failure, LogReader};
+use cluster_types::log_filter::check_pattern;
 
 use crate::print;
 use crate::project::Project;
@@ -19,12 +17,18 @@ use style::{PartialLine, Style};
 /// Arguments of `cluster logs`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
+With --since, --until or --grep, and without --follow, this also searches the archives on all hosts. \
+They keep rotated logs and those of removed containers and services for up to 14 days.
+
 Examples:
   # Follow the logs of the Compose application in this directory
   cluster logs -f
 
   # Show the last ten minutes of two services, with timestamps
   cluster logs --since 10m -t web api
+
+  # Search one day of a service's logs, ignoring case
+  cluster logs web --since 3d --until 2d --grep '(?i)timeout|refused'
 
   # Show the HTTP access log of a service
   cluster logs --access-log web")]
@@ -62,9 +66,15 @@ pub(crate) struct LogOptions {
     /// Number of lines to show from the end of each task's log, or all
     #[arg(short = 'n', long, value_name = "N", value_parser = parse_tail, default_value = "all")]
     tail: Tail,
-    /// Show logs since a relative time (10m) or a timestamp (2026-11-23T17:00:00Z)
+    /// Show logs since a relative time (10m, 3d) or a timestamp (2026-11-23T17:00:00Z)
     #[arg(long, value_name = "TIME")]
     since: Option<TimeArg>,
+    /// Show logs until a relative time or a timestamp
+    #[arg(long, value_name = "TIME")]
+    until: Option<TimeArg>,
+    /// Only show lines that match a regular expression
+    #[arg(long, value_name = "PATTERN", value_parser = check_pattern, allow_hyphen_values = true)]
+    grep: Option<String>,
     /// Show timestamps
     #[arg(short, long)]
     timestamps: bool,
@@ -92,50 +102,26 @@ fn parse_tail(text: &str) -> Result<Tail, String> {
 impl LogOptions {
     /// Prints the lines in timestamp order. Lines from a container's stderr go to stderr.
     pub(crate) async fn print(&self, client: &Client, mut references: Vec<String>) -> Result<(), Failure> {
-        let begun = age::now().0;
-        let since_ms = self.since.map(|since| since.resolve(Timestamp(begun)).0);
-        let more = references.split_off(1);
-        let reference = references.concat();
-        let asked = pb::LogsRequest {
-            reference: reference.clone(),
+        let (now, more) = (age::now(), references.split_off(1));
+        let request = pb::LogsRequest {
+            reference: references.concat(),
             follow: self.follow,
             tail: self.tail.0,
-            since_ms,
+            since_ms: self.since.map(|since| since.resolve(now).0),
+            until_ms: self.until.map(|until| until.resolve(now).0),
             more,
             requests: self.requests,
+            pattern: self.grep.clone().unwrap_or_default(),
+            archives: self.since.is_some() || self.until.is_some() || self.grep.is_some(),
         };
-        let (mut printed, mut open) = (LogCursor::default(), PartialLine::default());
-        let mut items = match client.control().logs(asked.clone()).await {
-            Ok(items) => items.into_inner(),
-            Err(status) if asked.more.is_empty() => return Err(client.suggest::<ServiceView>(&reference, status.into()).await),
-            Err(status) => return Err(status.into()),
-        };
-        // The stream breaks when the leader changes or its host is lost, so resume it after the
-        // last printed line.
-        while self.print_stream(&mut items, &mut printed, &mut open).await?.is_some() {
-            let rest = printed.resume_request(&asked, begun);
-            let open = async || Ok(client.control().logs(rest.clone()).await?.into_inner());
-            items = client.reconnect(self.follow, open).await?;
-        }
-        Ok(())
-    }
-
-    /// Prints lines until the stream ends. Returns the status if the stream failed.
-    async fn print_stream(
-        &self,
-        items: &mut Streaming<pb::LogsResponse>,
-        printed: &mut LogCursor,
-        open: &mut PartialLine,
-    ) -> Result<Option<tonic::Status>, Failure> {
         let style = Style { timestamps: self.timestamps, raw: self.raw, ids: !self.no_task_ids, no_trunc: self.no_trunc };
-        while let Some(item) = items.next().await {
-            match item.map(|item| item.item) {
-                Ok(Some(pb::logs_response::Item::Line(line))) if printed.record(&line) => style.write(&line, open)?,
-                Ok(Some(pb::logs_response::Item::Notice(notice))) => print::status(&format!("! {}: {}", notice.node, notice.text)),
-                Ok(Some(pb::logs_response::Item::Line(_)) | None) => {}
-                Err(status) => return Ok(Some(status)),
+        let (mut reader, mut open) = (LogReader::open(client, request, now).await?, PartialLine::default());
+        while let Some(item) = reader.next().await? {
+            match item {
+                pb::logs_response::Item::Line(line) => style.write(&line, &mut open)?,
+                pb::logs_response::Item::Notice(notice) => print::status(&format!("! {}: {}", notice.node, notice.text)),
             }
         }
-        Ok(None)
+        Ok(())
     }
 }

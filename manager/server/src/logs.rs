@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use cluster_api::merge::Timestamped;
 use cluster_api::pb;
-use cluster_types::{NodeId, TaskId};
+use cluster_types::{LogFilter, NodeId, TaskId};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
@@ -30,6 +30,8 @@ const NODE_BUFFER_LINES: usize = 64;
 const MAX_READERS: usize = 1_000;
 /// How long a node may take to start responding to a request.
 const FIRST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a node may search for its next line before the lines of other nodes are sent first.
+const SEARCH_MERGE_DELAY: Duration = Duration::from_secs(60);
 /// The interval for checking whether a node has connected or reconnected.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How long new lines are delayed in case an idle node sends earlier ones.
@@ -52,6 +54,11 @@ pub(crate) struct Subscription {
     /// The services whose HTTP access logs are read from all routers. If this is not empty, the
     /// tasks' output is not read.
     routed: Vec<String>,
+    /// The services whose archives are searched.
+    archives: Vec<String>,
+    /// The names in `archives` that are no service, and of which no node has reported any logs.
+    unknown: Mutex<BTreeSet<String>>,
+    filter: LogFilter,
 }
 
 /// A log line that can be merged by timestamp. [`LineStream`] carries the lines of one response in
@@ -109,6 +116,15 @@ impl Subscription {
         self.nodes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn unknown(&self) -> MutexGuard<'_, BTreeSet<String>> {
+        self.unknown.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns whether a task name such as `web.3` belongs to a service whose archives are searched.
+    fn searches(&self, task_name: &str) -> bool {
+        task_name.split_once('.').is_some_and(|(service, _)| self.archives.iter().any(|name| name == service))
+    }
+
     /// Records a request to a node for the logs of `tasks`. Returns a new request id, the tasks
     /// that were not requested before, and the stream of lines. Every request needs its own id,
     /// because an agent responds to each id only once. Returns `None` if there is nothing new to
@@ -122,7 +138,8 @@ impl Subscription {
         let mut nodes = self.nodes();
         let asked = nodes.entry(node).or_insert_with(|| NodeRequests { session, ..NodeRequests::default() });
         let new: Vec<TaskId> = tasks.into_iter().filter(|task| asked.tasks.insert(*task)).collect();
-        if new.is_empty() && (self.routed.is_empty() || !asked.requests.is_empty()) {
+        let needs_tasks = self.routed.is_empty() && self.archives.is_empty();
+        if new.is_empty() && (needs_tasks || !asked.requests.is_empty()) {
             return None;
         }
         let request = format!("{}.{}", self.id, asked.requests.len());

@@ -12,8 +12,9 @@ use std::time::Duration;
 use cluster_api::merge::{LogMerger, Timestamped};
 use cluster_api::pb;
 use cluster_api::pb::dispatcher_client::DispatcherClient;
-use cluster_runtime::{LogLine, LogOptions, LogStream, Runtime, RuntimeError};
-use cluster_types::TaskId;
+use cluster_runtime::log::archive::{FoundLine, LogSearch};
+use cluster_runtime::{LogLine, LogOptions, LogStream, Runtime, RuntimeError, SearchResults};
+use cluster_types::{LogFilter, TaskId};
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use tokio::sync::mpsc;
@@ -100,19 +101,31 @@ async fn publish(channel: Channel, sources: LogSources, wanted: pb::LogsWanted) 
 
 /// Batches lines into messages until the logs end or the receiver is dropped.
 async fn feed(sources: LogSources, wanted: pb::LogsWanted, outgoing: mpsc::Sender<pb::PublishLogsRequest>) {
-    let (lines, notices) = open_all(&sources, &wanted).await;
-    let message = |lines, notices| pb::PublishLogsRequest { subscription: wanted.subscription.clone(), lines, notices };
+    let empty = || pb::PublishLogsRequest { subscription: wanted.subscription.clone(), ..pb::PublishLogsRequest::default() };
+    let (lines, first) = match search(&*sources.runtime, &wanted).await {
+        Ok(Some(found)) => {
+            (found.lines.map(TaggedLine::from).boxed(), pb::PublishLogsRequest { archives: Vec::from_iter(found.services), ..empty() })
+        }
+        Ok(None) => {
+            let (lines, notices) = open_all(&sources, &wanted).await;
+            (lines.boxed(), pb::PublishLogsRequest { notices, ..empty() })
+        }
+        // Without a first message, the manager tells the reader that this node's logs are missing.
+        Err(error) => return tracing::warn!(%error, "failed to search the logs"),
+    };
     // The first message is sent even if it is empty, to show that this node has responded.
-    if outgoing.send(message(Vec::new(), notices)).await.is_err() {
+    if outgoing.send(first).await.is_err() {
         return;
     }
     let mut chunks = lines.ready_chunks(MAX_LINES_PER_MESSAGE);
     while let Some(chunk) = chunks.next().await {
-        let mut ready = message(Vec::new(), Vec::new());
-        for TaggedLine { task, line } in chunk {
+        let mut ready = empty();
+        for TaggedLine { task, task_name, line } in chunk {
             match line {
-                Ok(line) => ready.lines.push(to_published_line(&task, line)),
-                Err(error) => ready.notices.push(notice(&task, &error)),
+                Ok(LogLine { at_ns, stderr, text, partial }) => {
+                    ready.lines.push(pb::PublishedLine { task, at_ns, stderr, text, partial, task_name })
+                }
+                Err(error) => ready.notices.push(pb::TaskNotice { task_name, ..notice(&task, &error) }),
             }
         }
         if outgoing.send(ready).await.is_err() {
@@ -124,7 +137,21 @@ async fn feed(sources: LogSources, wanted: pb::LogsWanted, outgoing: mpsc::Sende
 /// A log line or read error, with the task that it belongs to.
 struct TaggedLine {
     task: String,
+    /// The task's name if the line is from a search, and otherwise empty.
+    task_name: String,
     line: Result<LogLine, RuntimeError>,
+}
+
+impl TaggedLine {
+    fn new(task: &str, line: Result<LogLine, RuntimeError>) -> Self {
+        Self { task: task.to_owned(), task_name: String::new(), line }
+    }
+}
+
+impl From<FoundLine> for TaggedLine {
+    fn from(FoundLine { origin, line }: FoundLine) -> Self {
+        Self { task: origin.task.to_string(), task_name: format!("{}.{}", origin.service, origin.replica), line }
+    }
 }
 
 impl Timestamped for TaggedLine {
@@ -143,15 +170,13 @@ async fn open_all(sources: &LogSources, wanted: &pb::LogsWanted) -> (LogMerger<B
         match open_one(&*sources.runtime, task, options).await {
             Ok(log) => {
                 let task = task.clone();
-                lines.push(log.map(move |line| TaggedLine { task: task.clone(), line }).boxed());
+                lines.push(log.map(move |line| TaggedLine::new(&task, line)).boxed());
             }
             Err(error) => notices.push(notice(task, &error)),
         }
     }
     for service in wanted.requests.clone() {
-        lines.push(
-            sources.data_path.access_log(service.clone(), options).map(move |line| TaggedLine { task: service.clone(), line }).boxed(),
-        );
+        lines.push(sources.data_path.access_log(service.clone(), options).map(move |line| TaggedLine::new(&service, line)).boxed());
     }
     (lines, notices)
 }
@@ -161,10 +186,20 @@ async fn open_one(runtime: &dyn Runtime, name: &str, options: LogOptions) -> Res
     runtime.logs(task, options).await
 }
 
-fn to_published_line(task: &str, line: LogLine) -> pb::PublishedLine {
-    pb::PublishedLine { task: task.to_owned(), at_ns: line.at_ns, stderr: line.stderr, text: line.text, partial: line.partial }
+/// Searches the archives, if the request asks for them and the runtime has them.
+async fn search(runtime: &dyn Runtime, wanted: &pb::LogsWanted) -> Result<Option<SearchResults>, RuntimeError> {
+    if wanted.archives.is_empty() {
+        return Ok(None);
+    }
+    let filter = LogFilter::new(wanted.since_ms, wanted.until_ms, &wanted.pattern).map_err(RuntimeError::Rejected)?;
+    runtime.search_logs(LogSearch { services: wanted.archives.clone(), filter, tail: wanted.tail }).await
 }
 
 fn notice(task: &str, error: &RuntimeError) -> pb::TaskNotice {
-    pb::TaskNotice { task: task.to_owned(), text: error.to_string(), gone: matches!(error, RuntimeError::Missing(_)) }
+    pb::TaskNotice {
+        task: task.to_owned(),
+        text: error.to_string(),
+        gone: matches!(error, RuntimeError::Missing(_)),
+        task_name: String::new(),
+    }
 }

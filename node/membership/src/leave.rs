@@ -41,12 +41,15 @@ pub(crate) async fn remove_cluster_state(host: &Host) {
     }
 }
 
-/// Removes all containers of the runtime. Failures are logged.
+/// Removes all containers of the runtime, and their archived logs. Failures are logged.
 pub async fn remove_containers(runtime: &dyn Runtime) {
     for task in runtime.list().await.unwrap_or_default() {
         if let Err(error) = runtime.remove(task).await {
             tracing::warn!(%task, %error, "failed to remove a container");
         }
+    }
+    if let Err(error) = runtime.clear_log_archive().await {
+        tracing::warn!(%error, "failed to remove the archived logs");
     }
 }
 

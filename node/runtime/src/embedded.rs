@@ -20,6 +20,7 @@ mod huge_pages;
 mod images;
 mod inherit;
 mod listening;
+mod log_archive;
 mod orphans;
 mod prepare;
 mod probe;
@@ -55,11 +56,12 @@ pub use orphans::kill_orphans;
 pub use volumes::{VolumeDirectories, VolumeWriters, export_directory};
 
 use crate::cgroup::{Layout, scope};
+use crate::log::archive::LogSearch;
 use crate::log::reader;
 use crate::record::{ContainerDir, boot_id, private_dir};
 use crate::{
-    ContainerConfig, ContainerEvent, Exec, Execution, ImageLease, LogOptions, LogStream, ProbeOutcome, Runtime, RuntimeError, Usage,
-    VolumeSize,
+    ContainerConfig, ContainerEvent, Exec, Execution, ImageLease, LogOptions, LogStream, ProbeOutcome, Runtime, RuntimeError,
+    SearchResults, Usage, VolumeSize,
 };
 use cluster_archive::CopyOperation;
 use container::Container;
@@ -118,6 +120,7 @@ impl EmbeddedRuntime {
         };
         let runtime = Self { shared: Arc::new(shared) };
         adopt::adopt(&runtime.shared).await?;
+        tokio::spawn(log_archive::maintain(Arc::downgrade(&runtime.shared)));
         Ok(runtime)
     }
 
@@ -296,5 +299,13 @@ impl Runtime for EmbeddedRuntime {
     async fn logs(&self, task: TaskId, options: LogOptions) -> Result<LogStream, RuntimeError> {
         let container = self.shared.find(task)?;
         reader::read(&container.directory.0, container.directory.exit(), options)
+    }
+
+    async fn search_logs(&self, search: LogSearch) -> Result<Option<SearchResults>, RuntimeError> {
+        log_archive::search(&self.shared, search).await.map(Some)
+    }
+
+    async fn clear_log_archive(&self) -> Result<(), RuntimeError> {
+        log_archive::clear(&self.shared).await
     }
 }

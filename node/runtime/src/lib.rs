@@ -40,6 +40,8 @@ pub use embedded::{
 pub use exec::{Control, Exec, Execution, TerminalSize};
 pub use log::LogLimits;
 pub use record::LayerSubtree;
-pub use runtime::{ContainerConfig, ContainerEvent, ImageLease, LogLine, LogOptions, LogStream, ProbeOutcome, Runtime, RuntimeError};
+pub use runtime::{
+    ContainerConfig, ContainerEvent, ImageLease, LogLine, LogOptions, LogStream, ProbeOutcome, Runtime, RuntimeError, SearchResults,
+};
 pub use standalone::StandaloneOptions;
 pub use usage::{Counters, Usage, VolumeSize};

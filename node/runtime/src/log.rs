@@ -3,8 +3,10 @@
 //! The container monitor (see [`crate::shim`]) writes the log, so no lines are lost if the agent
 //! dies. The agent only reads the files, so a slow reader never blocks a container. `format`
 //! defines the record, `writer` splits streams into lines and rotates files, `reader` implements
-//! `tail`, `since` and `follow`, and `send` forwards lines to remote log drivers.
+//! `tail`, `since` and `follow`, `send` forwards lines to remote log drivers, and `archive` keeps the
+//! files after their container is gone.
 
+pub mod archive;
 mod dir_watch;
 pub(crate) mod files;
 pub(crate) mod format;

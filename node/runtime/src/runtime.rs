@@ -18,6 +18,7 @@ use tokio::net::TcpStream;
 
 use crate::StandaloneOptions;
 use crate::exec::{Exec, Execution};
+use crate::log::archive::{FoundLine, LogSearch};
 use crate::usage::{Usage, VolumeSize};
 use cluster_archive::CopyOperation;
 
@@ -146,6 +147,14 @@ pub enum ProbeOutcome {
 /// A stream of log lines.
 pub type LogStream = BoxStream<'static, Result<LogLine, RuntimeError>>;
 
+/// The results of a search in the logs of services.
+pub struct SearchResults {
+    /// The requested services of which this host has any logs.
+    pub services: BTreeSet<String>,
+    /// The matching lines, in time order.
+    pub lines: BoxStream<'static, FoundLine>,
+}
+
 /// An error from a runtime operation. The messages are shown in `service ps`.
 #[derive(Debug, thiserror::Error)]
 pub enum RuntimeError {
@@ -265,4 +274,15 @@ pub trait Runtime: Send + Sync + 'static {
 
     /// Streams a container's log, which is available until the container is removed.
     async fn logs(&self, task: TaskId, options: LogOptions) -> Result<LogStream, RuntimeError>;
+
+    /// Searches the logs of services, including those of removed containers. Returns `None` if this
+    /// runtime has no archive.
+    async fn search_logs(&self, _: LogSearch) -> Result<Option<SearchResults>, RuntimeError> {
+        Ok(None)
+    }
+
+    /// Deletes the logs of removed containers.
+    async fn clear_log_archive(&self) -> Result<(), RuntimeError> {
+        Ok(())
+    }
 }

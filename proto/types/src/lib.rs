@@ -30,6 +30,7 @@ pub mod image;
 pub mod job;
 pub mod limits;
 pub mod linux;
+pub mod log_filter;
 pub mod logging;
 pub mod manifest;
 pub mod named;
@@ -76,6 +77,7 @@ pub use host_access::{DeviceMount, DeviceRule, HostNamespace, Isolation, Protect
 pub use id::{ClusterId, Id, IdStream, NamedId, NetworkId, NodeId, RequestId, ServiceId, TaskId};
 pub use image::{DEFAULT_REGISTRY, ImageRef, InvalidImageRef, is_digest};
 pub use job::{JobRun, JobStatus, OverlapPolicy, Schedule, SlotRanges};
+pub use log_filter::LogFilter;
 pub use logging::{LogDriver, Logging};
 pub use manifest::{Blob, Manifest, REGISTRY_PORT, RegistryCredentials, Tag, is_blob_holder, rank_blob_holders, replication_factor};
 pub use named::{Named, NamedContent, NamedKind};

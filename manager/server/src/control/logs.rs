@@ -3,9 +3,10 @@
 
 use std::sync::Arc;
 
-use cluster_api::{ApiError, pb};
+use cluster_api::{ApiError, ApiErrorKind, pb};
 use cluster_decide::stack::belongs_to;
 use cluster_state::View;
+use cluster_types::limits::MAX_NAME_LENGTH;
 use cluster_types::{Service, Task, TaskId};
 use tonic::Status;
 
@@ -17,14 +18,35 @@ use crate::logs::{LogBroker, LogQuery, LogStream, TaskSelector, has_container};
 pub(super) async fn open(core: &Arc<Core>, broker: &Arc<LogBroker>, request: &pb::LogsRequest) -> Result<LogStream, Status> {
     let term = core.term().ok_or_else(|| core.not_leader_error())?;
     let view = core.read_current().await?;
-    let (mut of, mut tasks) = (Vec::new(), Vec::new());
+    let pb::LogsRequest { follow, tail, since_ms, until_ms, .. } = *request;
+    broker.read(core, term, LogQuery { follow, tail, since_ms, until_ms, pattern: request.pattern.clone(), ..sources(&view, request)? })
+}
+
+/// Returns a query for the tasks, access logs or archives that a request refers to.
+fn sources(view: &View, request: &pb::LogsRequest) -> Result<LogQuery, ApiError> {
+    let (mut query, mut first_unknown) = (LogQuery::default(), None);
+    let mut reads_archives = request.archives && !request.follow && !request.requests;
     for text in std::iter::once(&request.reference).chain(&request.more) {
-        let found = resolve_target(&view, text)?;
-        of.extend(found.0);
-        tasks.extend(found.1);
+        match resolve_target(view, text) {
+            Ok((of, tasks)) => {
+                reads_archives &= !of.is_empty() && of.iter().all(|of| of.place.is_none());
+                query.archives.extend(of.iter().filter_map(|of| view.service(of.service)).map(|service| service.spec.name.clone()));
+                query.of.extend(of);
+                query.tasks.extend(tasks);
+            }
+            Err(error) if error.kind == ApiErrorKind::NotFound && text.len() <= MAX_NAME_LENGTH && !text.contains('.') => {
+                query.archives.push(text.clone());
+                first_unknown.get_or_insert(error);
+            }
+            Err(error) => return Err(error),
+        }
     }
-    let routed = if request.requests { routed_services(&view, &of, &request.reference)? } else { Vec::new() };
-    broker.read(core, term, LogQuery { tasks, of, routed, follow: request.follow, tail: request.tail, since_ms: request.since_ms })
+    if reads_archives {
+        return Ok(LogQuery { on_all_nodes: true, ..query });
+    }
+    first_unknown.map_or(Ok(()), Err)?;
+    let routed = if request.requests { routed_services(view, &query.of, &request.reference)? } else { Vec::new() };
+    Ok(LogQuery { routed, archives: Vec::new(), ..query })
 }
 
 /// Returns the names of the selected services that have routes.

@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
 use cluster_api::merge::LogMerger;
-use cluster_api::pb;
 use cluster_api::pb::logs_response::Item as Answered;
 use cluster_api::pb::manager_message::Item;
+use cluster_api::{ApiError, FieldError, pb};
 use cluster_raft::StateUpdate;
 use cluster_state::View;
-use cluster_types::{NodeId, Object, ServiceId, Task, TaskId, TaskState};
+use cluster_types::{LogFilter, NodeId, Object, ServiceId, Task, TaskId, TaskState};
 use futures::stream::BoxStream;
 use futures::{FutureExt as _, StreamExt as _};
 use tokio::sync::mpsc;
@@ -18,10 +18,14 @@ use tokio::time::{MissedTickBehavior, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
-use super::{FIRST_RESPONSE_TIMEOUT, LineStream, LogBroker, MERGE_DELAY, NodeRequests, POLL_INTERVAL, READER_BUFFER_LINES, Subscription};
+use super::{
+    FIRST_RESPONSE_TIMEOUT, LineStream, LogBroker, MERGE_DELAY, NodeRequests, POLL_INTERVAL, READER_BUFFER_LINES, SEARCH_MERGE_DELAY,
+    Subscription,
+};
 use crate::core::{Core, LeaderTerm};
 
 /// The logs that a client requests.
+#[derive(Default)]
 pub(crate) struct LogQuery {
     /// The selected tasks that already exist.
     pub(crate) tasks: Vec<TaskId>,
@@ -33,6 +37,13 @@ pub(crate) struct LogQuery {
     pub(crate) follow: bool,
     pub(crate) tail: Option<u64>,
     pub(crate) since_ms: Option<u64>,
+    pub(crate) until_ms: Option<u64>,
+    /// The regular expression that lines must match, or empty.
+    pub(crate) pattern: String,
+    /// The services whose archives are searched.
+    pub(crate) archives: Vec<String>,
+    /// Whether the nodes that have none of `tasks` search their archives too.
+    pub(crate) on_all_nodes: bool,
 }
 
 /// Selects the current and future tasks of a service, or of one of its slots.
@@ -60,7 +71,11 @@ impl LogBroker {
         let (lines, received) = mpsc::channel(READER_BUFFER_LINES);
         let id = cluster_types::RequestId::from_bits(rand::random()).to_string();
         let of_service = !wanted.of.is_empty();
-        let subscription = Arc::new(Subscription { id, lines, nodes: Mutex::default(), of_service, routed: wanted.routed.clone() });
+        let filter =
+            LogFilter::new(None, wanted.until_ms, &wanted.pattern).map_err(|why| ApiError::from(FieldError::new("pattern", why)))?;
+        let (view, routed, archives) = (core.raft.view(), wanted.routed.clone(), wanted.archives.clone());
+        let unknown = Mutex::new(archives.iter().filter(|name| view.service_by_name(name).is_none()).cloned().collect());
+        let subscription = Arc::new(Subscription { id, lines, nodes: Mutex::default(), of_service, routed, archives, unknown, filter });
         self.add(&subscription)?;
         tokio::spawn(LogReader { core: Arc::clone(core), broker: Arc::clone(self), term, subscription, wanted }.run());
         Ok(ReceiverStream::new(received).boxed())
@@ -80,7 +95,7 @@ impl LogReader {
         tokio::select! {
             () = self.subscription.lines.closed() => {},
             () = self.term.ended.cancelled() => drop(self.subscription.lines.send(Err(self.core.not_leader_error())).await),
-            () = self.collect() => {},
+            () = self.collect() => self.report_unknown_service().await,
         }
         self.broker.remove(&self.subscription.id);
         // Cancel the requests that have no response yet. Responses in progress end on their own,
@@ -102,10 +117,11 @@ impl LogReader {
         // A task that was named explicitly gets a notice if it has no logs. For a service, such
         // tasks are skipped.
         let tasks: Vec<Arc<Task>> = tasks.filter(|task| self.wanted.of.is_empty() || has_container(task)).collect();
-        let mut lines = LogMerger::new(if self.wanted.follow { MERGE_DELAY } else { FIRST_RESPONSE_TIMEOUT });
+        let patience = if self.wanted.archives.is_empty() { FIRST_RESPONSE_TIMEOUT } else { SEARCH_MERGE_DELAY };
+        let mut lines = LogMerger::new(if self.wanted.follow { MERGE_DELAY } else { patience });
         let goes_on = self.follows_new_tasks();
         if !goes_on {
-            self.await_sessions(&tasks).await;
+            self.await_sessions(&view, &tasks).await;
         }
         self.request_logs(&view, &tasks, &mut lines).await;
         let is_there = || self.wanted.of.iter().any(|of| self.core.raft.view().service(of.service).is_some());
@@ -150,20 +166,28 @@ impl LogReader {
 
     /// Waits briefly for the tasks' nodes to connect, for example after a daemon restart. Nodes
     /// that are down are not waited for.
-    async fn await_sessions(&self, tasks: &[Arc<Task>]) {
-        let nodes: BTreeSet<NodeId> = tasks.iter().filter_map(|task| task.node).collect();
+    async fn await_sessions(&self, view: &View, tasks: &[Arc<Task>]) {
+        let nodes: BTreeSet<NodeId> = tasks.iter().filter_map(|task| task.node).chain(self.further_nodes(view)).collect();
         // A node that is still not connected is reported when its logs are requested.
         let _ = timeout(FIRST_RESPONSE_TIMEOUT, self.core.wait_for_reconnects(&Vec::from_iter(nodes))).await;
     }
 
+    /// Returns the nodes that get the request even if they have none of the tasks.
+    fn further_nodes(&self, view: &View) -> impl Iterator<Item = NodeId> {
+        let is_for_routers = !self.wanted.routed.is_empty();
+        view.nodes().filter(move |node| self.wanted.on_all_nodes || (is_for_routers && node.spec.serves_routes())).map(|node| node.id)
+    }
+
+    /// Fails the stream if a name is neither a service nor in any archive.
+    async fn report_unknown_service(&self) {
+        let Some(name) = self.subscription.unknown().pop_first() else { return };
+        drop(self.subscription.lines.send(Err(ApiError::not_found("service", &name).into())).await);
+    }
+
     /// Requests the logs of tasks from their nodes. Removed nodes are skipped.
     async fn request_logs(&self, view: &View, tasks: &[Arc<Task>], lines: &mut LogMerger<LineStream>) {
-        let mut nodes: BTreeMap<NodeId, Vec<TaskId>> = BTreeMap::new();
-        let is_of_tasks = self.wanted.routed.is_empty();
-        if !is_of_tasks {
-            nodes.extend(view.nodes().filter(|node| node.spec.serves_routes()).map(|node| (node.id, Vec::new())));
-        }
-        for task in tasks.iter().filter(|_| is_of_tasks) {
+        let mut nodes: BTreeMap<NodeId, Vec<TaskId>> = self.further_nodes(view).map(|node| (node, Vec::new())).collect();
+        for task in tasks.iter().filter(|_| self.wanted.routed.is_empty()) {
             if let Some(node) = task.node.filter(|node| view.node(*node).is_some()) {
                 nodes.entry(node).or_default().push(task.id);
             }
@@ -199,6 +223,9 @@ impl LogReader {
             tail: self.wanted.tail,
             since_ms: self.wanted.since_ms,
             requests: self.wanted.routed.clone(),
+            archives: self.wanted.archives.clone(),
+            until_ms: self.wanted.until_ms,
+            pattern: self.wanted.pattern.clone(),
         };
         self.core.sessions.get(node).is_some_and(|session| session.send(Item::LogsWanted(wanted)))
     }
@@ -245,6 +272,6 @@ pub(crate) fn has_container(task: &Task) -> bool {
 }
 
 /// Returns a node's hostname, or its short id if the node was removed.
-fn node_name(view: &View, node: NodeId) -> String {
+pub(super) fn node_name(view: &View, node: NodeId) -> String {
     view.node(node).map_or_else(|| node.short(), |node| node.description.hostname.clone())
 }

@@ -19,7 +19,7 @@ async fn publish_at(agent: &Agent, channel: Channel, times: &[u64]) -> Result<()
     let wanted = agent.told.lock().unwrap().logs_wanted.last().cloned().unwrap();
     let line = |task: &String, at_ns: u64| pb::PublishedLine { task: task.clone(), at_ns, text: b"hello".to_vec(), ..Default::default() };
     let lines = times.iter().flat_map(|at| wanted.tasks.iter().map(|task| line(task, *at))).collect();
-    let message = pb::PublishLogsRequest { subscription: wanted.subscription, lines, notices: Vec::new() };
+    let message = pb::PublishLogsRequest { subscription: wanted.subscription, lines, ..Default::default() };
     DispatcherClient::new(channel).publish_logs(tokio_stream::once(message)).await.map(drop)
 }
 

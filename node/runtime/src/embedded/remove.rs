@@ -8,7 +8,7 @@ use cluster_types::{ContainerPhase, TaskId};
 use tokio::time::timeout;
 
 use super::container::Container;
-use super::{Shared, failed, start, stop, watch};
+use super::{Shared, failed, log_archive, start, stop, watch};
 use crate::RuntimeError;
 use crate::cgroup::Layout;
 
@@ -20,6 +20,7 @@ pub(super) async fn remove(shared: &Arc<Shared>, task: TaskId) -> Result<(), Run
     let Ok(container) = shared.find(task) else { return discard(shared, task).await };
     kill_and_wait(shared, &container).await?;
     remove_group(&shared.layout, &container.record.cgroup).await.map_err(failed("remove the cgroup"))?;
+    log_archive::keep(shared, &container).await;
     discard(shared, task).await?;
     let waiting = Arc::clone(shared);
     tokio::task::spawn_blocking(move || unregister(&waiting, task)).await.map_err(failed("unregister the container"))?;

@@ -15,13 +15,32 @@ pub(crate) fn encode(out: &mut Vec<u8>, line: &LogLine) {
     out.push(b'\n');
 }
 
-/// Parses a record without its trailing newline. Returns `None` if it is malformed.
+/// A parsed record that borrows its text.
+pub(crate) struct Record<'a> {
+    pub(crate) at_ns: u64,
+    pub(crate) text: &'a [u8],
+    stderr: bool,
+    partial: bool,
+}
+
+impl<'a> Record<'a> {
+    /// Parses a record without its trailing newline. Returns `None` if it is malformed.
+    pub(crate) fn parse(record: &'a [u8]) -> Option<Self> {
+        let mut fields = record.splitn(4, |byte| *byte == b' ');
+        let at_ns = std::str::from_utf8(fields.next()?).ok()?.parse().ok()?;
+        let stderr = flag(fields.next()?, b"o", b"e")?;
+        let partial = flag(fields.next()?, b"F", b"P")?;
+        Some(Self { at_ns, stderr, partial, text: fields.next()? })
+    }
+
+    pub(crate) fn to_line(&self) -> LogLine {
+        LogLine { at_ns: self.at_ns, stderr: self.stderr, partial: self.partial, text: self.text.to_vec() }
+    }
+}
+
+/// Like [`Record::parse`], but copies the text.
 pub(crate) fn decode(record: &[u8]) -> Option<LogLine> {
-    let mut fields = record.splitn(4, |byte| *byte == b' ');
-    let at_ns = std::str::from_utf8(fields.next()?).ok()?.parse().ok()?;
-    let stderr = flag(fields.next()?, b"o", b"e")?;
-    let partial = flag(fields.next()?, b"F", b"P")?;
-    Some(LogLine { at_ns, stderr, partial, text: fields.next()?.to_vec() })
+    Record::parse(record).map(|record| record.to_line())
 }
 
 fn flag(field: &[u8], no: &[u8], yes: &[u8]) -> Option<bool> {

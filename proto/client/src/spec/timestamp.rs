@@ -5,8 +5,6 @@ use std::time::Duration;
 
 use cluster_types::Timestamp;
 
-use super::value;
-
 /// An absolute or relative time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TimeArg {
@@ -30,12 +28,12 @@ impl TimeArg {
 impl FromStr for TimeArg {
     type Err = String;
 
-    /// Parses `10m`, `now`, `2026-11-23T17:00:00Z`, or a Unix timestamp in seconds.
+    /// Parses `10m`, `3d`, `now`, `2026-11-23T17:00:00Z`, or a Unix timestamp in seconds.
     fn from_str(text: &str) -> Result<Self, String> {
         if text == "now" {
             return Ok(Self::Ago(Duration::ZERO));
         }
-        if let Ok(before) = value::duration(text) {
+        if let Ok(before) = cluster_types::duration::parse_with_days(text) {
             return Ok(Self::Ago(before));
         }
         let seconds = text.parse().ok().and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());

@@ -37,6 +37,7 @@ mod jobs;
 mod joining;
 mod liveness;
 mod load;
+mod log_archive;
 mod losses;
 mod manual;
 mod nat;
