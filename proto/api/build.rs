@@ -10,7 +10,8 @@ use std::path::PathBuf;
 
 use prost_reflect::{DescriptorPool, MethodDescriptor, Value};
 
-const FILES: [&str; 10] = ["options", "backup", "backup_process", "types", "relay", "control", "images", "local", "node", "raft"];
+const FILES: [&str; 11] =
+    ["options", "backup", "backup_process", "types", "relay", "control", "images", "local", "node", "raft", "history"];
 
 /// The messages that contain a key or a secret. `src/redact.rs` implements `Debug` for them.
 const REDACTED_MESSAGES: [&str; 16] = [

@@ -20,7 +20,7 @@ use crate::render::template::{OutputFormat, parse_format};
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Like `docker events`, this streams new events until it is interrupted or --until is reached. \
-The managers keep recent events, which --since replays. With --format json, each event has an \
+The managers keep events for 90 days, which --since replays. With --format json, each event has an \
 index that is the same on all managers; --since INDEX resumes after that event.
 
 Examples:
@@ -116,7 +116,9 @@ fn format_events(format: &OutputFormat, events: &[pb::Event]) -> String {
 /// Formats an event as a line such as
 /// `2026-11-23T17:00:00.123Z task web.3 failed on m2: exit code 1`.
 fn format_event(event: &pb::Event) -> String {
-    let words = [&event.r#type, &event.name, &event.words];
+    let author = event.facts.get("by").map(|author| format!("by {author}")).filter(|author| !event.words.contains(author));
+    let author = author.map(|author| format!("({author})")).unwrap_or_default();
+    let words = [&event.r#type, &event.name, &event.words, &author];
     let words: Vec<&str> = words.into_iter().map(String::as_str).filter(|word| !word.is_empty()).collect();
     let at = i64::try_from(event.at_ms).ok().and_then(|at| jiff::Timestamp::from_millisecond(at).ok()).unwrap_or_default();
     format!("{at:.3} {}\n", sanitize(&words.join(" ")))

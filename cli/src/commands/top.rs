@@ -1,11 +1,14 @@
 //! `cluster top`: shows the current resource usage of nodes, services or tasks with their limits
 //! and reservations, or the traffic of routes. The busiest come first.
 
+mod history;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use cluster_api::pb;
+use cluster_client::spec::timestamp::TimeArg;
 use cluster_client::{Client, Failure, Load, RouteKey, RouteLoad, TaskLoad, UsagePoller, UsageSample};
 
 use crate::live;
@@ -23,7 +26,10 @@ Examples:
   cluster top
 
   # Watch the services that use the most memory
-  cluster top services --sort memory --watch")]
+  cluster top services --sort memory --watch
+
+  # Chart the requests, errors and latency of the last day
+  cluster top routes --since 24h")]
 pub(crate) struct Top {
     /// Type of resource to show
     #[arg(value_enum, default_value_t, value_name = "RESOURCE")]
@@ -31,6 +37,15 @@ pub(crate) struct Top {
     /// Refresh every two seconds
     #[arg(short, long)]
     watch: bool,
+    /// Chart the history since a relative time (24h, 7d) or a timestamp
+    #[arg(long, value_name = "TIME", conflicts_with = "watch")]
+    since: Option<TimeArg>,
+    /// End the history at a relative time or a timestamp [default: now]
+    #[arg(long, value_name = "TIME", requires = "since")]
+    until: Option<TimeArg>,
+    /// Number of intervals in the history
+    #[arg(long, value_name = "N", requires = "since", default_value_t = 16, value_parser = clap::value_parser!(u32).range(1..=1_000))]
+    points: u32,
     /// Sort by this column, highest usage first
     #[arg(long, value_enum, default_value_t, value_name = "COLUMN")]
     sort: Sort,
@@ -63,6 +78,9 @@ const FILTERS: &[&str] = &["id", "name", "node"];
 impl Top {
     /// Prints the table once, or repeatedly with `--watch`.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
+        if let Some(since) = self.since {
+            return self.show_history(&client.allow_stale(), since).await;
+        }
         let filters = self.list.filters(FILTERS)?;
         let request = pb::UsageRequest {
             nodes: self.what == TopResource::Nodes,

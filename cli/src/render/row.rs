@@ -7,6 +7,7 @@ mod context;
 mod disk;
 #[cfg(feature = "node")]
 mod docker_client;
+mod history;
 mod image;
 mod image_history;
 mod login;
@@ -25,6 +26,7 @@ mod volume;
 
 pub(crate) use context::ContextRow;
 pub(crate) use disk::{DiskItemRow, DiskSummaryRow};
+pub(crate) use history::{RouteHistoryRow, UsageHistoryRow};
 pub(crate) use image::ImageRow;
 pub(crate) use image_history::ImageHistoryRow;
 pub(crate) use login::LoginRow;

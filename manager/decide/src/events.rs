@@ -20,7 +20,7 @@ mod versioned_file;
 mod volume;
 
 pub(crate) use self::backup::age;
-use cluster_types::{Event, EventKind, NamedContent, Object, ObjectKey, ObjectKind};
+use cluster_types::{Event, EventKind, NamedContent, Object, ObjectKey};
 
 pub use names::NameCache;
 
@@ -151,18 +151,6 @@ impl UserEvent {
         debug_assert!(TYPES.contains(&noun) && ACTIONS.contains(&action), "no filter accepts the event {noun} {action}");
         words.truncate(words.floor_char_boundary(MAX_MESSAGE_BYTES));
         Some(Self { about: event.object.key(), noun, name, action, words, facts })
-    }
-
-    /// Returns whether the event is about an object or something that belongs to it. A task belongs
-    /// to its service and its node. `text` is a name or an ID prefix.
-    #[must_use]
-    pub fn relates_to(&self, kind: ObjectKind, text: &str) -> bool {
-        let is_it = self.about.kind() == kind && (self.name == text || self.about.id().starts_with(text));
-        let means = |(key, value): &(&str, String)| match key.strip_suffix(".id") {
-            Some(noun) => noun == kind.noun() && value.starts_with(text),
-            None => *key == kind.noun() && value == text,
-        };
-        is_it || self.facts.iter().any(means)
     }
 
     /// Returns the approximate memory size in bytes.

@@ -1,5 +1,6 @@
 //! The settings of a manager, and the node-level services that the daemon provides to it.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,11 +26,20 @@ pub struct ManagerConfig {
     pub prober: Option<Arc<dyn Prober>>,
     /// Resolves image tags to digests. If `None`, service images are not pinned.
     pub tags: Option<Arc<dyn TagResolver>>,
+    /// The directory for the history of usage and events. If `None`, no history is stored.
+    pub history_dir: Option<PathBuf>,
 }
 
 impl Default for ManagerConfig {
     fn default() -> Self {
         let clock = Arc::new(SystemClock::default());
-        Self { certificate_lifetime: DEFAULT_CERTIFICATE_LIFETIME, clock, search: Duration::ZERO, prober: None, tags: None }
+        Self {
+            certificate_lifetime: DEFAULT_CERTIFICATE_LIFETIME,
+            clock,
+            search: Duration::ZERO,
+            prober: None,
+            tags: None,
+            history_dir: None,
+        }
     }
 }

@@ -15,6 +15,7 @@ mod conflicts;
 mod connect_back;
 mod events;
 mod explain;
+mod history;
 mod image_volumes;
 mod images;
 mod logs;
@@ -50,6 +51,7 @@ use tonic::{Request, Response, Status, Streaming};
 use self::backups::BackupLocks;
 use self::caller::Requester;
 use self::volume::migration::{self, ActiveMoves};
+use crate::authors::acting_as;
 use crate::core::{Core, Freshness};
 use crate::event_history::EventHistory;
 use crate::logs::LogBroker;
@@ -99,7 +101,7 @@ macro_rules! audited {
     ($self:ident, $request:ident, $method:literal, $key:ident, $by:ident, $work:expr) => {{
         let ($key, $by) = (IdempotencyKey::of($method, &$request), Requester::of(&$self.core, &$request)?);
         let caller = $by.to_string();
-        let outcome = $work.await;
+        let outcome = crate::authors::acting_as($by.name(), $work).await;
         let error = outcome.as_ref().err().map(tracing::field::display);
         tracing::info!(target: "audit", method = $method, caller, request = %$key.request(), error, "control");
         Ok(Response::new(outcome.map_err(Status::from)?))
@@ -296,7 +298,7 @@ impl Control for ControlService {
         let by = Requester::of(&self.core, &request)?;
         let request = request.into_inner();
         tracing::info!(target: "audit", method = "MoveVolumes", caller = %by, volumes = ?request.references, node = request.node, "control");
-        Ok(Response::new(migration::open(self, request).await?))
+        Ok(Response::new(acting_as(by.name(), migration::open(self, request)).await?))
     }
 
     async fn update_volume(&self, request: Request<pb::UpdateVolumeRequest>) -> Result<Response<pb::UpdateVolumeResponse>, Status> {
@@ -310,7 +312,7 @@ impl Control for ControlService {
         request: Request<pb::SetBackupTargetRequest>,
     ) -> Result<Response<Self::SetBackupTargetStream>, Status> {
         let by = self.audit("SetBackupTarget", &request, &request.get_ref().name)?;
-        Ok(Response::new(backups::target::set(self, &by, request.into_inner()).await?))
+        Ok(Response::new(acting_as(by.name(), backups::target::set(self, &by, request.into_inner())).await?))
     }
 
     async fn remove_backup_target(&self, request: Request<pb::RemoveNamedRequest>) -> Result<Response<pb::RemoveNamedResponse>, Status> {
@@ -335,22 +337,22 @@ impl Control for ControlService {
     type BackUpVolumeStream = backups::ProgressStream;
 
     async fn back_up_volume(&self, request: Request<pb::BackUpVolumeRequest>) -> Result<Response<Self::BackUpVolumeStream>, Status> {
-        self.audit("BackUpVolume", &request, &request.get_ref().volume)?;
-        Ok(Response::new(backups::requests::back_up(self, request.into_inner()).await?))
+        let by = self.audit("BackUpVolume", &request, &request.get_ref().volume)?;
+        Ok(Response::new(acting_as(by.name(), backups::requests::back_up(self, request.into_inner())).await?))
     }
 
     type VerifyBackupStream = backups::ProgressStream;
 
     async fn verify_backup(&self, request: Request<pb::VerifyBackupRequest>) -> Result<Response<Self::VerifyBackupStream>, Status> {
-        self.audit("VerifyBackup", &request, request.get_ref().backup.as_ref().map_or("", |backup| &backup.volume))?;
-        Ok(Response::new(backups::requests::verify(self, request.into_inner()).await?))
+        let by = self.audit("VerifyBackup", &request, request.get_ref().backup.as_ref().map_or("", |backup| &backup.volume))?;
+        Ok(Response::new(acting_as(by.name(), backups::requests::verify(self, request.into_inner())).await?))
     }
 
     type RestoreVolumeStream = backups::ProgressStream;
 
     async fn restore_volume(&self, request: Request<pb::RestoreVolumeRequest>) -> Result<Response<Self::RestoreVolumeStream>, Status> {
-        self.audit("RestoreVolume", &request, request.get_ref().backup.as_ref().map_or("", |backup| &backup.volume))?;
-        Ok(Response::new(backups::requests::restore(self, request.into_inner()).await?))
+        let by = self.audit("RestoreVolume", &request, request.get_ref().backup.as_ref().map_or("", |backup| &backup.volume))?;
+        Ok(Response::new(acting_as(by.name(), backups::requests::restore(self, request.into_inner())).await?))
     }
 
     type ReadBackupFileStream = backups::ProgressStream;

@@ -17,6 +17,7 @@ use std::time::Duration;
 use cluster_api::authz::CallerStatus;
 use cluster_api::{ApiError, Credentials, Identity, tls};
 use cluster_decide::prefetch::PrefetchPlan;
+use cluster_history::History;
 use cluster_raft::Raft;
 use cluster_state::View;
 use cluster_types::{Cluster, NodeId};
@@ -25,6 +26,7 @@ use tonic::transport::Channel;
 pub(crate) use leadership::{LeaderLocation, LeaderTerm};
 pub(crate) use managers::{ManagerPresence, manager_addresses};
 
+use crate::authors::RequestAuthors;
 use crate::clock::Clock;
 use crate::config::ManagerConfig;
 use crate::pending_requests::PendingRequests;
@@ -53,6 +55,9 @@ pub(crate) struct Core {
     ahead: Mutex<PrefetchPlan>,
     pub(crate) reports: ReportQueue,
     pub(crate) questions: PendingRequests,
+    pub(crate) authors: RequestAuthors,
+    /// The stored usage and events, if this manager has a directory for them.
+    pub(crate) history: Option<Arc<History>>,
     /// Serializes the planning and deployment of stacks.
     pub(crate) deploys: tokio::sync::Mutex<()>,
     /// Serializes the creation of ACME accounts, because all certificate jobs need the account at
@@ -98,6 +103,8 @@ impl Core {
             ahead: Mutex::default(),
             reports: ReportQueue::default(),
             questions: PendingRequests::default(),
+            authors: RequestAuthors::default(),
+            history: config.history_dir.map(|directory| Arc::new(History::new(&directory))),
             successor: recovery_check::RecoveryWatch::default(),
             leading: leadership::CurrentTerm::default(),
             vain: no_leader_cache::NoLeaderCache::default(),

@@ -12,7 +12,9 @@ use cluster_raft::{Raft, StateUpdate};
 use futures::FutureExt as _;
 use tokio::sync::{mpsc, oneshot, watch};
 
-pub(crate) use buffer::{EventBuffer, EventCursor, EventPage, RecordedEvent};
+pub(crate) use buffer::{EventBuffer, EventCursor, EventPage};
+
+use crate::authors::RequestAuthors;
 
 /// The capacity of the queue of readers that wait for the history to catch up.
 const MAX_FLUSH_REQUESTS: usize = 64;
@@ -36,19 +38,19 @@ impl EventHistory {
     }
 
     /// Records the events of applied entries until the future is dropped or the manager shuts down.
-    pub(crate) async fn run(&self, raft: &Raft, mut asking: FlushRequests) {
+    pub(crate) async fn run(&self, raft: &Raft, authors: &RequestAuthors, mut asking: FlushRequests) {
         let (view, mut feed) = raft.subscribe_from_start();
         *self.buffer() = EventBuffer::starting_after(&view);
         drop(view);
         loop {
             tokio::select! {
                 message = feed.next() => match message {
-                    Some(message) => self.record(raft, message),
+                    Some(message) => self.record(raft, authors, message),
                     None => return,
                 },
                 Some(asks) = asking.recv() => {
                     while let Some(Some(message)) = feed.next().now_or_never() {
-                        self.record(raft, message);
+                        self.record(raft, authors, message);
                     }
                     // The requester may have gone away.
                     let _ = asks.send(());
@@ -57,9 +59,9 @@ impl EventHistory {
         }
     }
 
-    fn record(&self, raft: &Raft, message: StateUpdate) {
+    fn record(&self, raft: &Raft, authors: &RequestAuthors, message: StateUpdate) {
         match message {
-            StateUpdate::Applied(applied) => self.buffer().add(&applied),
+            StateUpdate::Applied(applied) => self.buffer().add(&applied, authors.take(applied.request)),
             StateUpdate::Resync => *self.buffer() = EventBuffer::starting_after(&raft.view()),
         }
         self.grown.send_replace(());

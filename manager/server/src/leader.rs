@@ -5,6 +5,7 @@
 mod canary_analysis;
 mod decide;
 mod overload;
+mod sampling;
 mod stall;
 
 use std::sync::Arc;
@@ -144,7 +145,7 @@ async fn lead(control: &ControlService, number: u64, search: Duration) -> TermEn
 fn spawn_leader_tasks(control: &ControlService, term: &LeaderTerm, search: Duration) -> JoinSet<()> {
     let (core, tidier, archiver) = (&control.core, control.clone(), control.clone());
     let mut parts = JoinSet::new();
-    let [decider, router, reporter, members, looker, orderer, judge] = std::array::from_fn(|_| Arc::clone(core));
+    let [decider, router, reporter, members, looker, orderer, judge, sampler] = std::array::from_fn(|_| Arc::clone(core));
     let listening = Arc::new(StallDetector::new(term.since));
     let (ticker, ticking) = (Arc::clone(core), Arc::clone(&listening));
     let overload = Arc::new(OverloadDetector::default());
@@ -160,6 +161,7 @@ fn spawn_leader_tasks(control: &ControlService, term: &LeaderTerm, search: Durat
     parts.spawn(async move { archiver.run_backups().await });
     parts.spawn(async move { acme::run(&orderer).await });
     parts.spawn(async move { canary_analysis::run(&judge).await });
+    parts.spawn(async move { sampling::run(&sampler).await });
     parts
 }
 

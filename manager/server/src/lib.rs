@@ -10,19 +10,20 @@
 //! 4. [`ca`]: node certificates and join tokens. `acme`: route certificates. `membership`: adding
 //!    and removing managers. `identities`: looks up callers for authorization. `logs`, `relay` and
 //!    `usage`: connect clients to the nodes that serve them. `forward`: forwards requests to the
-//!    leader.
+//!    leader. `history`: stores events, and copies the history between managers.
 //! 5. `core`: shared by all layers above. It reads the state, proposes changes and tracks the
 //!    leader.
 //! 6. `reports` and `view_rounds`: node reports on their way into the log, and the views sent back
 //!    to nodes. `event_history`: recent events.
 //! 7. `sessions`: the connected agents. `pending_requests`: the requests sent to them. `config`:
 //!    the manager's settings.
-//! 8. `clock`, `dial`, `node_description` and `request`; `prober` and `tag_resolver`, which the
-//!    daemon implements; `metrics`.
+//! 8. `authors`, `clock`, `dial`, `node_description` and `request`; `prober` and `tag_resolver`,
+//!    which the daemon implements; `metrics`.
 //!
-//! This crate makes no decisions and has no durable data of its own: the state is in Raft.
+//! This crate makes no decisions. The state is in Raft, and the history is in `cluster-history`.
 
 mod acme;
+mod authors;
 pub mod ca;
 pub mod clock;
 mod config;
@@ -32,6 +33,7 @@ mod dial;
 mod dispatcher;
 mod event_history;
 mod forward;
+mod history;
 mod identities;
 mod leader;
 mod logs;

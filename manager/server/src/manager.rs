@@ -10,6 +10,7 @@ use cluster_api::authz::SharedIdentityLookup;
 use cluster_api::pb::ca_server::CaServer;
 use cluster_api::pb::control_server::ControlServer;
 use cluster_api::pb::dispatcher_server::DispatcherServer;
+use cluster_api::pb::history_server::HistoryServer;
 use cluster_api::pb::images_server::ImagesServer;
 use cluster_raft::Raft;
 use cluster_types::limits::MAX_MESSAGE_BYTES;
@@ -26,8 +27,8 @@ use crate::core::Core;
 use crate::dispatcher::DispatcherService;
 use crate::event_history::EventHistory;
 use crate::forward::Forward;
-use crate::leader;
 use crate::membership::MembershipService;
+use crate::{history, leader};
 
 /// A running manager. Dropping it stops its leader tasks. Raft keeps running until its owner shuts
 /// it down.
@@ -53,8 +54,10 @@ impl Manager {
         // clients connect to the former and nodes to the latter.
         let (logs, relay) = (Arc::default(), Arc::default());
         let (chronicle, asking) = EventHistory::new();
-        let (raft, written) = (core.raft.clone(), Arc::clone(&chronicle));
-        let writing = tokio::spawn(async move { written.run(&raft, asking).await });
+        let (writer, recent) = (Arc::clone(&core), Arc::clone(&chronicle));
+        let writing = tokio::spawn(async move {
+            tokio::join!(recent.run(&writer.raft, &writer.authors, asking), history::maintain(&writer, &recent));
+        });
         let control = ControlService {
             core: Arc::clone(&core),
             logs: Arc::clone(&logs),
@@ -71,7 +74,7 @@ impl Manager {
         Self { core, control, dispatcher, probes, stop, leading, watching, writing }
     }
 
-    /// Returns the services for the mutual TLS port: Control, Images, Ca, Dispatcher and Raft. They
+    /// Returns the services for the mutual TLS port: those for users, Ca, Dispatcher and Raft. They
     /// must be wrapped in a [`cluster_api::authz::AuthzLayer`] with [`Manager::identity_lookup`].
     #[must_use]
     pub fn serve(&self) -> Routes {
@@ -85,13 +88,16 @@ impl Manager {
             .add_service(Forward::new(&self.core, raft))
     }
 
-    /// Returns the services for the Unix socket: Control and Images. They must also be wrapped in
+    /// Returns the services for users, which the Unix socket has. They must also be wrapped in
     /// the authorization layer.
     #[must_use]
     pub fn control(&self) -> Routes {
         let control = ControlServer::new(self.control.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES);
         let images = ImagesServer::new(self.control.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES);
-        Routes::new(Forward::new(&self.core, control)).add_service(Forward::new(&self.core, images))
+        let history = HistoryServer::new(self.control.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES);
+        Routes::new(Forward::new(&self.core, control))
+            .add_service(Forward::new(&self.core, images))
+            .add_service(Forward::new(&self.core, history))
     }
 
     /// Returns the lookup that the authorization layer uses to check callers against the cluster

@@ -1,4 +1,4 @@
-//! Queries the resource usage of nodes and tasks, on demand only. All affected nodes are queried at
+//! Queries the resource usage of nodes and tasks. All affected nodes are queried at
 //! once over their sessions, and each response is streamed to the client as it arrives. A node that
 //! is not connected or does not respond in time is reported as such.
 
@@ -101,6 +101,7 @@ fn enriched_response(view: &View, id: NodeId, load: NodeUsage, usage: pb::NodeUs
         host: usage.host,
         disk_used: usage.disk_used,
         disk_size: usage.disk_size,
+        headroom: usage.headroom,
         capacity: view.node(id).map(|node| (&node.description.capacity).into()),
         reserved: Some((&load.reserved).into()),
         tasks_held: load.tasks,

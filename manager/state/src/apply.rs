@@ -27,17 +27,17 @@ impl State {
     pub fn apply(&mut self, index: u64, entry: &Entry) -> Applied {
         let stamp = Stamp { index: Version(index), at: entry.at };
         if stamp.index <= self.index {
-            return Applied { index: stamp.index, at: stamp.at, outcomes: Vec::new(), events: Vec::new() };
+            return Applied { index: stamp.index, request: entry.request, at: stamp.at, outcomes: Vec::new(), events: Vec::new() };
         }
         (self.index, self.time) = (stamp.index, stamp.at);
         if let Some(outcomes) = self.requests.get(entry.request) {
-            return Applied { index: stamp.index, at: stamp.at, outcomes: outcomes.clone(), events: Vec::new() };
+            return Applied { index: stamp.index, request: entry.request, at: stamp.at, outcomes: outcomes.clone(), events: Vec::new() };
         }
         let (outcomes, events) = match entry.mode {
             EntryMode::Atomic => self.apply_atomic(stamp, entry),
             EntryMode::Each => self.apply_each(stamp, &entry.changes),
         };
-        Applied { index: stamp.index, at: stamp.at, outcomes, events }
+        Applied { index: stamp.index, request: entry.request, at: stamp.at, outcomes, events }
     }
 
     fn apply_each(&mut self, stamp: Stamp, changes: &[Change]) -> (Outcomes, Vec<Event>) {

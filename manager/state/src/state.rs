@@ -37,6 +37,8 @@ pub struct State {
 pub struct Applied {
     /// The entry's log index.
     pub index: Version,
+    /// The entry's idempotency key.
+    pub request: cluster_types::RequestId,
     /// The time at which the entry was proposed.
     pub at: Timestamp,
     /// The result of each change, in order.

@@ -1,5 +1,5 @@
-//! Samples the resource usage of this node and its containers when a manager requests it for a
-//! client. The number of concurrent samples is limited, so a busy node drops requests instead of
+//! Samples the resource usage of this node and its containers when a manager requests it.
+//! The number of concurrent samples is limited, so a busy node drops requests instead of
 //! responding late.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -67,7 +67,17 @@ fn usage_response(question: String, usage: &Usage) -> pb::NodeUsage {
         ..pb::TaskUsage::default()
     });
     let (disk_used, disk_size) = usage.disk;
-    pb::NodeUsage { question, host: Some(counters(&usage.host)), disk_used, disk_size, tasks: tasks.collect(), ..pb::NodeUsage::default() }
+    let headroom =
+        usage.headroom.map(|disk| pb::DiskHeadroom { available: disk.available, inodes_used: disk.inodes_used, inodes: disk.inodes });
+    pb::NodeUsage {
+        question,
+        host: Some(counters(&usage.host)),
+        disk_used,
+        disk_size,
+        headroom,
+        tasks: tasks.collect(),
+        ..pb::NodeUsage::default()
+    }
 }
 
 async fn volumes(runtime: &dyn Runtime, names: &[String]) -> Vec<pb::VolumeUsage> {

@@ -20,7 +20,7 @@ pub(crate) fn of(tasks: &[TaskId]) -> Usage {
         host.memory += counters.memory;
         host.processes += counters.processes;
     }
-    Usage { host, disk: (host.memory, DISK_BYTES), containers }
+    Usage { host, disk: (host.memory, DISK_BYTES), headroom: None, containers }
 }
 
 /// Returns the counters of a container, which uses up to a tenth of a CPU.

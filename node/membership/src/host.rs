@@ -67,6 +67,11 @@ impl Host {
         let replaced = raft_directory::previous_dir(&self.config.data_dir);
         EncryptedStorage { keyring: self.keyring.clone(), identities: self.identities.clone(), replaced }
     }
+
+    /// Returns the directory in which a manager keeps the history of usage and events.
+    pub(crate) fn history_dir(&self) -> std::path::PathBuf {
+        self.config.data_dir.join("history")
+    }
 }
 
 /// Returns the error for control API requests while this node is not a manager.

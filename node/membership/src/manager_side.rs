@@ -99,7 +99,9 @@ impl ManagerSide {
         // Agents need time to find a restarted manager. The first manager of a new cluster has no
         // other agents to wait for.
         let search = if raft.view().node_count() > 1 { cluster_manager::MAX_LEADER_SEARCH_TIME } else { Duration::ZERO };
-        let settings = ManagerConfig { certificate_lifetime, search, prober, tags: host.engine.tags.clone(), ..ManagerConfig::default() };
+        let history_dir = Some(host.history_dir());
+        let settings =
+            ManagerConfig { certificate_lifetime, search, prober, history_dir, tags: host.engine.tags.clone(), ..ManagerConfig::default() };
         let sealing = tokio::spawn(host.encrypted_storage().run(raft.clone()));
         let manager = Manager::start(settings, raft, credentials.clone());
         port.gate.open(with_authorization(manager.serve(), &manager));

@@ -47,8 +47,21 @@ pub struct Usage {
     pub host: Counters,
     /// The used and total bytes of the file system that holds images and containers.
     pub disk: (u64, u64),
+    /// What is left of that file system.
+    pub headroom: Option<DiskHeadroom>,
     /// The counters of each running container.
     pub containers: Vec<(TaskId, Counters)>,
+}
+
+/// The free space and the inodes of a file system.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct DiskHeadroom {
+    /// The free bytes, without those that are reserved for root.
+    pub available: u64,
+    /// The number of inodes in use.
+    pub inodes_used: u64,
+    /// The total number of inodes, or 0 if it is not fixed.
+    pub inodes: u64,
 }
 
 /// The size of a volume.
@@ -75,7 +88,12 @@ pub(crate) fn read(layout: &Layout, data_dir: &Path, places: &[UsageSource]) -> 
     let mut texts = ReadBuffer::default();
     let links = host::parse_net_dev(texts.read("/proc/self/net/dev"));
     let containers = places.iter().map(|place| (place.task, container(layout, place, &links, &mut texts))).collect();
-    Usage { host: host::read(layout, &links, &mut texts), disk: host::disk_space(data_dir), containers }
+    Usage {
+        host: host::read(layout, &links, &mut texts),
+        disk: host::disk_space(data_dir),
+        headroom: host::disk_headroom(data_dir),
+        containers,
+    }
 }
 
 fn container(layout: &Layout, place: &UsageSource, links: &InterfaceCounters, texts: &mut ReadBuffer) -> Counters {

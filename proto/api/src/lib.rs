@@ -17,6 +17,7 @@ pub mod chunking;
 pub mod convert;
 pub mod envelope;
 pub mod flow_control;
+mod history_point;
 pub mod identity;
 pub mod incoming;
 pub mod merge;

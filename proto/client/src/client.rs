@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use cluster_api::pb::control_client::ControlClient;
 use cluster_api::pb::errand::What;
+use cluster_api::pb::history_client::HistoryClient;
 use cluster_api::pb::images_client::ImagesClient;
 use cluster_api::pb::local_client::LocalClient;
 use cluster_api::pb::lock_client::LockClient;
@@ -124,6 +125,11 @@ impl Client {
     /// Returns a client for the cluster's image API.
     pub fn images(&self) -> ImagesClient<Connection> {
         ImagesClient::new(self.connection.clone())
+    }
+
+    /// Returns a client for the cluster's history API.
+    pub(crate) fn history(&self) -> HistoryClient<Connection> {
+        HistoryClient::new(self.connection.clone())
     }
 
     /// Returns a client for the daemon at the other end of the connection.

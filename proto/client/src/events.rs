@@ -37,7 +37,8 @@ impl Events {
         loop {
             match self.stream.message().await {
                 Ok(Some(response)) => {
-                    self.rest.since = response.place.map(Since::After);
+                    // The position stays at zero until the first event that is read from the disk.
+                    self.rest.since = response.place.filter(|place| place.index > 0).map(Since::After).or(self.rest.since);
                     return Ok(Some(response.missed_until_ms.map(missed_events_marker).into_iter().chain(response.events).collect()));
                 }
                 Ok(None) => return Ok(None),

@@ -17,6 +17,7 @@ pub mod diagnose;
 mod elapsed;
 mod events;
 mod failure;
+pub mod history;
 mod inspect;
 mod log_cursor;
 mod logs;

@@ -23,8 +23,18 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("cluster-backup", &["cluster-types", "cluster-api", "cluster-archive", "cluster-backup-store", "cluster-runtime"]),
     (
         "cluster-manager",
-        &["cluster-types", "cluster-api", "cluster-backup-store", "cluster-state", "cluster-decide", "cluster-raft", "cluster-trust"],
+        &[
+            "cluster-types",
+            "cluster-api",
+            "cluster-backup-store",
+            "cluster-state",
+            "cluster-decide",
+            "cluster-history",
+            "cluster-raft",
+            "cluster-trust",
+        ],
     ),
+    ("cluster-history", &["cluster-api", "cluster-types"]),
     ("cluster-image", &["cluster-types", "cluster-oci", "cluster-trust"]),
     // The registry reaches the cluster's state through a trait.
     ("cluster-registry", &["cluster-types", "cluster-listener", "cluster-oci"]),

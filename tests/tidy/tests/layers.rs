@@ -17,11 +17,11 @@ const MANAGER_LAYERS: &[&[&str]] = &[
     &["manager"],
     &["leader"],
     &["control", "dispatcher"],
-    &["acme", "ca", "forward", "identities", "logs", "membership", "relay", "usage"],
+    &["acme", "ca", "forward", "history", "identities", "logs", "membership", "relay", "usage"],
     &["core"],
     &["event_history", "reports", "view_rounds"],
     &["config", "pending_requests", "sessions"],
-    &["clock", "dial", "metrics", "node_description", "prober", "request", "tag_resolver"],
+    &["authors", "clock", "dial", "metrics", "node_description", "prober", "request", "tag_resolver"],
 ];
 
 #[test]

@@ -149,8 +149,7 @@ fn a_task_event_relates_to_its_service_and_its_node() {
     bed.settle();
     let news = take_events(&mut bed);
     let task = news.last().unwrap();
-    for (kind, text) in [(ObjectKind::Task, "web.1"), (ObjectKind::Service, "web"), (ObjectKind::Node, "node-1")] {
-        assert!(task.relates_to(kind, text) && !task.relates_to(kind, "other"), "{text}");
+    for fact in [("service", "web".to_owned()), ("node", "node-1".to_owned()), ("node.id", node_id(1).to_string())] {
+        assert!(task.facts.contains(&fact) && !news[0].facts.contains(&fact), "{fact:?}");
     }
-    assert!(task.relates_to(ObjectKind::Node, &node_id(1).short()) && !news[0].relates_to(ObjectKind::Node, "node-1"));
 }

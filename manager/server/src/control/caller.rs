@@ -37,8 +37,12 @@ impl Requester {
             let reason = format!("is {} bytes long, but the limit is {}", message.len(), limits::MAX_CHANGE_MESSAGE_BYTES);
             return Err(FieldError::new("message", reason).into());
         }
-        let by = self.token.as_ref().map_or_else(|| "operator".to_owned(), |name| format!("token {name}"));
-        Ok(Author { by, message })
+        Ok(Author { by: self.name(), message })
+    }
+
+    /// Returns the caller's name in the service history and in events.
+    pub(crate) fn name(&self) -> String {
+        self.token.as_ref().map_or_else(|| "operator".to_owned(), |name| format!("token {name}"))
     }
 
     /// Rejects a spec with host access if the caller has the deploy role, because host access would

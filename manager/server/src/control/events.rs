@@ -1,22 +1,25 @@
-//! Streams cluster events in log order, from any position that is still in the event history.
+//! Streams cluster events in log order, first from the disk and then from memory.
 //!
 //! The leader serves the stream, because it has the newest events. While there is no leader, any
 //! manager serves the events that it has. A disconnected client resumes on another manager from the
 //! last cursor that it received.
 
+mod stored;
+
 use std::sync::Arc;
 
 use cluster_api::pb::events_request::Since;
 use cluster_api::{ApiError, FieldError, pb};
-use cluster_decide::events::{self, UserEvent};
-use cluster_types::{ObjectKind, Timestamp, Version};
+use cluster_decide::events;
+use cluster_types::Timestamp;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use tokio::sync::watch;
 use tonic::Status;
 
+use self::stored::StoredEvents;
 use crate::core::{Core, Freshness, LeaderLocation, LeaderTerm};
-use crate::event_history::{EventCursor, EventHistory, EventPage, RecordedEvent};
+use crate::event_history::{EventCursor, EventHistory, EventPage};
 
 /// The number of filtered-out events after which the client is sent its new cursor anyway.
 const MAX_SKIPPED_EVENTS: usize = 256;
@@ -42,6 +45,7 @@ pub(super) async fn open(
         core: Arc::clone(core),
         growth: chronicle.subscribe(),
         place: start_cursor(chronicle, request.since),
+        stored: StoredEvents::open(core, chronicle, request.since),
         chronicle: Arc::clone(chronicle),
         term,
         until: request.until_ms.map(Timestamp),
@@ -67,7 +71,7 @@ fn start_cursor(chronicle: &EventHistory, since: Option<Since>) -> EventCursor {
     match since {
         None => past.end(),
         Some(Since::SinceMs(at)) => past.cursor_before(Timestamp(at)),
-        Some(Since::After(place)) => EventCursor { index: Version(place.index), event: place.event },
+        Some(Since::After(place)) => place.into(),
     }
 }
 
@@ -79,6 +83,7 @@ struct EventReader {
     /// opened while there was no leader.
     term: Option<LeaderTerm>,
     place: EventCursor,
+    stored: StoredEvents,
     until: Option<Timestamp>,
     /// Whether the stream ends after the recorded events, because the requested time range is over.
     is_over: bool,
@@ -93,12 +98,15 @@ impl EventReader {
         let mut unwanted = 0;
         loop {
             self.growth.mark_unchanged();
-            let EventPage { missed, end, items } = self.chronicle.buffer().page_after(self.place);
-            self.place = end;
-            let in_time = items.iter().take_while(|item| self.until.is_none_or(|until| item.at <= until)).count();
-            let wanted = items.iter().take(in_time).filter(|item| matches_filter(&self.filter, &item.news));
-            let events: Vec<pb::Event> = wanted.map(|item| event_message(item)).collect();
-            self.is_over |= in_time < items.len();
+            let (missed, mut events) = match self.next_page().await {
+                Ok(page) => page,
+                Err(status) => return Some((Err(status), None)),
+            };
+            let (total, in_time) =
+                (events.len(), events.iter().take_while(|event| self.until.is_none_or(|until| event.at_ms <= until.0)).count());
+            events.truncate(in_time);
+            events.retain(|event| matches_filter(&self.filter, event));
+            self.is_over |= in_time < total;
             unwanted += in_time - events.len();
             if missed.is_some() || !events.is_empty() || unwanted >= MAX_SKIPPED_EVENTS {
                 let response = pb::EventsResponse { missed_until_ms: missed.map(|at| at.0), events, place: Some(self.place.into()) };
@@ -107,12 +115,22 @@ impl EventReader {
             if self.is_over && in_time == 0 {
                 return None;
             }
-            if items.is_empty()
+            if total == 0
                 && let Err(status) = self.wait().await
             {
                 return Some((Err(status), None));
             }
         }
+    }
+
+    /// Returns the next events, and the end of the gap before them if there is one.
+    async fn next_page(&mut self) -> Result<(Option<Timestamp>, Vec<pb::Event>), Status> {
+        if let Some(page) = self.stored.next_page(&mut self.place).await? {
+            return Ok(page);
+        }
+        let EventPage { missed, end, items } = self.chronicle.buffer().page_after(self.place);
+        self.place = end;
+        Ok((missed, items.iter().map(|item| self.stored.with_author(item.message())).collect()))
     }
 
     /// Waits for more events or for the end time. Fails if another manager may have newer events.
@@ -142,33 +160,35 @@ async fn leadership_changed(core: &Core, term: Option<&LeaderTerm>) {
 }
 
 /// Returns whether an event matches at least one value of every non-empty filter list.
-fn matches_filter(filter: &pb::EventFilter, news: &UserEvent) -> bool {
-    let concerns = |kind, names: &[String]| names.is_empty() || names.iter().any(|name| news.relates_to(kind, name));
-    let is_one = |word: &str, words: &[String]| words.is_empty() || words.iter().any(|wanted| wanted == word);
-    is_one(news.noun, &filter.types)
-        && is_one(news.action, &filter.actions)
-        && concerns(ObjectKind::Node, &filter.nodes)
-        && concerns(ObjectKind::Service, &filter.services)
-        && concerns(ObjectKind::Task, &filter.tasks)
-        && concerns(ObjectKind::Network, &filter.networks)
+fn matches_filter(filter: &pb::EventFilter, event: &pb::Event) -> bool {
+    let concerns = |noun, names: &[String]| names.is_empty() || names.iter().any(|name| relates_to(event, noun, name));
+    let is_one = |word: &String, words: &[String]| words.is_empty() || words.contains(word);
+    is_one(&event.r#type, &filter.types)
+        && is_one(&event.action, &filter.actions)
+        && concerns("node", &filter.nodes)
+        && concerns("service", &filter.services)
+        && concerns("task", &filter.tasks)
+        && concerns("network", &filter.networks)
 }
 
-fn event_message(item: &RecordedEvent) -> pb::Event {
-    let UserEvent { about, noun, name, action, words, facts } = &item.news;
-    pb::Event {
-        place: Some(item.place.into()),
-        at_ms: item.at.0,
-        r#type: (*noun).to_owned(),
-        action: (*action).to_owned(),
-        id: about.id(),
-        name: name.clone(),
-        words: words.clone(),
-        facts: facts.iter().map(|(key, value)| ((*key).to_owned(), value.clone())).collect(),
-    }
+/// Returns whether an event is about an object or something that belongs to it. A task belongs to its
+/// service and its node. `text` is a name or an ID prefix.
+fn relates_to(event: &pb::Event, noun: &str, text: &str) -> bool {
+    (event.r#type == noun && (event.name == text || event.id.starts_with(text)))
+        || event.facts.get(noun).is_some_and(|name| name == text)
+        || event.facts.get(&format!("{noun}.id")).is_some_and(|id| id.starts_with(text))
 }
 
-impl From<EventCursor> for pb::EventPlace {
-    fn from(place: EventCursor) -> Self {
-        Self { index: place.index.0, event: place.event }
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_task_relates_to_its_service_by_name_or_id_prefix() {
+        let facts = [("service", "web"), ("service.id", "abc")].map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+        let event = pb::Event { r#type: "task".into(), name: "web.1".into(), id: "xyz".into(), facts, ..Default::default() };
+        let relates = |(noun, text)| relates_to(&event, noun, text);
+        assert_eq!([("service", "web"), ("service", "ab"), ("task", "web.1"), ("task", "x")].map(relates), [true; 4]);
+        assert_eq!([("service", "we"), ("service", "web.1"), ("node", "web"), ("task", "ab")].map(relates), [false; 4]);
     }
 }

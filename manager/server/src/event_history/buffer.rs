@@ -4,7 +4,9 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use cluster_api::pb;
 use cluster_decide::events::{NameCache, UserEvent};
+use cluster_history::AUTHOR_ATTRIBUTE;
 use cluster_state::{Applied, View};
 use cluster_types::{Timestamp, Version};
 
@@ -18,6 +20,18 @@ const PAGE_SIZE: usize = 256;
 pub(crate) struct EventCursor {
     pub(crate) index: Version,
     pub(crate) event: u32,
+}
+
+impl From<EventCursor> for pb::EventPlace {
+    fn from(place: EventCursor) -> Self {
+        Self { index: place.index.0, event: place.event }
+    }
+}
+
+impl From<pb::EventPlace> for EventCursor {
+    fn from(place: pb::EventPlace) -> Self {
+        Self { index: Version(place.index), event: place.event }
+    }
 }
 
 /// An event with its position and time.
@@ -59,10 +73,11 @@ impl EventBuffer {
     }
 
     /// Records the events of an applied entry.
-    pub(crate) fn add(&mut self, applied: &Applied) {
+    pub(crate) fn add(&mut self, applied: &Applied, author: Option<String>) {
         for (event, number) in applied.events.iter().zip(0..) {
             self.names.apply_event(event);
-            if let Some(news) = UserEvent::of(event, &self.names) {
+            if let Some(mut news) = UserEvent::of(event, &self.names) {
+                news.facts.extend(author.clone().map(|author| (AUTHOR_ATTRIBUTE, author)));
                 self.push(RecordedEvent { place: EventCursor { index: applied.index, event: number }, at: applied.at, news });
             }
         }
@@ -77,6 +92,16 @@ impl EventBuffer {
             self.size -= oldest.size();
             (self.from, self.since) = (Some(oldest.place), oldest.at);
         }
+    }
+
+    /// Returns the time and position after which the buffer has all events, unless it has all of them.
+    pub(crate) fn start(&self) -> Option<(Timestamp, EventCursor)> {
+        self.from.map(|from| (self.since, from))
+    }
+
+    /// Returns all events that follow a position.
+    pub(crate) fn all_after(&self, place: EventCursor) -> Vec<Arc<RecordedEvent>> {
+        self.items.range(self.items.partition_point(|item| item.place <= place)..).cloned().collect()
     }
 
     /// Returns the position of the newest event. A reader that starts there gets only future
@@ -108,6 +133,20 @@ impl EventBuffer {
 }
 
 impl RecordedEvent {
+    pub(crate) fn message(&self) -> pb::Event {
+        let UserEvent { about, noun, name, action, words, facts } = &self.news;
+        pb::Event {
+            place: Some(self.place.into()),
+            at_ms: self.at.0,
+            r#type: (*noun).to_owned(),
+            action: (*action).to_owned(),
+            id: about.id(),
+            name: name.clone(),
+            words: words.clone(),
+            facts: facts.iter().map(|(key, value)| ((*key).to_owned(), value.clone())).collect(),
+        }
+    }
+
     fn size(&self) -> usize {
         size_of::<Self>() - size_of::<UserEvent>() + self.news.size()
     }

@@ -6,9 +6,9 @@ use std::path::Path;
 use cluster_network::naming::{LINK_PREFIX, OVERLAY_PREFIX};
 use rustix::fs::statvfs;
 
-use super::Counters;
 use super::group::CgroupReader;
 use super::kernel_files::{ReadBuffer, field};
+use super::{Counters, DiskHeadroom};
 use crate::cgroup::{Layout, ROOT};
 
 /// The sector size in the kernel's statistics, regardless of the disk's real one.
@@ -36,6 +36,15 @@ pub(super) fn read(layout: &Layout, links: &InterfaceCounters, texts: &mut ReadB
 /// Returns the used and total bytes of the file system that contains a directory.
 pub(super) fn disk_space(directory: &Path) -> (u64, u64) {
     statvfs(directory).map(|disk| ((disk.f_blocks - disk.f_bfree) * disk.f_frsize, disk.f_blocks * disk.f_frsize)).unwrap_or_default()
+}
+
+pub(super) fn disk_headroom(directory: &Path) -> Option<DiskHeadroom> {
+    let disk = statvfs(directory).ok()?;
+    Some(DiskHeadroom {
+        available: disk.f_bavail * disk.f_frsize,
+        inodes_used: disk.f_files.saturating_sub(disk.f_ffree),
+        inodes: disk.f_files,
+    })
 }
 
 /// Parses the bytes received and sent per interface from `/proc/net/dev`.

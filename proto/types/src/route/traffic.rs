@@ -1,5 +1,5 @@
-//! The request statistics that routers collect for each route. They are fetched on demand and never
-//! written to the Raft log.
+//! The request statistics that routers collect for each route. They are never written
+//! to the Raft log.
 
 use std::time::Duration;
 
@@ -80,6 +80,20 @@ impl ResponseStats {
         Duration::from_micros(LATENCY_BUCKETS[(0..last).find(|class| saturating_sum(&self.times[..=*class]) >= wanted).unwrap_or(last)])
     }
 
+    /// Estimates a percentile by interpolating within its bucket, as Prometheus does. Returns `None` if
+    /// there are no responses.
+    #[must_use]
+    pub fn estimate_percentile(&self, percent: u8) -> Option<Duration> {
+        let (mut rank, mut lower) = (saturating_sum(&self.times) as f64 * f64::from(percent) / 100.0, Duration::ZERO);
+        for (count, upper) in self.times.iter().map(|count| *count as f64).zip(LATENCY_BUCKETS.map(Duration::from_micros)) {
+            if count > 0.0 && rank <= count {
+                return Some(lower + (upper - lower).mul_f64(rank / count));
+            }
+            (rank, lower) = (rank - count, upper);
+        }
+        (rank > 0.0).then_some(lower)
+    }
+
     /// Returns the sum of both sets of counters.
     #[must_use]
     pub fn merged(&self, other: &Self) -> Self {
@@ -120,6 +134,8 @@ mod tests {
         answers.record(999, u64::MAX);
         assert_eq!((answers.count(), answers.errors(), answers.slower_than(Duration::from_millis(2))), (100, 2, 2));
         assert_eq!([50, 99, 100].map(|percent| answers.percentile(percent).as_millis()), [2, 125, 16_000]);
+        assert_eq!([49, 100].map(|percent| answers.estimate_percentile(percent).unwrap().as_micros()), [1_500, 16_000_000]);
+        assert_eq!(ResponseStats::default().estimate_percentile(50), None);
         assert_eq!((answers.since(&before).count(), before.since(&answers).count()), (2, 98));
     }
 }

@@ -32,6 +32,7 @@ mod external_registry;
 mod failover;
 mod faults;
 mod firewalls;
+mod history;
 mod images;
 mod jobs;
 mod joining;

@@ -44,7 +44,7 @@ where
     let term = control.core.term().ok_or_else(|| control.core.not_leader_error())?;
     let (client, messages) = mpsc::channel(PROGRESS_BUFFER);
     let work = work(Run { client: Some(client.clone()), ..Run::new(control) });
-    tokio::spawn(async move {
+    tokio::spawn(crate::authors::inherited(async move {
         let outcome = tokio::select! {
             outcome = work => outcome,
             () = client.closed() => return,
@@ -52,7 +52,7 @@ where
         };
         // The client may have disconnected.
         let _ = client.send(outcome.map(|()| pb::BackupProgress { is_done: true, ..Default::default() }).map_err(Status::from)).await;
-    });
+    }));
     Ok(ReceiverStream::new(messages).boxed())
 }
 

@@ -101,13 +101,13 @@ pub(crate) async fn open(control: &ControlService, request: pb::MoveVolumesReque
     let (volumes, to) = resolve(&*control.core.read_current().await?, &request)?;
     let nodes: Vec<NodeId> = volumes.iter().filter_map(|named| volume_node(named)).chain([to.id]).collect();
     let ((tell, told), control) = (mpsc::channel(PROGRESS_BUFFER), control.clone());
-    tokio::spawn(async move {
+    tokio::spawn(crate::authors::inherited(async move {
         control.core.wait_for_reconnects(&nodes).await;
         match check(&control.core, &request) {
             Ok((volumes, to)) => run(MoveJob { control, volumes, to, tell, began: AtomicBool::new(false) }, term).await,
             Err(error) => drop(tell.send(Err(error.into())).await),
         }
-    });
+    }));
     Ok(ReceiverStream::new(told).boxed())
 }
 
