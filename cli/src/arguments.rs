@@ -7,9 +7,9 @@ use clap::{ArgMatches, CommandFactory as _, FromArgMatches as _, Parser, Subcomm
 use cluster_client::{Failure, Host};
 
 use crate::commands::{
-    attach, backup, backup_target, certificate, commit, completions, config, context, cp, doctor, events, exec, host, image, init, join,
-    join_token, leave, login, logout, logs, network, node, port_forward, ps, rebalance, recover, registry, restart, rollout, route, run,
-    secret, service, stack, stats, status, system, token, top, uninstall, unlock, unlock_key, update, upgrade, volume, why,
+    alerts, attach, backup, backup_target, certificate, commit, completions, config, context, cp, doctor, events, exec, host, image, init,
+    join, join_token, leave, login, logout, logs, network, node, notify, port_forward, ps, rebalance, recover, registry, restart, rollout,
+    route, run, secret, service, stack, stats, status, system, token, top, uninstall, unlock, unlock_key, update, upgrade, volume, why,
 };
 use crate::project::with_full_names;
 use crate::target::{TargetSelection, env_var};
@@ -113,8 +113,14 @@ pub(crate) enum Command {
     /// Print or rotate the key that unlocks managers
     #[command(name = "unlock-key")]
     UnlockKey(unlock_key::UnlockKey),
-    /// Show the status of this node and its cluster
+    /// Show this node, its cluster, and what is wrong with them
     Status(status::Status),
+    /// List and silence alerts, and set the thresholds of services
+    #[command(alias = "alert")]
+    Alerts(alerts::Alerts),
+    /// Manage where alerts are sent
+    #[command(subcommand)]
+    Notify(notify::Notify),
     /// Diagnose a host and its container network, and suggest fixes
     Doctor(doctor::Doctor),
     /// Manage nodes

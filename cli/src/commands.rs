@@ -1,6 +1,7 @@
 //! The command implementations, with one module per command and one submodule per subcommand. The
 //! `batch` module supports commands that take several objects.
 
+pub(crate) mod alerts;
 pub(crate) mod attach;
 pub(crate) mod backup;
 pub(crate) mod backup_target;
@@ -27,6 +28,7 @@ pub(crate) mod logout;
 pub(crate) mod logs;
 pub(crate) mod network;
 pub(crate) mod node;
+pub(crate) mod notify;
 pub(crate) mod port_forward;
 pub(crate) mod ps;
 pub(crate) mod rebalance;

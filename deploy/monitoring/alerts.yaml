@@ -27,7 +27,7 @@ groups:
           description: "The cluster keeps working as long as it has a quorum. Run: cluster node ls"
 
       - alert: ClusterNodeDown
-        expr: max(cluster_manager_nodes{state="down"}) > 0
+        expr: max(cluster_manager_lost_nodes) > 0
         for: 2m
         labels: { severity: warning }
         annotations:
@@ -35,7 +35,7 @@ groups:
           description: "Their tasks are rescheduled on nodes with free capacity. Run: cluster node ls"
 
       - alert: ClusterServiceDegraded
-        expr: max by (service) (cluster_service_serving_tasks) < max by (service) (cluster_service_desired_tasks)
+        expr: 0 < max by (service) (cluster_service_serving_tasks) < max by (service) (cluster_service_desired_tasks) unless on (service) (cluster_job_failed or cluster_service_updating == 1)
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -43,11 +43,18 @@ groups:
           description: "For the cause, run: cluster why {{ $labels.service }}"
 
       - alert: ClusterServiceDown
-        expr: max by (service) (cluster_service_serving_tasks) == 0 and max by (service) (cluster_service_desired_tasks) > 0
+        expr: max by (service) (cluster_service_serving_tasks) == 0 and max by (service) (cluster_service_desired_tasks) > 0 unless on (service) (cluster_job_failed or cluster_service_updating == 1)
         for: 1m
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.service }} has no serving tasks"
+          description: "For the cause, run: cluster why {{ $labels.service }}"
+
+      - alert: ClusterJobFailed
+        expr: max by (service) (cluster_job_failed) == 1
+        labels: { severity: warning }
+        annotations:
+          summary: "The job {{ $labels.service }} failed"
           description: "For the cause, run: cluster why {{ $labels.service }}"
 
       - alert: ClusterUpdatePaused
@@ -59,8 +66,8 @@ groups:
           description: "Continue with `cluster rollout resume`, or roll back with `cluster service rollback`"
 
       - alert: ClusterTasksRestart
-        expr: sum by (instance) (increase(cluster_agent_tasks_started_total[10m])) > 20
-        for: 10m
+        expr: sum by (instance) (increase(cluster_agent_tasks_started_total[10m])) > 20 and on () max(cluster_manager_tasks{state="failed"}) > 2
+        for: 15m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} started {{ $value | humanize }} tasks within 10 minutes"

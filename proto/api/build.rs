@@ -10,11 +10,12 @@ use std::path::PathBuf;
 
 use prost_reflect::{DescriptorPool, MethodDescriptor, Value};
 
-const FILES: [&str; 11] =
-    ["options", "backup", "backup_process", "types", "relay", "control", "images", "local", "node", "raft", "history"];
+const FILES: [&str; 13] =
+    ["options", "backup", "backup_process", "types", "relay", "control", "images", "local", "node", "raft", "history", "alert", "alerting"];
 
 /// The messages that contain a key or a secret. `src/redact.rs` implements `Debug` for them.
-const REDACTED_MESSAGES: [&str; 16] = [
+const REDACTED_MESSAGES: [&str; 17] = [
+    "AddChannelRequest",
     "BackupTargetSettings",
     "JobRepository",
     "JobResult",

@@ -1,13 +1,15 @@
-//! `cluster status`: shows the state of the local daemon and of its cluster.
+//! `cluster status`: shows the state of the local daemon and of its cluster, and what is wrong.
+
+mod problems;
 
 use clap::Args;
 use cluster_api::pb;
-use cluster_client::{Client, Failure, NodeView, call_with_timeout, rfc3339};
+use cluster_client::{Client, Failure, call_with_timeout, rfc3339};
 use cluster_types::Timestamp;
 use serde_json::json;
 
+use self::problems::Problems;
 use super::join::role_name;
-use super::node::ls::fault_warnings;
 use crate::print;
 use crate::render::age;
 use crate::render::output::Format;
@@ -39,40 +41,22 @@ impl Status {
         // This request fails on a worker, and on a manager that has no leader.
         let cluster = if member { Some(client.read(client.control().get_cluster(pb::GetClusterRequest {})).await) } else { None };
         let known = cluster.as_ref().and_then(|cluster| cluster.as_ref().ok());
-        let nodes = if known.is_some() { client.all::<NodeView>().await.unwrap_or_default() } else { Vec::new() };
-        let backups = if known.is_some() { backup_problems(client).await } else { Vec::new() };
-        self.print(status_json(&host, known), &status_text(&host, cluster.as_ref(), age::now()), &nodes, &backups)
+        let problems = if known.is_some() { Problems::fetch(client).await } else { Problems::default() };
+        self.print(status_json(&host, known), &status_text(&host, cluster.as_ref(), age::now()), &problems)
     }
 
     async fn print_cluster_only(self, client: &Client) -> Result<(), Failure> {
         let cluster = client.read(client.control().get_cluster(pb::GetClusterRequest {})).await?;
-        let nodes = client.all::<NodeView>().await.unwrap_or_default();
-        self.print(json!({ "Cluster": cluster_json(&cluster) }), &columns(&cluster_rows(&cluster)), &nodes, &backup_problems(client).await)
+        self.print(json!({ "Cluster": cluster_json(&cluster) }), &columns(&cluster_rows(&cluster)), &Problems::fetch(client).await)
     }
 
-    /// Prints the status as text or JSON, including network failures and problems with backups.
-    fn print(&self, mut object: serde_json::Value, text: &str, nodes: &[NodeView], backups: &[pb::BackupProblem]) -> Result<(), Failure> {
-        let failing: Vec<&str> = nodes.iter().filter(|view| view.node.network_fault().is_some()).map(NodeView::name).collect();
-        if !failing.is_empty() {
-            object["Cluster"]["FailingNodes"] = json!(failing);
-        }
-        if !backups.is_empty() {
-            object["Cluster"]["BackupProblems"] =
-                backups.iter().map(|problem| json!({ "Problem": problem.what, "Fix": problem.fix })).collect();
-        }
-        let backups = backups.iter().map(|problem| format!("{} ({})", problem.what, problem.fix));
-        let warnings: Vec<_> = fault_warnings(nodes).into_iter().chain(backups).map(|warning| ("warning", warning)).collect();
+    fn print(&self, mut object: serde_json::Value, text: &str, problems: &Problems) -> Result<(), Failure> {
+        problems.add_to(&mut object);
         match self.format {
             Format::Json => print::data(&format!("{object}\n")),
-            Format::Table => print::data(&format!("{text}{}", columns(&warnings))),
+            Format::Table => print::data(&format!("{text}{}", columns(&problems.rows()))),
         }
     }
-}
-
-/// Returns the problems with backups. A manager of an older version reports none.
-async fn backup_problems(client: &Client) -> Vec<pb::BackupProblem> {
-    let listed = client.read(client.control().list_backup_problems(pb::ListBackupProblemsRequest {})).await;
-    listed.map(|response| response.problems).unwrap_or_default()
 }
 
 /// Formats the status as human-readable text.

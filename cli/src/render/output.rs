@@ -55,6 +55,13 @@ impl ListFlags {
         print::data(&self.text(rows, width.filter(|_| !self.no_trunc)))
     }
 
+    /// Prints the rows that pass the filters. Each filter key selects rows by the JSON key of that name.
+    pub(crate) fn show_matching<R: Row>(&self, mut rows: Vec<R>, keys: &[&str]) -> Result<(), Failure> {
+        let filters = self.filters(keys)?;
+        rows.retain(|row| filters.iter().all(|(key, values)| values.iter().any(|value| row.json()[super::row::capitalize(key)] == *value)));
+        self.show(&rows)
+    }
+
     /// Formats the list, at most `width` characters wide if possible.
     pub(crate) fn text<R: Row>(&self, rows: &[R], width: Option<usize>) -> String {
         if self.quiet {

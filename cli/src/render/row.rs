@@ -1,6 +1,7 @@
 //! Rows of list output: the table columns of each resource, and its JSON object with the Docker
 //! client's keys.
 
+mod alert;
 mod backup;
 mod certificate;
 mod context;

@@ -7,6 +7,7 @@
 //! Each manager calls this for every change that it applies. Messages are short, because thousands
 //! of them are kept in memory.
 
+mod alert;
 mod backup;
 mod certificate;
 mod cluster;
@@ -29,9 +30,11 @@ const MAX_MESSAGE_BYTES: usize = 300;
 
 /// The object types that events can be about.
 pub const TYPES: &[&str] = &[
+    "alert",
     "backup",
     "backup-target",
     "certificate",
+    "channel",
     "cluster",
     "config",
     "image",
@@ -40,6 +43,7 @@ pub const TYPES: &[&str] = &[
     "node",
     "secret",
     "service",
+    "silence",
     "task",
     "volume",
 ];
@@ -63,6 +67,8 @@ pub const ACTIONS: &[&str] = &[
     "verify",
     "set",
     "removed",
+    "open",
+    "resolve",
 ];
 
 /// A user-facing event.
@@ -136,6 +142,9 @@ impl UserEvent {
                 NamedContent::BackupRepository(stored) => {
                     let before = before.and_then(Object::object).and_then(|named| named.content.repository())?;
                     (stored.subject.path().trim_start_matches("volumes/").to_owned(), backup::describe(stored, before))
+                }
+                NamedContent::Channel(_) | NamedContent::Alert(_) | NamedContent::Silence(_) => {
+                    alert::describe(named, before.and_then(Object::object), is_gone)
                 }
                 NamedContent::Tag(tag) => (named.name.clone(), tag::describe(tag, before.is_none(), is_gone)),
                 NamedContent::Volume(volume) => {

@@ -6,6 +6,7 @@
 //! `cluster-manager` calls it and proposes the changes that it returns.
 
 pub mod admission;
+pub mod alerts;
 mod allocate;
 pub mod assignment;
 pub mod backup;

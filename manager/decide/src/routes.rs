@@ -93,18 +93,23 @@ fn label_problems(view: &View, spec: &ServiceSpec) -> Vec<String> {
     problems.iter().map(|problem| format!("{}: {}", problem.field, problem.reason)).chain(lost).collect()
 }
 
-/// Lists the reasons why a route does not work. These include conflicts that validation normally
-/// rejects, because a rollback or two concurrent changes can still produce them.
+/// Lists the reasons why a route does not work.
 fn problems(view: &View, service: &Service, route: &Route, now: Timestamp) -> Vec<String> {
+    let serves = view.tasks_of_service(service.id).any(|task| task.should_run() && task.status.is_serving());
+    let nobody = (!serves).then(|| format!("no replica is ready for requests: see `cluster service ps {}`", service.spec.name));
+    let uncertified = route.certificate_names().filter_map(|host| certificates::problem(view, host, now));
+    obstacles(view, service, route).into_iter().chain(nobody).chain(uncertified).collect()
+}
+
+/// Lists the errors in a route's configuration. These include conflicts that validation normally
+/// rejects, because a rollback or two concurrent changes can still produce them.
+pub(crate) fn obstacles(view: &View, service: &Service, route: &Route) -> Vec<String> {
     let name = &service.spec.name;
     let rival = all(view).find(|(other, theirs)| other.spec.name < *name && theirs.match_key() == route.match_key());
     let rival = rival.map(|(other, _)| format!("service {} has the same route and receives its requests", other.spec.name));
     let port = route.scheme.port();
     let publisher =
         view.service_publishing(port, Protocol::Tcp).map(|other| format!("port {port} is published by service {}", other.spec.name));
-    let serves = view.tasks_of_service(service.id).any(|task| task.should_run() && task.status.is_serving());
-    let nobody = (!serves).then(|| format!("no replica is ready for requests: see `cluster service ps {name}`"));
-    let uncertified = route.certificate_names().filter_map(|host| certificates::problem(view, host, now));
     let broken = routing(view).expand(&route.chain).filter_map(|middleware| match middleware {
         Middleware::Use(name) if name == CLOSED_MIDDLEWARE => {
             Some("the route is closed because of the service's Traefik labels".to_owned())
@@ -112,7 +117,7 @@ fn problems(view: &View, service: &Service, route: &Route, now: Timestamp) -> Ve
         Middleware::Use(name) => Some(undefined_middleware_message(name)),
         other => other.target().filter(|target| !is_routable(view, target)).map(unroutable_message),
     });
-    [rival, publisher, nobody].into_iter().flatten().chain(uncertified).chain(broken).collect()
+    [rival, publisher].into_iter().flatten().chain(broken).collect()
 }
 
 pub(crate) fn undefined_middleware_message(name: &str) -> String {

@@ -66,6 +66,7 @@ pub fn service(spec: &ServiceSpec) -> Vec<Problem> {
     name(&mut problems, "name", &spec.name);
     labels(&mut problems, &spec.labels);
     backup::check_service_label(&spec.labels).unwrap_or_else(|why| problems.add("labels", format!("{POLICY_LABEL}: {why}")));
+    crate::alerts::check_policy(spec).unwrap_or_else(|why| problems.add("labels", why));
     job::check(&mut problems, spec);
     problems.within("task", |problems| task::check(problems, &spec.task));
     networks::addresses(&mut problems, spec);
@@ -92,8 +93,8 @@ pub fn named(object: &Named) -> Vec<Problem> {
 pub fn content(called: &str, content: &NamedContent) -> Vec<Problem> {
     let mut problems = Problems::default();
     match content {
-        NamedContent::BackupRepository(_) => {}
-        NamedContent::Token(_) | NamedContent::BackupTarget(_) => name(&mut problems, "name", called),
+        NamedContent::BackupRepository(_) | NamedContent::Alert(_) | NamedContent::Silence(_) => {}
+        NamedContent::Token(_) | NamedContent::BackupTarget(_) | NamedContent::Channel(_) => name(&mut problems, "name", called),
         NamedContent::Value(_) => versioned_files::name(&mut problems, called),
         NamedContent::Manifest(manifest) => images::manifest(&mut problems, called, manifest),
         NamedContent::Tag(_) => images::name(&mut problems, called),

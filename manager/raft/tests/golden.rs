@@ -114,3 +114,12 @@ fn the_changes_of_backups_and_restores_are_stored_with_format_17() {
     assert_eq!((changes.len(), again), (18, bytes));
     assert!(changes.iter().all(|change| change.format() == cluster_types::FormatVersion::BACKUPS));
 }
+
+#[test]
+fn channels_alerts_and_silences_are_stored_with_format_18() {
+    let bytes = fs::read(cluster_golden::golden_paths("alert-objects").remove(0)).unwrap();
+    let (contents, mut again) = (codec::read::<Vec<cluster_types::NamedContent>>(&bytes).unwrap(), Vec::new());
+    codec::write(&mut again, &contents).unwrap();
+    assert_eq!((contents.len(), again), (31, bytes));
+    assert_eq!(contents[0].channel().unwrap().url.bytes(), b"https://hook.example/key");
+}

@@ -5,6 +5,10 @@
 //! responds from a view that includes its own changes. Decisions are left to `cluster-decide`.
 //! There is one submodule per resource.
 
+#[macro_use]
+mod handlers;
+
+mod alerting;
 mod backup;
 mod backup_process;
 mod backups;
@@ -79,35 +83,6 @@ fn response_with_freshness<T>((message, freshness): (T, Freshness)) -> Response<
     response
 }
 
-/// `read!` and `write!` implement a gRPC method by calling `$function`. Every write is recorded in
-/// the audit log together with its caller.
-macro_rules! read {
-    ($self:ident, $function:path, $request:ident) => {
-        Ok(response_with_freshness($function(&$self.core, $request.into_inner()).await.map_err(Status::from)?))
-    };
-}
-macro_rules! write {
-    ($self:ident, $function:path, $request:ident, $method:literal) => {
-        audited!($self, $request, $method, key, _by, $function(&$self.core, key, $request.into_inner()))
-    };
-}
-/// Like `write!`, but also passes the caller to `$function`.
-macro_rules! write_by {
-    ($self:ident, $function:path, $request:ident, $method:literal) => {
-        audited!($self, $request, $method, key, by, $function(&$self.core, key, &by, $request.into_inner()))
-    };
-}
-macro_rules! audited {
-    ($self:ident, $request:ident, $method:literal, $key:ident, $by:ident, $work:expr) => {{
-        let ($key, $by) = (IdempotencyKey::of($method, &$request), Requester::of(&$self.core, &$request)?);
-        let caller = $by.to_string();
-        let outcome = crate::authors::acting_as($by.name(), $work).await;
-        let error = outcome.as_ref().err().map(tracing::field::display);
-        tracing::info!(target: "audit", method = $method, caller, request = %$key.request(), error, "control");
-        Ok(Response::new(outcome.map_err(Status::from)?))
-    }};
-}
-
 #[tonic::async_trait]
 impl Control for ControlService {
     async fn get_cluster(&self, request: Request<pb::GetClusterRequest>) -> Result<Response<pb::GetClusterResponse>, Status> {
@@ -115,15 +90,15 @@ impl Control for ControlService {
     }
 
     async fn get_join_token(&self, request: Request<pb::GetJoinTokenRequest>) -> Result<Response<pb::GetJoinTokenResponse>, Status> {
-        write!(self, cluster::join_token, request, "GetJoinToken")
+        change!(self, cluster::join_token, request, "GetJoinToken")
     }
 
     async fn update_cluster(&self, request: Request<pb::UpdateClusterRequest>) -> Result<Response<pb::UpdateClusterResponse>, Status> {
-        write!(self, cluster::update, request, "UpdateCluster")
+        change!(self, cluster::update, request, "UpdateCluster")
     }
 
     async fn get_unlock_key(&self, request: Request<pb::GetUnlockKeyRequest>) -> Result<Response<pb::GetUnlockKeyResponse>, Status> {
-        write!(self, cluster::unlock_key, request, "GetUnlockKey")
+        change!(self, cluster::unlock_key, request, "GetUnlockKey")
     }
 
     type BackupStream = BoxStream<'static, Result<pb::BackupResponse, Status>>;
@@ -138,23 +113,23 @@ impl Control for ControlService {
     }
 
     async fn update_node(&self, request: Request<pb::UpdateNodeRequest>) -> Result<Response<pb::UpdateNodeResponse>, Status> {
-        write!(self, node::update, request, "UpdateNode")
+        change!(self, node::update, request, "UpdateNode")
     }
 
     async fn remove_node(&self, request: Request<pb::RemoveNodeRequest>) -> Result<Response<pb::RemoveNodeResponse>, Status> {
-        write!(self, node::remove, request, "RemoveNode")
+        change!(self, node::remove, request, "RemoveNode")
     }
 
     async fn create_service(&self, request: Request<pb::CreateServiceRequest>) -> Result<Response<pb::CreateServiceResponse>, Status> {
-        write_by!(self, service::create, request, "CreateService")
+        change_by!(self, service::create, request, "CreateService")
     }
 
     async fn update_service(&self, request: Request<pb::UpdateServiceRequest>) -> Result<Response<pb::UpdateServiceResponse>, Status> {
-        write_by!(self, service::update, request, "UpdateService")
+        change_by!(self, service::update, request, "UpdateService")
     }
 
     async fn scale_service(&self, request: Request<pb::ScaleServiceRequest>) -> Result<Response<pb::ScaleServiceResponse>, Status> {
-        write_by!(self, scale::scale, request, "ScaleService")
+        change_by!(self, scale::scale, request, "ScaleService")
     }
 
     async fn get_rollout(&self, request: Request<pb::GetRolloutRequest>) -> Result<Response<pb::GetRolloutResponse>, Status> {
@@ -165,15 +140,15 @@ impl Control for ControlService {
         &self,
         request: Request<pb::RollBackServiceRequest>,
     ) -> Result<Response<pb::RollBackServiceResponse>, Status> {
-        write_by!(self, service::roll_back, request, "RollBackService")
+        change_by!(self, service::roll_back, request, "RollBackService")
     }
 
     async fn steer_update(&self, request: Request<pb::SteerUpdateRequest>) -> Result<Response<pb::SteerUpdateResponse>, Status> {
-        write!(self, service::steer, request, "SteerUpdate")
+        change!(self, service::steer, request, "SteerUpdate")
     }
 
     async fn remove_service(&self, request: Request<pb::RemoveServiceRequest>) -> Result<Response<pb::RemoveServiceResponse>, Status> {
-        write!(self, service::remove, request, "RemoveService")
+        change!(self, service::remove, request, "RemoveService")
     }
 
     async fn list_services(&self, request: Request<pb::ListServicesRequest>) -> Result<Response<pb::ListServicesResponse>, Status> {
@@ -189,7 +164,7 @@ impl Control for ControlService {
     }
 
     async fn rebalance(&self, request: Request<pb::RebalanceRequest>) -> Result<Response<pb::RebalanceResponse>, Status> {
-        write!(self, rebalance::rebalance, request, "Rebalance")
+        change!(self, rebalance::rebalance, request, "Rebalance")
     }
 
     async fn get_drain(&self, request: Request<pb::GetDrainRequest>) -> Result<Response<pb::GetDrainResponse>, Status> {
@@ -197,11 +172,11 @@ impl Control for ControlService {
     }
 
     async fn create_network(&self, request: Request<pb::CreateNetworkRequest>) -> Result<Response<pb::CreateNetworkResponse>, Status> {
-        write!(self, network::create, request, "CreateNetwork")
+        change!(self, network::create, request, "CreateNetwork")
     }
 
     async fn remove_network(&self, request: Request<pb::RemoveNetworkRequest>) -> Result<Response<pb::RemoveNetworkResponse>, Status> {
-        write!(self, network::remove, request, "RemoveNetwork")
+        change!(self, network::remove, request, "RemoveNetwork")
     }
 
     async fn list_networks(&self, request: Request<pb::ListNetworksRequest>) -> Result<Response<pb::ListNetworksResponse>, Status> {
@@ -209,11 +184,11 @@ impl Control for ControlService {
     }
 
     async fn create_token(&self, request: Request<pb::CreateTokenRequest>) -> Result<Response<pb::CreateTokenResponse>, Status> {
-        write_by!(self, token::create, request, "CreateToken")
+        change_by!(self, token::create, request, "CreateToken")
     }
 
     async fn remove_token(&self, request: Request<pb::RemoveNamedRequest>) -> Result<Response<pb::RemoveNamedResponse>, Status> {
-        write!(self, token::remove, request, "RemoveToken")
+        change!(self, token::remove, request, "RemoveToken")
     }
 
     async fn list_tokens(&self, request: Request<pb::ListNamedRequest>) -> Result<Response<pb::ListNamedResponse>, Status> {
@@ -225,7 +200,7 @@ impl Control for ControlService {
     }
 
     async fn set_routing(&self, request: Request<pb::SetRoutingRequest>) -> Result<Response<pb::SetRoutingResponse>, Status> {
-        write_by!(self, routing::set, request, "SetRouting")
+        change_by!(self, routing::set, request, "SetRouting")
     }
 
     async fn list_certificates(&self, request: Request<pb::ListNamedRequest>) -> Result<Response<pb::ListNamedResponse>, Status> {
@@ -233,15 +208,15 @@ impl Control for ControlService {
     }
 
     async fn import_certificate(&self, request: Request<pb::ImportCertificateRequest>) -> Result<Response<pb::Named>, Status> {
-        write_by!(self, certificate::import, request, "ImportCertificate")
+        change_by!(self, certificate::import, request, "ImportCertificate")
     }
 
     async fn renew_certificate(&self, request: Request<pb::RenewCertificateRequest>) -> Result<Response<pb::Named>, Status> {
-        write_by!(self, certificate::renew, request, "RenewCertificate")
+        change_by!(self, certificate::renew, request, "RenewCertificate")
     }
 
     async fn remove_certificate(&self, request: Request<pb::RemoveNamedRequest>) -> Result<Response<pb::RemoveNamedResponse>, Status> {
-        write!(self, certificate::remove, request, "RemoveCertificate")
+        change!(self, certificate::remove, request, "RemoveCertificate")
     }
 
     async fn list_issuers(&self, request: Request<pb::ListIssuersRequest>) -> Result<Response<pb::ListIssuersResponse>, Status> {
@@ -249,27 +224,27 @@ impl Control for ControlService {
     }
 
     async fn set_issuer(&self, request: Request<pb::SetIssuerRequest>) -> Result<Response<pb::SetIssuerResponse>, Status> {
-        write_by!(self, certificate::set_issuer, request, "SetIssuer")
+        change_by!(self, certificate::set_issuer, request, "SetIssuer")
     }
 
     async fn remove_issuer(&self, request: Request<pb::RemoveNamedRequest>) -> Result<Response<pb::RemoveNamedResponse>, Status> {
-        write!(self, certificate::remove_issuer, request, "RemoveIssuer")
+        change!(self, certificate::remove_issuer, request, "RemoveIssuer")
     }
 
     async fn deploy_stack(&self, request: Request<pb::DeployStackRequest>) -> Result<Response<pb::DeployStackResponse>, Status> {
-        write_by!(self, stack::deploy, request, "DeployStack")
+        change_by!(self, stack::deploy, request, "DeployStack")
     }
 
     async fn create_value(&self, request: Request<pb::CreateValueRequest>) -> Result<Response<pb::CreateValueResponse>, Status> {
-        write_by!(self, versioned_file::create, request, "CreateValue")
+        change_by!(self, versioned_file::create, request, "CreateValue")
     }
 
     async fn write_value(&self, request: Request<pb::WriteValueRequest>) -> Result<Response<pb::WriteValueResponse>, Status> {
-        write_by!(self, versioned_file::write, request, "WriteValue")
+        change_by!(self, versioned_file::write, request, "WriteValue")
     }
 
     async fn remove_value(&self, request: Request<pb::RemoveValueRequest>) -> Result<Response<pb::RemoveNamedResponse>, Status> {
-        write!(self, versioned_file::remove, request, "RemoveValue")
+        change!(self, versioned_file::remove, request, "RemoveValue")
     }
 
     async fn list_values(&self, request: Request<pb::ListValuesRequest>) -> Result<Response<pb::ListNamedResponse>, Status> {
@@ -281,7 +256,7 @@ impl Control for ControlService {
     }
 
     async fn create_volume(&self, request: Request<pb::CreateVolumeRequest>) -> Result<Response<pb::CreateVolumeResponse>, Status> {
-        write_by!(self, volume::create, request, "CreateVolume")
+        change_by!(self, volume::create, request, "CreateVolume")
     }
 
     async fn remove_volume(&self, request: Request<pb::RemoveVolumeRequest>) -> Result<Response<pb::RemoveNamedResponse>, Status> {
@@ -302,7 +277,7 @@ impl Control for ControlService {
     }
 
     async fn update_volume(&self, request: Request<pb::UpdateVolumeRequest>) -> Result<Response<pb::UpdateVolumeResponse>, Status> {
-        write!(self, backups::requests::update_volume, request, "UpdateVolume")
+        change!(self, backups::requests::update_volume, request, "UpdateVolume")
     }
 
     type SetBackupTargetStream = backups::ProgressStream;
@@ -316,7 +291,7 @@ impl Control for ControlService {
     }
 
     async fn remove_backup_target(&self, request: Request<pb::RemoveNamedRequest>) -> Result<Response<pb::RemoveNamedResponse>, Status> {
-        write!(self, backups::target::remove, request, "RemoveBackupTarget")
+        change!(self, backups::target::remove, request, "RemoveBackupTarget")
     }
 
     async fn list_backup_targets(&self, request: Request<pb::ListNamedRequest>) -> Result<Response<pb::ListNamedResponse>, Status> {
@@ -366,7 +341,7 @@ impl Control for ControlService {
         &self,
         request: Request<pb::ConfirmRecoveryRequest>,
     ) -> Result<Response<pb::ConfirmRecoveryResponse>, Status> {
-        write!(self, backups::target::confirm_recovery, request, "ConfirmRecovery")
+        change!(self, backups::target::confirm_recovery, request, "ConfirmRecovery")
     }
 
     async fn list_tasks(&self, request: Request<pb::ListTasksRequest>) -> Result<Response<pb::ListTasksResponse>, Status> {

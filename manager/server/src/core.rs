@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use cluster_api::authz::CallerStatus;
 use cluster_api::{ApiError, Credentials, Identity, tls};
+use cluster_decide::alerts::Readings;
 use cluster_decide::prefetch::PrefetchPlan;
 use cluster_history::History;
 use cluster_raft::Raft;
@@ -25,6 +26,7 @@ use tonic::transport::Channel;
 
 pub(crate) use leadership::{LeaderLocation, LeaderTerm};
 pub(crate) use managers::{ManagerPresence, manager_addresses};
+pub(crate) use proposing::check_format_supported;
 
 use crate::authors::RequestAuthors;
 use crate::clock::Clock;
@@ -53,6 +55,7 @@ pub(crate) struct Core {
     pub(crate) sessions: Sessions,
     pub(crate) looks: ViewRounds,
     ahead: Mutex<PrefetchPlan>,
+    readings: Mutex<Readings>,
     pub(crate) reports: ReportQueue,
     pub(crate) questions: PendingRequests,
     pub(crate) authors: RequestAuthors,
@@ -101,6 +104,7 @@ impl Core {
             sessions: Sessions::default(),
             looks: ViewRounds::default(),
             ahead: Mutex::default(),
+            readings: Mutex::default(),
             reports: ReportQueue::default(),
             questions: PendingRequests::default(),
             authors: RequestAuthors::default(),
@@ -116,6 +120,11 @@ impl Core {
     /// not be held across an await.
     pub(crate) fn prefetch(&self) -> MutexGuard<'_, PrefetchPlan> {
         self.ahead.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Locks the leader's recent measurements. The guard must not be held across an await.
+    pub(crate) fn readings(&self) -> MutexGuard<'_, Readings> {
+        self.readings.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Reads the state with a quorum if possible, and falls back to the local state.

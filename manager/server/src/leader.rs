@@ -2,8 +2,10 @@
 //! any of them exits, the manager gives up leadership, because a leader that makes no decisions is
 //! worse than none.
 
+mod alerting;
 mod canary_analysis;
 mod decide;
+mod log_patterns;
 mod overload;
 mod sampling;
 mod stall;
@@ -143,9 +145,9 @@ async fn lead(control: &ControlService, number: u64, search: Duration) -> TermEn
 }
 
 fn spawn_leader_tasks(control: &ControlService, term: &LeaderTerm, search: Duration) -> JoinSet<()> {
-    let (core, tidier, archiver) = (&control.core, control.clone(), control.clone());
+    let (core, tidier, archiver, searcher) = (&control.core, control.clone(), control.clone(), control.clone());
     let mut parts = JoinSet::new();
-    let [decider, router, reporter, members, looker, orderer, judge, sampler] = std::array::from_fn(|_| Arc::clone(core));
+    let [decider, router, reporter, members, looker, orderer, judge, sampler, alerter] = std::array::from_fn(|_| Arc::clone(core));
     let listening = Arc::new(StallDetector::new(term.since));
     let (ticker, ticking) = (Arc::clone(core), Arc::clone(&listening));
     let overload = Arc::new(OverloadDetector::default());
@@ -162,6 +164,8 @@ fn spawn_leader_tasks(control: &ControlService, term: &LeaderTerm, search: Durat
     parts.spawn(async move { acme::run(&orderer).await });
     parts.spawn(async move { canary_analysis::run(&judge).await });
     parts.spawn(async move { sampling::run(&sampler).await });
+    parts.spawn(async move { alerting::run(&alerter).await });
+    parts.spawn(async move { log_patterns::run(&searcher).await });
     parts
 }
 

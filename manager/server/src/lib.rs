@@ -10,7 +10,8 @@
 //! 4. [`ca`]: node certificates and join tokens. `acme`: route certificates. `membership`: adding
 //!    and removing managers. `identities`: looks up callers for authorization. `logs`, `relay` and
 //!    `usage`: connect clients to the nodes that serve them. `forward`: forwards requests to the
-//!    leader. `history`: stores events, and copies the history between managers.
+//!    leader. `history`: stores events, and copies the history between managers. `watchdog`: reports
+//!    a missing leader.
 //! 5. `core`: shared by all layers above. It reads the state, proposes changes and tracks the
 //!    leader.
 //! 6. `reports` and `view_rounds`: node reports on their way into the log, and the views sent back
@@ -50,6 +51,7 @@ mod sessions;
 mod tag_resolver;
 mod usage;
 mod view_rounds;
+mod watchdog;
 
 pub use clock::{Clock, SystemClock};
 pub use config::ManagerConfig;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use cluster_api::Credentials;
 use cluster_api::authz::SharedIdentityLookup;
+use cluster_api::pb::alerting_server::AlertingServer;
 use cluster_api::pb::ca_server::CaServer;
 use cluster_api::pb::control_server::ControlServer;
 use cluster_api::pb::dispatcher_server::DispatcherServer;
@@ -28,7 +29,7 @@ use crate::dispatcher::DispatcherService;
 use crate::event_history::EventHistory;
 use crate::forward::Forward;
 use crate::membership::MembershipService;
-use crate::{history, leader};
+use crate::{history, leader, watchdog};
 
 /// A running manager. Dropping it stops its leader tasks. Raft keeps running until its owner shuts
 /// it down.
@@ -70,7 +71,9 @@ impl Manager {
         let stop = CancellationToken::new();
         let leading = tokio::spawn(leader::run(control.clone(), stop.clone()));
         let watcher = Arc::clone(&core);
-        let watching = tokio::spawn(async move { watcher.run_recovery_check().await });
+        let watching = tokio::spawn(async move {
+            tokio::join!(watcher.run_recovery_check(), watchdog::run(&watcher));
+        });
         Self { core, control, dispatcher, probes, stop, leading, watching, writing }
     }
 
@@ -95,9 +98,11 @@ impl Manager {
         let control = ControlServer::new(self.control.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES);
         let images = ImagesServer::new(self.control.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES);
         let history = HistoryServer::new(self.control.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES);
+        let alerting = AlertingServer::new(self.control.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES);
         Routes::new(Forward::new(&self.core, control))
             .add_service(Forward::new(&self.core, images))
             .add_service(Forward::new(&self.core, history))
+            .add_service(Forward::new(&self.core, alerting))
     }
 
     /// Returns the lookup that the authorization layer uses to check callers against the cluster

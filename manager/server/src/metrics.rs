@@ -7,13 +7,15 @@ use std::sync::Arc;
 use cluster_decide::backup::Coverage;
 use cluster_state::View;
 use cluster_types::backup::Repository;
-use cluster_types::{NodeState, Service, ServiceMode, Task, TaskState, UpdateState};
+use cluster_types::{Availability, JobStatus, NodeState, Service, ServiceMode, Task, TaskState, UpdateState};
 
 /// The object counts of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ClusterMetrics {
     /// The number of nodes in each state.
     pub nodes: BTreeMap<NodeState, u64>,
+    /// The number of nodes that are down, other than drained workers.
+    pub lost_nodes: u64,
     /// The number of tasks in each state, including terminated tasks that are still retained.
     pub tasks: BTreeMap<TaskState, u64>,
     /// The metrics of each service.
@@ -50,6 +52,8 @@ pub struct ServiceMetrics {
     pub running: u64,
     /// The number of running tasks that receive traffic.
     pub serving: u64,
+    /// For a job, whether its last finished run failed.
+    pub has_job_failed: Option<bool>,
 }
 
 impl ClusterMetrics {
@@ -62,7 +66,9 @@ impl ClusterMetrics {
         let mut tally = Self { networks: view.networks().count() as u64, ..Self::default() };
         view.nodes().for_each(|node| *tally.nodes.entry(node.status.state).or_default() += 1);
         view.tasks().for_each(|task| *tally.tasks.entry(task.status.state).or_default() += 1);
-        tally.services = view.services().map(|service| ServiceMetrics::of(view, service)).collect();
+        tally.services = view.services().map(|service| ServiceMetrics::of(view, service).without_finished_run(service)).collect();
+        let down = view.nodes().filter(|node| node.status.state == NodeState::Down);
+        tally.lost_nodes = down.filter(|node| node.spec.availability != Availability::Drain || node.is_manager()).count() as u64;
         let backups = |stored: &Repository| {
             Some(BackupMetrics { target: view.named(stored.target)?.name.clone(), repository: Repository { key: None, ..stored.clone() } })
         };
@@ -74,6 +80,12 @@ impl ClusterMetrics {
 }
 
 impl ServiceMetrics {
+    /// A job desires no task between its runs.
+    fn without_finished_run(self, service: &Service) -> Self {
+        let is_idle_job = service.spec.mode.is_job() && !service.job.as_ref().is_some_and(JobStatus::is_running);
+        Self { wanted: if is_idle_job { 0 } else { self.wanted }, ..self }
+    }
+
     /// Counts the tasks of a service.
     pub(crate) fn of(view: &View, service: &Service) -> Self {
         let wanted: Vec<&Arc<Task>> = view.tasks_of_service(service.id).filter(|task| task.should_run()).collect();
@@ -99,6 +111,7 @@ impl ServiceMetrics {
             _ if serving < wanted && !service.spec.mode.is_job() => "degraded",
             Some(UpdateState::Completed | UpdateState::RollbackCompleted) | None => "ok",
         };
-        Self { name: service.spec.name.clone(), state, wanted, completed, running: there().count() as u64, serving }
+        let has_job_failed = service.spec.mode.is_job().then(|| service.job.as_ref().is_some_and(JobStatus::has_failed));
+        Self { has_job_failed, name: service.spec.name.clone(), state, wanted, completed, running: there().count() as u64, serving }
     }
 }

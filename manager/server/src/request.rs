@@ -110,7 +110,10 @@ keyed!(
     RemoveValueRequest,
     DeployStackRequest,
     UpdateVolumeRequest,
-    ConfirmRecoveryRequest
+    ConfirmRecoveryRequest,
+    AddChannelRequest,
+    TestChannelRequest,
+    AddSilenceRequest
 );
 
 #[cfg(test)]

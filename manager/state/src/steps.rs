@@ -134,6 +134,9 @@ pub(crate) fn update_named(named: &mut Named, new: &Named) -> Result<(), String>
         | NamedContent::Certificate(_)
         | NamedContent::Issuer(_)
         | NamedContent::Routing(_)
+        | NamedContent::Channel(_)
+        | NamedContent::Alert(_)
+        | NamedContent::Silence(_)
         | NamedContent::BackupTarget(_)
         | NamedContent::BackupRepository(_) => new.content.clone(),
     };

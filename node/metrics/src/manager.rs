@@ -25,6 +25,7 @@ pub(crate) fn write(page: &mut Page, raft: Option<&Raft>) {
     for (state, word) in NODE_STATES {
         nodes.sample(&[("state", word)], tally.nodes.get(&state).copied().unwrap_or_default());
     }
+    page.gauge("cluster_manager_lost_nodes", "Number of nodes that are down, other than drained workers.").set(tally.lost_nodes);
     let mut tasks = page.gauge("cluster_manager_tasks", "Number of tasks by state, including terminated tasks in the task history.");
     for state in TaskState::ALL {
         tasks.sample(&[("state", state.as_str())], tally.tasks.get(&state).copied().unwrap_or_default());
@@ -41,7 +42,10 @@ pub(crate) fn write(page: &mut Page, raft: Option<&Raft>) {
 
 fn write_services(page: &mut Page, services: &[ServiceMetrics]) {
     type Count = fn(&ServiceMetrics) -> u64;
-    let families: [(&str, &str, Count); 4] = [
+    let families: [(&str, &str, Count); 5] = [
+        ("cluster_service_updating", "Whether an update or rollback of a service is in progress.", |service| {
+            (service.state == "updating").into()
+        }),
         ("cluster_service_desired_tasks", "Desired number of tasks of a service.", |service| service.wanted),
         ("cluster_service_wanted_tasks", "Deprecated: use cluster_service_desired_tasks.", |service| service.wanted),
         ("cluster_service_running_tasks", "Number of running tasks of a service.", |service| service.running),
@@ -50,6 +54,10 @@ fn write_services(page: &mut Page, services: &[ServiceMetrics]) {
     for (name, help, count) in families {
         let mut family = page.gauge(name, help);
         services.iter().for_each(|service| family.sample(&[("service", &service.name)], count(service)));
+    }
+    let mut jobs = page.gauge("cluster_job_failed", "Whether the last finished run of a job failed.");
+    for (name, has_failed) in services.iter().filter_map(|service| Some((&service.name, service.has_job_failed?))) {
+        jobs.sample(&[("service", name)], u8::from(has_failed));
     }
 }
 

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use cluster_api::pb::alerting_client::AlertingClient;
 use cluster_api::pb::control_client::ControlClient;
 use cluster_api::pb::errand::What;
 use cluster_api::pb::history_client::HistoryClient;
@@ -130,6 +131,11 @@ impl Client {
     /// Returns a client for the cluster's history API.
     pub(crate) fn history(&self) -> HistoryClient<Connection> {
         HistoryClient::new(self.connection.clone())
+    }
+
+    /// Returns a client for the cluster's alerting API.
+    pub fn alerting(&self) -> AlertingClient<Connection> {
+        AlertingClient::new(self.connection.clone())
     }
 
     /// Returns a client for the daemon at the other end of the connection.

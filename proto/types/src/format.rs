@@ -57,8 +57,11 @@ impl FormatVersion {
     /// Backup targets, their repositories, and restores. This version also signals that nodes can
     /// run the backup process.
     pub const BACKUPS: Self = Self(17);
+    /// Notification channels, alerts and silences. The history and the log archives also start with
+    /// this version.
+    pub const MONITORING: Self = Self(18);
     /// The newest format that this binary supports.
-    pub const NEWEST: Self = Self::BACKUPS;
+    pub const NEWEST: Self = Self::MONITORING;
 
     /// Returns whether this is the format that all binaries support.
     #[must_use]
@@ -125,6 +128,7 @@ impl Named {
         match &self.content {
             NamedContent::Token(_) => FormatVersion::NAMED,
             NamedContent::Value(_) => FormatVersion::SECRETS,
+            NamedContent::Channel(_) | NamedContent::Alert(_) | NamedContent::Silence(_) => FormatVersion::MONITORING,
             NamedContent::BackupTarget(_) | NamedContent::BackupRepository(_) => FormatVersion::BACKUPS,
             NamedContent::Volume(volume) if volume.is_being_restored() || volume.pending.is_some() => FormatVersion::BACKUPS,
             NamedContent::Volume(volume) if plugin(&volume.options).is_some() => FormatVersion::COMPOSE,

@@ -66,6 +66,15 @@ impl JobStatus {
     pub fn is_running(&self) -> bool {
         self.iteration > 0 && self.ended.is_none()
     }
+
+    /// Returns whether the last finished run failed.
+    #[must_use]
+    pub fn has_failed(&self) -> bool {
+        match self.ended {
+            Some(_) => self.iteration > 0 && self.completed < self.wanted,
+            None => self.runs.iter().rfind(|run| run.iteration > 0).is_some_and(|run| run.outcome == "failed"),
+        }
+    }
 }
 
 /// A finished run of a job.

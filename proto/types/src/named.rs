@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::alert::{Alert, Channel, Silence};
 use crate::backup::{BackupTarget, Repository};
 use crate::{
     Author, Certificate, FileKind, Issuer, Manifest, Meta, NamedId, RegistryCredentials, RoutingConfig, Tag, TokenRecord, VersionedFile,
@@ -56,6 +57,12 @@ pub enum NamedContent {
     BackupTarget(Box<BackupTarget>),
     /// The record of a repository in a backup target.
     BackupRepository(Box<Repository>),
+    /// A destination of notifications.
+    Channel(Box<Channel>),
+    /// An open or recently resolved alert.
+    Alert(Box<Alert>),
+    /// A suppression of notifications.
+    Silence(Silence),
 }
 
 /// The kinds of named objects.
@@ -83,6 +90,12 @@ pub enum NamedKind {
     BackupTarget,
     /// The repositories in backup targets.
     BackupRepository,
+    /// Notification channels.
+    Channel,
+    /// Alerts.
+    Alert,
+    /// Silences.
+    Silence,
 }
 
 impl NamedContent {
@@ -101,6 +114,9 @@ impl NamedContent {
             Self::Routing(_) => NamedKind::Routing,
             Self::BackupTarget(_) => NamedKind::BackupTarget,
             Self::BackupRepository(_) => NamedKind::BackupRepository,
+            Self::Channel(_) => NamedKind::Channel,
+            Self::Alert(_) => NamedKind::Alert,
+            Self::Silence(_) => NamedKind::Silence,
         }
     }
 }
@@ -132,6 +148,9 @@ only! {
     "Returns the routing settings" routing Routing(RoutingConfig);
     "Returns the backup target" backup_target BackupTarget(BackupTarget);
     "Returns the backup repository" repository BackupRepository(Repository);
+    "Returns the channel" channel Channel(Channel);
+    "Returns the alert" alert Alert(Alert);
+    "Returns the silence" silence Silence(Silence);
 }
 
 impl Named {
@@ -165,6 +184,9 @@ impl NamedKind {
             Self::Routing => "routing",
             Self::BackupTarget => "backup-target",
             Self::BackupRepository => "backup",
+            Self::Channel => "channel",
+            Self::Alert => "alert",
+            Self::Silence => "silence",
         }
     }
 }

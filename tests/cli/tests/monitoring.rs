@@ -66,6 +66,7 @@ fn dashboards_and_alerts_use_only_exported_metrics() {
     assert_eq!((status.as_str(), why.as_str()), ("HTTP/1.1 503 Service Unavailable", "this host is not in a cluster\n"));
     daemon.ok(&["init", "--advertise-addr", &daemon.address]);
     daemon.ok(&["service", "create", "--name", "web", "--replicas", "3", "--route", "https://web.test", "nginx"]);
+    daemon.ok(&["service", "create", "--name", "yearly", "--mode", "replicated-job", "--schedule", "0 0 1 1 *", "--detach", "nginx"]);
     assert_eq!(get(&monitors, "/healthz"), ("HTTP/1.1 200 OK".to_owned(), "ok\n".to_owned()));
     assert!(get(&monitors, "/").0.contains("404") && get(&monitors, "/metrics/").0.contains("404"));
 
@@ -77,6 +78,7 @@ fn dashboards_and_alerts_use_only_exported_metrics() {
     for line in ["swarm_manager_nodes{state=\"ready\"} 1", "swarm_manager_tasks_total{state=\"running\"} 3", "cluster_raft_leader 1"] {
         assert!(page.lines().any(|told| told == line), "{line}\n{page}");
     }
+    assert!(page.contains("cluster_service_desired_tasks{service=\"yearly\"} 0\n"), "{page}");
     let expressions = expressions();
     assert!(expressions.len() > 20);
     for (name, labels) in expressions.iter().flat_map(|expression| referenced_metrics(expression)) {

@@ -49,6 +49,6 @@ impl fmt::Display for Report {
         if let Some(violation) = &self.violation {
             writeln!(f, "{violation}")?;
         }
-        write!(f, "repeat: cargo run -p {simulator} --release -- --start {seed} --seeds 1 --trace")
+        write!(f, "repeat: cargo run --bin {simulator} --release -- --start {seed} --seeds 1 --trace")
     }
 }

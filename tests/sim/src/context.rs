@@ -8,6 +8,7 @@ use cluster_seeds::{SeededRng, Trace};
 
 use crate::event::Event;
 use crate::fault::{Class, Fired, NetworkConditions};
+use crate::inbox::Inbox;
 use crate::invariants::Checker;
 use crate::link::Links;
 use crate::queue::Queue;
@@ -23,6 +24,9 @@ pub(crate) struct Context {
     pub(crate) errands: Relays,
     /// The IDs of the backups that are stored.
     pub(crate) bucket: BTreeSet<String>,
+    pub(crate) inbox: Inbox,
+    /// The node whose disk is nearly full.
+    pub(crate) full_disk: Option<cluster_types::NodeId>,
     pub(crate) trace: Trace,
     pub(crate) conditions: NetworkConditions,
     pub(crate) watch: Checker,

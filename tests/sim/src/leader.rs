@@ -3,6 +3,7 @@
 //! This mirrors the I/O layer that `cluster-manager` puts around the pure planning code. It runs
 //! one step at a time, and leadership can end between any two steps.
 
+mod alerts;
 mod backups;
 mod cleanup;
 mod control;
@@ -81,6 +82,7 @@ pub(crate) struct Leader {
     captures: BTreeMap<usize, Capture>,
     restores: BTreeMap<RequestId, Restore>,
     tidy: Cleanup,
+    alerting: alerts::Alerting,
     /// The log index of the current or most recent deployment.
     deploys: Option<u64>,
 }
@@ -129,6 +131,7 @@ impl Leader {
             captures: BTreeMap::new(),
             restores: BTreeMap::new(),
             tidy: Cleanup::default(),
+            alerting: alerts::Alerting::default(),
             deploys: None,
         }
     }
@@ -175,6 +178,7 @@ impl Manager {
         self.poll_restores(context);
         self.start_due_restores(context);
         self.watch_decider(context);
+        self.run_alerting(context);
     }
 
     /// Handles an entry that was applied while this manager is the leader.

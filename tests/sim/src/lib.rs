@@ -20,6 +20,7 @@ mod context;
 mod event;
 mod fault;
 mod host;
+mod inbox;
 mod invariants;
 mod leader;
 mod link;
@@ -38,3 +39,6 @@ pub const SIMULATOR: Simulator = Simulator {
     seconds: 8 * 60,
     run: |seed, config| world::World::new(seed, config).run(),
 };
+
+/// The same simulated cluster with one lasting fault or none, which checks the notifications.
+pub const ALERT_SIMULATOR: Simulator = Simulator { name: "cluster-sim-alerts", seconds: 60, run: world::incidents::run, ..SIMULATOR };

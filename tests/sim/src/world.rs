@@ -2,6 +2,7 @@
 //! loop.
 
 mod faults;
+pub(crate) mod incidents;
 mod machines;
 mod recovery;
 mod relay;
@@ -45,6 +46,10 @@ impl World {
         if self.context.watch.violation.is_none() {
             self.converge();
         }
+        self.report()
+    }
+
+    fn report(self) -> Report {
         let Self { seed, steps, context: Context { now, trace, fired, watch, .. }, healed_in, .. } = self;
         Report {
             simulator: crate::SIMULATOR.name,

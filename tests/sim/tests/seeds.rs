@@ -6,7 +6,7 @@
 
 #![cfg(feature = "bugs")]
 
-use cluster_sim::SIMULATOR;
+use cluster_sim::{ALERT_SIMULATOR, SIMULATOR};
 use cluster_types::bug::Bug;
 
 /// The default number of seeds. Each has 3 virtual minutes of faults (the command's default is 8),
@@ -21,6 +21,11 @@ const KNOWN_MISSES: &[(Bug, &str)] =
 fn whole_clusters_survive_their_faults() {
     let seeds = std::env::var("CLUSTER_SIM_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(SEEDS);
     SIMULATOR.assert_invariants(seeds, 3 * 60);
+}
+
+#[test]
+fn a_lasting_fault_and_its_repair_each_send_one_message() {
+    ALERT_SIMULATOR.assert_invariants(100, ALERT_SIMULATOR.seconds);
 }
 
 #[test]

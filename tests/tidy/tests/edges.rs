@@ -30,11 +30,13 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "cluster-state",
             "cluster-decide",
             "cluster-history",
+            "cluster-notify",
             "cluster-raft",
             "cluster-trust",
         ],
     ),
     ("cluster-history", &["cluster-api", "cluster-types"]),
+    ("cluster-notify", &["cluster-trust", "cluster-types"]),
     ("cluster-image", &["cluster-types", "cluster-oci", "cluster-trust"]),
     // The registry reaches the cluster's state through a trait.
     ("cluster-registry", &["cluster-types", "cluster-listener", "cluster-oci"]),

@@ -17,7 +17,7 @@ const MANAGER_LAYERS: &[&[&str]] = &[
     &["manager"],
     &["leader"],
     &["control", "dispatcher"],
-    &["acme", "ca", "forward", "history", "identities", "logs", "membership", "relay", "usage"],
+    &["acme", "ca", "forward", "history", "identities", "logs", "membership", "relay", "usage", "watchdog"],
     &["core"],
     &["event_history", "reports", "view_rounds"],
     &["config", "pending_requests", "sessions"],

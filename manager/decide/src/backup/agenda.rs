@@ -196,9 +196,9 @@ pub fn fingerprint(view: &View, subject: &Subject) -> u64 {
     if *subject == Subject::Images {
         return image_blobs(view).iter().flat_map(|blob| blob.digest.bytes()).map(u64::from).fold(1, mix);
     }
-    use NamedKind::{BackupTarget, Certificate, Credentials, File, Issuer, Manifest, Routing, Tag, Token, Volume};
+    use NamedKind::{BackupTarget, Certificate, Channel, Credentials, File, Issuer, Manifest, Routing, Tag, Token, Volume};
     let files = [cluster_types::FileKind::Secret, cluster_types::FileKind::Config].map(File);
-    let kinds = [BackupTarget, Certificate, Credentials, Issuer, Manifest, Routing, Tag, Token, Volume].into_iter().chain(files);
+    let kinds = [BackupTarget, Certificate, Channel, Credentials, Issuer, Manifest, Routing, Tag, Token, Volume].into_iter().chain(files);
     let named = kinds.flat_map(|kind| view.named_of(kind, "")).map(|named| named.meta.version.0);
     let services = view.services().map(|service| service.spec_version.0);
     let created = view.networks().map(|network| network.meta.created.0).chain(view.nodes().map(|node| node.meta.created.0));

@@ -60,10 +60,14 @@ impl Requester {
         Err(ApiError::denied(format!("{what}: this requires the operator role")).hint(hint))
     }
 
+    pub(crate) fn is_operator(&self) -> bool {
+        self.caller.kind == CallerKind::Operator
+    }
+
     /// Requires the operator role, because a caller that can replace a host's binary has full
     /// control of that host.
     pub(crate) fn authorize_daemon_access(&self) -> Result<(), ApiError> {
-        if self.caller.kind == CallerKind::Operator {
+        if self.is_operator() {
             return Ok(());
         }
         let hint = "create an operator token on a manager: cluster token create --role operator NAME";

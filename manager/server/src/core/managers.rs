@@ -63,13 +63,18 @@ impl Core {
 
     /// Probes all managers and returns those that respond.
     pub(super) async fn probe_managers(&self, view: &View) -> BTreeSet<NodeId> {
+        self.probe_managers_within(view, PROBE_TIMEOUT).await
+    }
+
+    /// Like [`Core::probe_managers`], with another timeout.
+    pub(crate) async fn probe_managers_within(&self, view: &View, timeout: Duration) -> BTreeSet<NodeId> {
         let seats = view.nodes().filter_map(|node| Some((node.id, node.manager.as_ref()?.address)));
-        let probes = seats.map(async |(node, address)| (node == self.node || self.probe_manager(address).await).then_some(node));
+        let probes = seats.map(async |(node, address)| (node == self.node || self.probe_manager(address, timeout).await).then_some(node));
         futures::future::join_all(probes).await.into_iter().flatten().collect()
     }
 
-    async fn probe_manager(&self, address: SocketAddr) -> bool {
+    async fn probe_manager(&self, address: SocketAddr, timeout: Duration) -> bool {
         let Ok(channel) = self.channel(address) else { return false };
-        tokio::time::timeout(PROBE_TIMEOUT, CaClient::new(channel).get_root(GetRootRequest {})).await.is_ok_and(|answer| answer.is_ok())
+        tokio::time::timeout(timeout, CaClient::new(channel).get_root(GetRootRequest {})).await.is_ok_and(|answer| answer.is_ok())
     }
 }

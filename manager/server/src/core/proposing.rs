@@ -6,7 +6,9 @@ use std::sync::Arc;
 use cluster_api::status::{ApiError, ApiErrorKind, code};
 use cluster_raft::ProposeError;
 use cluster_state::View;
-use cluster_types::{Author, Change, Cluster, EncryptionConfig, Entry, EntryMode, Meta, Named, NamedContent, Object, Rejection, RequestId};
+use cluster_types::{
+    Author, Change, Cluster, EncryptionConfig, Entry, EntryMode, FormatVersion, Meta, Named, NamedContent, Object, Rejection, RequestId,
+};
 
 use super::Core;
 use crate::request::IdempotencyKey;
@@ -20,7 +22,7 @@ impl Core {
     /// # Errors
     /// Returns the first rejection, or the reason why the entry could not be committed.
     pub(crate) async fn propose(&self, key: IdempotencyKey, changes: Vec<Change>) -> Result<Arc<View>, ApiError> {
-        check_format_supported(&self.raft.view(), &changes)?;
+        check_format_supported(&self.raft.view(), changes.iter().map(Change::format).max().unwrap_or_default())?;
         self.authors.register(key.request());
         let entry = Entry { request: key.request(), at: self.clock.now(), mode: EntryMode::Atomic, changes };
         let committed = match self.raft.propose(&entry).await {
@@ -108,10 +110,8 @@ impl Core {
     }
 }
 
-/// Checks that every node supports the storage format of the changes. During an upgrade, some nodes
-/// may not.
-fn check_format_supported(view: &View, changes: &[Change]) -> Result<(), ApiError> {
-    let format = changes.iter().map(Change::format).max().unwrap_or_default();
+/// Checks that every node supports a storage format. During an upgrade, some nodes may not.
+pub(crate) fn check_format_supported(view: &View, format: FormatVersion) -> Result<(), ApiError> {
     let older: Vec<&str> = view
         .nodes()
         .filter(|node| !node.supports(format))

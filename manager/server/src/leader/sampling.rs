@@ -1,11 +1,13 @@
-//! Samples the usage of all nodes, containers and routes at a fixed interval, and stores it.
+//! Samples the usage of all nodes, containers and routes at a fixed interval, for the history and the
+//! alert rules.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_api::pb;
-use cluster_history::{SAMPLE_INTERVAL_MS, Sampler};
+use cluster_decide::alerts::{NodeReading, Readings, ReplicaReading};
+use cluster_history::{Frame, SAMPLE_INTERVAL_MS, Sampler};
 use cluster_types::{NodeId, Timestamp};
 use futures::StreamExt as _;
 
@@ -23,6 +25,7 @@ pub(super) async fn run(core: &Arc<Core>) {
         let now = core.clock.now();
         let (hosts, routers) = collect(core).await;
         let frame = sampler.sample(now, &hosts, &routers);
+        update_readings(&mut core.readings(), now, &hosts, &frame);
         let (start, was_failing) = (Timestamp(end - SAMPLE_INTERVAL_MS), history.failure().is_some());
         if !frame.0.is_empty()
             && let Err(error) = history::access(history, move |history| history.record_usage(start, &frame)).await
@@ -30,7 +33,21 @@ pub(super) async fn run(core: &Arc<Core>) {
         {
             tracing::warn!(%error, "the history is not being recorded");
         }
+        core.readings().history_failure = history.failure();
     }
+}
+
+fn update_readings(readings: &mut Readings, now: Timestamp, hosts: &[pb::UsageResponse], frame: &Frame) {
+    readings.expire(now);
+    for (node, host) in hosts.iter().filter_map(|host| Some((host.node.parse().ok()?, host))) {
+        let memory = (host.host.unwrap_or_default().memory, host.capacity.unwrap_or_default().memory);
+        let inodes = host.headroom.map(|disk| (disk.inodes_used, disk.inodes)).unwrap_or_default();
+        readings.add_node(now, node, NodeReading { memory, disk: (host.disk_used, host.usable_disk_size()), inodes });
+    }
+    for (name, point) in frame.of_kind(pb::SeriesKind::Replica) {
+        readings.add_replica(now, name, ReplicaReading { cpus: point.cpus(), memory: point.memory });
+    }
+    frame.of_kind(pb::SeriesKind::Route).for_each(|(name, point)| readings.add_responses(now, name, point.responses()));
 }
 
 /// Returns the responses of the hosts and of the routers.

@@ -53,6 +53,9 @@ impl From<&NamedContent> for pb::named::Content {
             NamedContent::Routing(routing) => Self::Routing(routing.into()),
             NamedContent::BackupTarget(target) => Self::BackupTarget((&**target).into()),
             NamedContent::BackupRepository(repository) => Self::BackupRepository((&**repository).into()),
+            NamedContent::Channel(channel) => Self::Channel((&**channel).into()),
+            NamedContent::Alert(alert) => Self::Alert((&**alert).into()),
+            NamedContent::Silence(silence) => Self::Silence(silence.into()),
         }
     }
 }
@@ -77,6 +80,9 @@ impl TryFrom<pb::named::Content> for NamedContent {
             pb::named::Content::Certificate(certificate) => Ok(Self::Certificate(Box::new(certificate.into()))),
             pb::named::Content::Issuer(issuer) => Ok(Self::Issuer(Box::new(issuer.try_into()?))),
             pb::named::Content::Routing(routing) => Ok(Self::Routing(routing.try_into()?)),
+            pb::named::Content::Channel(_) | pb::named::Content::Alert(_) | pb::named::Content::Silence(_) => {
+                Err(FieldError::new("content", "is only a description of the stored object"))
+            }
             pb::named::Content::BackupTarget(_) | pb::named::Content::BackupRepository(_) => {
                 Err(FieldError::new("content", "is incomplete without its keys, which are never sent"))
             }

@@ -2,6 +2,7 @@
 //! Compose has no key: the flag `--NAME` is the key `x-NAME`, and flags that only refine another
 //! one, such as `--time-zone`, are entries of that key's map.
 
+mod alerts;
 mod backup;
 mod canary;
 mod job;
@@ -23,7 +24,7 @@ type Apply = fn(&mut Target<'_, '_>, &Setting) -> Result<(), InvalidSetting>;
 
 /// The keys, in the order in which they are applied. `x-schedule` changes the mode, on which later
 /// keys depend.
-const KEYS: [(&str, Apply); 12] = [
+const KEYS: [(&str, Apply); 13] = [
     ("x-schedule", job::schedule),
     ("x-max-concurrent", job::max_concurrent),
     ("x-readiness", readiness::readiness),
@@ -36,6 +37,7 @@ const KEYS: [(&str, Apply); 12] = [
     ("x-auto-rebalance", auto_rebalance),
     ("x-platform", platform),
     ("x-endpoint-affinity", endpoint_affinity),
+    ("x-alerts", alerts::alerts),
 ];
 
 /// Returns all `x-` keys that the cluster reads, including those that other modules convert.

@@ -305,3 +305,18 @@ fn invalid_backup_settings_are_reported_once_with_their_line() {
         assert!(problem.what.contains(what) && problem.place.as_ref().unwrap().line == 6, "{value}: {problem}");
     }
 }
+
+#[test]
+fn alert_settings_are_checked_and_reach_the_managers() {
+    let policy = |keys| cluster_decide::alerts::policy(&web(&service(keys)));
+    assert!(policy("x-alerts: false").off);
+    let full = policy("x-alerts: {cpu: 1.5, memory: 90%, for: 2m, log_patterns: [' 500 ', panic]}");
+    assert_eq!((full.cpu.as_deref(), full.log_pattern().as_deref()), (Some("1.5"), Some("(?: 500 )|(?:panic)")));
+    assert_eq!(full.thresholds().unwrap().delay, Duration::from_secs(120));
+    for (value, words) in
+        [("{memory: 90}", "512m"), ("{memroy: 1g}", "memory"), ("{log_patterns: '('}", "unclosed group"), ("[a]", "use false")]
+    {
+        let error = convert(&[&service(&format!("x-alerts: {value}"))]).unwrap_err().to_string();
+        assert!(error.contains(words), "{value}: {error}");
+    }
+}

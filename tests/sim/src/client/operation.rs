@@ -43,6 +43,10 @@ pub(crate) enum Operation {
     Backups(String, BackupAction),
     /// Deploys a stack.
     Deploy(Box<stack::StackSpec>),
+    /// Adds the notification channel.
+    AddChannel,
+    /// Silences all alerts for this long.
+    Silence(Duration),
 }
 
 /// An action on the backups of a volume.
@@ -180,6 +184,8 @@ impl fmt::Display for Operation {
         match self {
             Self::Create(spec) => write!(f, "create {} {:?} {}", spec.name, spec.mode, spec.task.container.image),
             Self::Update(name, edit) => write!(f, "update {name} {edit:?}"),
+            Self::AddChannel => f.write_str("add a channel"),
+            Self::Silence(duration) => write!(f, "silence alerts for {duration:?}"),
             Self::Remove(name) => write!(f, "remove {name}"),
             Self::RollBack(name) => write!(f, "roll back {name}"),
             Self::ControlUpdate(name, steer) => write!(f, "{steer:?} {name}"),

@@ -109,6 +109,9 @@ fn objects(view: &View) -> BTreeMap<ObjectKey, Object> {
         NamedKind::Credentials,
         NamedKind::BackupTarget,
         NamedKind::BackupRepository,
+        NamedKind::Channel,
+        NamedKind::Alert,
+        NamedKind::Silence,
     ]);
     let named = kinds.flat_map(|kind| view.named_of(kind, "")).cloned().map(Object::Named);
     cluster

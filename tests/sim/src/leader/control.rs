@@ -11,10 +11,11 @@ use std::sync::Arc;
 
 use cluster_decide::{canary, leases, network, rebalance, revision, validate};
 use cluster_state::View;
+use cluster_types::alert::Silence;
 use cluster_types::route::ResponseStats;
 use cluster_types::{
-    Author, Change, Entry, EntryMode, IdStream, Meta, Network, NetworkId, NetworkSpec, Node, NodeDescription, NodeId, NodeNetwork,
-    NodeStatus, Object, ObjectKey, RequestId, RolloutAction, Service, ServiceStep, Timestamp,
+    Author, Change, Entry, EntryMode, IdStream, Meta, Named, NamedContent, Network, NetworkId, NetworkSpec, Node, NodeDescription, NodeId,
+    NodeNetwork, NodeStatus, Object, ObjectKey, RequestId, RolloutAction, Service, ServiceStep, Timestamp,
 };
 
 pub(crate) use self::image::true_blobs;
@@ -123,10 +124,26 @@ fn changes(view: &View, request: &Request, now: Timestamp) -> Result<Vec<Change>
             edit.apply(&mut next.spec, now);
             Ok(vec![Change::Update { object: Object::Node(Arc::new(next)), expect: node.meta.version }])
         }
+        Operation::AddChannel => Ok(create_named(request.key, NamedContent::Channel(Box::default()))),
+        Operation::Silence(duration) => {
+            Ok(create_named(request.key, NamedContent::Silence(Silence { target: None, rule: None, until: now.plus(*duration) })))
+        }
         Operation::Rebalance => Ok(rebalance::plan(view, now, None).iter().map(rebalance::Move::change).collect()),
         Operation::RemoveNode(id) => Ok(vec![Change::Remove { key: ObjectKey::Node(*id), expect: None }]),
         Operation::Join(id, description) => Ok(vec![Change::Create(Object::Node(Arc::new(new_node(*id, description))))]),
     }
+}
+
+fn create_named(key: RequestId, content: NamedContent) -> Vec<Change> {
+    let id = IdStream::new(0, key.bits()).next_id();
+    vec![Change::Create(Object::Named(Arc::new(Named {
+        meta: Meta::default(),
+        id,
+        name: key.short(),
+        labels: BTreeMap::new(),
+        author: author(),
+        content,
+    })))]
 }
 
 fn new_node(id: NodeId, description: &NodeDescription) -> Node {

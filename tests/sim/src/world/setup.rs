@@ -58,6 +58,8 @@ impl World {
             links: Links::default(),
             errands: Relays::default(),
             bucket: [].into(),
+            inbox: crate::inbox::Inbox::default(),
+            full_disk: None,
             trace,
             conditions: NetworkConditions::default(),
             watch,
@@ -80,7 +82,7 @@ pub(crate) fn description(host: usize, joined: u64) -> NodeDescription {
         hostname: if joined == 0 { format!("host-{host}") } else { format!("host-{host}-{joined}") },
         capacity: Reservation { nano_cpus: 4_000_000_000, memory: 8 << 30 },
         data_address: Some(Ipv4Addr::from(0xC0A8_0000 + number)),
-        format: cluster_types::FormatVersion::BACKUPS,
+        format: cluster_types::FormatVersion::NEWEST,
         ..NodeDescription::default()
     }
 }

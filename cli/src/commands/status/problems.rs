@@ -1,0 +1,88 @@
+//! The part of `cluster status` that says what is wrong, why, and what to run next.
+
+use cluster_api::pb;
+use cluster_client::alerts::{self, ChannelView, problem_json};
+use cluster_client::{Client, Failure, NodeView};
+use cluster_types::alert::Rule;
+use serde_json::{Value, json};
+
+use crate::commands::node::ls::fault_warnings;
+
+/// The number of problems that are shown with their details, and the number that are shown at all.
+const DETAILED_PROBLEMS: usize = 4;
+const LISTED_PROBLEMS: usize = 15;
+
+/// What the managers report. Those of an older version report only a part.
+#[derive(Default)]
+pub(super) struct Problems {
+    listed: Option<Result<pb::ListProblemsResponse, Failure>>,
+    nodes: Vec<NodeView>,
+    backups: Vec<pb::BackupProblem>,
+    channels: Option<Vec<ChannelView>>,
+}
+
+impl Problems {
+    pub(super) async fn fetch(client: &Client) -> Self {
+        let backups = async { client.read(client.control().list_backup_problems(pb::ListBackupProblemsRequest {})).await };
+        let (listed, nodes, backups, channels) = tokio::join!(alerts::problems(client), client.all(), backups, client.all());
+        Self {
+            listed: listed.transpose(),
+            nodes: nodes.unwrap_or_default(),
+            backups: backups.unwrap_or_default().problems,
+            channels: channels.ok(),
+        }
+    }
+
+    fn failing_nodes(&self) -> Vec<&str> {
+        self.nodes.iter().filter(|view| view.node.network_fault().is_some()).map(NodeView::name).collect()
+    }
+
+    pub(super) fn add_to(&self, status: &mut Value) {
+        if let Some(Ok(listed)) = &self.listed {
+            status["Cluster"]["Problems"] = listed.problems.iter().map(problem_json).collect();
+        }
+        if !self.failing_nodes().is_empty() {
+            status["Cluster"]["FailingNodes"] = json!(self.failing_nodes());
+        }
+        if !self.backups.is_empty() {
+            status["Cluster"]["BackupProblems"] =
+                self.backups.iter().map(|problem| json!({ "Problem": problem.what, "Fix": problem.fix })).collect();
+        }
+    }
+
+    pub(super) fn rows(&self) -> Vec<(&str, String)> {
+        let mut rows = Vec::from_iter(self.channels.as_deref().map(|channels| ("alerts", describe_channels(channels))));
+        match &self.listed {
+            Some(Ok(listed)) if listed.total == 0 && self.backups.is_empty() => rows.push(("problems", "none".to_owned())),
+            Some(Ok(listed)) => rows.extend(self.problem_rows(listed)),
+            Some(Err(failure)) => rows.push(("problems", format!("unknown: {}", failure.what))),
+            None => {}
+        }
+        let backups = self.backups.iter().map(|problem| format!("{} ({})", problem.what, problem.fix));
+        rows.extend(fault_warnings(&self.nodes).into_iter().chain(backups).map(|warning| ("warning", warning)));
+        rows
+    }
+
+    fn problem_rows<'p>(&self, listed: &'p pb::ListProblemsResponse) -> Vec<(&'p str, String)> {
+        let has_own_warning = |problem: &pb::Problem| match problem.rule.parse() {
+            Ok(Rule::BackupFailed | Rule::BackupOverdue) => !self.backups.is_empty(),
+            Ok(Rule::NodeNetwork) => self.failing_nodes().contains(&problem.name.as_str()),
+            _ => false,
+        };
+        let mut rows = Vec::new();
+        for (index, problem) in listed.problems.iter().take(LISTED_PROBLEMS).filter(|problem| !has_own_warning(problem)).enumerate() {
+            rows.push((problem.severity.as_str(), format!("{} (next: {})", problem.summary, problem.next)));
+            rows.extend(problem.details.iter().filter(|_| index < DETAILED_PROBLEMS).map(|detail| ("", format!("- {detail}"))));
+        }
+        let more = listed.total.saturating_sub(LISTED_PROBLEMS as u64);
+        rows.extend((more > 0).then(|| ("", format!("and {more} more (next: cluster status --format json)"))));
+        rows
+    }
+}
+
+fn describe_channels(channels: &[ChannelView]) -> String {
+    match Vec::from_iter(channels.iter().map(|channel| channel.name.as_str())).as_slice() {
+        [] => "off. To be notified of problems: cluster notify add URL".to_owned(),
+        names => format!("on: {}", names.join(", ")),
+    }
+}

@@ -1,0 +1,236 @@
+//! Tests of the rules and the life cycle together, by the messages that a channel receives.
+
+use std::time::Duration;
+
+use cluster_types::alert::*;
+use cluster_types::route::ResponseStats;
+use cluster_types::*;
+
+use super::*;
+use crate::testbed::{Testbed, node_id, spec};
+
+const TICK: Duration = Duration::from_secs(10);
+const NOTHING: [&str; 0] = [];
+
+/// A cluster of three nodes with one channel.
+struct Watched {
+    bed: Testbed,
+    alerter: Alerter,
+    readings: Readings,
+    /// The used bytes of the first node's disk, of one billion, and their growth per tick.
+    disk: (u64, u64),
+    /// The server errors among 100 requests per tick to `http://web.test`.
+    errors: u64,
+    failure: Option<DeliveryError>,
+    attempts: usize,
+}
+
+impl Watched {
+    fn new() -> Self {
+        let (bed, alerter, readings) = (Testbed::new(3), Alerter::default(), Readings::default());
+        let mut watched = Self { bed, alerter, readings, disk: (0, 0), errors: 0, failure: None, attempts: 0 };
+        watched.add(1, NamedContent::Channel(Box::default()));
+        watched
+    }
+
+    fn add(&mut self, number: u128, content: NamedContent) {
+        let (id, name) = (NamedId::from_bits(number), format!("n{number}"));
+        let named = Named { meta: Meta::default(), id, name, labels: [].into(), author: Author::default(), content };
+        self.bed.apply(vec![Change::Create(Object::Named(Arc::new(named)))]);
+    }
+
+    fn deploy(&mut self, number: u128, name: &str, edit: impl FnOnce(&mut ServiceSpec)) -> ServiceId {
+        let mut spec = spec(name, 1);
+        edit(&mut spec);
+        let id = self.bed.create(number, spec);
+        assert_eq!(self.run(1), NOTHING);
+        id
+    }
+
+    fn crash(&mut self, service: ServiceId, oom_killed: bool) {
+        let task = self.bed.wanted(service).remove(0);
+        let container = Some(ContainerStatus { exit_code: Some(137), oom_killed, ..ContainerStatus::default() });
+        self.bed.apply(vec![Change::Task(task.id, TaskStep::report(task.node.unwrap(), TaskState::Failed, self.bed.now, "", container))]);
+    }
+
+    fn change_leader(&mut self) {
+        (self.alerter, self.readings) = Default::default();
+    }
+
+    /// Runs for some minutes, and returns the messages as `STATE: SUMMARY`.
+    fn run(&mut self, minutes: u64) -> Vec<String> {
+        (0..minutes * 6).flat_map(|_| self.tick()).collect()
+    }
+
+    fn tick(&mut self) -> Vec<String> {
+        self.bed.advance(TICK);
+        while !self.bed.pass().changes.is_empty() | self.bed.agents() {}
+        let (now, mut messages) = (self.bed.now, Vec::new());
+        self.disk.0 += self.disk.1;
+        self.readings.expire(now);
+        if self.bed.view().nodes_down().next() != Some(node_id(1)) {
+            self.readings.add_node(now, node_id(1), NodeReading { disk: (self.disk.0, 1_000_000_000), ..NodeReading::default() });
+        }
+        self.readings.add_responses(
+            now,
+            "http://web.test",
+            ResponseStats { statuses: [0, 100 - self.errors, 0, 0, self.errors], ..Default::default() },
+        );
+        self.bed.apply(self.alerter.step(&self.bed.view(), &self.readings, now, now.0.into()));
+        for delivery in self.alerter.outbox.start(&self.bed.view(), now) {
+            self.attempts += 1;
+            self.alerter.outbox.finish(&delivery, self.failure.clone().map_or(Ok(()), Err), now);
+            messages.extend(self.failure.is_none().then(|| describe(&delivery)));
+        }
+        self.bed.apply(self.alerter.step(&self.bed.view(), &self.readings, now, now.0.into()));
+        messages
+    }
+
+    fn problems(&self) -> Vec<Problem> {
+        overview(&self.bed.view(), &self.readings, self.bed.now)
+    }
+}
+
+fn describe(delivery: &Delivery) -> String {
+    match delivery.notification.alerts.as_slice() {
+        [(_, alert)] => {
+            format!("{}: {}", if alert.resolved.is_some() { "resolved" } else { alert.problem.severity.word() }, alert.problem.summary)
+        }
+        alerts => format!("{} alerts", alerts.len()),
+    }
+}
+
+fn on_node(spec: &mut ServiceSpec, number: u32) {
+    spec.task.placement.constraints = vec![format!("node.hostname==node-{number}").parse().unwrap()];
+}
+
+fn with_route(spec: &mut ServiceSpec) {
+    spec.routes = vec!["http://web.test".parse().unwrap()];
+}
+
+#[test]
+fn a_lost_host_is_one_message_with_its_consequences() {
+    let mut cluster = Watched::new();
+    cluster.deploy(1, "db", |spec| on_node(spec, 1));
+    let web = cluster.deploy(2, "web", |spec| {
+        spec.depends_on = vec![Dependency { service: "db".to_owned(), condition: DependencyCondition::default() }];
+        on_node(spec, 2);
+        with_route(spec);
+    });
+    cluster.bed.set_node(1, NodeState::Down);
+    cluster.errors = 100;
+    assert_eq!(cluster.run(2), ["critical: node node-1 is down"]);
+    cluster.crash(web, false);
+    cluster.change_leader();
+    assert_eq!(cluster.run(20), NOTHING);
+    let details = cluster.problems().remove(0).details.join("\n");
+    assert!(["it was running db", "service db is down", "100% of the requests"].iter().all(|line| details.contains(line)), "{details}");
+    cluster.bed.set_node(1, NodeState::Ready);
+    cluster.errors = 0;
+    assert_eq!(cluster.run(20), ["resolved: node node-1 is down"]);
+}
+
+#[test]
+fn one_crash_is_no_alert_but_three_or_an_out_of_memory_kill_are() {
+    let mut cluster = Watched::new();
+    let web = cluster.deploy(1, "web", |_| {});
+    let messages = [false; 4].map(|oom_killed| {
+        cluster.crash(web, oom_killed);
+        cluster.run(1).concat()
+    });
+    assert_eq!(messages, ["", "", "warning: service web keeps crashing", ""]);
+    assert_eq!(cluster.run(15), ["resolved: service web keeps crashing"]);
+    cluster.crash(web, true);
+    assert_eq!(cluster.run(1), ["warning: service web ran out of memory"]);
+}
+
+#[test]
+fn a_disk_alert_escalates_is_repeated_and_needs_a_reading_to_be_resolved() {
+    let mut cluster = Watched::new();
+    cluster.disk.0 = 900_000_000;
+    assert_eq!([cluster.run(9), cluster.run(2)], [vec![], vec!["warning: the disk of node node-1 is 90% full"]]);
+    cluster.disk.0 = 970_000_000;
+    assert_eq!(cluster.run(250), ["critical: the disk of node node-1 is 97% full"; 2]);
+    cluster.bed.set_node(1, NodeState::Down);
+    assert_eq!(cluster.run(10), ["warning: node node-1 is down"]);
+    cluster.disk.0 = 0;
+    cluster.bed.set_node(1, NodeState::Ready);
+    assert_eq!(cluster.run(5).iter().filter(|message| message.starts_with("resolved")).count(), 2);
+}
+
+#[test]
+fn steady_growth_is_a_trend_and_one_jump_is_not() {
+    let mut cluster = Watched::new();
+    cluster.run(35);
+    cluster.disk.0 = 400_000_000;
+    assert_eq!(cluster.run(40), NOTHING);
+    cluster.disk.1 = 500_000;
+    assert_eq!(cluster.run(50), ["critical: the disk of node node-1 will be full in about 2 hours"]);
+    cluster.change_leader();
+    assert_eq!(cluster.run(50), NOTHING);
+}
+
+#[test]
+fn errors_must_last_and_a_service_can_set_its_own_thresholds() {
+    let mut cluster = Watched::new();
+    let web = cluster.deploy(1, "web", with_route);
+    for (errors, minutes) in [(100, 3), (3, 20)] {
+        cluster.errors = errors;
+        assert_eq!(cluster.run(minutes), NOTHING);
+    }
+    let policy = r#"{"error_rate": "2%", "memory": "1g", "for": "30s", "log_patterns": ["panic"]}"#;
+    cluster.bed.update(web, |spec| spec.labels = [(POLICY_LABEL.to_owned(), policy.to_owned())].into());
+    assert_eq!(cluster.run(1), ["critical: 3% of the requests to http://web.test fail"]);
+    cluster.readings.add_replica(cluster.bed.now, "web.1", ReplicaReading { cpus: 4.0, memory: 2 << 30 });
+    cluster.readings.add_log_match(cluster.bed.now, "web", "panic: secret".to_owned());
+    assert_eq!(cluster.run(1).len(), 2);
+    assert_eq!(Vec::from_iter(cluster.problems().iter().map(|problem| problem.rule)), [Rule::RouteErrors, Rule::Memory, Rule::LogPattern]);
+}
+
+#[test]
+fn a_silence_postpones_the_message_and_a_muted_service_sends_none() {
+    let mut cluster = Watched::new();
+    let until = cluster.bed.now.plus(Duration::from_secs(600));
+    cluster.add(2, NamedContent::Silence(Silence { target: Some("shop".to_owned()), rule: None, until }));
+    for (number, name, label, value) in [(1, "web", STACK_LABEL, "shop"), (2, "test", POLICY_LABEL, r#"{"off": true}"#)] {
+        cluster.deploy(number, name, |spec| {
+            on_node(spec, 9);
+            spec.labels = [(label.to_owned(), value.to_owned())].into();
+        });
+    }
+    assert_eq!((cluster.run(7).len(), cluster.problems().len()), (0, 2));
+    assert_eq!(cluster.run(5), ["critical: service web is down"]);
+    assert_eq!(cluster.bed.view().named_of(NamedKind::Silence, "").count(), 0);
+}
+
+#[test]
+fn a_failing_channel_is_retried_when_it_allows_and_gets_a_digest() {
+    let mut cluster = Watched::new();
+    cluster.failure = Some(DeliveryError { reason: "status 429".to_owned(), retry_after: Some(Duration::from_secs(900)) });
+    for number in 1..=8 {
+        cluster.deploy(number, &format!("s{number}"), |spec| on_node(spec, 9));
+    }
+    assert_eq!((cluster.attempts, cluster.problems().pop().unwrap().rule), (1, Rule::ChannelFailing));
+    cluster.failure = None;
+    assert_eq!(cluster.run(20), ["8 alerts"]);
+    assert!(cluster.problems().iter().all(|problem| problem.rule == Rule::ServiceDown));
+}
+
+#[test]
+fn one_manager_reports_a_missing_leader_and_its_return() {
+    let view = Watched::new().bed.view();
+    for (is_responsible, expected) in [(true, vec![(6, "critical"), (30, "resolved")]), (false, vec![])] {
+        let outage = Outage { observer: "m1".to_owned(), unreachable: vec!["m2".to_owned()], is_disk_full: false, is_responsible };
+        let (mut watchdog, mut messages) = (Watchdog::default(), Vec::new());
+        for tick in 0..40 {
+            for delivery in watchdog.step(&view, Some(&outage).filter(|_| tick < 30), Timestamp(tick * 10_000), NamedId::from_bits(9)) {
+                watchdog.delivered(delivery.channel_id);
+                messages.push((tick, describe(&delivery)));
+            }
+        }
+        assert_eq!(
+            messages,
+            Vec::from_iter(expected.into_iter().map(|(tick, state)| (tick, format!("{state}: manager m1 has no leader"))))
+        );
+    }
+}

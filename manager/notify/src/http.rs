@@ -1,0 +1,56 @@
+//! Delivers a notification in one HTTP request.
+
+use std::time::{Duration, UNIX_EPOCH};
+
+use aws_lc_rs::hmac;
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use cluster_types::Timestamp;
+use cluster_types::alert::{Channel, ChannelKind, DeliveryError, Notification};
+use reqwest::header::{CONTENT_TYPE, RETRY_AFTER};
+use reqwest::redirect::Policy;
+use reqwest::{Client, RequestBuilder, Response, Url};
+
+use crate::{connection_error, payload};
+
+pub(crate) async fn send(channel: &Channel, url: Url, notification: &Notification, now: Timestamp) -> Result<(), DeliveryError> {
+    let failed = |error: reqwest::Error| connection_error(channel, &error.without_url());
+    let tls = cluster_trust::client_config(channel.ca.as_deref()).await?;
+    // A redirect would turn the POST into a GET that seems to succeed, and could lead to any address.
+    let client = Client::builder().user_agent("cluster").redirect(Policy::none()).tls_backend_preconfigured(tls).build().map_err(failed)?;
+    let response = request(&client, channel, url, notification, now).send().await.map_err(failed)?;
+    if response.status().is_success() {
+        return Ok(());
+    }
+    Err(DeliveryError {
+        reason: format!("{} responded with {}", channel.host, response.status()),
+        retry_after: retry_after(&response, now),
+    })
+}
+
+fn request(client: &Client, channel: &Channel, mut url: Url, notification: &Notification, now: Timestamp) -> RequestBuilder {
+    let Some(body) = payload::body(channel, &url, notification).map(|body| body.to_string()) else { return client.get(url) };
+    match channel.kind {
+        // ntfy takes JSON at its root, with the topic in the body.
+        ChannelKind::Ntfy => drop(url.path_segments_mut().map(|mut path| _ = path.pop_if_empty().pop().push(""))),
+        // Without this parameter, Discord reports success before it has stored the message.
+        ChannelKind::Discord => _ = url.query_pairs_mut().append_pair("wait", "true"),
+        _ => {}
+    }
+    let mut request = client.post(url).header(CONTENT_TYPE, "application/json");
+    if channel.kind == ChannelKind::Webhook {
+        let (id, seconds) = (&notification.id, now.0 / 1_000);
+        let signature =
+            hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, channel.signing_key.bytes()), format!("{id}.{seconds}.{body}").as_bytes());
+        let signature = format!("v1,{}", BASE64_STANDARD.encode(signature));
+        request = request.header("webhook-id", id).header("webhook-timestamp", seconds).header("webhook-signature", signature);
+    }
+    request.body(body)
+}
+
+fn retry_after(response: &Response, now: Timestamp) -> Option<Duration> {
+    let value = response.headers().get(RETRY_AFTER)?.to_str().ok()?;
+    match value.parse() {
+        Ok(seconds) => Duration::try_from_secs_f64(seconds).ok(),
+        Err(_) => Some(Timestamp::from_unix(httpdate::parse_http_date(value).ok()?.duration_since(UNIX_EPOCH).ok()?).since(now)),
+    }
+}

@@ -1,0 +1,83 @@
+//! The JSON that each kind of HTTP channel receives.
+
+use cluster_types::NamedId;
+use cluster_types::alert::{Alert, Channel, ChannelKind, Notification, Severity};
+use reqwest::Url;
+use serde_json::{Value, json};
+
+use crate::destination::{ntfy_topic, parameter};
+use crate::text::{Text, shorten, time};
+
+const DISCORD_MAX_BYTES: usize = 2_000;
+/// A length that Slack, Telegram and ntfy all accept.
+const CHAT_MAX_BYTES: usize = 3_500;
+const DISCORD_SUPPRESS_EMBEDS: u32 = 1 << 2;
+
+/// Returns the body of the request, or `None` if it has none.
+pub(crate) fn body(channel: &Channel, url: &Url, notification: &Notification) -> Option<Value> {
+    let text = Text::of(notification, channel.includes_output);
+    let chat = shorten(&text.whole(), CHAT_MAX_BYTES);
+    Some(match channel.kind {
+        ChannelKind::Heartbeat | ChannelKind::Mail => return None,
+        ChannelKind::Slack => {
+            let escaped = without_mentions(&chat).replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
+            json!({ "text": escaped, "mrkdwn": false, "link_names": false, "unfurl_links": false, "unfurl_media": false })
+        }
+        ChannelKind::Discord => {
+            let content = shorten(&escape_markdown(&chat), DISCORD_MAX_BYTES);
+            json!({ "content": content, "allowed_mentions": { "parse": [] }, "flags": DISCORD_SUPPRESS_EMBEDS })
+        }
+        ChannelKind::Telegram => {
+            json!({ "chat_id": parameter(url, "chat_id"), "text": without_mentions(&chat), "link_preview_options": { "is_disabled": true } })
+        }
+        ChannelKind::Ntfy => {
+            let (priority, tag) = match severity(notification) {
+                Some(Severity::Critical) => (5, "rotating_light"),
+                Some(Severity::Warning) => (3, "warning"),
+                None => (3, "white_check_mark"),
+            };
+            json!({ "topic": ntfy_topic(url), "title": text.title, "message": shorten(&text.body, CHAT_MAX_BYTES), "priority": priority, "tags": [tag] })
+        }
+        ChannelKind::Webhook => json!({
+            "type": if notification.alerts.is_empty() { "test" } else { "alerts" },
+            "id": notification.id,
+            "cluster": notification.cluster,
+            "title": text.title,
+            "message": text.body,
+            "alerts": Vec::from_iter(notification.alerts.iter().map(|(id, alert)| alert_json(*id, alert, channel.includes_output))),
+        }),
+    })
+}
+
+/// Returns the highest severity of the open alerts.
+fn severity(notification: &Notification) -> Option<Severity> {
+    notification.alerts.iter().filter(|(_, alert)| alert.resolved.is_none()).map(|(_, alert)| alert.problem.severity).max()
+}
+
+fn alert_json(id: NamedId, alert: &Alert, includes_output: bool) -> Value {
+    let problem = &alert.problem;
+    json!({
+        "id": id.to_string(),
+        "state": if alert.resolved.is_some() { "resolved" } else { "open" },
+        "severity": problem.severity.word(),
+        "rule": problem.rule.word(),
+        "kind": problem.kind,
+        "name": problem.name,
+        "summary": problem.summary,
+        "details": problem.details,
+        "output": includes_output.then_some(&problem.output),
+        "next": problem.next,
+        "opened_at": time(alert.opened).to_string(),
+        "resolved_at": alert.resolved.map(|at| time(at).to_string()),
+    })
+}
+
+/// Telegram and the services that imitate Slack find mentions even in plain text, so an invisible
+/// character follows each `@`.
+fn without_mentions(text: &str) -> String {
+    text.replace('@', "@\u{2060}")
+}
+
+fn escape_markdown(text: &str) -> String {
+    text.chars().flat_map(|character| r"\*_~`|<>[]#".contains(character).then_some('\\').into_iter().chain([character])).collect()
+}

@@ -1,0 +1,100 @@
+//! Tests of URLs, of hostile text in each format, and of HTTP failures.
+
+use cluster_types::NamedId;
+use cluster_types::alert::{Alert, Problem, Rule, Severity};
+use serde_json::Value;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+use super::*;
+
+const HOSTILE: &str = "<!channel> @everyone [a](http://b) `c`\r\nBcc: d@e.test =?utf-8?q?x?=";
+
+fn notification() -> Notification {
+    let [key, kind, name, summary, next] = [HOSTILE; 5].map(str::to_owned);
+    let (details, output) = (vec![HOSTILE.to_owned(), "é".repeat(3_000)], "password".to_owned());
+    let problem =
+        Problem { key, rule: Rule::CrashLoop, severity: Severity::Critical, kind, name, summary, details, output, next, revision: 1 };
+    Notification { id: "1".to_owned(), cluster: "lab".to_owned(), alerts: vec![(NamedId::from_bits(1), Alert::new(problem, Timestamp(0)))] }
+}
+
+fn body(url: &str, includes_output: bool) -> Value {
+    let channel = Channel { includes_output, ..parse_channel(url, false).unwrap() };
+    payload::body(&channel, &str::from_utf8(channel.url.bytes()).unwrap().parse().unwrap(), &notification()).unwrap()
+}
+
+#[test]
+fn the_url_selects_the_type() {
+    for (url, kind, host) in [
+        ("\u{feff}HTTP://user:key@example.test:81/key\r\n", "webhook", "example.test:81"),
+        ("https://hooks.slack.com/services/key", "slack", "hooks.slack.com"),
+        ("https://hooks.slack.com.example.test/key", "webhook", "hooks.slack.com.example.test"),
+        ("https://discord.com/api/webhooks/1/key", "discord", "discord.com"),
+        ("telegram://12:key@-100", "telegram", "api.telegram.org"),
+        ("ntfy+http://[::1]:81/key", "ntfy", "[::1]:81"),
+        ("smtp://me@example.test:key@mail.test?to=a+b@example.test,c@example.test", "mail", "mail.test"),
+    ] {
+        let channel = parse_channel(url, false).unwrap();
+        assert_eq!((channel.kind.word(), channel.host.as_str()), (kind, host));
+    }
+}
+
+#[test]
+fn an_invalid_url_is_explained_without_repeating_it() {
+    for (url, reason) in [
+        ("example.test/SECRET", "must start with"),
+        ("file:///SECRET", "not known"),
+        ("https://a.test/SECRET\nhttps://b.test", "one line"),
+        ("ntfy://SECRET", "no topic"),
+        ("telegram://SECRET@", "no chat"),
+        ("smtp://me:SECRET@mail.test?from=a@b.test", "no recipient"),
+        ("smtp://me:SECRET/x@mail.test", "%2F"),
+        ("smtp://mail.test?to=a@b.test%0D%0ABcc:SECRET", "not a mail address"),
+    ] {
+        let error = parse_channel(url, false).unwrap_err();
+        assert!(error.contains(reason) && !error.contains("SECRET"), "{url}: {error}");
+    }
+}
+
+#[test]
+fn hostile_text_stays_text_and_fits() {
+    for (url, field, limit, forbidden) in [
+        ("slack+https://a.test", "text", 4_000, &["<", "@e"][..]),
+        ("discord+https://a.test", "content", 2_000, &[" [a]", " `c"]),
+        ("telegram://1:a@2", "text", 4_096, &["@e"]),
+        ("ntfy://a.test/b", "message", 4_096, &[]),
+    ] {
+        let text = body(url, true)[field].as_str().unwrap().to_owned();
+        assert!(
+            text.len() <= limit && text.contains("everyone") && !forbidden.iter().chain(&["\nBcc"]).any(|part| text.contains(part)),
+            "{text}"
+        );
+    }
+    let settings = mail::MailSettings::parse(&"smtp://a.test?to=a+b@c.test".parse().unwrap()).unwrap();
+    let mail = String::from_utf8(settings.message(&notification(), false).unwrap().formatted()).unwrap();
+    assert!(mail.contains("To: a+b@c.test\r\n") && !mail.contains("\nBcc") && !mail.contains("=?utf-8?q?x"), "{mail}");
+}
+
+#[test]
+fn output_is_sent_only_on_request() {
+    assert_eq!([false, true].map(|wanted| body("https://a.test", wanted).to_string().contains("password")), [false, true]);
+}
+
+#[tokio::test]
+async fn redirects_and_rate_limits_are_failures() {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let channel = parse_channel(&format!("http://{}/SECRET", listener.local_addr().unwrap()), true).unwrap();
+    let (notification, date) = (notification(), "503 Unavailable\r\nRetry-After: Thu, 01 Jan 1970 00:01:00 GMT");
+    for (head, delay) in [("302 Found\r\nLocation: /", None), ("429 Slow\r\nRetry-After: 7", Some(7)), (date, Some(60))] {
+        let respond = async {
+            let mut stream = listener.accept().await.unwrap().0;
+            assert!(stream.read(&mut [0; 4_096]).await.unwrap() > 0);
+            stream.write_all(format!("HTTP/1.1 {head}\r\nContent-Length: 6\r\n\r\nSECRET").as_bytes()).await.unwrap();
+        };
+        let error = tokio::join!(send(&channel, &notification, Timestamp(0)), respond).0.unwrap_err();
+        assert!(error.reason.contains(&head[..3]) && !error.reason.contains("SECRET"), "{error:?}");
+        assert_eq!(error.retry_after, delay.map(Duration::from_secs));
+    }
+    drop(listener);
+    let reason = send(&channel, &notification, Timestamp(0)).await.unwrap_err().reason;
+    assert!(reason.contains("refused") && !reason.contains("SECRET"), "{reason}");
+}

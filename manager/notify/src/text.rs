@@ -1,0 +1,61 @@
+//! The title and the body of a message, as plain text.
+
+use cluster_types::Timestamp;
+use cluster_types::alert::{Alert, Notification};
+
+/// A message for people.
+pub(crate) struct Text {
+    /// One line.
+    pub(crate) title: String,
+    pub(crate) body: String,
+}
+
+impl Text {
+    pub(crate) fn of(notification: &Notification, includes_output: bool) -> Self {
+        let (title, lines) = match notification.alerts.as_slice() {
+            [] => ("Test: notifications work".to_owned(), vec!["Alerts from this cluster will arrive here.".to_owned()]),
+            [(_, alert)] => (headline(alert), describe(alert, includes_output)),
+            alerts => {
+                let open = alerts.iter().filter(|(_, alert)| alert.resolved.is_none()).count();
+                let lines = alerts.iter().map(|(_, alert)| format!("- {}", headline(alert))).chain(["Next: cluster alerts".to_owned()]);
+                (format!("Alerts: {open} open, {} resolved", alerts.len() - open), lines.collect())
+            }
+        };
+        let body = lines.iter().map(|line| printable(line)).collect::<Vec<_>>().join("\n");
+        Self { title: shorten(&printable(&format!("[{}] {title}", notification.cluster)), 250), body }
+    }
+
+    pub(crate) fn whole(&self) -> String {
+        format!("{}\n{}", self.title, self.body)
+    }
+}
+
+fn headline(alert: &Alert) -> String {
+    let state = if alert.resolved.is_some() { "resolved" } else { alert.problem.severity.word() };
+    format!("{}: {}", state.to_uppercase(), alert.problem.summary)
+}
+
+fn describe(alert: &Alert, includes_output: bool) -> Vec<String> {
+    let (problem, minute) = (&alert.problem, |at| time(at).strftime("%F %R UTC"));
+    if let Some(resolved) = alert.resolved {
+        return vec![format!("The alert was open from {} to {}.", minute(alert.opened), minute(resolved))];
+    }
+    let mut lines: Vec<String> = problem.details.iter().map(|detail| format!("- {detail}")).collect();
+    lines.extend([format!("Open since: {}", minute(alert.opened)), format!("Next: {}", problem.next)]);
+    lines.extend(problem.output.lines().filter(|_| includes_output).map(|line| format!("| {line}")));
+    lines
+}
+
+pub(crate) fn time(at: Timestamp) -> jiff::Timestamp {
+    i64::try_from(at.0 / 1_000).ok().and_then(|seconds| jiff::Timestamp::from_second(seconds).ok()).unwrap_or_default()
+}
+
+/// Replaces the characters that break lines, control terminals or reorder text.
+fn printable(line: &str) -> String {
+    line.replace(|character: char| character.is_control() || matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}'), " ")
+}
+
+/// Shortens a text to a number of bytes. No service counts more characters than there are bytes.
+pub(crate) fn shorten(text: &str, bytes: usize) -> String {
+    if text.len() <= bytes { text.to_owned() } else { format!("{}…", &text[..text.floor_char_boundary(bytes - '…'.len_utf8())]) }
+}

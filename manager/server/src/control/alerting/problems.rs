@@ -1,0 +1,36 @@
+//! Lists the current problems and the alerts.
+
+use cluster_api::{ApiError, pb};
+use cluster_decide::alerts;
+use cluster_types::NamedKind;
+
+use crate::control::named;
+use crate::core::{Core, Freshness};
+use crate::watchdog;
+
+/// The number of problems that certainly fit in a response.
+const MAX_PROBLEMS: usize = 100;
+
+pub(super) async fn list(core: &Core, _: pb::ListProblemsRequest) -> Result<(pb::ListProblemsResponse, Freshness), ApiError> {
+    let (view, freshness) = core.read().await;
+    let outage =
+        if freshness == Freshness::Stale || core.raft.progress().disk_full { Some(watchdog::describe_outage(core).await) } else { None };
+    let mut all = Vec::from_iter(outage.map(|outage| outage.problem()));
+    all.extend(alerts::overview(&view, &core.readings(), core.clock.now()));
+    Ok((
+        pb::ListProblemsResponse { total: all.len() as u64, problems: all.into_iter().take(MAX_PROBLEMS).map(Into::into).collect() },
+        freshness,
+    ))
+}
+
+pub(super) async fn list_alerts(core: &Core, request: pb::ListNamedRequest) -> Result<(pb::ListNamedResponse, Freshness), ApiError> {
+    let (mut page, freshness) = named::list(core, NamedKind::Alert, request).await?;
+    let (view, now) = (core.raft.view(), core.clock.now());
+    for item in &mut page.items {
+        let stored = view.named_by_name(NamedKind::Alert, &item.name).and_then(|named| named.content.alert());
+        if let (Some(pb::named::Content::Alert(alert)), Some(stored)) = (&mut item.content, stored) {
+            alert.is_silenced = alerts::is_silenced(&view, &stored.problem, now);
+        }
+    }
+    Ok((page, freshness))
+}
