@@ -11,6 +11,8 @@ use rustix::thread::{CpuSet, gettid, sched_getaffinity, sched_setaffinity};
 pub(crate) const MEMORY_LIMIT_BYTES: u64 = 2 << 30;
 /// The most CPUs that the process uses. rustic starts threads with large buffers for each CPU.
 pub(crate) const MAX_CPUS: usize = 4;
+/// The number of threads for work that also waits for I/O. In a restore, each holds one pack in memory.
+const WORKER_THREADS: usize = 5;
 /// The nice value, from which the kernel also derives a low I/O priority. With the highest value, a
 /// backup on a busy host takes so long that the data changes faster than it is copied.
 const LOW_PRIORITY: i32 = 10;
@@ -49,7 +51,7 @@ pub(crate) fn in_parallel<T: Sync>(items: &[T], work: impl Fn(&T) -> io::Result<
     let take = || std::iter::from_fn(|| items.get(next.fetch_add(1, Relaxed)));
     let run = || take().try_for_each(&work).inspect_err(|_| next.store(items.len(), Relaxed));
     std::thread::scope(|scope| {
-        let others: Vec<_> = (1..MAX_CPUS.min(items.len())).map(|_| scope.spawn(run)).collect();
+        let others: Vec<_> = (1..WORKER_THREADS.min(items.len())).map(|_| scope.spawn(run)).collect();
         let own = run();
         others.into_iter().map(|thread| thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))).fold(own, Result::and)
     })

@@ -31,7 +31,7 @@ pub(super) fn back_up(job: &Job, store: &pb::StoreJob, source: &pb::VolumeSource
     let (captures, method, pause) = match snapshot {
         Some(captures) => (captures, CaptureMethod::Snapshot, Duration::ZERO),
         None => {
-            let mut captures = in_background(|| scan(job, &directories, has_writers()?))?;
+            let mut captures = in_background(|| scan_and_compare(job, &directories, &archives, has_writers()?))?;
             for ((capture, archive), name) in captures.iter_mut().zip(&mut archives).zip(names) {
                 in_background(|| preload(job, name, capture, archive, has_writers()?))?;
             }
@@ -75,10 +75,19 @@ fn scan(job: &Job, directories: &[PathBuf], has_writers: bool) -> io::Result<Vec
     Ok(captures)
 }
 
+/// Scans the volumes, and meanwhile lists the files that their repositories already have.
+fn scan_and_compare(job: &Job, directories: &[PathBuf], archives: &[Archive<'_>], has_writers: bool) -> io::Result<Vec<Capture>> {
+    std::thread::scope(|scope| {
+        let listing = scope.spawn(|| Vec::from_iter(archives.iter().map(|archive| archive.stored_files(Path::new(ROOT)))));
+        let captures = scan(job, directories, has_writers)?;
+        let listed = listing.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+        Ok(captures.into_iter().zip(listed).map(|(capture, stored)| Capture { stored, ..capture }).collect())
+    })
+}
+
 /// Stores the files that are not being written, directly from the volume. They then need no space for
 /// a copy, unless they change before the pause.
 fn preload(job: &Job, name: &str, capture: &mut Capture, archive: &mut Archive<'_>, has_writers: bool) -> io::Result<()> {
-    capture.stored = archive.stored_files(Path::new(ROOT));
     let idle: Vec<&Entry> = capture.missing().filter(|entry| entry.is_settled).collect();
     if idle.is_empty() {
         return Ok(());

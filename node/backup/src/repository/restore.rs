@@ -3,7 +3,7 @@
 //! A restore downloads each pack once and writes its blobs wherever they belong, so its speed does not
 //! depend on the sizes of the files, and its memory use does not depend on the size of the data.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -12,6 +12,7 @@ use bytes::Bytes;
 use cluster_backup_store::sha256;
 use rustic_core::repofile::{BlobType, Node};
 use rustic_core::{DataId, Id, IndexedFullStatus, TreeId};
+use rustix::fs::{Advice, fadvise};
 
 use super::Repository;
 use super::node::to_entry;
@@ -20,6 +21,8 @@ use crate::tree::{TreeWriter, write_sparse};
 
 /// The deepest tree that is restored. The kernel's limit for paths allows no deeper one.
 const MAX_DEPTH: usize = 2_048;
+/// The size from which a restored file is not kept in the page cache.
+const UNCACHED_FILE_BYTES: u64 = 8 << 20;
 
 /// A snapshot that is open for reading.
 pub(crate) struct Snapshot<'a> {
@@ -35,7 +38,8 @@ type PackPlan = BTreeMap<u32, (DataId, u32, Vec<(usize, u64)>)>;
 /// The content that a restore must write.
 #[derive(Default)]
 struct Plan {
-    files: Vec<PathBuf>,
+    /// The path and the size of each file.
+    files: Vec<(PathBuf, u64)>,
     packs: BTreeMap<Id, PackPlan>,
     bytes: u64,
 }
@@ -93,7 +97,7 @@ impl<'a> Snapshot<'a> {
         writer.finish()
     }
 
-    /// Creates a file that consists of a hole, and adds its content to the plan.
+    /// Creates an empty file, and adds its content to the plan.
     fn plan_file(&self, plan: &mut Plan, path: &Path, node: &Node) -> io::Result<()> {
         let mut size = 0;
         for id in node.content.iter().flatten() {
@@ -103,11 +107,11 @@ impl<'a> Snapshot<'a> {
             size += u64::from(found.data_length());
         }
         plan.bytes += size;
-        plan.files.push(path.to_owned());
-        File::create_new(path)?.set_len(size)
+        plan.files.push((path.to_owned(), size));
+        File::create_new(path).map(drop)
     }
 
-    fn write_pack(&self, pack: &Id, blobs: &PackPlan, files: &[PathBuf], destination: &Path) -> io::Result<()> {
+    fn write_pack(&self, pack: &Id, blobs: &PackPlan, files: &[(PathBuf, u64)], destination: &Path) -> io::Result<()> {
         let (Some((start, _)), Some((last, (_, length, _)))) = (blobs.first_key_value(), blobs.last_key_value()) else { return Ok(()) };
         let backend = &self.repository.backend;
         backend.with_prefetched(pack, u64::from(*start)..u64::from(*last) + u64::from(*length), || {
@@ -115,17 +119,23 @@ impl<'a> Snapshot<'a> {
                 let data = self.blob(id)?;
                 for (file, offset) in places {
                     check_space(destination, data.len() as u64)?;
-                    write_sparse(&File::options().write(true).open(&files[*file])?, *offset, &data)?;
+                    write_blob(&files[*file], *offset, &data)?;
                     backend.leader().advance(data.len());
                 }
             }
             Ok(())
-        })
+        })?;
+        let written = BTreeSet::from_iter(blobs.values().flat_map(|(_, _, places)| places).map(|(file, _)| *file));
+        for (path, _) in written.into_iter().map(|file| &files[file]).filter(|(_, size)| *size >= UNCACHED_FILE_BYTES) {
+            // The disk starts to write during the download, and the services keep their cached data.
+            let _ = fadvise(File::open(path)?, 0, None, Advice::DontNeed);
+        }
+        Ok(())
     }
 
     /// Returns a blob, after checking that it has the content that its ID stands for.
     fn blob(&self, id: &DataId) -> io::Result<Bytes> {
-        let data = self.indexed.get_blob_cached(&(*id).into(), BlobType::Data).ok();
+        let data = self.indexed.cat_blob(BlobType::Data, id.to_hex().as_str()).ok();
         data.filter(|data| Id::new(sha256(data)) == **id).ok_or_else(|| {
             let pack = self.indexed.get_index_entry(id).map(|found| found.pack.to_hex().to_string());
             io::Error::other(match (self.repository.backend.take_failure(), pack) {
@@ -135,4 +145,11 @@ impl<'a> Snapshot<'a> {
             })
         })
     }
+}
+
+fn write_blob((path, size): &(PathBuf, u64), offset: u64, data: &[u8]) -> io::Result<()> {
+    let file = File::options().write(true).open(path)?;
+    write_sparse(&file, offset, data)?;
+    // Zeros at the end of a file may not have been written.
+    if offset + data.len() as u64 == *size && data.ends_with(&[0]) { file.set_len(*size) } else { Ok(()) }
 }

@@ -3,12 +3,12 @@
 //! A container can replace any path with a symlink or a device at any time. Paths are therefore
 //! resolved without following symlinks, and a file is opened only after its type has been checked.
 
-use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io;
 use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use cluster_archive::attributes;
@@ -16,11 +16,14 @@ use rustix::fs::{FileType, Mode, OFlags, ResolveFlags, fstatfs, llistxattr_query
 use rustix::io::Errno;
 
 use super::{Entry, Stamp};
+use crate::limits::in_parallel;
 
 /// How long after a change a further one may still get the same timestamp.
 pub(crate) const SETTLE_TIME: Duration = Duration::from_secs(1);
 /// The number of files above which flushing the whole file system is faster than flushing each.
 const MAX_SINGLE_FLUSHES: usize = 64;
+/// The number of entries in a directory for which a further thread is worth starting.
+const ENTRIES_PER_THREAD: usize = 512;
 const TMPFS_MAGIC: u32 = 0x0102_1994;
 
 /// The root of a tree that is being read.
@@ -44,7 +47,7 @@ impl Source {
     pub(crate) fn scan(&self, now: SystemTime) -> io::Result<Vec<Entry>> {
         let horizon = (now - SETTLE_TIME).duration_since(UNIX_EPOCH).unwrap_or_default();
         let mut entries = Vec::new();
-        let mut pending = vec![self.entry(PathBuf::new(), &descriptor_path(&self.root).join("."))?];
+        let mut pending = vec![self.entry(PathBuf::new(), &descriptor_path(&self.root).join("."), &self.root.metadata()?)?];
         while let Some(next) = pending.pop() {
             let Some(mut entry) = next else { continue };
             let changed = Duration::new(entry.stamp.changed.0.try_into().unwrap_or(0), entry.stamp.changed.1);
@@ -61,16 +64,20 @@ impl Source {
         let Some(directory) = self.resolve(path, OFlags::RDONLY | OFlags::DIRECTORY)? else { return Ok(Vec::new()) };
         let location = descriptor_path(&directory);
         let Some(listing) = unless_gone(fs::read_dir(&location))? else { return Ok(Vec::new()) };
-        let mut names: Vec<OsString> = listing.map(|found| Ok(found?.file_name())).collect::<io::Result<_>>()?;
-        names.sort();
-        names.iter().map(|name| Ok(unless_gone(self.entry(path.join(name), &location.join(name)))?.flatten())).collect()
+        let mut slots = listing.map(|found| Ok((found?, OnceLock::new()))).collect::<io::Result<Vec<_>>>()?;
+        slots.sort_by_cached_key(|(found, _)| found.file_name());
+        let describe = |(found, slot): &(fs::DirEntry, OnceLock<Option<Entry>>)| {
+            let entry = found.metadata().and_then(|metadata| self.entry(path.join(found.file_name()), &found.path(), &metadata));
+            unless_gone(entry).map(|entry| drop(slot.set(entry.flatten())))
+        };
+        in_parallel(&Vec::from_iter(slots.chunks(ENTRIES_PER_THREAD)), |slots| slots.iter().try_for_each(describe))?;
+        Ok(slots.into_iter().filter_map(|(_, slot)| slot.into_inner()).collect())
     }
 
     /// Describes the entry at `location`, whose parent directory is pinned by a descriptor.
-    fn entry(&self, path: PathBuf, location: &Path) -> io::Result<Option<Entry>> {
-        let found = fs::symlink_metadata(location)?;
+    fn entry(&self, path: PathBuf, location: &Path, found: &fs::Metadata) -> io::Result<Option<Entry>> {
         let (mode, user, group, links) = (found.mode(), found.uid(), found.gid(), found.nlink());
-        let mut entry = Entry { path, stamp: self.stamp(&found), mode, user, group, links, ..Entry::default() };
+        let mut entry = Entry { path, stamp: self.stamp(found), mode, user, group, links, ..Entry::default() };
         match entry.kind() {
             FileType::Symlink => entry.link_target = fs::read_link(location)?,
             FileType::Fifo => {}
