@@ -12,21 +12,21 @@ use tokio::task::spawn_blocking;
 
 use super::container::Container;
 use super::{Shared, failed};
-use crate::log::archive::{LiveLog, LogArchive, LogOrigin, LogSearch};
+use crate::log::archive::{LiveLog, LogArchive, LogSearch};
 use crate::{RuntimeError, SearchResults};
 
-/// The interval at which new log files are linked. A file that is rotated away sooner is not archived.
+/// The interval at which new log files are linked and complete ones are compressed.
 const LINK_INTERVAL: Duration = Duration::from_secs(5);
 /// The interval at which the limits are enforced while no file is completed.
 const IDLE_COMPACTION_INTERVAL: Duration = Duration::from_secs(60);
-/// The nice value of a search.
-const SEARCH_PRIORITY: i32 = 10;
+/// The nice value for searches and compression.
+const LOW_PRIORITY: i32 = 10;
 /// The number of lines that a search may be ahead of its reader.
 const SEARCH_BUFFER_LINES: usize = 256;
 
 impl Shared {
     fn log_archive(&self) -> LogArchive {
-        LogArchive(self.config.data_dir.join("log-archive"))
+        LogArchive::new(&self.config.data_dir)
     }
 
     fn live_logs(&self) -> Vec<LiveLog> {
@@ -35,9 +35,7 @@ impl Shared {
 }
 
 fn live_log(container: &Container) -> Option<LiveLog> {
-    let config = &container.record.config;
-    let origin = LogOrigin::of(&config.name, config.task).filter(|_| !container.is_standalone())?;
-    Some(LiveLog { origin, directory: container.directory.0.clone() })
+    LiveLog::of(&container.record.config, &container.directory.0)
 }
 
 /// Links and compacts log files until the runtime is dropped.
@@ -52,7 +50,7 @@ pub(super) async fn maintain(shared: Weak<Shared>) {
             if links.is_subset(&current) && compacted.elapsed() < IDLE_COMPACTION_INTERVAL {
                 return (current, compacted);
             }
-            if let Err(error) = archive.compact(SystemTime::now()) {
+            if let Err(error) = compact_in_background(&archive) {
                 tracing::warn!(%error, "failed to compact the log archive");
             }
             (current, Instant::now())
@@ -60,6 +58,21 @@ pub(super) async fn maintain(shared: Weak<Shared>) {
         let Ok(next) = spawn_blocking(round).await else { return };
         (links, compacted) = next;
     }
+}
+
+fn compact_in_background(archive: &LogArchive) -> io::Result<()> {
+    let work = || {
+        lower_priority();
+        archive.compact(SystemTime::now())
+    };
+    std::thread::scope(|scope| {
+        std::thread::Builder::new().spawn_scoped(scope, work)?.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    })
+}
+
+/// The priority stays lowered, so the calling thread must not belong to a pool.
+fn lower_priority() {
+    let _ = rustix::process::setpriority_process(Some(rustix::thread::gettid()), LOW_PRIORITY);
 }
 
 /// Archives the log of a container that is about to be removed. A failure does not prevent the removal.
@@ -70,14 +83,14 @@ pub(super) async fn keep(shared: &Shared, container: &Container) {
     }
 }
 
-/// Starts a search. It has its own thread, because a thread's priority stays lowered.
+/// Starts a search.
 pub(super) async fn search(shared: &Shared, search: LogSearch) -> Result<SearchResults, RuntimeError> {
     let (archive, live) = (shared.log_archive(), shared.live_logs());
     let ((sender, mut lines), (listed, services)) = (mpsc::channel(SEARCH_BUFFER_LINES), oneshot::channel());
     let work = move || {
         let files = archive.files_of(&search.services, &live);
         let _ = listed.send(files.iter().map(|file| file.origin.service.clone()).collect());
-        let _ = rustix::process::setpriority_process(Some(rustix::thread::gettid()), SEARCH_PRIORITY);
+        lower_priority();
         search.run(&files, &|| !sender.is_closed()).for_each(|found| drop(sender.blocking_send(found)));
     };
     std::thread::Builder::new().name("log-search".to_owned()).spawn(work).map_err(failed("start the search"))?;

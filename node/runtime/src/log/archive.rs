@@ -2,9 +2,10 @@
 //! removed.
 //!
 //! Each log file gets a hard link, `SERVICE/REPLICA.TASK.NUMBER.log`. Once that is the file's only
-//! link, the file is complete and is replaced with a compressed one that ends in `.zst`. The container
-//! monitor therefore needs no knowledge of the archive, and no line is stored twice.
+//! link, the file is complete and is replaced with a compressed one that ends in `.zst`. No line is
+//! therefore stored twice.
 
+mod handover;
 mod retention;
 mod scan;
 mod search;
@@ -17,9 +18,11 @@ use std::time::SystemTime;
 
 use cluster_types::TaskId;
 
+pub(crate) use self::handover::Handover;
 use self::retention::{DiskSpace, StoredFile};
 pub use self::search::{FoundLine, LogSearch};
 use super::files;
+use crate::ContainerConfig;
 use crate::record::private_dir;
 
 const PLAIN: &str = "log";
@@ -65,11 +68,23 @@ pub(crate) struct LiveLog {
     pub(crate) directory: PathBuf,
 }
 
+impl LiveLog {
+    /// Returns the log of a container, unless the container belongs to no service.
+    pub(crate) fn of(config: &ContainerConfig, directory: &Path) -> Option<Self> {
+        let origin = LogOrigin::of(&config.name, config.task).filter(|_| config.standalone.is_none())?;
+        Some(Self { origin, directory: directory.to_owned() })
+    }
+}
+
 /// The archive of one host. All methods block.
 #[derive(Debug, Clone)]
 pub(crate) struct LogArchive(pub(crate) PathBuf);
 
 impl LogArchive {
+    pub(crate) fn new(data_dir: &Path) -> Self {
+        Self(data_dir.join("log-archive"))
+    }
+
     /// Links the files of a log into the archive, and returns the links.
     pub(crate) fn link(&self, log: &LiveLog) -> io::Result<Vec<PathBuf>> {
         let mut links = Vec::new();
@@ -96,9 +111,7 @@ impl LogArchive {
         // The limits matter most if the compression has failed because the disk is full.
         let stored = self.complete_files();
         if !stored.is_empty() {
-            let disk = rustix::fs::statvfs(&self.0)?;
-            let disk = DiskSpace { size: disk.f_blocks * disk.f_frsize, available: disk.f_bavail * disk.f_frsize };
-            for path in retention::expired(stored, disk, now) {
+            for path in retention::expired(stored, DiskSpace::of(&self.0)?, now) {
                 fs::remove_file(&path)?;
                 // This fails unless the service has no files left.
                 let _ = path.parent().map(fs::remove_dir);

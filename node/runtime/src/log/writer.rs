@@ -7,6 +7,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
+use super::archive::Handover;
 use super::{LogLimits, MAX_LINE_BYTES, files, format};
 use crate::LogLine;
 
@@ -19,6 +20,7 @@ pub(crate) struct LogWriter {
     size: u64,
     pending: [Vec<u8>; 2],
     dropped: u64,
+    handover: Option<Handover>,
 }
 
 impl LogWriter {
@@ -27,13 +29,19 @@ impl LogWriter {
         let number = files::numbers(dir)?.last().copied().unwrap_or(1);
         let file = open_append(&files::path(dir, number))?;
         let size = file.metadata()?.len();
-        let mut writer = Self { dir: dir.to_owned(), limits, number, file, size, pending: [Vec::new(), Vec::new()], dropped: 0 };
+        let mut writer =
+            Self { dir: dir.to_owned(), limits, number, file, size, pending: [Vec::new(), Vec::new()], dropped: 0, handover: None };
         if size > 0 {
             // A previous monitor may have been killed in the middle of a record, so start on a new
             // line.
             writer.append(b"\n");
         }
         Ok(writer)
+    }
+
+    /// Sets the archive that receives files before they are deleted.
+    pub(crate) fn with_archive(self, handover: Option<Handover>) -> Self {
+        Self { handover, ..self }
     }
 
     /// Logs bytes from stdout or stderr. `at_ns` is in nanoseconds since the epoch.
@@ -93,6 +101,9 @@ impl LogWriter {
         let Ok(file) = open_append(&files::path(&self.dir, self.number + 1)) else { return };
         self.number += 1;
         self.file = file;
+        if let Some(handover) = &mut self.handover {
+            handover.link(self.size);
+        }
         self.size = 0;
         let oldest = self.number.saturating_sub(self.limits.files.max(1));
         for number in files::numbers(&self.dir).unwrap_or_default().into_iter().filter(|number| *number <= oldest) {

@@ -22,6 +22,7 @@ use super::empty_mount_ns::EmptyMountNamespace;
 use super::launch::{Launch, LaunchError, failed};
 use super::message::{self, Reply};
 use super::stdio::{self, MonitorStdio};
+use crate::log::archive::{Handover, LiveLog, LogArchive};
 use crate::log::writer::LogWriter;
 use crate::process_id::ProcessId;
 use crate::record::{self, ContainerDir, ExitRecord, Record, StartRecord};
@@ -158,7 +159,10 @@ pub(super) fn adopt(directory: &ContainerDir, reply: OwnedFd) -> i32 {
 /// Opens the container's log, unless logging is disabled.
 fn open_log(directory: &ContainerDir, record: &Record) -> Option<LogWriter> {
     let is_kept = record.config.spec.container.logging.driver != LogDriver::None;
-    is_kept.then(|| LogWriter::open(&directory.0, record.log).ok()).flatten()
+    // The directory is `containers/TASK` in the data directory.
+    let archive = directory.0.ancestors().nth(2).map(LogArchive::new);
+    let handover = archive.zip(LiveLog::of(&record.config, &directory.0)).map(|(archive, log)| Handover::new(archive, log));
+    Some(is_kept.then(|| LogWriter::open(&directory.0, record.log))?.ok()?.with_archive(handover))
 }
 
 fn child_signals() -> io::Result<SignalFd> {

@@ -24,11 +24,23 @@ pub(super) struct DiskSpace {
     pub(super) available: u64,
 }
 
+impl DiskSpace {
+    pub(super) fn of(path: &Path) -> std::io::Result<Self> {
+        let disk = rustix::fs::statvfs(path)?;
+        Ok(Self { size: disk.f_blocks * disk.f_frsize, available: disk.f_bavail * disk.f_frsize })
+    }
+
+    /// Returns the size that the archive may have.
+    pub(super) fn share(self) -> u64 {
+        MAX_BYTES.min(self.size / 20)
+    }
+}
+
 /// Returns the files that are too old or do not fit. The largest service loses its oldest files first,
 /// so a verbose service cannot displace the logs of the others.
 pub(super) fn expired(mut files: Vec<StoredFile>, disk: DiskSpace, now: SystemTime) -> Vec<PathBuf> {
     // The archive leaves as much space free as it may use, because the disk also holds the Raft log.
-    let share = MAX_BYTES.min(disk.size / 20);
+    let share = disk.share();
     let limit = share.min((files.iter().map(|file| file.bytes).sum::<u64>() + disk.available).saturating_sub(share));
     let is_old = |file: &mut StoredFile| now.duration_since(file.modified).is_ok_and(|age| age > MAX_AGE);
     let mut expired: Vec<PathBuf> = files.extract_if(.., is_old).map(|file| file.path).collect();

@@ -6,16 +6,18 @@ use super::*;
 use crate::LogLimits;
 use crate::log::writer::LogWriter;
 
-/// Writes the lines `line N` at N milliseconds to a new log with two files, and links each file in time.
+/// Writes the lines `line N` at N milliseconds to a new log with two files.
 fn write_log(archive: &LogArchive, slot: u128, file_bytes: u64, numbers: impl Iterator<Item = u64>) -> LiveLog {
     let origin = LogOrigin::of(&format!("web.{slot}"), TaskId::from_bits(slot)).unwrap();
     let log = LiveLog { origin, directory: archive.0.with_file_name(slot.to_string()) };
     fs::create_dir(&log.directory).unwrap();
-    let mut writer = LogWriter::open(&log.directory, LogLimits { file_bytes, files: 2 }).unwrap();
+    let mut writer = LogWriter::open(&log.directory, LogLimits { file_bytes, files: 2 })
+        .unwrap()
+        .with_archive(Some(Handover::new(archive.clone(), log.clone())));
     for number in numbers {
         writer.push(false, format!("line {number}\n").as_bytes(), number * 1_000_000);
-        archive.link(&log).unwrap();
     }
+    archive.link(&log).unwrap();
     log
 }
 
@@ -56,6 +58,14 @@ fn a_search_in_a_large_file_starts_at_the_right_line() {
     for since in [1, 2_999, 6_000, 6_080, 11_999, 12_000] {
         assert_eq!(numbers(&query(Some(since), None, ""), &files), Vec::from_iter(since..12_000));
     }
+}
+
+#[test]
+fn without_a_daemon_only_a_limited_number_of_files_wait() {
+    let directory = tempfile::tempdir().unwrap();
+    let archive = LogArchive::new(directory.path());
+    write_log(&archive, 1, 1, 0..1_100);
+    assert_eq!(archive.complete_files().len(), 1_024);
 }
 
 #[test]
