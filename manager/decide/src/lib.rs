@@ -14,6 +14,7 @@ pub mod canary;
 pub mod certificates;
 pub mod constraint;
 pub mod cron;
+pub mod dashboard_access;
 pub mod dirty;
 mod draft;
 pub mod drain;

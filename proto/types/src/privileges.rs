@@ -10,6 +10,9 @@ use crate::{CgroupOptions, ContainerSpec, Isolation, MountKind, NetworkMode, Ser
 /// has `full` access.
 pub const DOCKER_ACCESS_LABEL: &str = "cluster.docker-access";
 
+/// The stack of the published dashboard, whose secret can hold an operator token.
+pub const DASHBOARD_STACK: &str = "cluster-dashboard";
+
 /// Docker's default capabilities, which give a process no access outside its container.
 const DEFAULT_CAPABILITIES: [&str; 14] = [
     "AUDIT_WRITE",

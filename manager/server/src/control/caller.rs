@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use cluster_api::callers::CallerKind;
 use cluster_api::{ApiError, Caller, FieldError};
+use cluster_decide::dashboard_access::dashboard_access;
 use cluster_decide::volume_access::existing_volume_host_access;
 use cluster_state::View;
 use cluster_types::privileges::service_host_access;
@@ -49,6 +50,7 @@ impl Requester {
     /// give the caller operator privileges.
     pub(crate) fn authorize_spec(&self, spec: &ServiceSpec) -> Result<(), ApiError> {
         let what = service_host_access(spec).into_iter().next().or_else(|| existing_volume_host_access(&self.view, spec));
+        let what = what.or_else(|| dashboard_access(&self.view, spec));
         self.authorize_host_access(what.map(|what| format!("service {} has host access through {what}", spec.name)))
     }
 
