@@ -7,9 +7,10 @@ use clap::{ArgMatches, CommandFactory as _, FromArgMatches as _, Parser, Subcomm
 use cluster_client::{Failure, Host};
 
 use crate::commands::{
-    alerts, attach, backup, backup_target, certificate, commit, completions, config, context, cp, doctor, events, exec, host, image, init,
-    join, join_token, leave, login, logout, logs, network, node, notify, port_forward, ps, rebalance, recover, registry, restart, rollout,
-    route, run, secret, service, stack, stats, status, system, token, top, uninstall, unlock, unlock_key, update, upgrade, volume, why,
+    alerts, attach, backup, backup_target, certificate, commit, completions, config, context, cp, dashboard, doctor, events, exec, host,
+    image, init, join, join_token, leave, login, logout, logs, network, node, notify, port_forward, ps, rebalance, recover, registry,
+    restart, rollout, route, run, secret, service, stack, stats, status, system, token, top, uninstall, unlock, unlock_key, update,
+    upgrade, volume, why,
 };
 use crate::project::with_full_names;
 use crate::target::{TargetSelection, env_var};
@@ -115,6 +116,8 @@ pub(crate) enum Command {
     UnlockKey(unlock_key::UnlockKey),
     /// Show this node, its cluster, and what is wrong with them
     Status(status::Status),
+    /// Open the web dashboard, or publish it for a team
+    Dashboard(dashboard::Dashboard),
     /// List and silence alerts, and set the thresholds of services
     #[command(alias = "alert")]
     Alerts(alerts::Alerts),

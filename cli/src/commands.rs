@@ -12,6 +12,7 @@ pub(crate) mod completions;
 pub(crate) mod config;
 pub(crate) mod context;
 pub(crate) mod cp;
+pub(crate) mod dashboard;
 pub(crate) mod dial;
 pub(crate) mod doctor;
 pub(crate) mod events;

@@ -6,6 +6,7 @@ mod backup_file;
 mod command_line;
 mod commands;
 mod contexts;
+mod dashboard;
 mod detach;
 mod docker;
 mod help;
@@ -14,6 +15,7 @@ mod print;
 mod project;
 mod render;
 mod setup;
+mod short_file;
 mod spec;
 mod suggest;
 mod target;
@@ -75,6 +77,7 @@ fn run(arguments: Arguments, parsed: (clap::Command, clap::ArgMatches)) -> Resul
         Command::Completions(completions) => completions.run()?,
         Command::Context(context) => context.run(&selection, identity.as_deref())?,
         Command::Config(config) if config.prints_compose_file() => config.print()?,
+        Command::Dashboard(dashboard) => runtime()?.block_on(dashboard.run(|| target(selection)))?,
         Command::Dial => runtime()?.block_on(commands::dial::run(selection))?,
         Command::Uninstall(uninstall) => runtime()?.block_on(uninstall.run())?,
         Command::Init(init) if init.machine.is_some() => runtime()?.block_on(init.run_remote())?,
@@ -150,6 +153,11 @@ async fn run_with_client(command: Command, client: &Client) -> Result<(), Failur
         Command::Logout(logout) => logout.run(client).await,
         Command::Registry(registry) => registry.run(client).await,
         Command::System(system) => system.run(client).await,
-        Command::Host(_) | Command::Completions(_) | Command::Context(_) | Command::Dial | Command::Uninstall(_) => Ok(()),
+        Command::Host(_)
+        | Command::Completions(_)
+        | Command::Context(_)
+        | Command::Dashboard(_)
+        | Command::Dial
+        | Command::Uninstall(_) => Ok(()),
     }
 }

@@ -2,7 +2,7 @@
 
 pub(crate) mod build;
 mod history;
-mod import;
+pub(crate) mod import;
 mod inspect;
 mod login;
 mod ls;

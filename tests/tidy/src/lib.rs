@@ -58,7 +58,7 @@ fn walk(root: &Path, dir: &Path, extensions: &[&str], found: &mut Vec<Source>) {
     for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
         let path = entry.path();
         let name = entry.file_name().to_string_lossy().into_owned();
-        if path.is_dir() && name != "target" && name != ".git" {
+        if path.is_dir() && !["target", ".git", "node_modules"].contains(&name.as_str()) {
             walk(root, &path, extensions, found);
         } else if path.extension().and_then(|extension| extension.to_str()).is_some_and(|extension| extensions.contains(&extension)) {
             let relative = path.strip_prefix(root).unwrap_or(&path).to_string_lossy().into_owned();

@@ -162,6 +162,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "cluster",
         &[
+            "cluster-trust",
             "cluster-backup",
             "cluster-types",
             "cluster-api",

@@ -41,17 +41,7 @@ pub(crate) struct Import {
 impl Import {
     /// Uploads the archive and prints the names of the imported images.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
-        let archive = self.open().await?;
-        let (sender, pieces) = mpsc::channel(2);
-        let name = self.name.unwrap_or_default();
-        let mut local = client.local()?;
-        let call = local.import_image(ReceiverStream::new(pieces));
-        // If the daemon rejects the archive early, report its error and not the failure to send the
-        // rest.
-        let (read, answer) = tokio::join!(send(archive, name, sender), call);
-        let answer = answer.map_err(Failure::from);
-        read.map_err(|error| Failure::new("E0601", format!("cannot read the archive: {error}")))?;
-        for row in ImageRow::rows(answer?.into_inner().images, age::now()) {
+        for row in ImageRow::rows(upload(client, self.open().await?, self.name.unwrap_or_default()).await?.images, age::now()) {
             print::data(&format!("{}\n", row.name()))?;
         }
         Ok(())
@@ -71,6 +61,19 @@ impl Import {
         let file = file.map_err(|error| Failure::usage(format!("cannot read {}: {error}", path.display())))?;
         Ok(Box::new(file))
     }
+}
+
+/// Imports an archive on the daemon's host. An empty `name` keeps the name in the archive.
+pub(crate) async fn upload(
+    client: &Client,
+    archive: Box<dyn AsyncRead + Send + Unpin>,
+    name: String,
+) -> Result<pb::ImportImageResponse, Failure> {
+    let ((sender, pieces), mut local) = (mpsc::channel(2), client.local()?);
+    // If the daemon rejects the archive early, report its error and not the failure to send the rest.
+    let (read, response) = tokio::join!(send(archive, name, sender), local.import_image(ReceiverStream::new(pieces)));
+    read.map_err(|error| Failure::new("E0601", format!("cannot read the archive: {error}")))?;
+    Ok(response?.into_inner())
 }
 
 /// Sends the archive in chunks. Returns without an error if the daemon stops reading.

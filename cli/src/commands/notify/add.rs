@@ -1,6 +1,5 @@
 //! `cluster notify add`: tests and adds a channel.
 
-use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
@@ -11,11 +10,10 @@ use cluster_client::{Client, Failure, call_with_timeout, request_id};
 use cluster_types::alert::{ChannelKind, Severity};
 
 use crate::print;
+use crate::short_file::read_text;
 
 /// The prefix of a secret in the Standard Webhooks specification.
 const SECRET_PREFIX: &str = "whsec_";
-/// The most that is read from a file. The managers have lower limits, which they explain.
-const MAX_INPUT_BYTES: u64 = 64 << 10;
 
 /// Arguments of `cluster notify add`.
 #[derive(Debug, Args)]
@@ -87,13 +85,4 @@ fn read_secret(path: &Path) -> Result<Vec<u8>, Failure> {
     BASE64_STANDARD.decode(read_text(path)?.trim_start_matches(SECRET_PREFIX)).map_err(|_| {
         Failure::usage(format!("{} does not hold a secret in base64", path.display())).fix("create one: openssl rand -base64 32")
     })
-}
-
-fn read_text(path: &Path) -> Result<String, Failure> {
-    let read = || {
-        let source: Box<dyn Read> = if path == Path::new("-") { Box::new(std::io::stdin()) } else { Box::new(std::fs::File::open(path)?) };
-        std::io::read_to_string(source.take(MAX_INPUT_BYTES))
-    };
-    let text = read().map_err(|error| Failure::usage(format!("cannot read {}: {error}", path.display())).fix("give a UTF-8 text file"))?;
-    Ok(text.trim_start_matches('\u{feff}').trim().to_owned())
 }

@@ -146,6 +146,6 @@ fn note(problem: &Diagnostic) {
     print::status(&format!("note: {}{place}", problem.what));
 }
 
-fn failure(problems: &Diagnostics) -> Failure {
+pub(crate) fn failure(problems: &Diagnostics) -> Failure {
     Failure::new("E0201", problems.to_string()).exit(cluster_client::Exit::Usage).note("Nothing was changed.")
 }
