@@ -41,6 +41,7 @@ mod load;
 mod log_archive;
 mod losses;
 mod manual;
+mod monitoring;
 mod nat;
 mod network;
 mod network_options;
