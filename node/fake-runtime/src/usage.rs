@@ -16,7 +16,7 @@ pub(crate) fn of(tasks: &[TaskId]) -> Usage {
     let containers: Vec<(TaskId, Counters)> = tasks.iter().map(|task| (*task, counters(*task, at_ns))).collect();
     let mut host = Counters { at_ns, ..Counters::default() };
     for (_, counters) in &containers {
-        host.cpu_ns += counters.cpu_ns;
+        host.cpu_ns = host.cpu_ns.wrapping_add(counters.cpu_ns);
         host.memory += counters.memory;
         host.processes += counters.processes;
     }
