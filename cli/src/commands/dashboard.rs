@@ -11,7 +11,7 @@ use std::sync::Arc;
 use clap::{Args, Subcommand};
 use cluster_api::pb;
 use cluster_client::{Client, Failure, Target};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 
 use crate::dashboard::{self, LocalLogin, Login, TeamLogin, TeamSettings, User};
 use crate::print;
@@ -45,6 +45,9 @@ enum DashboardCommand {
     /// Run the published dashboard in its container
     #[command(hide = true)]
     Serve { settings: PathBuf },
+    /// Check that the dashboard in this container is listening
+    #[command(hide = true)]
+    Check,
 }
 
 impl Dashboard {
@@ -54,6 +57,7 @@ impl Dashboard {
             None => self.serve_locally(&target()?).await,
             Some(DashboardCommand::Publish(publish)) => publish.run(&Client::open(&target()?, print::status).await?).await,
             Some(DashboardCommand::Unpublish) => publish::unpublish(&Client::open(&target()?, print::status).await?).await,
+            Some(DashboardCommand::Check) => Ok(TcpStream::connect((Ipv4Addr::LOCALHOST, publish::PORT)).await.map(drop)?),
             Some(DashboardCommand::Serve { settings }) => {
                 let settings: TeamSettings = serde_json::from_slice(&std::fs::read(settings)?).map_err(std::io::Error::from)?;
                 // A dashboard at which nobody could log in must fail its deploy.

@@ -128,6 +128,7 @@ fn compose_file(image: &str, route: &Route) -> Value {
         "services": { "web": {
             "image": image,
             "command": ["dashboard", "serve", "/run/secrets/settings"],
+            "healthcheck": { "test": ["CMD", "/cluster", "dashboard", "check"], "start_period": "1m", "start_interval": "1s" },
             "secrets": ["settings"],
             "extra_hosts": ["manager.internal:host-gateway"],
             "read_only": true,
