@@ -1,33 +1,71 @@
 //! Resolves a log request for stacks, services or tasks into the tasks to read. The log broker
 //! delivers the lines.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cluster_api::{ApiError, ApiErrorKind, pb};
 use cluster_decide::stack::belongs_to;
 use cluster_state::View;
 use cluster_types::limits::MAX_NAME_LENGTH;
-use cluster_types::{Service, Task, TaskId};
+use cluster_types::{Service, Task, TaskId, Timestamp};
 use tonic::Status;
 
 use super::reference::{self, ServiceOrTask};
 use crate::core::Core;
+use crate::history;
 use crate::logs::{LogBroker, LogQuery, LogStream, TaskSelector, has_container};
+
+/// The longest name, such as `db`, with which some ID is likely to start.
+const MAX_ACCIDENTAL_PREFIX: usize = 4;
 
 /// Opens a log stream for all tasks of services and stacks, or for individual tasks.
 pub(super) async fn open(core: &Arc<Core>, broker: &Arc<LogBroker>, request: &pb::LogsRequest) -> Result<LogStream, Status> {
     let term = core.term().ok_or_else(|| core.not_leader_error())?;
     let view = core.read_current().await?;
     let pb::LogsRequest { follow, tail, since_ms, until_ms, .. } = *request;
-    broker.read(core, term, LogQuery { follow, tail, since_ms, until_ms, pattern: request.pattern.clone(), ..sources(&view, request)? })
+    let removed = removed_services(core, &view, request).await;
+    broker.read(
+        core,
+        term,
+        LogQuery { follow, tail, since_ms, until_ms, pattern: request.pattern.clone(), ..sources(&view, request, &removed)? },
+    )
+}
+
+fn asks_for_archives(request: &pb::LogsRequest) -> bool {
+    request.archives && !request.follow && !request.requests
+}
+
+/// Returns the references that match an ID by chance, and name a service that was removed.
+async fn removed_services(core: &Core, view: &View, request: &pb::LogsRequest) -> BTreeSet<String> {
+    let is_prefix = |text: &&String| {
+        text.len() <= MAX_ACCIDENTAL_PREFIX
+            && !view.services().any(|service| service.spec.name == **text || belongs_to(service, text))
+            && !reference::service_or_task(view, text).is_err_and(|error| error.kind == ApiErrorKind::NotFound)
+    };
+    let prefixes = Vec::from_iter(std::iter::once(&request.reference).chain(&request.more).filter(is_prefix).cloned());
+    let Some(stored) = core.history.as_ref().filter(|_| asks_for_archives(request) && !prefixes.is_empty()) else { return BTreeSet::new() };
+    let since = Timestamp(request.since_ms.unwrap_or_default());
+    let found = history::access(stored, move |stored| {
+        let mut names = BTreeSet::new();
+        stored.scan_events(since, |events| {
+            names.extend(
+                events.into_iter().filter(|event| event.r#type == "service" && prefixes.contains(&event.name)).map(|event| event.name),
+            );
+            Ok(())
+        })?;
+        Ok(names)
+    });
+    found.await.unwrap_or_default()
 }
 
 /// Returns a query for the tasks, access logs or archives that a request refers to.
-fn sources(view: &View, request: &pb::LogsRequest) -> Result<LogQuery, ApiError> {
+fn sources(view: &View, request: &pb::LogsRequest, removed: &BTreeSet<String>) -> Result<LogQuery, ApiError> {
     let (mut query, mut first_unknown) = (LogQuery::default(), None);
-    let mut reads_archives = request.archives && !request.follow && !request.requests;
+    let mut reads_archives = asks_for_archives(request);
     for text in std::iter::once(&request.reference).chain(&request.more) {
-        match resolve_target(view, text) {
+        let target = if removed.contains(text) { Err(ApiError::not_found("service", text)) } else { resolve_target(view, text) };
+        match target {
             Ok((of, tasks)) => {
                 reads_archives &= !of.is_empty() && of.iter().all(|of| of.place.is_none());
                 query.archives.extend(of.iter().filter_map(|of| view.service(of.service)).map(|service| service.spec.name.clone()));

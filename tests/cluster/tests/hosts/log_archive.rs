@@ -3,7 +3,7 @@
 use cluster_lab::Lab;
 
 /// The script prints a line with the service's variable `RELEASE`, and another line.
-const SCRIPT: &str = "echo started release $RELEASE; echo unrelated; exec /bin/serve";
+const SCRIPT: &str = "echo started release $RELEASE; echo unrelated; exec /bin/serve >/dev/null";
 
 fn search(lab: &Lab, flags: &[&str]) -> Vec<String> {
     lab.run_ok("m1", &[&["logs", "--raw", "app"], flags].concat()).out.lines().map(str::to_owned).collect()
@@ -43,4 +43,18 @@ fn the_logs_of_a_removed_service_are_found_on_all_hosts() {
     let partial = lab.run_ok("m1", &["logs", "--grep", "release", "app"]);
     assert!(partial.out.starts_with("app.1") && partial.out.ends_with("@m1 | started release 2\n"), "{partial:?}");
     assert!(partial.err.contains("w1: ") && partial.err.contains("are missing"), "{partial:?}");
+}
+
+#[test]
+fn a_burst_is_archived_and_a_removed_name_is_not_taken_for_an_id() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    let other = lab.run_ok("m1", &["service", "create", "--quiet", "--name", "other", "web"]).out;
+    let name = &other[..2];
+    lab.run_ok(
+        "m1",
+        &["service", "create", "--name", name, "--mode", "replicated-job", "--log-opt", "max-size=100k", "web", "seq", "200000"],
+    );
+    lab.run_ok("m1", &["service", "rm", name]);
+    let found = || lab.try_run("m1", &["logs", "--grep", "000$", name]).out.lines().count();
+    lab.until("every part of the output is found", || (found() == 200).then_some(()));
 }
