@@ -125,12 +125,16 @@ impl EventReader {
 
     /// Returns the next events, and the end of the gap before them if there is one.
     async fn next_page(&mut self) -> Result<(Option<Timestamp>, Vec<pb::Event>), Status> {
-        if let Some(page) = self.stored.next_page(&mut self.place).await? {
-            return Ok(page);
+        loop {
+            if let Some(page) = self.stored.next_page(&mut self.place).await? {
+                return Ok(page);
+            }
+            let EventPage { missed, end, items } = self.chronicle.buffer().page_after(self.place);
+            if missed.is_none() || !self.stored.catch_up(&self.core, &self.chronicle, self.place) {
+                self.place = end;
+                return Ok((missed, items.iter().map(|item| self.stored.with_author(item.message())).collect()));
+            }
         }
-        let EventPage { missed, end, items } = self.chronicle.buffer().page_after(self.place);
-        self.place = end;
-        Ok((missed, items.iter().map(|item| self.stored.with_author(item.message())).collect()))
     }
 
     /// Waits for more events or for the end time. Fails if another manager may have newer events.

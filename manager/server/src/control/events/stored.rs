@@ -30,8 +30,8 @@ enum Item {
 #[derive(Default)]
 pub(super) struct StoredEvents {
     items: Option<BoxStream<'static, Result<Item, Status>>>,
-    /// The time from which the reader expects events.
-    since: Timestamp,
+    /// The time from which the reader expects events, until that is compared with the disk.
+    since: Option<Timestamp>,
     /// The time and position after which the events are read from memory.
     boundary: Option<(Timestamp, EventCursor)>,
     /// Whether the disk has any events from before the boundary.
@@ -48,11 +48,22 @@ impl StoredEvents {
             Some(Since::After(place)) if boundary.is_some_and(|(_, start)| EventCursor::from(place) < start) => {
                 (Timestamp(0), place.into())
             }
-            Some(Since::After(_)) | None => return Self::default(),
+            Some(Since::After(_)) | None => return Self { boundary, ..Self::default() },
         };
         let items = read_in_background(core, move |history, send| read(history, since, after, send)).ok();
         let created = core.raft.view().cluster().map(|cluster| cluster.meta.created).unwrap_or_default();
-        Self { items, since: since.max(created), boundary, ..Self::default() }
+        Self { items, since: Some(since.max(created)), boundary, ..Self::default() }
+    }
+
+    /// Returns to the disk for the events after `place`, if more events have left the memory since the
+    /// last read. Returns whether it did so.
+    pub(super) fn catch_up(&mut self, core: &Core, recent: &EventHistory, place: EventCursor) -> bool {
+        let previous = std::mem::replace(&mut self.boundary, recent.buffer().start());
+        if previous != self.boundary {
+            let (since, _) = previous.unwrap_or_default();
+            self.items = read_in_background(core, move |history, send| read(history, since, place, send)).ok();
+        }
+        self.items.is_some()
     }
 
     /// Returns the next events or the end of a gap, and advances `place`. Returns `None` once the
@@ -63,7 +74,7 @@ impl StoredEvents {
             match item? {
                 Item::Start(first) => {
                     self.reaches_back = first <= boundary.0;
-                    if self.reaches_back && self.since < first {
+                    if self.since.take().is_some_and(|since| since < first) && self.reaches_back {
                         return Ok(Some((Some(first), Vec::new())));
                     }
                 }
@@ -79,7 +90,8 @@ impl StoredEvents {
             }
         }
         self.items = None;
-        if self.reaches_back {
+        // The position of a snapshot belongs to no event. Any other boundary that was not reached is a gap.
+        if self.reaches_back && boundary.1.event == u32::MAX {
             *place = boundary.1.max(*place);
         }
         Ok(None)
