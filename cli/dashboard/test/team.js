@@ -56,6 +56,16 @@ async function signOn(account) {
 const tokens = async (part) => (await list(`token ls --filter name=${part}`)).map((token) => token.Role);
 
 export function testTeam() {
+  it("is not reported as published while a firewall blocks the manager", async () => {
+    const rule = "INPUT -i clu+ -p tcp --dport 4740 -j DROP".split(" ");
+    await run("iptables", ["-I", ...rule]);
+    try {
+      await assert.rejects(cluster(`dashboard publish ${ORIGIN}`), /cannot reach any of/);
+    } finally {
+      await run("iptables", ["-D", ...rule]);
+    }
+  });
+
   it("is published behind a route, and accepts a token until it is revoked", async () => {
     startProvider();
     writeFileSync(`${LAB}/client-secret`, `${SECRET}\r\n`);
