@@ -144,14 +144,7 @@ fn nonce(verifier: &str) -> String {
 }
 
 async fn fetch<T: DeserializeOwned>(request: RequestBuilder) -> Result<T, Failure> {
-    let failed = |error: reqwest::Error| {
-        unusable(
-            std::iter::successors(Some(&error as &dyn Error), |error| (*error).source())
-                .last()
-                .map(ToString::to_string)
-                .unwrap_or_default(),
-        )
-    };
+    let failed = |error: reqwest::Error| unusable(cluster_trust::root_cause(&error));
     let (mut response, mut body) = (request.send().await.and_then(reqwest::Response::error_for_status).map_err(failed)?, Vec::new());
     while let Some(chunk) = response.chunk().await.map_err(failed)? {
         body.extend(chunk);

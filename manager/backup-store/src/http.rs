@@ -2,7 +2,6 @@
 //!
 //! No error contains a URL's query, because the signature in it grants access.
 
-use std::error::Error;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -61,7 +60,7 @@ impl Http {
         let build = async || {
             let tls = cluster_trust::client_config(self.ca_file.as_deref()).await?;
             let builder = Client::builder().user_agent("cluster").connect_timeout(CONNECT_TIMEOUT).tls_backend_preconfigured(tls);
-            builder.redirect(reqwest::redirect::Policy::none()).build().map_err(|error| root_cause(&error))
+            builder.redirect(reqwest::redirect::Policy::none()).build().map_err(|error| cluster_trust::root_cause(&error))
         };
         self.client.get_or_try_init(build).await
     }
@@ -141,7 +140,7 @@ fn body(parts: &[Bytes], progress: &Arc<Notify>) -> reqwest::Body {
 
 /// Describes a connection that failed.
 fn explain_connection(error: reqwest::Error) -> Failure {
-    match root_cause(&error.without_url()) {
+    match cluster_trust::root_cause(&error.without_url()) {
         reason if cluster_trust::is_untrusted(&reason) => {
             Failure::Permanent(format!("has a certificate that is not trusted: name its CA certificate with --ca-file ({reason})"))
         }
@@ -180,8 +179,4 @@ fn element(body: &[u8], name: &str) -> String {
     let text = String::from_utf8_lossy(body);
     let inside = text.split_once(&format!("<{name}>")).and_then(|(_, rest)| rest.split_once('<')).map_or("", |(inside, _)| inside);
     inside.chars().filter(|c| !c.is_control()).take(MAX_MESSAGE_CHARS).collect()
-}
-
-fn root_cause(error: &(dyn Error + 'static)) -> String {
-    std::iter::successors(Some(error), |error| (*error).source()).last().map(ToString::to_string).unwrap_or_default()
 }

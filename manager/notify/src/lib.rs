@@ -37,7 +37,7 @@ pub async fn send(channel: &Channel, notification: &Notification, now: Timestamp
 
 /// Describes a failed connection by its innermost cause.
 fn connection_error(channel: &Channel, error: &(dyn Error + 'static)) -> String {
-    let cause = std::iter::successors(Some(error), |error| (*error).source()).last().map(ToString::to_string).unwrap_or_default();
+    let cause = cluster_trust::root_cause(error);
     let hint = if cluster_trust::is_untrusted(&cause) { "; if it has a private CA, add the channel with --ca-file" } else { "" };
     format!("{} cannot be reached: {}{hint}", channel.host, text::shorten(&cause, 200))
 }

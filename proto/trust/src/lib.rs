@@ -63,6 +63,12 @@ pub fn is_untrusted(reason: &str) -> bool {
     ["UnknownIssuer", "CaUsedAsEndEntity", "BadSignature"].iter().any(|words| reason.contains(words))
 }
 
+/// Returns the innermost cause of an error, such as the reason for which a certificate was rejected.
+#[must_use]
+pub fn root_cause(error: &(dyn std::error::Error + 'static)) -> String {
+    std::iter::successors(Some(error), |error| (*error).source()).last().map(ToString::to_string).unwrap_or_default()
+}
+
 /// A verifier that behaves like the default one in rustls, except that it also accepts a server
 /// certificate that is itself in the trust store, as Go does. This is needed for self-signed
 /// certificates from `openssl req -x509`: they are marked as CAs, and rustls rejects CA

@@ -58,7 +58,7 @@ pub(crate) struct Add {
 impl Add {
     /// Adds the channel, and prints its name.
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
-        let signing_key = self.secret_file.as_deref().map_or_else(|| Ok(rand::random::<[u8; 32]>().to_vec()), read_secret)?;
+        let signing_key = self.secret_file.as_deref().map_or_else(|| Ok(rand::random::<[u8; 32]>().to_vec()), read_signing_key)?;
         let request = pb::AddChannelRequest {
             request_id: request_id(),
             name: self.name.unwrap_or_default(),
@@ -81,7 +81,7 @@ impl Add {
     }
 }
 
-fn read_secret(path: &Path) -> Result<Vec<u8>, Failure> {
+fn read_signing_key(path: &Path) -> Result<Vec<u8>, Failure> {
     BASE64_STANDARD.decode(read_text(path)?.trim_start_matches(SECRET_PREFIX)).map_err(|_| {
         Failure::usage(format!("{} does not hold a secret in base64", path.display())).fix("create one: openssl rand -base64 32")
     })
