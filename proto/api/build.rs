@@ -10,8 +10,22 @@ use std::path::PathBuf;
 
 use prost_reflect::{DescriptorPool, MethodDescriptor, Value};
 
-const FILES: [&str; 13] =
-    ["options", "backup", "backup_process", "types", "relay", "control", "images", "local", "node", "raft", "history", "alert", "alerting"];
+const FILES: [&str; 14] = [
+    "options",
+    "backup",
+    "backup_process",
+    "types",
+    "relay",
+    "control",
+    "images",
+    "local",
+    "node",
+    "raft",
+    "history",
+    "alert",
+    "alerting",
+    "overlay",
+];
 
 /// The messages that contain a key or a secret. `src/redact.rs` implements `Debug` for them.
 const REDACTED_MESSAGES: [&str; 17] = [

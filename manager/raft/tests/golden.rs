@@ -55,6 +55,15 @@ fn docker_settings_are_stored_with_format_16() {
 }
 
 #[test]
+fn tunnels_and_rotations_are_stored_with_format_19() {
+    let bytes = fs::read(cluster_golden::golden_paths("cluster-and-tunnel-report").remove(0)).unwrap();
+    let (stored, mut again) = (codec::read::<(cluster_types::Cluster, cluster_types::NodeNetwork)>(&bytes).unwrap(), Vec::new());
+    codec::write(&mut again, &stored).unwrap();
+    assert_eq!((stored.0.format(), again), (cluster_types::FormatVersion::TUNNELS, bytes));
+    assert_eq!(stored.1.tunnel.unwrap().keys[0].public, [7; 32]);
+}
+
+#[test]
 fn a_node_timeout_is_stored_with_format_15() {
     let written = cluster_golden::golden_paths("snapshot-with-node-timeout").remove(0);
     let bytes = fs::read(&written).unwrap();

@@ -23,6 +23,7 @@ mod network;
 mod network_view;
 mod node;
 mod outcome;
+mod overlay;
 mod placement;
 mod rollout;
 mod route;

@@ -14,6 +14,7 @@ use sha2::{Digest as _, Sha256};
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use crate::callers::CallerKind;
+use crate::tls::Trust;
 
 /// The DNS name that only manager certificates contain. Clients require it when they connect to a
 /// manager.
@@ -139,6 +140,12 @@ pub fn certificate_der(pem: &str) -> Result<CertificateDer<'static>, InvalidCred
     CertificateDer::from_pem_slice(pem.as_bytes()).map_err(|error| InvalidCredentials(format!("no certificate in the PEM text: {error}")))
 }
 
+fn certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, InvalidCredentials> {
+    CertificateDer::pem_slice_iter(pem.as_bytes())
+        .collect::<Result<_, _>>()
+        .map_err(|error| InvalidCredentials(format!("invalid PEM text: {error}")))
+}
+
 /// A node's certificate, key and root certificate. Clones share them, and [`Credentials::replace`]
 /// updates all clones, so new connections use a renewed certificate without a restart.
 #[derive(Clone)]
@@ -152,6 +159,8 @@ pub(crate) struct KeyMaterial {
     pub(crate) identity: Identity,
     pub(crate) certified: Arc<rustls::sign::CertifiedKey>,
     pub(crate) root: CertificateDer<'static>,
+    /// Verifies peers against `root` and, during a rotation of the CA, a second root.
+    pub(crate) trust: Trust,
 }
 
 impl Credentials {
@@ -218,15 +227,17 @@ impl std::fmt::Debug for Credentials {
 impl KeyMaterial {
     fn from_pem(certificate: &str, key: &str, root: &str) -> Result<Self, InvalidCredentials> {
         let leaf = certificate_der(certificate)?;
+        let trust = Trust::new(certificates(root)?)?;
         let root = certificate_der(root)?;
         let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(|_| InvalidCredentials("the key is not valid PEM".to_owned()))?;
         let key = rustls::crypto::aws_lc_rs::sign::any_supported_type(&key)
             .map_err(|_| InvalidCredentials("the key type is not supported".to_owned()))?;
         let identity = Identity::from_certificate(&leaf)?;
         // Send the root with the leaf, so that a joining node can check it against its token.
-        let certified = rustls::sign::CertifiedKey::new(vec![leaf, root.clone()], key);
+        let lineage = certificates(certificate)?.into_iter().skip(1).filter(|other| *other != root);
+        let certified = rustls::sign::CertifiedKey::new([leaf, root.clone()].into_iter().chain(lineage).collect(), key);
         certified.keys_match().map_err(|_| InvalidCredentials("the key does not match the certificate".to_owned()))?;
-        Ok(Self { identity, certified: Arc::new(certified), root })
+        Ok(Self { identity, certified: Arc::new(certified), root, trust })
     }
 }
 

@@ -170,6 +170,8 @@ async fn handshake(
         end: Box::pin(tokio::time::sleep(ANONYMOUS_CONNECTION_TIMEOUT)),
         welcome: welcome.clone(),
     });
+    // A listener for both families reports IPv4 clients with mapped addresses.
+    let address = SocketAddr::new(address.ip().to_canonical(), address.port());
     Ok(TlsConnection { stream, peer: Peer::Network { identity, address, welcome }, stranger })
 }
 

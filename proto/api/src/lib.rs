@@ -21,6 +21,7 @@ mod history_point;
 pub mod identity;
 pub mod incoming;
 pub mod merge;
+mod peer_path;
 mod redact;
 pub mod rpc_routing;
 pub mod status;

@@ -7,27 +7,29 @@
 
 mod manager_verifier;
 mod nodes;
+mod trust;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{ResolvesClientCert, Resumption, WebPkiServerVerifier};
+use rustls::client::{ResolvesClientCert, Resumption};
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::server::{ClientHello, ResolvesServerCert, WebPkiClientVerifier};
+use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
-use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, RootCertStore, ServerConfig, SignatureScheme};
+use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, ServerConfig, SignatureScheme};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tonic::transport::{Channel, Endpoint, Uri};
 
 use crate::flow_control;
-use crate::identity::{Credentials, Identity, InvalidCredentials, MANAGER_NAME, digest};
-use manager_verifier::ManagerVerifier;
+use crate::identity::{Credentials, Identity, InvalidCredentials, MANAGER_NAME};
+
 pub use nodes::{node_client_config, registry_config};
+pub(crate) use trust::Trust;
 
 /// The interval of the HTTP/2 pings that detect half-open connections.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
@@ -52,12 +54,6 @@ fn provider() -> Arc<CryptoProvider> {
     Arc::new(aws_lc_rs::default_provider())
 }
 
-fn roots(root: &CertificateDer<'static>) -> Result<Arc<RootCertStore>, InvalidCredentials> {
-    let mut store = RootCertStore::empty();
-    store.add(root.clone()).map_err(|error| InvalidCredentials(format!("invalid root certificate: {error}")))?;
-    Ok(Arc::new(store))
-}
-
 /// Returns the TLS configuration for a manager's port.
 ///
 /// # Errors
@@ -67,15 +63,10 @@ pub fn server_config(credentials: &Credentials) -> Result<Arc<ServerConfig>, Inv
 }
 
 fn server(credentials: &Credentials, protocol: &[u8]) -> Result<Arc<ServerConfig>, InvalidCredentials> {
-    let verifier = WebPkiClientVerifier::builder_with_provider(roots(&credentials.material().root)?, provider())
-        .allow_unauthenticated()
-        .build()
-        .map(|inner| Arc::new(AllowExpired(inner)))
-        .map_err(|error| InvalidCredentials(error.to_string()))?;
     let mut config = ServerConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
         .map_err(|error| InvalidCredentials(error.to_string()))?
-        .with_client_cert_verifier(verifier)
+        .with_client_cert_verifier(Arc::new(AllowExpired(credentials.clone())))
         .with_cert_resolver(Arc::new(CurrentCredentials(credentials.clone())));
     config.alpn_protocols = vec![protocol.to_vec()];
     config.session_storage = Arc::new(rustls::server::NoServerSessionStorage {});
@@ -83,16 +74,7 @@ fn server(credentials: &Credentials, protocol: &[u8]) -> Result<Arc<ServerConfig
 }
 
 fn client_config(credentials: &Credentials) -> Result<ClientConfig, InvalidCredentials> {
-    let verifier = WebPkiServerVerifier::builder_with_provider(roots(&credentials.material().root)?, provider())
-        .build()
-        .map_err(|error| InvalidCredentials(error.to_string()))?;
-    let config = ClientConfig::builder_with_provider(provider())
-        .with_safe_default_protocol_versions()
-        .map_err(|error| InvalidCredentials(error.to_string()))?
-        .dangerous()
-        .with_custom_certificate_verifier(Arc::new(ManagerVerifier { verifier, credentials: credentials.clone() }))
-        .with_client_cert_resolver(Arc::new(CurrentCredentials(credentials.clone())));
-    Ok(with_h2(config))
+    node_client_config(credentials).map(with_h2)
 }
 
 fn with_h2(mut config: ClientConfig) -> ClientConfig {
@@ -192,7 +174,7 @@ impl ResolvesClientCert for CurrentCredentials {
 /// otherwise never renew its certificate. The authorization layer allows such a caller nothing
 /// except renewal.
 #[derive(Debug)]
-struct AllowExpired(Arc<dyn ClientCertVerifier>);
+struct AllowExpired(Credentials);
 
 impl ClientCertVerifier for AllowExpired {
     fn verify_client_cert(
@@ -201,22 +183,22 @@ impl ClientCertVerifier for AllowExpired {
         chain: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, rustls::Error> {
-        match self.0.verify_client_cert(leaf, chain, now) {
+        match self.0.material().trust.clients.verify_client_cert(leaf, chain, now) {
             Err(rustls::Error::InvalidCertificate(CertificateError::Expired | CertificateError::ExpiredContext { .. })) => {
                 let identity = Identity::from_certificate(leaf).map_err(|error| rustls::Error::General(error.to_string()))?;
                 let last = Duration::from_secs(u64::try_from(identity.not_after).unwrap_or_default());
-                self.0.verify_client_cert(leaf, chain, UnixTime::since_unix_epoch(last))
+                self.0.material().trust.clients.verify_client_cert(leaf, chain, UnixTime::since_unix_epoch(last))
             }
             verdict => verdict,
         }
     }
 
     fn client_auth_mandatory(&self) -> bool {
-        self.0.client_auth_mandatory()
+        false
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.0.root_hint_subjects()
+        &[]
     }
 
     fn verify_tls12_signature(
@@ -225,7 +207,7 @@ impl ClientCertVerifier for AllowExpired {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.0.verify_tls12_signature(message, certificate, signature)
+        self.0.material().trust.clients.verify_tls12_signature(message, certificate, signature)
     }
 
     fn verify_tls13_signature(
@@ -234,15 +216,16 @@ impl ClientCertVerifier for AllowExpired {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.0.verify_tls13_signature(message, certificate, signature)
+        self.0.material().trust.clients.verify_tls13_signature(message, certificate, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.supported_verify_schemes()
+        self.0.material().trust.clients.supported_verify_schemes()
     }
 }
 
-/// Accepts a manager certificate only if it chains to the root whose digest is in the join token.
+/// Accepts a manager certificate only if it chains to the root whose digest is in the token, or to a
+/// successor of that root.
 #[derive(Debug)]
 struct PinnedRoot {
     digest: [u8; 32],
@@ -258,13 +241,8 @@ impl ServerCertVerifier for PinnedRoot {
         stapled: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        let root = chain.iter().find(|certificate| digest(certificate) == self.digest);
-        let root = root.ok_or(rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer))?;
-        let store = roots(&root.clone().into_owned()).map_err(|error| rustls::Error::General(error.to_string()))?;
-        let verifier = WebPkiServerVerifier::builder_with_provider(store, Arc::clone(&self.provider))
-            .build()
-            .map_err(|error| rustls::Error::General(error.to_string()))?;
-        verifier.verify_server_cert(leaf, chain, name, stapled, now)
+        let trust = Trust::new(trust::pinned_roots(chain, self.digest)).map_err(|_| CertificateError::UnknownIssuer)?;
+        trust.servers.verify_server_cert(leaf, &[], name, stapled, now)
     }
 
     fn verify_tls12_signature(

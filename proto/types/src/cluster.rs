@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{ClusterId, Meta, NetworkPool, Timestamp, UnlockKey};
+use crate::overlay::{OverlayConfig, Transport};
+use crate::{ClusterId, Meta, NetworkPool, NodeId, Timestamp, UnlockKey};
 
 /// The cluster-wide settings. The state has exactly one such object.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,6 +45,79 @@ pub struct Cluster {
     /// no effect, and only the Docker API interprets them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub docker_settings: Option<String>,
+    /// The encryption of the overlay. This is `None` if it has never been requested.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub overlay: Option<OverlayConfig>,
+    /// Whether containers have IPv6 addresses.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ipv6: bool,
+    /// The automatic replacement of managers, if it is enabled.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub manager_policy: Option<ManagerPolicy>,
+    /// The rotation of the certificate authority, while one is in progress.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ca_rotation: Option<CaRotation>,
+    /// One PEM text for each recent rotation, with the former root and its signature on the next
+    /// root. With these, an access token that pins a former root can verify the managers.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ca_lineage: Vec<String>,
+}
+
+impl Cluster {
+    /// Returns whether nodes send their overlay traffic through tunnels.
+    #[must_use]
+    pub fn is_overlay_encrypted(&self) -> bool {
+        self.overlay.as_ref().is_some_and(|overlay| overlay.stage.sending != Transport::Plain)
+    }
+
+    /// Returns the UDP port on which hosts currently exchange overlay traffic.
+    #[must_use]
+    pub fn overlay_port(&self) -> u16 {
+        self.overlay.as_ref().map_or(self.network.data_port, |overlay| overlay.stage.ports.of(overlay.stage.sending))
+    }
+
+    /// Returns the root certificates that nodes trust as PEM, starting with the one that signs.
+    #[must_use]
+    pub fn trusted_roots(&self) -> String {
+        let second = match &self.ca_rotation {
+            Some(CaRotation::Distributing(next)) => &next.certificate,
+            Some(CaRotation::Reissuing(former)) => former,
+            Some(CaRotation::Retiring) | None => "",
+        };
+        format!("{}{second}", self.ca.certificate)
+    }
+}
+
+/// The phase of a rotation of the certificate authority. Every node renews its certificate in each.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CaRotation {
+    /// Nodes learn to trust this new root, which does not sign yet.
+    Distributing(CaRoot),
+    /// The new root signs, and nodes still trust this former root certificate.
+    Reissuing(String),
+    /// Nodes stop trusting the former root.
+    Retiring,
+}
+
+/// The settings and the progress of the automatic replacement of managers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ManagerPolicy {
+    /// The number of managers that the cluster should have.
+    pub count: u32,
+    /// How long a manager must be down before it is replaced.
+    pub replace_after: Duration,
+    /// The node that is being promoted, and when its promotion began.
+    pub candidate: Option<(NodeId, Timestamp)>,
+    /// The last node whose promotion failed. The other eligible nodes are tried first.
+    pub failed: Option<NodeId>,
+}
+
+impl ManagerPolicy {
+    /// The node label, as a key and a value, that allows a worker to be promoted automatically.
+    pub const ELIGIBLE_LABEL: (&str, &str) = ("cluster.manager", "eligible");
+    /// The default of `replace_after`.
+    pub const DEFAULT_DELAY: Duration = Duration::from_secs(5 * 60);
 }
 
 /// The settings for encryption at rest. Each manager encrypts its data with its own key.

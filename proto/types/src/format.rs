@@ -60,8 +60,10 @@ impl FormatVersion {
     /// Notification channels, alerts and silences. The history and the log archives also start with
     /// this version.
     pub const MONITORING: Self = Self(18);
+    /// Overlay encryption, IPv6 in containers, rotation of the CA, and replacement of managers.
+    pub const TUNNELS: Self = Self(19);
     /// The newest format that this binary supports.
-    pub const NEWEST: Self = Self::MONITORING;
+    pub const NEWEST: Self = Self::TUNNELS;
 
     /// Returns whether this is the format that all binaries support.
     #[must_use]
@@ -150,6 +152,8 @@ impl Cluster {
     #[must_use]
     pub fn format(&self) -> FormatVersion {
         match (self.node_timeout, &self.sealing) {
+            _ if self.overlay.is_some() || self.ipv6 || self.manager_policy.is_some() => FormatVersion::TUNNELS,
+            _ if self.ca_rotation.is_some() || !self.ca_lineage.is_empty() => FormatVersion::TUNNELS,
             _ if self.docker_settings.is_some() => FormatVersion::COMPOSE,
             (Some(_), _) => FormatVersion::SERVERS,
             (None, Some(_)) => FormatVersion::ENCRYPTION,

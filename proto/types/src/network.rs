@@ -311,6 +311,9 @@ pub struct NodeNetwork {
     pub repairs: u64,
     /// A description of the last repair.
     pub repaired: Option<String>,
+    /// The state of the node's tunnels, if the cluster has settings for overlay encryption.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tunnel: Option<crate::overlay::TunnelReport>,
 }
 
 #[cfg(test)]

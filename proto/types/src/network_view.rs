@@ -10,6 +10,7 @@ use std::net::Ipv4Addr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::overlay::{OverlayStage, PeerTunnel};
 use crate::{
     EndpointAffinity, EndpointMode, NetworkId, NetworkPool, NodeId, PublishedPort, Ratio, Route, RoutingConfig, ServiceId, Subnet,
     SyncItem, SyncSet,
@@ -55,6 +56,41 @@ pub struct LocalNodeView {
     pub number: u16,
     /// The cluster's address pool and overlay port.
     pub pool: NetworkPool,
+    /// The overlay's transports. Without them, the overlay is plain VXLAN on the data port.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub overlay: Option<OverlayStage>,
+    /// Whether the node forwards packets between nodes that have no direct path.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_relay: bool,
+    /// Whether containers have IPv6 addresses.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ipv6: bool,
+}
+
+impl LocalNodeView {
+    /// Returns the entry of a node in a cluster without encryption or IPv6.
+    #[must_use]
+    pub fn plain(node: NodeId, number: u16, pool: NetworkPool) -> Self {
+        Self { node, number, pool, overlay: None, is_relay: false, ipv6: false }
+    }
+
+    /// Returns the UDP port of the VXLAN device.
+    #[must_use]
+    pub fn vxlan_port(&self) -> u16 {
+        self.overlay.map_or(self.pool.data_port, |stage| stage.ports.vxlan)
+    }
+
+    /// Returns the UDP port on which hosts currently exchange overlay traffic.
+    #[must_use]
+    pub fn overlay_port(&self) -> u16 {
+        self.overlay.map_or(self.pool.data_port, |stage| stage.ports.of(stage.sending))
+    }
+
+    /// Returns the generation of the keys with which the node sends, or `None` if it does not encrypt.
+    #[must_use]
+    pub fn sending_generation(&self) -> Option<u32> {
+        self.overlay?.sending.generation()
+    }
 }
 
 /// Another node.
@@ -64,10 +100,13 @@ pub struct PeerView {
     pub node: NodeId,
     /// The node's overlay number.
     pub number: u16,
-    /// The host address that sends and receives the node's overlay traffic.
-    pub underlay: Ipv4Addr,
+    /// The host's advertised address, if it is an IPv4 address. Unencrypted traffic uses it.
+    pub underlay: Option<Ipv4Addr>,
     /// The node's address blocks in all networks, sorted.
     pub blocks: Vec<Subnet>,
+    /// The node's keys and addresses, if the cluster has settings for overlay encryption.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tunnel: Option<PeerTunnel>,
 }
 
 /// A network.

@@ -63,8 +63,16 @@ impl Cluster {
             standalone: Default::default(),
         };
         let certificate_lifetime = Duration::from_secs(3600);
-        let birth =
-            FirstNode { name: "fuzz".into(), description, address, certificate_lifetime, network: NetworkPool::large(), sealing: None };
+        let birth = FirstNode {
+            name: "fuzz".into(),
+            description,
+            address,
+            certificate_lifetime,
+            network: NetworkPool::large(),
+            sealing: None,
+            ipv6: false,
+            overlay_encryption: false,
+        };
         let new = NewCluster::generate(birth, config.clock.as_ref()).expect("a cluster");
         let credentials = new.credentials().expect("credentials");
         let (dial, cluster_id) = (Arc::new(TlsDial { credentials: credentials.clone() }), credentials.identity().cluster);

@@ -40,7 +40,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("cluster-image", &["cluster-types", "cluster-oci", "cluster-trust"]),
     // The registry reaches the cluster's state through a trait.
     ("cluster-registry", &["cluster-types", "cluster-listener", "cluster-oci"]),
-    ("cluster-network", &["cluster-types"]),
+    ("cluster-wireguard", &[]),
+    ("cluster-network", &["cluster-types", "cluster-wireguard"]),
     // The router receives the network view, and does not need the kernel side of the network.
     ("cluster-router", &["cluster-types"]),
     ("cluster-runtime", &["cluster-types", "cluster-archive", "cluster-image", "cluster-network"]),
@@ -192,7 +193,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     // A simulated cluster needs only the pure crates.
     ("cluster-sim", &["cluster-seeds", "cluster-types", "cluster-state", "cluster-decide", "cluster-task"]),
     // This simulator is separate, so that the other one can be built without openraft.
-    ("cluster-sim-raft", &["cluster-seeds", "cluster-types", "cluster-state", "cluster-raft"]),
+    ("cluster-sim-raft", &["cluster-seeds", "cluster-decide", "cluster-types", "cluster-state", "cluster-raft"]),
 ];
 
 /// The crates that must not reach a clock, a disk, the network or a runtime, even through a library.

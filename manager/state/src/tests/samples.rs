@@ -96,6 +96,11 @@ pub(super) fn cluster(number: u128) -> Arc<Cluster> {
         network: NetworkPool::large(),
         given_up: Vec::new(),
         sealing: None,
+        overlay: None,
+        ipv6: false,
+        manager_policy: None,
+        ca_rotation: None,
+        ca_lineage: Vec::new(),
     })
 }
 

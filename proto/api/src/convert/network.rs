@@ -244,6 +244,7 @@ impl From<&NodeNetwork> for pb::NodeNetwork {
             trouble: network.trouble.clone(),
             repairs: network.repairs,
             repaired: network.repaired.clone(),
+            tunnel: network.tunnel.as_ref().map(Into::into),
         }
     }
 }
@@ -258,6 +259,7 @@ impl TryFrom<pb::NodeNetwork> for NodeNetwork {
             trouble: network.trouble,
             repairs: network.repairs,
             repaired: network.repaired,
+            tunnel: super::optional("tunnel", network.tunnel)?,
         })
     }
 }

@@ -45,9 +45,14 @@ impl TryFrom<pb::ViewKey> for ViewKey {
 impl From<&ViewItem> for pb::ViewItem {
     fn from(item: &ViewItem) -> Self {
         let item = match item {
-            ViewItem::Own(own) => {
-                Item::Own(pb::OwnView { node: own.node.to_string(), number: own.number.into(), pool: Some((&own.pool).into()) })
-            }
+            ViewItem::Own(own) => Item::Own(pb::OwnView {
+                node: own.node.to_string(),
+                number: own.number.into(),
+                pool: Some((&own.pool).into()),
+                overlay: own.overlay.map(Into::into),
+                is_relay: own.is_relay,
+                ipv6: own.ipv6,
+            }),
             ViewItem::Peer(peer) => Item::Peer(peer.into()),
             ViewItem::Network(network) => Item::Network(network.into()),
             ViewItem::Service(service) => Item::Service(service.into()),
@@ -61,7 +66,14 @@ impl TryFrom<pb::OwnView> for LocalNodeView {
     type Error = FieldError;
 
     fn try_from(own: pb::OwnView) -> Result<Self, FieldError> {
-        Ok(Self { node: parsed("own.node", &own.node)?, number: port("own.number", own.number)?, pool: required("own.pool", own.pool)? })
+        Ok(Self {
+            node: parsed("own.node", &own.node)?,
+            number: port("own.number", own.number)?,
+            pool: required("own.pool", own.pool)?,
+            overlay: optional("own.overlay", own.overlay)?,
+            is_relay: own.is_relay,
+            ipv6: own.ipv6,
+        })
     }
 }
 
@@ -70,7 +82,8 @@ impl From<&PeerView> for pb::PeerView {
         Self {
             node: peer.node.to_string(),
             number: peer.number.into(),
-            underlay: peer.underlay.to_string(),
+            underlay: peer.underlay.map(|address| address.to_string()).unwrap_or_default(),
+            tunnel: peer.tunnel.as_ref().map(Into::into),
             blocks: peer.blocks.iter().map(ToString::to_string).collect(),
         }
     }
@@ -83,7 +96,8 @@ impl TryFrom<pb::PeerView> for PeerView {
         Ok(Self {
             node: parsed("peer.node", &peer.node)?,
             number: port("peer.number", peer.number)?,
-            underlay: parsed("peer.underlay", &peer.underlay)?,
+            underlay: if peer.underlay.is_empty() { None } else { Some(parsed("peer.underlay", &peer.underlay)?) },
+            tunnel: optional("peer.tunnel", peer.tunnel)?,
             blocks: peer.blocks.iter().map(|text| block("peer.blocks", text)).collect::<Result<_, _>>()?,
         })
     }

@@ -3,19 +3,16 @@
 //! The server must have a manager certificate from this cluster, and a newer list of managers must
 //! not exclude it. A removed manager therefore cannot assign work to an agent.
 
-use std::sync::Arc;
-
-use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{CertificateError, DigitallySignedStruct, SignatureScheme};
 
-use crate::identity::{Credentials, Identity};
+use crate::identity::{Credentials, Identity, MANAGER_NAME};
 
-/// A certificate verifier that also checks the latest list of managers.
+/// Verifies a server against the node's current roots. A server that is addressed as a manager must
+/// also be in the latest list of managers.
 #[derive(Debug)]
 pub(super) struct ManagerVerifier {
-    pub(super) verifier: Arc<WebPkiServerVerifier>,
     pub(super) credentials: Credentials,
 }
 
@@ -28,9 +25,13 @@ impl ServerCertVerifier for ManagerVerifier {
         stapled: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        let verified = self.verifier.verify_server_cert(leaf, chain, name, stapled, now)?;
+        let verified = self.credentials.material().trust.servers.verify_server_cert(leaf, chain, name, stapled, now)?;
         let manager = Identity::from_certificate(leaf).map_err(|error| rustls::Error::General(error.to_string()))?;
-        if self.credentials.is_current_manager(&manager) { Ok(verified) } else { Err(CertificateError::Revoked.into()) }
+        if name.to_str() != MANAGER_NAME || self.credentials.is_current_manager(&manager) {
+            Ok(verified)
+        } else {
+            Err(CertificateError::Revoked.into())
+        }
     }
 
     fn verify_tls12_signature(
@@ -39,7 +40,7 @@ impl ServerCertVerifier for ManagerVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.verifier.verify_tls12_signature(message, certificate, signature)
+        self.credentials.material().trust.servers.verify_tls12_signature(message, certificate, signature)
     }
 
     fn verify_tls13_signature(
@@ -48,10 +49,10 @@ impl ServerCertVerifier for ManagerVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.verifier.verify_tls13_signature(message, certificate, signature)
+        self.credentials.material().trust.servers.verify_tls13_signature(message, certificate, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.verifier.supported_verify_schemes()
+        self.credentials.material().trust.servers.supported_verify_schemes()
     }
 }

@@ -7,7 +7,8 @@ use std::sync::Arc;
 
 use rustls::{ClientConfig, ServerConfig};
 
-use super::{CurrentCredentials, provider, roots, server};
+use super::manager_verifier::ManagerVerifier;
+use super::{CurrentCredentials, provider, server};
 use crate::identity::{Credentials, InvalidCredentials};
 
 /// Returns the TLS configuration for a node's registry. Other nodes authenticate with a
@@ -27,7 +28,8 @@ pub fn node_client_config(credentials: &Credentials) -> Result<ClientConfig, Inv
     let config = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
         .map_err(|error| InvalidCredentials(error.to_string()))?
-        .with_root_certificates(roots(&credentials.material().root)?)
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(ManagerVerifier { credentials: credentials.clone() }))
         .with_client_cert_resolver(Arc::new(CurrentCredentials(credentials.clone())));
     Ok(config)
 }

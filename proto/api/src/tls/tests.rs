@@ -14,6 +14,7 @@ use tonic::{Code, Request, Response, Status};
 use super::*;
 use crate::authz::{AuthzLayer, CallerStatus};
 use crate::callers::CallerKind;
+use crate::identity::digest;
 use crate::identity::{Identity, MANAGER_UNIT, WORKER_UNIT, certificate_der, serial};
 use crate::pb::ca_client::CaClient;
 use crate::pb::ca_server::{Ca, CaServer};

@@ -63,7 +63,7 @@ pub(super) fn task_address() -> impl Strategy<Value = TaskAddress> {
 pub(super) fn data_path() -> impl Strategy<Value = NodeNetwork> {
     let conflict = (any::<u16>(), select(vec![Protocol::Tcp, Protocol::Udp]));
     (vec(conflict, 0..3), option::of(text()), any::<u64>(), option::of(text()))
-        .prop_map(|(conflicts, trouble, repairs, repaired)| NodeNetwork { conflicts, trouble, repairs, repaired })
+        .prop_map(|(conflicts, trouble, repairs, repaired)| NodeNetwork { conflicts, trouble, repairs, repaired, tunnel: None })
 }
 
 prop_compose! {
@@ -105,9 +105,11 @@ prop_compose! {
 }
 
 fn view_item() -> impl Strategy<Value = ViewItem> {
-    let own = (id(), any::<u16>(), pool()).prop_map(|(node, number, pool)| ViewItem::Own(LocalNodeView { node, number, pool }));
-    let peer = (id(), any::<u16>(), ipv4(), vec(block(), 0..3))
-        .prop_map(|(node, number, underlay, blocks)| ViewItem::Peer(PeerView { node, number, underlay, blocks }));
+    let own = (id(), any::<u16>(), pool())
+        .prop_map(|(node, number, pool)| ViewItem::Own(LocalNodeView { node, number, pool, ipv6: false, is_relay: false, overlay: None }));
+    let peer = (id(), any::<u16>(), ipv4(), vec(block(), 0..3)).prop_map(|(node, number, underlay, blocks)| {
+        ViewItem::Peer(PeerView { node, number, underlay: Some(underlay), blocks, tunnel: None })
+    });
     let network = (id(), text(), block(), any::<bool>(), vec((any::<u64>(), block()), 0..3), btree_map(ipv4(), vec(text(), 0..3), 0..3))
         .prop_map(|(id, name, subnet, internal, lent, names)| ViewItem::Network(NetworkView { id, name, subnet, internal, lent, names }));
     prop_oneof![own, peer, network, service_view().prop_map(ViewItem::Service)]
