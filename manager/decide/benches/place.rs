@@ -171,6 +171,11 @@ fn cluster_objects() -> Vec<Change> {
         sealing: None,
         node_timeout: None,
         docker_settings: None,
+        overlay: None,
+        ipv6: false,
+        manager_policy: None,
+        ca_rotation: None,
+        ca_lineage: Vec::new(),
     };
     let spec = NetworkSpec { name: DEFAULT_NETWORK_NAME.to_owned(), ..NetworkSpec::default() };
     let subnet = network.default_network().expect("the standard pool has one");

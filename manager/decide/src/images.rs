@@ -228,6 +228,16 @@ pub fn blob_holders(view: &View) -> impl Iterator<Item = (NodeId, SocketAddr)> {
     there.filter_map(|node| Some((node.id, address(node)?)))
 }
 
+/// Returns the blob holders with the addresses at which other nodes reach their registries. These
+/// are overlay addresses if some hosts can reach each other only through tunnels.
+pub fn peer_registries(view: &View) -> impl Iterator<Item = (NodeId, SocketAddr)> {
+    let tunneled = view.cluster().filter(|cluster| cluster.is_overlay_encrypted() && view.nodes().any(|node| node.needs_tunnels()));
+    blob_holders(view).map(move |(node, direct)| {
+        let overlay = tunneled.and_then(|cluster| cluster.network.node_address(view.node(node)?.number?));
+        (node, overlay.map_or(direct, |host| (host, direct.port()).into()))
+    })
+}
+
 fn address(node: &Node) -> Option<SocketAddr> {
     let seat = node.manager.as_ref().map(|seat| seat.address.ip());
     let host = node.description.data_address.map(Into::into).or(seat).or_else(|| node.status.address.parse().ok())?;

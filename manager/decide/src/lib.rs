@@ -32,6 +32,7 @@ mod migration;
 pub mod network;
 pub mod network_view;
 mod orchestrate;
+pub mod overlay;
 mod pass;
 pub mod prefetch;
 pub mod preview;

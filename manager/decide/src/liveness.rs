@@ -30,6 +30,9 @@ const MIN_GRACE: Duration = Duration::from_secs(3);
 /// The grace period of a node whose daemon announced a restart. It is long enough for an upgrade,
 /// during which containers keep running.
 const RESTART_GRACE: Duration = Duration::from_secs(60);
+/// The minimum grace period of a node that is far from the managers, where losing a few packets in a
+/// row stalls a connection for seconds.
+const DISTANT_GRACE: Duration = Duration::from_secs(15);
 /// The grace period covers at least this many heartbeat periods.
 const GRACE_PERIODS: u32 = 4;
 /// The allowed range of a cluster's node timeout.
@@ -89,6 +92,13 @@ impl HeartbeatTiming {
     #[must_use]
     pub fn of(view: &View) -> Self {
         Self::new(view.node_count(), view.cluster().and_then(|cluster| cluster.node_timeout))
+    }
+
+    /// Returns the timing of one node, which is slower if the node is far from the managers.
+    #[must_use]
+    pub fn of_node(view: &View, node: NodeId) -> Self {
+        let configured = view.cluster().and_then(|cluster| cluster.node_timeout);
+        Self::new(view.node_count(), configured.max(view.node(node).and_then(|node| distant_grace(node))))
     }
 
     /// Computes the timing. A configured timeout never shortens the times that a cluster of this
@@ -157,8 +167,12 @@ enum LivenessDecision {
     Becomes(NodeState, &'static str, Timestamp),
 }
 
+fn distant_grace(node: &Node) -> Option<Duration> {
+    node.network.tunnel.as_ref()?.is_distant.then_some(DISTANT_GRACE)
+}
+
 fn evaluate(node: &Node, heard: Option<Timestamp>, presence: &Presence, now: Timestamp) -> LivenessDecision {
-    let lead = presence.leader_since;
+    let (lead, grace) = (presence.leader_since, presence.grace.max(distant_grace(node).unwrap_or_default()));
     // Ignore timestamps from a leader whose clock was ahead.
     let past = |at: Timestamp| if at <= now { at } else { Timestamp::default() };
     let since = past(node.status.since).max(past(node.meta.created));
@@ -166,17 +180,15 @@ fn evaluate(node: &Node, heard: Option<Timestamp>, presence: &Presence, now: Tim
     let back_by = if node.status.restarting { since.plus(RESTART_GRACE) } else { Timestamp::default() };
     match (node.status.state, heard) {
         (NodeState::Down, _) => LivenessDecision::Unchanged,
-        (_, Some(heard)) => {
-            unless_before(lead.max(heard).plus(presence.grace).max(back_by), now, down("no heartbeat within the node timeout"))
-        }
-        (NodeState::Ready, None) => unless_before(lead.plus(presence.grace / 2), now, || {
+        (_, Some(heard)) => unless_before(lead.max(heard).plus(grace).max(back_by), now, down("no heartbeat within the node timeout")),
+        (NodeState::Ready, None) => unless_before(lead.plus(grace / 2), now, || {
             // Either the node has never connected to this leader, or its session has just ended. In
             // the first case, its grace period began at the election.
-            let never_came = since <= lead && now < lead.plus(presence.grace);
+            let never_came = since <= lead && now < lead.plus(grace);
             LivenessDecision::Becomes(NodeState::Disconnected, "no session with the leader", if never_came { lead } else { now })
         }),
         (NodeState::Disconnected | NodeState::Unknown, None) => {
-            unless_before(lead.max(since).plus(presence.grace).max(back_by), now, down("did not reconnect within the node timeout"))
+            unless_before(lead.max(since).plus(grace).max(back_by), now, down("did not reconnect within the node timeout"))
         }
     }
 }

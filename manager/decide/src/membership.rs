@@ -5,6 +5,8 @@
 //! resulting voters is always reachable. [`can_remove_manager`] checks a user's request before it
 //! is written.
 
+pub mod replacement;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_state::View;

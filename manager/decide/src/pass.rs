@@ -11,8 +11,8 @@ use cluster_types::{Change, ObjectKey, Timestamp};
 use crate::draft::Draft;
 use crate::liveness::Presence;
 use crate::{
-    Dirty, allocate, encryption, enforce, file_copies, job, liveness, migration, orchestrate, prune, reap, rebalance, restart, rollout,
-    schedule, sidecar,
+    Dirty, allocate, encryption, enforce, file_copies, job, liveness, migration, orchestrate, overlay, prune, reap, rebalance, restart,
+    rollout, schedule, sidecar,
 };
 
 /// The result of a pass.
@@ -60,6 +60,7 @@ pub fn pass(view: &View, now: Timestamp, seed: u64, dirty: &Dirty, presence: &Pr
     reap::step(&mut draft);
     prune::step(&mut draft);
     encryption::step(&mut draft);
+    overlay::step(&mut draft, presence.leader_since);
     draft.finish()
 }
 

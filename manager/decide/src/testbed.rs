@@ -88,6 +88,11 @@ pub(crate) fn cluster() -> Cluster {
         sealing: None,
         node_timeout: None,
         docker_settings: None,
+        overlay: None,
+        ipv6: false,
+        manager_policy: None,
+        ca_rotation: None,
+        ca_lineage: Vec::new(),
     }
 }
 

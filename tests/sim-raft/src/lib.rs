@@ -11,6 +11,7 @@
 //!   dependencies.
 //! - `client` and `members` generate the workload. `faults` and `conditions` inject faults.
 //! - `checks` and `durable` verify the invariants.
+//! - `replacement` is a second scenario, in which lost managers are replaced automatically.
 
 mod checks;
 mod client;
@@ -24,6 +25,7 @@ mod manager;
 mod members;
 mod network;
 mod platform;
+mod replacement;
 mod simulation;
 mod world;
 
@@ -36,3 +38,5 @@ pub const SIMULATOR: Simulator = Simulator {
     seconds: 60,
     run: simulation::run,
 };
+
+pub use replacement::replace_all_managers;

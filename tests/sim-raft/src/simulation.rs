@@ -56,7 +56,7 @@ fn millis(span: Duration) -> u64 {
 
 async fn simulate(world: Arc<World>, span: Duration) -> (u64, u64) {
     (1..=world.managers).for_each(|id| spawn(faults::supervise(world.clone(), id)));
-    begin(&world).await;
+    begin(&world, world.managers).await;
     (0..CLIENTS).for_each(|_| spawn(client::run(world.clone())));
     spawn(members::run(world.clone()));
     spawn(faults::run(world.clone()));
@@ -72,10 +72,10 @@ async fn simulate(world: Arc<World>, span: Duration) -> (u64, u64) {
 }
 
 /// Initializes the group and waits for the first leader.
-async fn begin(world: &World) {
+pub(crate) async fn begin(world: &World, voters: u64) {
     while world.leader().is_none() && world.lock().violation.is_none() {
         if let Some((raft, _)) = world.running(1) {
-            manager::initialize(&raft, world.managers).await;
+            manager::initialize(&raft, voters).await;
         }
         sleep(POLL_INTERVAL).await;
     }

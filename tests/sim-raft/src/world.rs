@@ -49,6 +49,8 @@ pub(crate) struct Inner {
     pub(crate) violation: Option<Violation>,
     pub(crate) acknowledgements: u64,
     pub(crate) reads: u64,
+    /// The machines that never start again.
+    pub(crate) lost: BTreeSet<u64>,
     machines: Vec<Machine>,
 }
 
@@ -56,6 +58,10 @@ impl World {
     pub(crate) fn new(seed: u64, aloud: bool) -> Arc<Self> {
         let mut chance = SeededRng::new(seed, 0);
         let managers = if chance.percent(50) { 3 } else { 5 };
+        Self::with_machines(seed, aloud, managers, chance)
+    }
+
+    pub(crate) fn with_machines(seed: u64, aloud: bool, managers: u64, mut chance: SeededRng) -> Arc<Self> {
         let settings = settings(&mut chance);
         let inner = Inner {
             chance,
@@ -66,6 +72,7 @@ impl World {
             violation: None,
             acknowledgements: 0,
             reads: 0,
+            lost: BTreeSet::new(),
             machines: (1..=managers).map(|id| Machine::new(seed, id)).collect(),
         };
         Arc::new(Self { seed, settings, managers, inner: Mutex::new(inner) })
@@ -184,9 +191,10 @@ impl World {
     /// running or starting.
     pub(crate) fn start(&self, id: u64) -> Option<(u64, SimDisk)> {
         let mut inner = self.lock();
+        let is_lost = inner.lost.contains(&id);
         let machine = inner.machine(id);
         let runs = machine.running.as_ref().is_some_and(|(_, process)| process.is_alive());
-        if runs || machine.is_starting {
+        if is_lost || runs || machine.is_starting {
             return None;
         }
         machine.is_starting = true;

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use cluster_state::View;
-use cluster_types::{Event, EventKind, Network, NetworkId, Node, NodeId, Object, Service, Task, bug};
+use cluster_types::{Event, Network, NetworkId, Node, NodeId, Object, Service, Task, bug};
 
 use super::fabric::node_is_ready;
 use super::{is_alive, is_attached, is_member, lists_members, routing, takes_traffic};
@@ -64,8 +64,8 @@ fn of_event(event: &Event, view: &View) -> Vec<Audience> {
     let before = event.before.as_ref();
     match &event.object {
         Object::Named(_) if routing::is_changed_by(event) => vec![Audience::All],
-        Object::Cluster(_) if event.kind == EventKind::Created => vec![Audience::All],
-        Object::Named(_) | Object::Cluster(_) => Vec::new(),
+        Object::Cluster(_) => vec![Audience::All],
+        Object::Named(_) => Vec::new(),
         Object::Node(_) => of_node(view, before.and_then(Object::node), after.and_then(Object::node)),
         Object::Network(_) => of_network(before.and_then(Object::network), after.and_then(Object::network)),
         Object::Service(_) => of_service(before.and_then(Object::service), after.and_then(Object::service)),
@@ -78,7 +78,7 @@ fn of_event(event: &Event, view: &View) -> Vec<Audience> {
 /// because every view lists all peers. A change in readiness affects only the nodes that send
 /// traffic to the node's tasks.
 fn of_node(view: &View, before: Option<&Node>, after: Option<&Node>) -> Vec<Audience> {
-    let peer = |node: &Node| (node.number, node.description.data_address, routing::is_off(node));
+    let peer = |node: &Node| (node.number, node.description.data_address, routing::is_off(node), super::peers::tunnel(view, node));
     if before.map(peer) != after.map(peer) {
         return vec![Audience::All];
     }

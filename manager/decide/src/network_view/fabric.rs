@@ -61,7 +61,8 @@ impl Fabric {
         let mut blocks_moved = false;
         for event in events {
             match &event.object {
-                Object::Cluster(_) | Object::Named(_) => {}
+                Object::Named(_) => {}
+                Object::Cluster(_) => view.nodes().for_each(|node| self.peers.refresh_node(view, node.id)),
                 Object::Node(node) => {
                     services.extend(self.refresh_node(view, node.id, event));
                 }
@@ -177,8 +178,10 @@ impl Fabric {
 }
 
 fn own_view(view: &View, node: NodeId) -> Option<LocalNodeView> {
-    let pool = view.cluster()?.network;
-    Some(LocalNodeView { node, number: view.node(node)?.number?, pool })
+    let (cluster, own) = (view.cluster()?, view.node(node)?);
+    let overlay = cluster.overlay.as_ref().map(|overlay| overlay.stage);
+    let is_relay = super::peers::tunnel(view, own).is_some_and(|tunnel| tunnel.is_relay);
+    Some(LocalNodeView { node, number: own.number?, pool: cluster.network, overlay, is_relay, ipv6: cluster.ipv6 })
 }
 
 /// Returns a network as seen by a node that has no leases in it.

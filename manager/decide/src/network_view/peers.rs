@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cluster_state::View;
-use cluster_types::{Node, NodeId, PeerView, Subnet, ViewItem, ViewItems, ViewKey};
+use cluster_types::overlay::PeerTunnel;
+use cluster_types::{Node, NodeId, NodeState, PeerView, Subnet, ViewItem, ViewItems, ViewKey};
 
 /// All nodes in the overlay. Nodes without blocks are included, because traffic can enter the
 /// cluster at any node.
@@ -27,7 +28,7 @@ impl Peers {
 
     /// Updates the entry of a node that was added, removed or changed.
     pub(super) fn refresh_node(&mut self, view: &View, id: NodeId) {
-        let (key, item) = (ViewKey::Peer(id), view.node(id).and_then(|node| self.peer(node)).map(ViewItem::Peer));
+        let (key, item) = (ViewKey::Peer(id), view.node(id).and_then(|node| self.peer(view, node)).map(ViewItem::Peer));
         if self.nodes.get(&key).map(|has| &**has) == item.as_ref() {
             return;
         }
@@ -46,9 +47,10 @@ impl Peers {
         }
     }
 
-    fn peer(&self, node: &Node) -> Option<PeerView> {
+    fn peer(&self, view: &View, node: &Node) -> Option<PeerView> {
         let blocks = self.blocks.get(&node.id).into_iter().flatten().copied().collect();
-        Some(PeerView { node: node.id, number: node.number?, underlay: node.description.data_address?, blocks })
+        let (underlay, tunnel) = (node.description.data_address, tunnel(view, node));
+        (underlay.is_some() || tunnel.is_some()).then_some(PeerView { node: node.id, number: node.number?, underlay, blocks, tunnel })
     }
 }
 
@@ -62,4 +64,18 @@ fn blocks(view: &View) -> BTreeMap<NodeId, BTreeSet<Subnet>> {
         }
     }
     blocks
+}
+
+/// Returns what other nodes need for their tunnels to a node. A node that has not reported a key yet
+/// is included, so that the others know that they have not reached it.
+pub(super) fn tunnel(view: &View, node: &Node) -> Option<PeerTunnel> {
+    view.cluster()?.overlay.as_ref().and(node.description.registry)?;
+    let report = node.network.tunnel.clone().unwrap_or_default();
+    Some(PeerTunnel {
+        hostname: node.description.hostname.clone(),
+        keys: report.keys,
+        addresses: report.addresses.into_iter().chain(node.nat_address()).collect(),
+        is_relay: node.manager.is_some(),
+        is_down: node.status.state == NodeState::Down,
+    })
 }

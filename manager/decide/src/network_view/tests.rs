@@ -122,10 +122,10 @@ fn a_node_view_contains_the_node_its_peers_and_its_local_networks() {
     bed.settle();
     let view = bed.view();
     let items = build(&view, node_id(1));
-    let own = LocalNodeView { node: node_id(1), number: 1, pool: NetworkPool::large() };
+    let own = LocalNodeView { node: node_id(1), number: 1, pool: NetworkPool::large(), ipv6: false, is_relay: false, overlay: None };
     assert_eq!(*items[&ViewKey::Own], ViewItem::Own(own));
     let ViewItem::Peer(peer) = &*items[&ViewKey::Peer(node_id(2))] else { panic!("{items:?}") };
-    assert_eq!((peer.number, peer.underlay.to_string().as_str(), peer.blocks.len()), (2, "192.168.0.2", 0));
+    assert_eq!((peer.number, peer.underlay.unwrap().to_string().as_str(), peer.blocks.len()), (2, "192.168.0.2", 0));
     assert!(items.contains_key(&ViewKey::Network(net)) && !items.contains_key(&ViewKey::Network(DEFAULT_NETWORK)));
     let service = service_on(&bed, 1, 1).unwrap();
     assert_eq!((service.networks[0].aliases.as_slice(), service.networks[0].vip.is_some()), (&["www".to_owned()][..], true));

@@ -60,6 +60,11 @@ fn cluster() -> State {
         sealing: None,
         node_timeout: None,
         docker_settings: None,
+        overlay: None,
+        ipv6: false,
+        manager_policy: None,
+        ca_rotation: None,
+        ca_lineage: Vec::new(),
     };
     apply(&mut state, 0, [Change::Create(Object::Cluster(cluster.into()))]);
     state

@@ -123,7 +123,10 @@ fn reserved_port_reason(view: &View, port: &PublishedPort) -> Option<&'static st
         Protocol::Tcp if port.published == REGISTRY_PORT => Some("is reserved for the cluster registry"),
         Protocol::Tcp => is_managers().then_some("is reserved for the cluster's managers"),
         Protocol::Udp => {
-            let is_data = view.cluster().is_some_and(|cluster| cluster.network.data_port == port.published);
+            let is_data = view.cluster().is_some_and(|cluster| match cluster.overlay {
+                Some(_) => cluster_types::overlay::OverlayPorts::around(cluster.network.data_port).contains(&port.published),
+                None => cluster.network.data_port == port.published,
+            });
             is_data.then_some("is reserved for overlay traffic between hosts")
         }
     }

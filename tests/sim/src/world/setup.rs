@@ -102,6 +102,11 @@ fn first_state(nodes: &[(NodeId, NodeDescription)], managers: usize) -> State {
         sealing: None,
         node_timeout: None,
         docker_settings: None,
+        overlay: None,
+        ipv6: false,
+        manager_policy: None,
+        ca_rotation: None,
+        ca_lineage: Vec::new(),
     };
     let mut changes = vec![Change::Create(Object::Cluster(Arc::new(cluster)))];
     if let Some(subnet) = pool.default_network() {
