@@ -1,12 +1,13 @@
 //! The cluster CA: the root certificate, node certificates, and the admission of nodes.
 //!
-//! The root is created once, by `init`, and is stored in the replicated state. The CA alone
+//! The root is in the replicated state. `init` creates it, and `rotation` replaces it. The CA alone
 //! determines the content of a certificate; only the public key is taken from a signing request.
 //! Before a node joins, `probe` checks that its network can carry the overlay.
 
 mod certificate;
 mod probe;
 mod root;
+pub(crate) mod rotation;
 mod service;
 mod token;
 

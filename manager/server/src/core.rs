@@ -21,7 +21,7 @@ use cluster_decide::prefetch::PrefetchPlan;
 use cluster_history::History;
 use cluster_raft::Raft;
 use cluster_state::View;
-use cluster_types::{Cluster, NodeId};
+use cluster_types::{Cluster, NodeId, StateVersion};
 use tonic::transport::Channel;
 
 pub(crate) use leadership::{LeaderLocation, LeaderTerm};
@@ -56,6 +56,7 @@ pub(crate) struct Core {
     pub(crate) looks: ViewRounds,
     ahead: Mutex<PrefetchPlan>,
     readings: Mutex<Readings>,
+    presented: Mutex<BTreeMap<NodeId, StateVersion>>,
     pub(crate) reports: ReportQueue,
     pub(crate) questions: PendingRequests,
     pub(crate) authors: RequestAuthors,
@@ -105,6 +106,7 @@ impl Core {
             looks: ViewRounds::default(),
             ahead: Mutex::default(),
             readings: Mutex::default(),
+            presented: Mutex::default(),
             reports: ReportQueue::default(),
             questions: PendingRequests::default(),
             authors: RequestAuthors::default(),
@@ -114,6 +116,11 @@ impl Core {
             vain: no_leader_cache::NoLeaderCache::default(),
             channels: Mutex::default(),
         }
+    }
+
+    /// Returns the state version of the certificate with which each node last requested a renewal.
+    pub(crate) fn presented_certificates(&self) -> MutexGuard<'_, BTreeMap<NodeId, StateVersion>> {
+        self.presented.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Locks the set of images for nodes to prefetch, as of the last routed event. The guard must

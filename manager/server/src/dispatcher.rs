@@ -85,6 +85,12 @@ impl Dispatcher for DispatcherService {
         Ok(Response::new(pb::LeaveClusterResponse {}))
     }
 
+    async fn move_manager(&self, request: Request<pb::MoveManagerRequest>) -> Result<Response<pb::MoveManagerResponse>, Status> {
+        let node = Caller::from_request(&request)?.node.ok_or_else(|| Status::unauthenticated("only a manager can change its address"))?;
+        crate::membership::move_manager(&self.core, node, &request.get_ref().address).await?;
+        Ok(Response::new(pb::MoveManagerResponse {}))
+    }
+
     async fn borrow(&self, request: Request<pb::BorrowRequest>) -> Result<Response<pb::BorrowResponse>, Status> {
         let node = Caller::from_request(&request)?.node.ok_or_else(|| Status::unauthenticated("only a node can lease an address block"))?;
         block_leases::acquire(&self.core, node, request.get_ref()).await?;

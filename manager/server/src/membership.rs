@@ -13,6 +13,7 @@ use cluster_api::pb::ca_client::CaClient;
 use cluster_api::status::code;
 use cluster_api::{ApiError, ApiErrorKind, Caller, pb};
 use cluster_decide::membership;
+use cluster_decide::membership::replacement::{self, ReplacementStep};
 use cluster_raft::{MembershipError, MembershipHandler, StateUpdate};
 use cluster_state::View;
 use cluster_types::{Change, EventKind, Node, NodeId, NodeStep, Object, ObjectKey, RaftMember, Role};
@@ -43,9 +44,7 @@ impl MembershipHandler for MembershipService {
             .node
             .ok_or_else(|| Status::unauthenticated("only a manager node can request raft membership"))?;
         let key = IdempotencyKey::from_header("Seat", request.metadata());
-        let address = request.get_ref().address.parse();
-        let address: SocketAddr =
-            address.map_err(|_| cluster_api::FieldError::new("address", "must be HOST:PORT, where HOST is an IP address"))?;
+        let address = parse_address(&request.get_ref().address)?;
         let view = self.core.read_current().await?;
         let known = view.node(node).ok_or_else(ApiError::removed)?;
         if known.spec.role != Role::Manager {
@@ -62,6 +61,24 @@ impl MembershipHandler for MembershipService {
         let seals = require_cluster(&view)?.sealing.is_some();
         Ok(Response::new(pb::SeatResponse { raft_id: seat.raft_id, manager_addresses: manager_addresses(&view), seals }))
     }
+}
+
+fn parse_address(text: &str) -> Result<SocketAddr, cluster_api::FieldError> {
+    text.parse().map_err(|_| cluster_api::FieldError::new("address", "must be HOST:PORT, where HOST is an IP address"))
+}
+
+/// Records a manager's new address. It keeps its Raft id and its log.
+pub(crate) async fn move_manager(core: &Core, node: NodeId, address: &str) -> Result<(), ApiError> {
+    let address = parse_address(address)?;
+    dial_back(core, address).await?;
+    let view = core.read_current().await?;
+    let member =
+        view.node(node).and_then(|node| node.manager.as_ref()).ok_or_else(|| ApiError::precondition("this node is not a raft member"))?;
+    if member.address != address {
+        let moved = RaftMember { address, raft_id: member.raft_id };
+        core.propose(IdempotencyKey::random(), vec![Change::Node(node, NodeStep::Seat(Some(moved)))]).await?;
+    }
+    Ok(())
 }
 
 /// Checks that the managers can reach a new manager. Any response over mutual TLS counts, even an
@@ -132,12 +149,17 @@ enum MembershipAction {
     ClearMembership(NodeId),
     /// Update a member's address.
     UpdateAddress(u64, SocketAddr),
+    /// Change a role in order to replace a lost manager.
+    Replace(ReplacementStep),
 }
 
 fn next_action(core: &Core) -> Option<MembershipAction> {
     let view = core.raft.view();
     view.cluster()?;
     let group = group(core);
+    if let Some(step) = replacement::next_step(&view, &group, core.clock.now()) {
+        return Some(MembershipAction::Replace(step));
+    }
     if let Some(step) = membership::next_change(&view, &group) {
         return Some(MembershipAction::Group(step));
     }
@@ -187,7 +209,19 @@ async fn execute(core: &Core, task: MembershipAction) -> Result<(), ApiError> {
         MembershipAction::ClearMembership(node) => {
             core.propose(IdempotencyKey::random(), vec![Change::Node(node, NodeStep::Seat(None))]).await.map(|_| ())
         }
-        MembershipAction::UpdateAddress(raft_id, address) => core.raft.update_address(raft_id, address).await.map_err(api_error),
+        MembershipAction::UpdateAddress(raft_id, address) => {
+            core.raft.update_address(raft_id, address).await.map_err(api_error)?;
+            // openraft keeps replicating to the former address until the leader changes.
+            if raft_id != own_raft_id(core)
+                && let Err(error) = core.raft.hand_over_leadership().await
+            {
+                tracing::warn!(%error, "failed to transfer leadership after a manager changed its address");
+            }
+            Ok(())
+        }
+        MembershipAction::Replace(step) => {
+            core.propose(IdempotencyKey::random(), step.changes(&core.raft.view(), core.clock.now())).await.map(drop)
+        }
     }
 }
 

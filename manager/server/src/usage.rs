@@ -108,6 +108,7 @@ fn enriched_response(view: &View, id: NodeId, load: NodeUsage, usage: pb::NodeUs
         tasks: usage.tasks.into_iter().filter_map(own).collect(),
         volumes: usage.volumes,
         routes: usage.routes,
+        paths: usage.paths,
         ..base_response(view, id)
     }
 }

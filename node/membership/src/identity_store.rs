@@ -47,6 +47,10 @@ pub struct StoredIdentity {
     /// advertises a different address only while the host does not have the preferred one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub preferred_address: Option<IpAddr>,
+    /// The DNS name and port through which the node joined, if it was given a name. The node tries it
+    /// after the known addresses, so that it finds managers that have moved.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub manager_name: Option<String>,
 }
 
 /// Omits the private key.
@@ -173,6 +177,7 @@ mod tests {
             managers: vec!["10.0.0.1:4740".to_owned()],
             incarnation: 0,
             preferred_address: None,
+            manager_name: None,
         }
     }
 

@@ -24,17 +24,20 @@ const FIRST: u64 = 1;
 /// No advertise address is found, the address pool is invalid on this host, or the port or disk
 /// cannot be used.
 pub(crate) async fn init(host: &Host, request: pb::InitRequest) -> Result<(Member, pb::InitResponse), DaemonError> {
-    let asked = Some(request.advertise_address).filter(|asked| !asked.is_empty()).or_else(|| host.config.advertise.clone());
+    let asked = Some(request.advertise_address.clone()).filter(|asked| !asked.is_empty()).or_else(|| host.config.advertise.clone());
     let advertise = address::choose(asked.as_deref(), host.config.listen.port(), None)
         .map_err(DaemonError::host("failed to determine the advertise address"))?;
-    let network = pool::choose(request.network.unwrap_or_default(), &pool::used_subnets(advertise.address))?;
+    let network = pool::choose(request.network.clone().unwrap_or_default(), &pool::used_subnets(advertise.address))?;
     if host.engine.network.is_some() {
         prober::require_free_port(network.data_port).await?;
+        if request.overlay_encryption != Some(false) {
+            prober::require_encryption_support(network.data_port).await?;
+        }
     }
     remove_raft(host)?;
     let unlock = request.autolock.then(|| UnlockKey::new(rand::random()));
     host.keyring.initialize(unlock).map_err(DaemonError::host("failed to create this manager's keyring"))?;
-    let new = generate_cluster(host, request.name, &advertise, (network, unlock))?;
+    let new = generate_cluster(host, request, &advertise, (network, unlock))?;
     let credentials = new.credentials().map_err(DaemonError::host("failed to create this node's certificate"))?;
     let identity = StoredIdentity {
         certificate: new.certificate_pem.clone(),
@@ -44,9 +47,10 @@ pub(crate) async fn init(host: &Host, request: pb::InitRequest) -> Result<(Membe
         raft_id: Some(FIRST),
         managers: vec![advertise.address.to_string()],
         incarnation: 0,
-        preferred_address: None,
+        preferred_address: Some(advertise.address.ip()).filter(|ip| address::is_local(*ip)),
+        manager_name: None,
     };
-    let port = ManagerListener::open(&host.config, &credentials).await?;
+    let port = ManagerListener::open(&host.config, &credentials, advertise.address).await?;
     let config = raft_config(host, &identity, &credentials, FIRST);
     let raft = Raft::bootstrap(config).await.map_err(DaemonError::host("failed to start Raft"))?;
     new.initialize(&raft, &SystemClock::default()).await?;
@@ -58,11 +62,12 @@ pub(crate) async fn init(host: &Host, request: pb::InitRequest) -> Result<(Membe
 
 fn generate_cluster(
     host: &Host,
-    name: String,
+    request: pb::InitRequest,
     advertise: &AdvertiseAddress,
     (network, unlock): (NetworkPool, Option<UnlockKey>),
 ) -> Result<NewCluster, DaemonError> {
-    let name = if name.is_empty() { generated_name() } else { name };
+    let name = if request.name.is_empty() { generated_name() } else { request.name };
+    let has_overlay = host.engine.network.is_some();
     let birth = FirstNode {
         name,
         description: machine::describe(address::underlay(advertise.address)),
@@ -70,6 +75,8 @@ fn generate_cluster(
         certificate_lifetime: host.config.certificate_life,
         network,
         sealing: Some(EncryptionConfig { unlock }),
+        overlay_encryption: request.overlay_encryption.unwrap_or(has_overlay),
+        ipv6: request.ipv6.unwrap_or_else(|| has_overlay && address::has_ipv6()),
     };
     NewCluster::generate(birth, &SystemClock::default()).map_err(DaemonError::host("failed to create the cluster CA"))
 }

@@ -122,7 +122,8 @@ pub(crate) async fn switch_manager(
     let manager = address::resolve(&request.address, cluster_api::DEFAULT_PORT).map_err(DaemonError::host("invalid manager address"))?;
     let channel = tls::connect_to_join(&manager.to_string(), token.ca_digest).map_err(DaemonError::host("invalid manager address"))?;
     check_manager(&channel, &manager.to_string(), token, tell).await?;
-    let identity = StoredIdentity { managers: vec![manager.to_string()], ..member.identity.clone() };
+    let identity =
+        StoredIdentity { managers: vec![manager.to_string()], manager_name: manager_name(&request.address), ..member.identity.clone() };
     host.identities.save(&identity).map_err(DaemonError::host("failed to save the manager's address"))?;
     if let Some(member) = slot.take() {
         member.stop(host).await;
@@ -221,7 +222,15 @@ async fn request_certificate(entrance: JoinTarget, request: &pb::JoinRequest) ->
         managers,
         incarnation: 0,
         preferred_address: Some(advertise.address.ip()).filter(|ip| address::is_local(*ip)),
+        manager_name: manager_name(&request.address),
     })
+}
+
+/// Returns `NAME:PORT` if the manager was given by name.
+fn manager_name(given: &str) -> Option<String> {
+    let with_port =
+        if given.contains(':') && !given.ends_with(']') { given.to_owned() } else { format!("{given}:{}", cluster_api::DEFAULT_PORT) };
+    (given.parse::<std::net::IpAddr>().is_err() && with_port.parse::<std::net::SocketAddr>().is_err()).then_some(with_port)
 }
 
 fn role_name(role: Role) -> &'static str {

@@ -49,8 +49,10 @@ pub(crate) struct ManagerSide {
 
 impl ManagerListener {
     /// Starts listening. Requests fail with a "not ready" error until a manager is started.
-    pub(crate) async fn open(config: &DaemonConfig, credentials: &Credentials) -> Result<Self, DaemonError> {
-        let listener = bind(config.listen).await.map_err(|error| DaemonError::Host {
+    pub(crate) async fn open(config: &DaemonConfig, credentials: &Credentials, advertise: SocketAddr) -> Result<Self, DaemonError> {
+        let needs_ipv6 = advertise.is_ipv6() && config.listen.ip().is_unspecified();
+        let listen = if needs_ipv6 { (std::net::Ipv6Addr::UNSPECIFIED, config.listen.port()).into() } else { config.listen };
+        let listener = bind(listen).await.map_err(|error| DaemonError::Host {
             step: "failed to open the manager port",
             reason: format!("cannot listen on {}: {error}; choose another --listen-addr", config.listen),
         })?;

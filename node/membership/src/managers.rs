@@ -84,6 +84,18 @@ pub(crate) async fn join_raft(managers: &[String], credentials: &Credentials, ad
     .await
 }
 
+/// Tells the leader this manager's new address.
+///
+/// # Errors
+/// As for [`call_any`].
+pub(crate) async fn move_manager(managers: &[String], credentials: &Credentials, address: String) -> Result<(), ApiError> {
+    let moved = call_any(managers, credentials, |channel| {
+        let request = pb::MoveManagerRequest { address: address.clone() };
+        async move { DispatcherClient::new(channel).move_manager(request).await }.boxed()
+    });
+    moved.await.map(drop)
+}
+
 /// Removes this node from the cluster permanently.
 ///
 /// # Errors

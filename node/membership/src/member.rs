@@ -111,7 +111,7 @@ impl Member {
         let known = [self.agent.status().managers, seats.collect(), self.identity.managers.clone()];
         let others = known.map(|managers| managers.into_iter().filter(|manager| *manager != own).collect::<Vec<_>>());
         let others = others.into_iter().find(|managers| !managers.is_empty()).unwrap_or_default();
-        others.into_iter().chain(self.manager.is_some().then_some(own)).collect()
+        others.into_iter().chain(self.identity.manager_name.clone()).chain(self.manager.is_some().then_some(own)).collect()
     }
 
     /// Renews the certificate and applies the role in it.
@@ -155,6 +155,13 @@ impl Member {
     /// Starts using a new certificate and saves it.
     fn install_certificate(&mut self, host: &Host, issued: pb::IssueResponse, key: String) -> Result<(), DaemonError> {
         let step = "failed to save the new certificate";
+        if issued.root_pem != self.identity.root {
+            // Using this certificate tells the leader that the node has the new roots, so save them first.
+            let (certificate, root) = (issued.certificate_pem.clone(), issued.root_pem.clone());
+            host.identities
+                .save(&StoredIdentity { certificate, key: key.clone(), root, ..self.identity.clone() })
+                .map_err(DaemonError::host(step))?;
+        }
         self.credentials.replace(&issued.certificate_pem, &key, &issued.root_pem).map_err(DaemonError::host(step))?;
         self.identity.certificate = issued.certificate_pem;
         self.identity.key = key;
@@ -177,7 +184,7 @@ impl Member {
     }
 
     async fn become_manager(&mut self, host: &Host) -> Result<(), DaemonError> {
-        let port = ManagerListener::open(&host.config, &self.credentials).await?;
+        let port = ManagerListener::open(&host.config, &self.credentials, self.identity.advertise).await?;
         match self.start_raft(host).await {
             Ok(raft) => self.manager = Some(ManagerSide::start(host, raft, &self.credentials, port, self.identity.advertise)),
             Err(error) => {
@@ -309,11 +316,12 @@ pub(crate) fn credentials(identity: &StoredIdentity) -> Result<Credentials, Daem
 }
 
 async fn start_agent(host: &Host, identity: &StoredIdentity, credentials: &Credentials) -> Result<Agent, DaemonError> {
-    let mut config = AgentConfig::new(credentials.identity().node, Arc::new(credentials.clone()), identity.managers.clone());
+    let managers = identity.managers.iter().chain(&identity.manager_name).cloned().collect();
+    let mut config = AgentConfig::new(credentials.identity().node, Arc::new(credentials.clone()), managers);
     config.data_dir = Some(host.config.data_dir.join("agent"));
     let underlay = address::underlay(identity.advertise);
-    if let (Some(network), Some(underlay)) = (&host.engine.network, underlay) {
-        network.set_underlay(underlay);
+    if let Some(network) = &host.engine.network {
+        network.set_underlay(identity.advertise.ip());
     }
     let generic = host.config.generic.clone();
     let registry = host.engine.registry_port;

@@ -72,6 +72,9 @@ pub async fn init(
     );
     let port = network.data_port;
     prober::require_free_port(port).await?;
+    if request.overlay_encryption != Some(false) {
+        prober::require_encryption_support(port).await?;
+    }
     tell(CheckResult::Passed(format!("{port}/udp is free")).into_response("data port"));
     Ok(())
 }

@@ -15,16 +15,16 @@ use cluster_host::error::DaemonError;
 /// How long a manager listens for probes. The joining node listens slightly longer.
 const LISTEN_DURATION: Duration = Duration::from_millis(2_200);
 
-/// Sends probes from one address of this host.
+/// Sends probes from this host's advertised address.
 struct HostProber {
-    own: Ipv4Addr,
+    initial: Ipv4Addr,
+    network: cluster_network::HostNetwork,
 }
 
 /// Returns the host's prober, or `None` if the host has no overlay because it uses the fake runtime
 /// or has no IPv4 address.
 pub(crate) fn for_host(host: &Host, advertise: SocketAddr) -> Option<Arc<dyn Prober>> {
-    host.engine.network.as_ref()?;
-    Some(Arc::new(HostProber { own: address::underlay(advertise)? }))
+    Some(Arc::new(HostProber { network: host.engine.network.clone()?, initial: address::underlay(advertise)? }))
 }
 
 /// Checks that no other program, such as Docker's swarm mode, uses the overlay port.
@@ -42,17 +42,38 @@ pub(crate) async fn require_free_port(port: u16) -> Result<(), DaemonError> {
     bind_port(port).await.map(drop).map_err(taken)
 }
 
+/// Checks that this host can run WireGuard, and that the ports next to the data port are free.
+///
+/// # Errors
+/// The host has neither WireGuard nor TUN devices, or a port cannot be bound.
+pub(crate) async fn require_encryption_support(data_port: u16) -> Result<(), DaemonError> {
+    if !cluster_network::wireguard::is_supported() {
+        let reason = "the kernel has no WireGuard, and /dev/net/tun cannot be opened. Load the module `wireguard` or `tun`, or use a cluster \
+                      with --overlay-encryption=false";
+        return Err(DaemonError::Host { step: "this host cannot encrypt the overlay", reason: reason.to_owned() });
+    }
+    for port in &cluster_types::overlay::OverlayPorts::around(data_port)[1..] {
+        require_free_port(*port).await?;
+    }
+    Ok(())
+}
+
 impl HostProber {
+    /// Returns the current address, which can change while the manager runs.
+    fn own(&self) -> Ipv4Addr {
+        self.network.underlay().and_then(|own| address::underlay((own, 0).into())).unwrap_or(self.initial)
+    }
+
     async fn interface(&self, peer: Option<Ipv4Addr>) -> Result<Interface, String> {
-        let found = overlay_interface(self.own, peer).await.map_err(|error| error.to_string())?;
-        found.ok_or_else(|| format!("the host's address {} is not assigned to any interface, and no route was found", self.own))
+        let found = overlay_interface(self.own(), peer).await.map_err(|error| error.to_string())?;
+        found.ok_or_else(|| format!("the host's address {} is not assigned to any interface, and no route was found", self.own()))
     }
 }
 
 #[tonic::async_trait]
 impl Prober for HostProber {
     async fn source(&self) -> Result<ProbeSource, String> {
-        Ok(ProbeSource { address: self.own, mtu: self.interface(None).await?.mtu })
+        Ok(ProbeSource { address: self.own(), mtu: self.interface(None).await?.mtu })
     }
 
     async fn exchange(&self, Probe { peer, port, nonce, turn }: Probe) -> Result<ProbeResult, String> {

@@ -1,11 +1,9 @@
-//! Updates a worker's advertise address when its host's address changes, for example after a new
-//! DHCP lease. A manager's address is never changed, because it is part of the Raft membership.
+//! Updates a node's advertise address when its host's address changes, for example after a new
+//! DHCP lease. A manager also asks the leader to update the Raft membership.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
-
-use cluster_types::Role;
 
 use crate::host::Host;
 use crate::identity_store::StoredIdentity;
@@ -25,6 +23,7 @@ pub async fn watch_address(membership: Arc<Membership>) {
             Ok(false) => {}
             Err(error) => tracing::error!(%error, "this node could not switch to its new address"),
         }
+        announce(&membership).await;
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
@@ -32,7 +31,7 @@ pub async fn watch_address(membership: Arc<Membership>) {
 /// Restarts the agent with a new advertise address if the host's address has changed, and returns
 /// whether it did. Containers keep running.
 async fn check(host: &Host, slot: &mut Option<Member>) -> Result<bool, DaemonError> {
-    let Some(member) = slot.as_mut().filter(|member| member.role() == Role::Worker && member.manager.is_none()) else { return Ok(false) };
+    let Some(member) = slot.as_mut() else { return Ok(false) };
     let current = member.identity.advertise.ip();
     let manager = || member.managers().iter().filter_map(|manager| manager.parse().ok()).find_map(address::source_address_for);
     let (preferred, wanted) = choose(current, member.identity.preferred_address, address::is_local, manager);
@@ -40,7 +39,9 @@ async fn check(host: &Host, slot: &mut Option<Member>) -> Result<bool, DaemonErr
         return Ok(false);
     }
     let advertise = SocketAddr::new(wanted, member.identity.advertise.port());
-    let identity = StoredIdentity { advertise, preferred_address: preferred, ..member.identity.clone() };
+    let (former, mut identity) =
+        (member.identity.advertise.to_string(), StoredIdentity { advertise, preferred_address: preferred, ..member.identity.clone() });
+    identity.managers.iter_mut().filter(|manager| **manager == former).for_each(|own| *own = advertise.to_string());
     host.identities.save(&identity).map_err(DaemonError::host("failed to save this node's address"))?;
     if wanted == current {
         member.identity = identity;
@@ -48,6 +49,21 @@ async fn check(host: &Host, slot: &mut Option<Member>) -> Result<bool, DaemonErr
     }
     tracing::warn!(from = %current, to = %wanted, "this host's address has changed; the node advertises the new one");
     member.restart_agent(host, identity).await.map(|()| true)
+}
+
+/// Tells the leader this manager's address if the replicated state has another one.
+async fn announce(membership: &Membership) {
+    let request = membership.member.lock().await.as_ref().and_then(|member| {
+        let recorded = member.raft()?.view().node(member.credentials.identity().node)?.manager.clone()?;
+        let has_moved = Some(recorded.raft_id) == member.identity.raft_id && recorded.address != member.identity.advertise;
+        let others = member.managers().into_iter().filter(|manager| *manager != recorded.address.to_string());
+        has_moved.then(|| (others.collect::<Vec<_>>(), member.credentials.clone(), member.identity.advertise))
+    });
+    if let Some((managers, credentials, address)) = request
+        && let Err(error) = crate::managers::move_manager(&managers, &credentials, address.to_string()).await
+    {
+        tracing::warn!(%error, %address, "failed to tell the leader this manager's new address; retrying");
+    }
 }
 
 /// Returns the preferred address and the address to advertise.

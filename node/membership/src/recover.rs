@@ -231,6 +231,7 @@ impl RecoveryInput {
             raft_id: Some(raft_id),
             managers: vec![survivor.address.to_string()],
             incarnation,
+            manager_name: None,
         };
         sealed.identities.save(&identity).map_err(DaemonError::host("failed to save this node's identity"))?;
         Ok(identity)

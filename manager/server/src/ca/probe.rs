@@ -45,9 +45,11 @@ impl ProbeHandler {
         request: pb::ProbeRequest,
     ) -> Result<pb::ProbeResponse, ApiError> {
         check_token(core, &request).await?;
-        let pool = require_cluster(&core.raft.view())?.network;
-        let mut answer = pb::ProbeResponse { pool: Some((&pool).into()), ..pb::ProbeResponse::default() };
-        match self.probe(pool.data_port, caller, &request, &mut answer).await {
+        let cluster = Arc::clone(require_cluster(&core.raft.view())?);
+        let (port, encrypted) = (cluster.overlay_port(), cluster.is_overlay_encrypted());
+        let mut answer =
+            pb::ProbeResponse { pool: Some((&cluster.network).into()), port: port.into(), encrypted, ..pb::ProbeResponse::default() };
+        match self.probe(port, caller, &request, &mut answer).await {
             Ok(()) => {}
             Err(ProbeError::Skipped(reason)) => answer.not_checked = reason,
             Err(ProbeError::Refused(error)) => return Err(error),

@@ -19,6 +19,17 @@ const ROOT_LIFETIME: Duration = Duration::from_secs(20 * 365 * 86_400);
 /// Fails if the system's random number generator fails.
 pub fn generate_root(cluster: ClusterId, now: Timestamp) -> Result<CaRoot, CaError> {
     let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(root_error)?;
+    let certificate = root_params(cluster, now)?.self_signed(&key).map_err(root_error)?;
+    Ok(CaRoot { certificate: certificate.pem(), key: key.serialize_pem() })
+}
+
+/// Returns a certificate for the key of `next` that `former` has signed, as PEM.
+pub(super) fn cross_sign(cluster: ClusterId, former: &CaRoot, next: &CaRoot, now: Timestamp) -> Result<String, CaError> {
+    let key = KeyPair::from_pem(&next.key).map_err(root_error)?;
+    Ok(root_params(cluster, now)?.signed_by(&key, &issuer(former)?).map_err(root_error)?.pem())
+}
+
+fn root_params(cluster: ClusterId, now: Timestamp) -> Result<CertificateParams, CaError> {
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::OrganizationName, cluster.to_string());
@@ -27,8 +38,7 @@ pub fn generate_root(cluster: ClusterId, now: Timestamp) -> Result<CaRoot, CaErr
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     params.not_before = to_x509_time(now)? - BACKDATE;
     params.not_after = to_x509_time(now)? + ROOT_LIFETIME;
-    let certificate = params.self_signed(&key).map_err(root_error)?;
-    Ok(CaRoot { certificate: certificate.pem(), key: key.serialize_pem() })
+    Ok(params)
 }
 
 /// Returns the SHA-256 digest of a PEM certificate's DER encoding. Join tokens pin this digest.

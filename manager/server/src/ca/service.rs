@@ -56,6 +56,7 @@ impl Ca for CaService {
         if own.is_superseded(node.status.certified) {
             return Err(ApiError::superseded().into());
         }
+        self.core.presented_certificates().insert(node.id, own.state_version);
         if own.ended {
             let hostname = &node.description.hostname;
             tracing::warn!(node = %node.id, hostname, "a node reconnected with an expired certificate; issuing a new one");
@@ -202,8 +203,8 @@ fn sign(
         node_id: node.id.to_string(),
         cluster_id: cluster.id.to_string(),
         role: pb::Role::from(role).into(),
-        certificate_pem: format!("{leaf}{}", cluster.ca.certificate),
-        root_pem: cluster.ca.certificate.clone(),
+        certificate_pem: format!("{leaf}{}{}", cluster.ca.certificate, cluster.ca_lineage.concat()),
+        root_pem: cluster.trusted_roots(),
         manager_addresses: manager_addresses(view),
         seat: None,
     })

@@ -92,6 +92,11 @@ mod tests {
             sealing: None,
             node_timeout: None,
             docker_settings: None,
+            overlay: None,
+            ipv6: false,
+            manager_policy: None,
+            ca_rotation: None,
+            ca_lineage: Vec::new(),
         }
     }
 

@@ -1,5 +1,7 @@
 //! Control methods for cluster settings, join tokens and the managers' unlock key.
 
+mod settings;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -37,6 +39,11 @@ pub(super) async fn get(core: &Core, _: pb::GetClusterRequest) -> Result<(pb::Ge
         encryption: encryption(cluster).into(),
         node_timeout_ms: u64::try_from(liveness::HeartbeatTiming::of(&view).grace.as_millis()).unwrap_or(u64::MAX),
         docker_settings: Some(cluster.docker_settings.clone().unwrap_or_default()),
+        overlay: Some(settings::overlay_status(&view, cluster)),
+        wanted_managers: cluster.manager_policy.map_or(0, |policy| policy.count),
+        manager_timeout_ms: cluster.manager_policy.map_or(0, |policy| u64::try_from(policy.replace_after.as_millis()).unwrap_or(u64::MAX)),
+        eligible_managers: count(cluster_decide::membership::replacement::eligible(&view).count()),
+        ca_rotation: ca::rotation::progress(core, &view, cluster).unwrap_or_default(),
     };
     Ok((response, freshness))
 }
@@ -49,8 +56,8 @@ fn encryption(cluster: &Cluster) -> pb::Encryption {
     }
 }
 
-/// Updates the settings that are set in the request. Every request also enables encryption at rest
-/// on the managers, except a request that sets only the node timeout or the Docker settings.
+/// Updates the settings that are set in the request. A request that sets autolock or nothing at all
+/// also enables encryption at rest on the managers.
 pub(super) async fn update(
     core: &Core,
     key: IdempotencyKey,
@@ -67,8 +74,15 @@ pub(super) async fn update(
         }
         wanted.docker_settings = Some(settings.clone()).filter(|settings| !settings.is_empty());
     }
+    wanted.ipv6 = request.ipv6.unwrap_or(wanted.ipv6);
+    settings::update_overlay(&view, &mut wanted, &request, core.clock.now())?;
+    settings::update_manager_policy(&mut wanted, &request)?;
+    if request.rotate_ca {
+        settings::begin_ca_rotation(&view, &mut wanted, core.clock.wall())?;
+    }
     let mut unlock_key = String::new();
-    if request.autolock.is_some() || (request.node_timeout_ms.is_none() && request.docker_settings.is_none()) {
+    let empty = pb::UpdateClusterRequest { request_id: request.request_id.clone(), ..pb::UpdateClusterRequest::default() };
+    if request.autolock.is_some() || request == empty {
         let unlock = match request.autolock {
             None => current_unlock_key(&wanted),
             Some(false) => None,

@@ -118,13 +118,14 @@ impl Images for ControlService {
     async fn list_keepers(&self, _: Request<pb::ListKeepersRequest>) -> Result<Response<pb::ListKeepersResponse>, Status> {
         let (view, freshness) = self.core.read().await;
         let is_manager = |node| view.node(node).is_some_and(|node| node.manager.is_some());
-        let holder = |(node, address): (NodeId, SocketAddr)| pb::Keeper {
+        let holder = |((node, address), (_, for_peers)): ((NodeId, SocketAddr), (NodeId, SocketAddr))| pb::Keeper {
+            overlay_address: if for_peers == address { String::new() } else { for_peers.to_string() },
             node: node.to_string(),
             address: address.to_string(),
             is_manager: is_manager(node),
         };
-        let keepers = images::blob_holders(&view).map(holder);
-        let root_pem = view.cluster().map(|cluster| cluster.ca.certificate.clone()).unwrap_or_default();
+        let keepers = images::blob_holders(&view).zip(images::peer_registries(&view)).map(holder);
+        let root_pem = view.cluster().map(|cluster| cluster.trusted_roots()).unwrap_or_default();
         Ok(response_with_freshness((pb::ListKeepersResponse { keepers: keepers.collect(), root_pem }, freshness)))
     }
 

@@ -40,6 +40,10 @@ fn volume_queries(view: &View) -> BTreeMap<NodeId, pb::UsageWanted> {
 
 /// Returns the query for each node.
 fn queries_by_node(view: &View, request: &pb::UsageRequest) -> Result<BTreeMap<NodeId, pb::UsageWanted>, Status> {
+    if !request.paths_of.is_empty() {
+        let nodes = request.paths_of.iter().filter_map(|id| view.node(id.parse().ok()?));
+        return Ok(nodes.map(|node| (node.id, pb::UsageWanted { paths: true, ..pb::UsageWanted::default() })).collect());
+    }
     if request.volumes {
         return Ok(volume_queries(view));
     }

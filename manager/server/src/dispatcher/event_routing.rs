@@ -88,15 +88,18 @@ fn is_assigned(task: &Task) -> bool {
 /// Marks a node as ready if it has an open session. It may have been marked down just as it
 /// reconnected.
 fn correct_node_status(core: &Core, node: NodeId, status: &NodeStatus) {
-    if status.state == NodeState::Ready || core.sessions.get(node).is_none() {
+    if status.state == NodeState::Ready {
         return;
     }
+    // The stored address may predate the session, and must not replace the one that the session wrote.
+    let Some((address, certified)) = core.sessions.get(node).and_then(|session| session.peer.get().cloned()) else { return };
     let status = NodeStatus {
         state: NodeState::Ready,
         message: "connected".to_owned(),
         since: core.clock.now(),
         restarting: false,
-        ..status.clone()
+        address,
+        certified: certified.max(status.certified),
     };
     core.reports.push_node_change(Change::Node(node, NodeStep::Status(status)));
 }

@@ -121,6 +121,7 @@ impl Session {
     /// Records the node's description and status, and sends the welcome message and any pending
     /// messages.
     async fn start(&mut self, description: Option<pb::NodeDescription>) -> SessionResult {
+        self.handle.peer.get_or_init(|| (self.peer.address.clone(), self.peer.certified));
         let node = self.handle.node;
         let view = self.core.raft.view();
         let known = view.node(node).ok_or_else(ApiError::removed)?;
@@ -326,11 +327,11 @@ impl Session {
     }
 
     fn grace(&self) -> Duration {
-        liveness::HeartbeatTiming::of(&self.core.raft.view()).grace
+        liveness::HeartbeatTiming::of_node(&self.core.raft.view(), self.handle.node).grace
     }
 
     fn period_ms(&self) -> u64 {
-        let period = liveness::HeartbeatTiming::of(&self.core.raft.view()).period;
+        let period = liveness::HeartbeatTiming::of_node(&self.core.raft.view(), self.handle.node).period;
         u64::try_from(period.as_millis()).unwrap_or(u64::MAX)
     }
 }

@@ -31,7 +31,7 @@ impl OverloadDetector {
             let period = liveness::HeartbeatTiming::of(&view).period;
             let heard = core.sessions.last_heard();
             let is_silent = |(node, _): &(NodeId, SocketAddr)| now.since(heard.get(node).copied().unwrap_or(leader_since)) > 2 * period;
-            let (mut ports, alive): (Vec<(NodeId, SocketAddr)>, Vec<_>) = images::blob_holders(&view).partition(is_silent);
+            let (mut ports, alive): (Vec<(NodeId, SocketAddr)>, Vec<_>) = images::peer_registries(&view).partition(is_silent);
             // A host that was reinstalled and has joined again says nothing about its earlier node.
             ports.retain(|(_, port)| !alive.iter().any(|(node, taken)| taken == port && heard.contains_key(node)));
             ports.truncate(MAX_CONCURRENT_PROBES);

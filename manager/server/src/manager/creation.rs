@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use cluster_api::{ApiError, Credentials, FieldError};
 use cluster_raft::{ProposeError, Raft};
+use cluster_types::overlay::OverlayConfig;
 use cluster_types::{
     CaRoot, Change, Cluster, ClusterId, DEFAULT_NETWORK, DEFAULT_NETWORK_NAME, EncryptionConfig, Entry, EntryMode, JoinSecrets, Meta,
     Network, NetworkPool, NetworkSpec, Node, NodeDescription, NodeId, NodeNetwork, NodeSpec, NodeStatus, Object, RaftMember, RequestId,
@@ -43,6 +44,10 @@ pub struct FirstNode {
     pub network: NetworkPool,
     /// The encryption at rest settings. `None` allows versions without that feature to join.
     pub sealing: Option<EncryptionConfig>,
+    /// Whether the overlay is encrypted.
+    pub overlay_encryption: bool,
+    /// Whether containers have IPv6 addresses.
+    pub ipv6: bool,
 }
 
 /// A cluster that is being created. It contains secrets and is never persisted.
@@ -120,7 +125,7 @@ impl NewCluster {
 
     pub(super) fn first_entry(&self, at: Timestamp) -> Result<Entry, ApiError> {
         let objects =
-            [Object::Cluster(Arc::new(self.cluster())), Object::Node(Arc::new(self.node())), Object::Network(Arc::new(self.network()?))];
+            [Object::Cluster(Arc::new(self.cluster(at))), Object::Node(Arc::new(self.node())), Object::Network(Arc::new(self.network()?))];
         let changes = objects.map(Change::Create).into();
         // Derive the request id from the cluster id, so that the entry can be repeated after a
         // crash.
@@ -128,7 +133,7 @@ impl NewCluster {
         Ok(Entry { request, at, mode: EntryMode::Atomic, changes })
     }
 
-    fn cluster(&self) -> Cluster {
+    fn cluster(&self, now: Timestamp) -> Cluster {
         let join = JoinSecrets { worker: ca::join_secret(rand::random(), None), manager: ca::join_secret(rand::random(), None) };
         let (name, ca) = (self.birth.name.clone(), self.root.clone());
         Cluster {
@@ -143,6 +148,11 @@ impl NewCluster {
             sealing: self.birth.sealing.clone(),
             node_timeout: None,
             docker_settings: None,
+            overlay: self.birth.overlay_encryption.then(|| OverlayConfig::encrypted(self.birth.network.data_port, now)),
+            ipv6: self.birth.ipv6,
+            manager_policy: None,
+            ca_rotation: None,
+            ca_lineage: Vec::new(),
         }
     }
 

@@ -170,6 +170,8 @@ mod tests {
             certificate_lifetime: Duration::from_secs(60),
             network,
             sealing: None,
+            ipv6: false,
+            overlay_encryption: false,
         };
         let mut state = State::new();
         let entry = NewCluster::generate(birth, &SystemClock::default()).unwrap().first_entry(Timestamp(1)).unwrap();

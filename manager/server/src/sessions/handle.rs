@@ -22,6 +22,8 @@ pub(crate) struct SessionHandle {
     pub(crate) number: u64,
     /// The session's node.
     pub(crate) node: NodeId,
+    /// The agent's remote address and the expiry time of its certificate, once the session has started.
+    pub(crate) peer: std::sync::OnceLock<(String, Timestamp)>,
     pub(super) arrival: AgentInstance,
     heard: AtomicU64,
     committed: AtomicU64,
@@ -42,6 +44,7 @@ pub(crate) struct SessionHandle {
 impl SessionHandle {
     pub(super) fn new(number: u64, node: NodeId, arrival: AgentInstance, now: Timestamp) -> Self {
         Self {
+            peer: std::sync::OnceLock::new(),
             number,
             node,
             arrival,

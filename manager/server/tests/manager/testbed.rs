@@ -76,7 +76,16 @@ impl TestBed {
         let address = listener.local_addr().unwrap();
         let certificate_lifetime = Duration::from_secs(3600);
         let (description, network) = (description("m1"), NetworkPool::large());
-        let birth = FirstNode { name: "test".into(), description, address, certificate_lifetime, network, sealing: None };
+        let birth = FirstNode {
+            name: "test".into(),
+            description,
+            address,
+            certificate_lifetime,
+            network,
+            sealing: None,
+            ipv6: false,
+            overlay_encryption: false,
+        };
         let new = NewCluster::generate(birth, config.clock.as_ref()).unwrap();
         let credentials = new.credentials().unwrap();
         let raft = Raft::bootstrap(raft_config(dir.path(), FIRST_RAFT_ID, address, &credentials)).await.unwrap();

@@ -32,6 +32,7 @@ fn identity() -> StoredIdentity {
         managers: Vec::new(),
         incarnation: 0,
         preferred_address: None,
+        manager_name: None,
     }
 }
 

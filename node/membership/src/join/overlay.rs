@@ -14,7 +14,7 @@ use cluster_types::NetworkPool;
 use tonic::Code;
 use tonic::transport::Channel;
 
-use super::verdict::{ProbeEndpoint, ProbeEndpoints, ProbeOutcome, evaluate};
+use super::verdict::{ProbeEndpoint, ProbeEndpoints, ProbeOutcome, evaluate, evaluate_encrypted};
 use super::{CheckResult, Reporter, STEP_TIMEOUT, unreachable};
 use crate::prober::require_free_port;
 use cluster_host::address::{self, AdvertiseAddress};
@@ -57,9 +57,13 @@ impl OverlayCheck<'_> {
         let pool = NetworkPool::try_from(pool).map_err(DaemonError::host("failed to read the cluster's address pool"))?;
         pool::check(&pool, &pool::used_subnets(self.advertise.address))?;
         tell(POOL, CheckResult::Passed(format!("{} is not in use on this host", pool.pool)));
+        if terms.encrypted && !self.is_manager_local(&terms).await {
+            crate::prober::require_encryption_support(pool.data_port).await?;
+        }
+        let pool = NetworkPool { data_port: u16::try_from(terms.port).ok().filter(|port| *port != 0).unwrap_or(pool.data_port), ..pool };
         match self.probe(&pool, &terms).await? {
             Ok(outcome) => {
-                let [data_port, mtu] = evaluate(&outcome)?;
+                let [data_port, mtu] = if terms.encrypted { evaluate_encrypted(&outcome)? } else { evaluate(&outcome)? };
                 tell(DATA_PORT, CheckResult::Passed(data_port));
                 tell(MTU, CheckResult::Passed(mtu));
             }
@@ -106,10 +110,8 @@ impl OverlayCheck<'_> {
         if !terms.not_checked.is_empty() {
             return Err(terms.not_checked.clone());
         }
-        let own =
-            address::underlay(self.advertise.address).ok_or("the overlay network requires IPv4, but this host's address is not IPv4")?;
-        let there: Ipv4Addr =
-            terms.address.parse().map_err(|_| "the overlay network requires IPv4, but the manager has no IPv4 address")?;
+        let own = address::underlay(self.advertise.address).ok_or("the probes require IPv4, but this host's address is not IPv4")?;
+        let there: Ipv4Addr = terms.address.parse().map_err(|_| "the probes require IPv4, but the manager has no IPv4 address")?;
         if self.is_manager_local(terms).await {
             return Err("the manager is on this host".to_owned());
         }

@@ -74,6 +74,14 @@ pub(super) fn evaluate(outcome: &ProbeOutcome) -> Result<[String; 2], ApiError> 
     ])
 }
 
+/// Like [`evaluate`], for an encrypted overlay, which adapts to a path that drops large packets.
+pub(super) fn evaluate_encrypted(outcome: &ProbeOutcome) -> Result<[String; 2], ApiError> {
+    let any_size = |arrived: ReceivedProbes| ReceivedProbes { full: arrived.full || arrived.small, ..arrived };
+    let [port, mtu] = evaluate(&ProbeOutcome { here: any_size(outcome.here), there: any_size(outcome.there), ..outcome.clone() })?;
+    let is_narrow = !outcome.here.full || !outcome.there.full;
+    Ok([port, if is_narrow { "full-size packets are dropped, so the overlay will send smaller ones".to_owned() } else { mtu }])
+}
+
 /// Returns the error for a port that is blocked in one or both directions.
 fn port_blocked(outcome: &ProbeOutcome, arrives_here: bool, arrives_there: bool) -> ApiError {
     let (here, there, port) = (outcome.ends.here.address, outcome.ends.there.address, outcome.ends.port);

@@ -45,6 +45,9 @@ impl Session {
         // have reached the state yet.
         let view = self.core.raft.view();
         let known = self.described.as_ref().or_else(|| view.node(node).map(|node| &node.network));
+        // A daemon that is starting reports no tunnels yet, but its peers must keep its keys.
+        let has_tunnels = view.cluster().is_some_and(|cluster| cluster.overlay.is_some());
+        network.tunnel = network.tunnel.or_else(|| known?.tunnel.clone()).filter(|_| has_tunnels);
         if known != Some(&network) {
             self.core.reports.push_node_change(Change::Node(node, NodeStep::Network(network.clone())));
         }
