@@ -48,6 +48,11 @@ pub trait DataPath: Send + Sync + 'static {
         Vec::new()
     }
 
+    /// Returns the current paths to the other nodes, if the overlay is encrypted.
+    async fn paths(&self) -> Vec<cluster_api::pb::PeerPath> {
+        Vec::new()
+    }
+
     /// Returns the router's access log for a service, with one line per request.
     fn access_log(&self, _service: String, _: LogOptions) -> LogStream {
         Box::pin(futures::stream::empty())

@@ -38,6 +38,9 @@ impl UsageSampler {
         }
         let (runtime, data_path) = (Arc::clone(&self.runtime), Arc::clone(&self.data_path));
         self.under_way.spawn(async move {
+            if wanted.paths {
+                return pb::NodeUsage { question: wanted.question, paths: data_path.paths().await, ..pb::NodeUsage::default() };
+            }
             if wanted.routes {
                 let routes = chunking::traffic(data_path.traffic(wanted.services).await);
                 return pb::NodeUsage { question: wanted.question, routes, ..pb::NodeUsage::default() };

@@ -155,8 +155,8 @@ async fn resume(host: Host, containers: &Containers) -> Result<Arc<Membership>, 
     let registry = containers.images.as_ref().map(|images| Arc::clone(&images.registry));
     let publisher = registry.clone();
     let membership = Arc::new(Membership::resume(host, move || publisher.iter().for_each(NodeRegistry::publish_local_images)).await?);
-    if let Some(registry) = registry {
-        registry.start();
+    if let Some((registry, network)) = registry.zip(containers.network.clone()) {
+        registry.start(network);
         tokio::spawn(update_registry(Arc::clone(&membership), registry));
     }
     Ok(membership)

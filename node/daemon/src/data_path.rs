@@ -6,7 +6,8 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use cluster_agent::DataPath;
-use cluster_network::HostNetwork;
+use cluster_api::pb;
+use cluster_network::{HostNetwork, PathKind, PeerPath};
 use cluster_router::{AccessLogQuery, Routers};
 use cluster_runtime::{LogLine, LogOptions, LogStream};
 use cluster_types::route::RouteTraffic;
@@ -16,6 +17,9 @@ use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::dns::DnsService;
+
+/// The number of paths that certainly fit in a message to the managers.
+const MAX_REPORTED_PATHS: usize = 2_000;
 
 /// This host's data path.
 pub(crate) struct HostDataPath {
@@ -54,7 +58,7 @@ impl DataPath for HostDataPath {
         // applied.
         let apply = async move {
             let applied = network.apply(&items, version).await;
-            routers.apply(|| network.view()).await;
+            routers.apply(|| network.balancing_view()).await;
             applied
         };
         let applied = tokio::spawn(apply).await;
@@ -77,10 +81,24 @@ impl DataPath for HostDataPath {
         self.routers.traffic(services).await
     }
 
+    async fn paths(&self) -> Vec<pb::PeerPath> {
+        self.network.paths().await.into_iter().take(MAX_REPORTED_PATHS).map(path_message).collect()
+    }
+
     fn access_log(&self, service: String, LogOptions { follow, tail, since_ns }: LogOptions) -> LogStream {
         let lines = Arc::clone(&self.routers).access_log(AccessLogQuery { service, tail, since_ns }, follow);
         lines.map(|line| Ok(LogLine { at_ns: line.at_ns, stderr: false, text: line.text.into(), partial: false })).boxed()
     }
+}
+
+pub(crate) fn path_message(path: PeerPath) -> pb::PeerPath {
+    let (endpoint, relay) = match path.kind {
+        Some(PathKind::Direct(endpoint)) => (endpoint.to_string(), String::new()),
+        Some(PathKind::Relayed(relay)) => (String::new(), relay),
+        None => Default::default(),
+    };
+    let round_trip_us = u64::try_from(path.round_trip.as_micros()).unwrap_or(u64::MAX);
+    pb::PeerPath { node: path.node.to_string(), hostname: path.hostname, endpoint, relay, mtu: path.mtu.into(), round_trip_us }
 }
 
 /// Supervises the router and sends it the view changes that originate on this host: the cached view
@@ -90,7 +108,7 @@ async fn sync_router(network: HostNetwork, routers: Arc<Routers>) {
     views.mark_changed();
     let following = async {
         while views.changed().await.is_ok() {
-            routers.apply_cached(|| network.view()).await;
+            routers.apply_cached(|| network.balancing_view()).await;
         }
     };
     tokio::join!(following, routers.supervise());

@@ -13,6 +13,8 @@ use cluster_host::requirements;
 
 /// The ports of HTTP routes.
 const ROUTE_PORTS: [u16; 2] = [80, 443];
+/// The maximum number of paths that are shown. `node inspect` shows the others.
+const MAX_PATHS: usize = 32;
 
 /// Runs all checks. `status` is the daemon's current status.
 pub(crate) async fn diagnose(config: &DaemonConfig, containers: &Containers, status: pb::StatusResponse) -> pb::DiagnoseResponse {
@@ -22,6 +24,7 @@ pub(crate) async fn diagnose(config: &DaemonConfig, containers: &Containers, sta
             checks.insert(0, host_requirements().await);
             let ports = [[config.listen.port(), REGISTRY_PORT], ROUTE_PORTS].concat();
             checks.extend(network.diagnose(&ports).await);
+            checks.extend(tunnels(network).await);
             checks.extend(port_conflicts(&containers.data_path.report().borrow()));
         }
         None => checks.push(Check::new("network", Outcome::Skipped, "this daemon uses the fake runtime")),
@@ -48,6 +51,29 @@ fn session(status: &pb::StatusResponse) -> Check {
     }
     Check::new("session", Outcome::Failed, format!("not connected to a manager: {}", status.trouble))
         .fix(format!("make sure that a majority of the managers is running and reachable: {}", status.manager_addresses.join(", ")))
+}
+
+/// Describes the encryption and the path to each peer, starting with the peers that have none.
+async fn tunnels(network: &cluster_network::HostNetwork) -> Vec<Check> {
+    let own = cluster_network::rules::desired::own_view(&network.view()).copied();
+    let Some(port) = own.filter(|own| own.sending_generation().is_some()).map(|own| own.overlay_port()) else { return Vec::new() };
+    let place = if cluster_network::wireguard::is_in_kernel() { "in the kernel" } else { "in user space, because the kernel lacks it" };
+    let mut paths = network.paths().await;
+    paths.sort_by_key(|path| path.kind.is_some() || path.is_down);
+    let paths = paths.into_iter().take(MAX_PATHS).map(|path| {
+        let detail = crate::data_path::path_message(path.clone()).to_string();
+        match (path.kind, path.is_down) {
+            (Some(_), _) => Check::new("path", Outcome::Passed, detail),
+            (None, true) => Check::new("path", Outcome::Skipped, format!("{detail}, because the node is down")),
+            (None, false) => {
+                Check::new("path", Outcome::Warning, detail).fix(format!("open UDP port {port} between this host and {}", path.hostname))
+            }
+        }
+    });
+    [Check::new("encryption", Outcome::Passed, format!("WireGuard uses UDP port {port} and runs {place}"))]
+        .into_iter()
+        .chain(paths)
+        .collect()
 }
 
 /// Returns a check result for each required port that another program uses.

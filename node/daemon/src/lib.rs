@@ -18,5 +18,6 @@ pub mod shutdown_unit;
 mod successor;
 
 pub use cleanup::clean_up_host;
+pub use cluster_network::wireguard::process as wireguard;
 pub use cluster_router::process as router;
 pub use daemon::run;

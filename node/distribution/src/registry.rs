@@ -67,7 +67,8 @@ impl NodeRegistry {
     }
 
     /// Starts the listeners and the garbage collector, which run until the daemon exits.
-    pub fn start(self: &Arc<Self>) {
+    pub fn start(self: &Arc<Self>, network: cluster_network::HostNetwork) {
+        tokio::spawn(listeners::serve_overlay(Arc::clone(self), network));
         tokio::spawn(listeners::serve_loopback(Arc::clone(self)));
         tokio::spawn(listeners::serve_remote(Arc::clone(self)));
         tokio::spawn(gc::run(Arc::clone(&self.link), Arc::clone(&self.copies)));

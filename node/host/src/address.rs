@@ -3,7 +3,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs as _, UdpSocket};
 
-use cluster_network::rules::{LINK_PREFIX, OVERLAY_PREFIX};
+use cluster_network::naming::{is_container_bridge, is_managed_interface};
 use nix::ifaddrs::getifaddrs;
 use nix::net::if_::InterfaceFlags;
 
@@ -52,8 +52,7 @@ pub enum AddressError {
 pub fn choose(asked: Option<&str>, port: u16, towards: Option<SocketAddr>) -> Result<AdvertiseAddress, AddressError> {
     if let Some(asked) = asked {
         // Like Docker, accept an interface name such as eth0.
-        let of_link =
-            interface_addresses(|_| true).into_iter().find(|(link, _)| link == asked).map(|(_, address)| SocketAddr::new(address, port));
+        let of_link = interface_addresses(|link| link == asked).into_iter().next().map(|(_, address)| SocketAddr::new(address, port));
         return Ok(AdvertiseAddress { address: of_link.map_or_else(|| resolve(asked, port), Ok)?, reason: "as specified".to_owned() });
     }
     if let Some(source) = towards.and_then(source_address_for) {
@@ -117,7 +116,7 @@ fn is_ssh_default(address: IpAddr, leads_here: bool, manager: Option<IpAddr>) ->
 /// Returns whether the address is assigned to an interface of this host.
 pub fn is_local(address: IpAddr) -> bool {
     source_address_for(SocketAddr::new(address, cluster_api::DEFAULT_PORT)) == Some(address)
-        || interface_addresses(|_| true).iter().any(|(_, own)| *own == address)
+        || all_addresses(|_| true).iter().any(|(_, own)| *own == address)
 }
 
 /// Returns the source address of packets to `target`, without sending any.
@@ -128,21 +127,21 @@ pub fn source_address_for(target: SocketAddr) -> Option<IpAddr> {
     socket.local_addr().ok().map(|address| address.ip())
 }
 
-/// Returns whether an interface was created by a cluster daemon on this host.
-pub(crate) fn is_managed_interface(name: &str) -> bool {
-    [LINK_PREFIX, OVERLAY_PREFIX].iter().any(|prefix| name.starts_with(prefix))
+/// Returns whether this host has an IPv6 address that is not link-local.
+#[must_use]
+pub fn has_ipv6() -> bool {
+    all_addresses(|name| !is_container_bridge(name)).iter().any(|(_, address)| address.is_ipv6())
 }
 
-/// Returns whether an interface connects only to containers or virtual machines on this host,
-/// judging by the names that Docker, Podman, libvirt, LXC and CNI plugins use.
-fn is_container_bridge(name: &str) -> bool {
-    let is_dockers = name.strip_prefix("br-").is_some_and(|id| id.len() == 12 && id.bytes().all(|byte| byte.is_ascii_hexdigit()));
-    is_dockers || ["docker", "podman", "cni", "virbr", "lxcbr", "lxdbr", "incusbr", "flannel"].iter().any(|prefix| name.starts_with(prefix))
-}
-
-/// Returns the IPv4 addresses of the interfaces that are up and match `is_chosen`. Loopback
-/// interfaces and interfaces created by a cluster daemon are skipped.
+/// Returns the IPv4 addresses of the chosen interfaces, or their IPv6 addresses if there are none.
 fn interface_addresses(is_chosen: impl Fn(&str) -> bool) -> Vec<(String, IpAddr)> {
+    let (ipv4, ipv6): (Vec<_>, Vec<_>) = all_addresses(is_chosen).into_iter().partition(|(_, address)| address.is_ipv4());
+    if ipv4.is_empty() { ipv6 } else { ipv4 }
+}
+
+/// Returns the addresses of the interfaces that are up and match `is_chosen`. Loopback interfaces,
+/// interfaces created by a cluster daemon and link-local IPv6 addresses are skipped.
+fn all_addresses(is_chosen: impl Fn(&str) -> bool) -> Vec<(String, IpAddr)> {
     let links = getifaddrs().into_iter().flatten();
     let usable = links.filter(|link| {
         link.flags.contains(InterfaceFlags::IFF_UP)
@@ -150,7 +149,11 @@ fn interface_addresses(is_chosen: impl Fn(&str) -> bool) -> Vec<(String, IpAddr)
             && !is_managed_interface(&link.interface_name)
             && is_chosen(&link.interface_name)
     });
-    usable.filter_map(|link| Some((link.interface_name.clone(), IpAddr::V4(link.address?.as_sockaddr_in()?.ip())))).collect()
+    let ip = |address: nix::sys::socket::SockaddrStorage| match address.as_sockaddr_in() {
+        Some(address) => Some(IpAddr::V4(address.ip())),
+        None => Some(address.as_sockaddr_in6()?.ip()).filter(|ip| !ip.is_unicast_link_local()).map(IpAddr::V6),
+    };
+    usable.filter_map(|link| Some((link.interface_name, ip(link.address?)?))).collect()
 }
 
 #[cfg(test)]

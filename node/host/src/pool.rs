@@ -7,7 +7,7 @@ use cluster_api::{ApiError, FieldError, pb};
 use cluster_types::{NetworkPool, Subnet};
 use nix::ifaddrs::getifaddrs;
 
-use crate::address::is_managed_interface;
+use cluster_network::naming::is_managed_interface;
 
 /// The allowed prefix lengths of a pool. A pool smaller than a /20 cannot hold enough nodes and
 /// networks, and no private range is larger than a /8.

@@ -170,7 +170,11 @@ async fn firewall(config: &DaemonConfig, part: &SetupRole, tell: Reporter<'_>) -
     let tcp = [config.listen.port(), REGISTRY_PORT, Scheme::Http.port(), Scheme::Https.port()].map(|port| (port, Protocol::Tcp));
     // Ignore errors, because firewall rules cannot be listed until nftables is installed. The
     // daemon's own checks will detect a blocked port later.
-    let firewalls = preflight::port_commands(&[&tcp[..], &[(data_port, Protocol::Udp)]].concat()).await.unwrap_or_default();
+    let firewalls = preflight::port_commands(
+        &[&tcp[..], &cluster_types::overlay::OverlayPorts::around(data_port).map(|port| (port, Protocol::Udp))].concat(),
+    )
+    .await
+    .unwrap_or_default();
     let fix = |found: preflight::PortCommands| {
         let save = if found.persistent { "" } else { ", then save the rules" };
         let fix =

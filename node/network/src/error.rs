@@ -65,6 +65,14 @@ pub enum NetworkError {
         /// The I/O error.
         source: std::io::Error,
     },
+    /// A WireGuard device could not be created or configured.
+    #[error("configuring WireGuard on UDP port {port}: {source}")]
+    Tunnel {
+        /// The device's port.
+        port: u16,
+        /// The I/O error.
+        source: std::io::Error,
+    },
     /// `nft` rejected the rules.
     #[error("nft rejected the rules: {0}")]
     Rules(String),

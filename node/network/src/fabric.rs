@@ -31,7 +31,7 @@ pub struct Fabric {
 pub struct VxlanDevice {
     /// The MAC address by which peers address the device.
     pub mac: Mac,
-    /// The source address of encapsulated packets.
+    /// The source address of encapsulated packets. If it is unspecified, their route selects one.
     pub local: Ipv4Addr,
     /// The UDP port.
     pub port: u16,
@@ -48,7 +48,7 @@ pub enum FabricEntry {
     Tunnel {
         /// The MAC address of the peer's VXLAN device.
         mac: Mac,
-        /// The peer's underlay address.
+        /// The peer's underlay address, or one of its tunnel addresses.
         underlay: Ipv4Addr,
     },
     /// A neighbor entry that maps a peer's overlay address to its MAC address.
@@ -69,6 +69,8 @@ pub enum FabricEntry {
     },
     /// A policy rule.
     Policy(PolicyRule),
+    /// The IPv6 counterpart of a neighbor entry, a route or a policy rule.
+    Ipv6(Box<FabricEntry>),
 }
 
 /// The next hop of a route.
@@ -79,6 +81,15 @@ pub enum RouteTarget {
     Overlay(Option<Ipv4Addr>),
     /// The veth interface with this name, which leads to a container.
     Container(String),
+    /// A WireGuard device.
+    Tunnel {
+        /// The name of the device.
+        link: String,
+        /// The source address.
+        source: Ipv4Addr,
+        /// The size above which packets are fragmented, if it is below the device's MTU.
+        mtu: Option<u32>,
+    },
     /// This host, as a local route.
     Host,
     /// An unreachable route, which returns an ICMP error to the sender.

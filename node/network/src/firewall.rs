@@ -52,6 +52,7 @@ pub async fn port_commands(ports: &[(u16, Protocol)]) -> Result<Vec<PortCommands
 /// The rules of all other firewalls on the host.
 struct Snapshot {
     iptables: Vec<(Backend, Table)>,
+    ip6tables: Vec<(Backend, Table)>,
     nftables: Vec<nftables::ForeignTable>,
     /// The names of firewalld's chains, if it runs with its nftables back end.
     firewalld: Option<BTreeSet<String>>,
@@ -66,7 +67,11 @@ impl Snapshot {
         }
         let nftables = chains.foreign_tables(!iptables.is_empty()).await?;
         iptables.extend(Backend::Legacy.read().await?.map(|table| (Backend::Legacy, table)));
-        Ok(Self { iptables, nftables, firewalld: chains.of_firewalld() })
+        let mut ip6tables = Vec::new();
+        for backend in chains.has_ip6tables_filter().then_some(Backend::Nft6).into_iter().chain([Backend::Legacy6]) {
+            ip6tables.extend(backend.read().await?.map(|table| (backend, table)));
+        }
+        Ok(Self { iptables, ip6tables, nftables, firewalld: chains.of_firewalld() })
     }
 
     fn docker_bridges(&self) -> BTreeSet<String> {
@@ -100,6 +105,13 @@ pub(crate) struct Firewalls {
     legacy: Option<Table>,
 }
 
+/// The optional features that need rules of their own.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) struct Features {
+    pub(crate) tunnels: bool,
+    pub(crate) ipv6: bool,
+}
+
 /// The result of a synchronization.
 #[derive(Debug, Default)]
 pub(crate) struct SyncResult {
@@ -130,12 +142,12 @@ impl Firewalls {
 
     /// Adds the rules where they are needed, or removes them all. A failure in one firewall does
     /// not affect the others.
-    pub(crate) async fn sync(&mut self, is_wanted: bool) -> SyncResult {
+    pub(crate) async fn sync(&mut self, is_wanted: bool, features: Features) -> SyncResult {
         let snapshot = match Snapshot::read().await {
             Ok(snapshot) => snapshot,
             Err(error) => return SyncResult { changed: false, errors: vec![error.to_string()] },
         };
-        let interfaces = Interfaces::new(&self.tag, snapshot.docker_bridges());
+        let interfaces = Interfaces::new(&self.tag, snapshot.docker_bridges()).with_tunnels(features.tunnels);
         let mut synced = SyncResult::default();
         for (backend, table) in &snapshot.iptables {
             // Our firewalld policy lets our containers reach every destination, including Docker's
@@ -147,7 +159,12 @@ impl Firewalls {
         for table in &snapshot.nftables {
             synced.record(table.sync(&interfaces, is_wanted).await);
         }
-        synced.record(self.firewalld.sync(snapshot.firewalld.as_ref(), is_wanted).await);
+        let interfaces = interfaces.for_ipv6();
+        for (backend, table) in &snapshot.ip6tables {
+            let guards_docker = snapshot.firewalld.is_some() && !table.docker_bridges.is_empty();
+            synced.record(backend.sync(table, &interfaces, is_wanted && features.ipv6, guards_docker).await);
+        }
+        synced.record(self.firewalld.sync(snapshot.firewalld.as_ref(), is_wanted, features.tunnels).await);
         self.legacy = snapshot.iptables.into_iter().find_map(|(backend, table)| (backend == Backend::Legacy).then_some(table));
         synced
     }

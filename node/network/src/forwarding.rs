@@ -75,6 +75,6 @@ impl Forwarding {
 }
 
 /// Returns the kernel's boot ID.
-fn boot_id() -> String {
+pub(crate) fn boot_id() -> String {
     fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default()
 }

@@ -15,16 +15,18 @@ mod dns_clients;
 mod drift_check;
 mod firewall;
 mod health;
+mod ipv6;
 mod local;
 mod open;
 mod pool;
 mod ports;
 mod reconcile;
 mod rule_drift;
+mod tunnels;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU32};
 use std::sync::{Arc, Mutex as StdMutex, PoisonError, RwLock};
@@ -103,7 +105,9 @@ struct HostNetworkInner {
     upstreams: Upstreams,
     /// The netlink socket for conntrack operations, which can be slow.
     connections: Arc<Netfilter>,
-    underlay: StdMutex<Option<Ipv4Addr>>,
+    underlay: StdMutex<Option<IpAddr>>,
+    /// The node numbers of the peers with a long round trip.
+    distant: watch::Sender<BTreeSet<u16>>,
     /// The effective view: the latest view from the managers plus the local networks, without the
     /// endpoints of unreachable peers.
     view: watch::Sender<Arc<ViewItems>>,
@@ -154,6 +158,10 @@ struct State {
     host_ports: HostPorts,
     forwarding: Forwarding,
     underlay: Option<Underlay>,
+    /// The addresses at which other hosts may be able to reach this one.
+    addresses: Vec<kernel::HostAddress>,
+    tunnels: crate::tunnel::Tunnels,
+    ipv6: ipv6::Ipv6State,
     /// Whether the advertised address used to be assigned to an interface of this host but no
     /// longer is.
     is_address_lost: bool,
@@ -185,16 +193,23 @@ impl HostNetwork {
             return Ok(());
         }
         if !same {
+            let stage = |view: &ViewItems| crate::rules::desired::own_view(view)?.overlay;
+            // Even if the disk is full, a restart must not return to a view without encryption.
+            let is_new_stage = stage(&state.told) != stage(items);
+            if is_new_stage {
+                self.shared.saved.remove();
+            }
             state.told = Arc::clone(items);
             state.unsaved = Some(version);
             self.shared.view.send_replace(state.view());
-            if items.len() <= MAX_EAGERLY_SAVED_ITEMS
-                && items
-                    .values()
-                    .flat_map(|item| service_networks(item))
-                    .flat_map(|network| &network.endpoints)
-                    .nth(MAX_EAGERLY_SAVED_ITEMS)
-                    .is_none()
+            if is_new_stage
+                || items.len() <= MAX_EAGERLY_SAVED_ITEMS
+                    && items
+                        .values()
+                        .flat_map(|item| service_networks(item))
+                        .flat_map(|network| &network.endpoints)
+                        .nth(MAX_EAGERLY_SAVED_ITEMS)
+                        .is_none()
             {
                 self.shared.save(&mut state);
             }
@@ -211,8 +226,8 @@ impl HostNetwork {
 
     /// Sets the address at which other hosts reach this one. The daemon calls this before applying
     /// views.
-    pub fn set_underlay(&self, address: Ipv4Addr) {
-        *self.shared.underlay.lock().unwrap_or_else(PoisonError::into_inner) = Some(address);
+    pub fn set_underlay(&self, address: impl Into<IpAddr>) {
+        *self.shared.underlay.lock().unwrap_or_else(PoisonError::into_inner) = Some(address.into());
     }
 
     /// Returns a receiver for the status of the data path.
@@ -274,6 +289,10 @@ impl HostNetwork {
         if let Err(error) = self.tear_down().await {
             tracing::warn!(%error, "failed to remove the overlay network");
         }
+        self.sync_tunnels(&mut state).await;
+        if let Err(error) = self.sync_ipv6(&mut state).await {
+            tracing::warn!(%error, "failed to remove the IPv6 rules");
+        }
         state.forwarding.restore().await;
         drop(state);
         self.sync_firewalls().await;
@@ -292,7 +311,9 @@ impl HostNetwork {
         Ok(())
     }
 
-    fn underlay(&self) -> Option<Ipv4Addr> {
+    /// Returns the address at which other hosts reach this one.
+    #[must_use]
+    pub fn underlay(&self) -> Option<IpAddr> {
         self.shared.underlay()
     }
 
@@ -311,7 +332,7 @@ impl HostNetwork {
 }
 
 impl HostNetworkInner {
-    fn underlay(&self) -> Option<Ipv4Addr> {
+    fn underlay(&self) -> Option<IpAddr> {
         *self.underlay.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

@@ -11,6 +11,8 @@ pub use crate::dns::RESOLVER;
 pub const LINK_PREFIX: &str = "clu";
 /// The name prefix of the VXLAN device.
 pub const OVERLAY_PREFIX: &str = "clv";
+/// The name prefix of the WireGuard devices.
+pub const TUNNEL_PREFIX: &str = "clw";
 /// The name prefix of a daemon's nftables table.
 pub(crate) const TABLE_PREFIX: &str = "cluster_";
 /// The default gateway of every container. No interface has this address, and a permanent neighbor
@@ -58,6 +60,8 @@ pub struct KernelNames {
     pub device: String,
     /// The name prefix of this daemon's host-side veth interfaces.
     pub links: String,
+    /// The name prefix of this daemon's WireGuard devices.
+    pub tunnels: String,
     /// The first of the daemon's three policy rule priorities.
     pub priority: u32,
     /// The base of the per-node routing table IDs. A node's table is this plus its number.
@@ -84,6 +88,7 @@ impl KernelNames {
             table: format!("{TABLE_PREFIX}{tag}"),
             device: format!("{OVERLAY_PREFIX}{tag}"),
             links: format!("{LINK_PREFIX}{tag}"),
+            tunnels: format!("{TUNNEL_PREFIX}{tag}"),
             priority: 20_000 + 3 * (hash % 3000),
             first_table: 0x4300_0000 + ((hash % 256) << 16),
             metric: 100_000 + hash % 100_000,
@@ -114,6 +119,20 @@ pub fn node_mac(number: u16) -> Mac {
 /// Returns the 32-bit FNV-1a hash of `text`.
 pub(crate) fn hash(text: &str) -> u32 {
     text.bytes().fold(0x811c_9dc5, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193))
+}
+
+/// Returns whether an interface was created by a cluster daemon on this host.
+#[must_use]
+pub fn is_managed_interface(name: &str) -> bool {
+    [LINK_PREFIX, OVERLAY_PREFIX, TUNNEL_PREFIX].iter().any(|prefix| name.starts_with(prefix))
+}
+
+/// Returns whether an interface connects only to containers or virtual machines on this host,
+/// judging by the names that Docker, Podman, libvirt, LXC and CNI plugins use.
+#[must_use]
+pub fn is_container_bridge(name: &str) -> bool {
+    let is_dockers = name.strip_prefix("br-").is_some_and(|id| id.len() == 12 && id.bytes().all(|byte| byte.is_ascii_hexdigit()));
+    is_dockers || ["docker", "podman", "cni", "virbr", "lxcbr", "lxdbr", "incusbr", "flannel"].iter().any(|prefix| name.starts_with(prefix))
 }
 
 #[cfg(test)]

@@ -35,7 +35,12 @@ pub(crate) async fn check(document: &str) -> Result<(), NetworkError> {
 /// # Errors
 /// Fails if `nft` cannot be run.
 pub(crate) async fn list(table: &str) -> Result<Option<String>, NetworkError> {
-    let output = run(&["list", "table", "ip", table], "").await?;
+    list_in("ip", table).await
+}
+
+/// Like [`list`], for a table of any family.
+pub(crate) async fn list_in(family: &str, table: &str) -> Result<Option<String>, NetworkError> {
+    let output = run(&["list", "table", family, table], "").await?;
     Ok(output.status.success().then(|| normalize_listing(&String::from_utf8_lossy(&output.stdout))))
 }
 

@@ -60,7 +60,7 @@ fn request(id: [u8; 2]) -> [u8; 8] {
 }
 
 /// Returns the sender of the packet if it is an echo reply with this ID.
-fn reply_sender(packet: &[u8], id: [u8; 2]) -> Option<Ipv4Addr> {
+pub(crate) fn reply_sender(packet: &[u8], id: [u8; 2]) -> Option<Ipv4Addr> {
     let header = usize::from(packet.first()? & 0x0f) * 4;
     let is_answer = packet.get(header) == Some(&0) && packet.get(header + 4..header + 6) == Some(id.as_slice());
     let sender: [u8; 4] = packet.get(12..16)?.try_into().ok()?;

@@ -13,6 +13,7 @@ pub mod desired;
 pub mod draft;
 mod element;
 mod rule;
+mod tunnel;
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -23,6 +24,7 @@ pub use desired::{PortForward, Redirects, RuleInputsRef, desired};
 pub use draft::{RuleInputs, RulesetDraft};
 pub use element::{ElementKey, ElementValue};
 pub use rule::{Condition, DnatTarget, Rule, RuleAction, Selector};
+pub use tunnel::PacketLimits;
 
 /// An nftables table. The same inputs produce the same table, regardless of their order.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

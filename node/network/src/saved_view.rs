@@ -3,7 +3,7 @@
 //! need it survives a crash of the host.
 
 use std::fs;
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ pub(crate) struct SavedViewContents {
     /// The version of the view.
     pub(crate) version: Version,
     /// The host's own underlay address.
-    pub(crate) underlay: Option<Ipv4Addr>,
+    pub(crate) underlay: Option<IpAddr>,
     /// The items of the view.
     pub(crate) items: Vec<Arc<ViewItem>>,
 }
@@ -44,7 +44,7 @@ impl SavedView {
         fs::read(&self.path).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
     }
 
-    pub(crate) fn save(&self, version: Version, underlay: Option<Ipv4Addr>, view: &ViewItems) -> Result<(), NetworkError> {
+    pub(crate) fn save(&self, version: Version, underlay: Option<IpAddr>, view: &ViewItems) -> Result<(), NetworkError> {
         let step = "saving the cluster's network state";
         let saved = SavedViewContents { version, underlay, items: view.values().cloned().collect() };
         let bytes = serde_json::to_vec(&saved).map_err(NetworkError::kernel(step))?;

@@ -11,7 +11,7 @@ use rustix::mount::{FsMountFlags, FsOpenFlags, MountAttrFlags, fsconfig_create, 
 use crate::NetworkError;
 use crate::naming::OVERLAY_PREFIX;
 
-/// The only host-wide sysctl that the daemon changes.
+/// The only host-wide IPv4 sysctl that the daemon changes.
 const FORWARDING: &str = "ipv4/ip_forward";
 /// The kernel sets this to the opposite of `ip_forward` whenever that changes.
 const ACCEPT_REDIRECTS: &str = "ipv4/conf/all/accept_redirects";
@@ -53,23 +53,39 @@ pub(crate) fn has_overlay() -> bool {
 }
 
 /// The sysctls of our interfaces. `route_localnet` lets 127.0.0.1 on this host reach containers
-/// through published ports, and the rules drop 127.0.0.0/8 from other sources. IPv6 is disabled
-/// because no rule filters it, and a container could advertise itself as the host's router.
-const INTERFACE_SYSCTLS: [(&str, &[(&str, &str)]); 2] =
-    [("ipv6", &[("disable_ipv6", "1"), ("accept_ra", "0")]), ("ipv4", &[("send_redirects", "0"), ("route_localnet", "1")])];
+/// through published ports, and the rules drop 127.0.0.0/8 from other sources.
+const INTERFACE_SYSCTLS: [(&str, &str); 2] = [("send_redirects", "0"), ("route_localnet", "1")];
+
+/// Returns the IPv6 sysctls of an interface. Router advertisements are ignored, because a container
+/// could otherwise become the host's router.
+fn ipv6_sysctls(is_enabled: bool) -> &'static [(&'static str, &'static str)] {
+    if is_enabled {
+        &[("accept_ra", "0"), ("accept_redirects", "0"), ("accept_dad", "0"), ("disable_ipv6", "0")]
+    } else {
+        &[("disable_ipv6", "1"), ("accept_ra", "0")]
+    }
+}
+
+/// Returns whether IPv6 is enabled on an interface.
+pub(crate) fn has_ipv6(link: &str) -> bool {
+    has_value(&format!("ipv6/conf/{link}/disable_ipv6"), "0")
+}
+
+/// Enables or disables IPv6 on a container's interface.
+pub(crate) fn set_container_ipv6(link: &str, is_enabled: bool) {
+    set_in_container(&[(&format!("ipv6/conf/{link}"), ipv6_sysctls(is_enabled))]);
+}
 
 /// Sets the sysctls of one of our interfaces, preferably before it is up. Returns whether any had
-/// to be changed.
-pub(crate) fn configure_interface(link: &str) -> bool {
+/// to be changed. IPv6 may be enabled only while the rules that filter it are in place.
+pub(crate) fn configure_interface(link: &str, has_ipv6: bool) -> bool {
     // Packets from external clients also arrive through the overlay, and strict reverse path
     // filtering would drop them. The kernel uses the higher of the values for `all` and for the
     // interface. Setting loose mode (2) on our interfaces therefore overrides a host-wide strict
     // mode (1) without weakening the other interfaces.
     let rp_filter = if has_value("ipv4/conf/all/rp_filter", "0") { "0" } else { "2" };
     let changed = set_all(&format!("ipv4/conf/{link}"), &[("rp_filter", rp_filter)]);
-    INTERFACE_SYSCTLS
-        .into_iter()
-        .fold(changed, |changed, (family, switches)| set_all(&format!("{family}/conf/{link}"), switches) || changed)
+    changed | set_all(&format!("ipv6/conf/{link}"), ipv6_sysctls(has_ipv6)) | set_all(&format!("ipv4/conf/{link}"), &INTERFACE_SYSCTLS)
 }
 
 /// The sysctls of a container's namespace. New interfaces have no IPv6, but the existing loopback
@@ -116,7 +132,7 @@ fn set_in_container(sysctls: &[(&str, &[(&str, &str)])]) {
 
 /// Sets sysctls and returns whether any had to be changed. Missing ones are ignored, because the
 /// kernel may lack IPv6 or the interface may be gone.
-fn set_all(directory: &str, switches: &[(&str, &str)]) -> bool {
+pub(crate) fn set_all(directory: &str, switches: &[(&str, &str)]) -> bool {
     set_all_at(CWD, &path(directory), switches)
 }
 
@@ -138,10 +154,10 @@ fn set(directory: &OwnedFd, name: &str, value: &str) -> bool {
     true
 }
 
-fn has_value(name: &str, value: &str) -> bool {
+pub(crate) fn has_value(name: &str, value: &str) -> bool {
     std::fs::read_to_string(path(name)).is_ok_and(|has| has.trim() == value)
 }
 
-fn path(name: &str) -> String {
+pub(crate) fn path(name: &str) -> String {
     format!("/proc/sys/net/{name}")
 }

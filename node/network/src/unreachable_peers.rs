@@ -66,17 +66,23 @@ impl PeerReachability {
         let is_silent =
             |address: &Ipv4Addr| self.heard.get(address).is_some_and(|heard| heard.once && heard.missed >= UNREACHABLE_AFTER_MISSES);
         let silent: Vec<&PeerView> = peers(view).filter(|(address, _)| is_silent(address)).map(|(_, peer)| peer).collect();
-        if silent.is_empty() {
-            return Arc::clone(view);
-        }
-        let without = |item: &Arc<ViewItem>| match &**item {
-            ViewItem::Service(service) => {
-                without_unreachable(service, &silent).map_or_else(|| Arc::clone(item), |less| Arc::new(ViewItem::Service(less)))
-            }
-            _ => Arc::clone(item),
-        };
-        Arc::new(view.iter().map(|(key, item)| (*key, without(item))).collect())
+        without_endpoints_on(view, &silent, |_| true)
     }
+}
+
+/// Returns the view in which the selected services have no endpoints on `peers`, unless they have
+/// no others.
+pub(crate) fn without_endpoints_on(view: &Arc<ViewItems>, peers: &[&PeerView], is_selected: fn(&ServiceView) -> bool) -> Arc<ViewItems> {
+    if peers.is_empty() {
+        return Arc::clone(view);
+    }
+    let without = |item: &Arc<ViewItem>| match &**item {
+        ViewItem::Service(service) if is_selected(service) => {
+            without_unreachable(service, peers).map_or_else(|| Arc::clone(item), |less| Arc::new(ViewItem::Service(less)))
+        }
+        _ => Arc::clone(item),
+    };
+    Arc::new(view.iter().map(|(key, item)| (*key, without(item))).collect())
 }
 
 /// Returns a service without its endpoints on the given peers, or `None` if that changes nothing.
@@ -91,7 +97,8 @@ fn without_unreachable(service: &ServiceView, silent: &[&PeerView]) -> Option<Se
     (less != *service).then_some(less)
 }
 
-fn peers(view: &ViewItems) -> impl Iterator<Item = (Ipv4Addr, &PeerView)> {
+/// Returns the peers with their overlay addresses.
+pub(crate) fn peers(view: &ViewItems) -> impl Iterator<Item = (Ipv4Addr, &PeerView)> {
     let pool = own_view(view).map(|own| own.pool);
     view.values().filter_map(move |item| match &**item {
         ViewItem::Peer(peer) => Some((pool?.node_address(peer.number)?, peer)),

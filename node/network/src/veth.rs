@@ -1,7 +1,7 @@
 //! Configures a container's veth pair and, inside its namespace, the addresses, the routes and the
 //! neighbor entry of its gateway.
 
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, Ipv6Addr};
 use std::os::fd::RawFd;
 
 use cluster_types::{Subnet, TaskAddress};
@@ -10,8 +10,6 @@ use netlink_packet_route::AddressFamily;
 use netlink_packet_route::RouteNetlinkMessage::{NewAddress, NewLink, NewNeighbour, NewRoute, SetLink};
 use netlink_packet_route::address::{AddressAttribute, AddressFlags};
 use netlink_packet_route::link::{InfoData, InfoVeth, LinkAttribute};
-use netlink_packet_route::neighbour::NeighbourAttribute::LinkLayerAddress;
-use netlink_packet_route::neighbour::NeighbourState;
 use netlink_packet_route::route::RouteScope;
 use rtnetlink::{AddressMessageBuilder, Handle, LinkUnspec, LinkVeth, RouteMessageBuilder};
 
@@ -52,9 +50,7 @@ pub(crate) fn create_pair(link: &str, mtu: u32, host: RawFd) -> Result<Container
     // The index must be looked up, because some kernels add their own interfaces to each new
     // namespace.
     let index = socket.index(CONTAINER_INTERFACE)?;
-    let mut neighbour = entry::neighbour(index, AddressFamily::Inet, GATEWAY, HOST_MAC);
-    neighbour.header.state = NeighbourState::Permanent;
-    neighbour.attributes.push(LinkLayerAddress(HOST_MAC.to_vec()));
+    let neighbour = entry::neighbour(index, AddressFamily::Inet, GATEWAY.into(), HOST_MAC);
     socket.execute("adding the neighbor entry of a container's gateway", NewNeighbour(neighbour))?;
     socket.execute("adding the route to a container's gateway", NewRoute(on_link(index, GATEWAY).build()))?;
     Ok(ContainerInterface { socket, index, mtu })
@@ -104,6 +100,25 @@ pub(crate) fn assign_addresses(
     Ok(())
 }
 
+/// Gives the container in the calling thread's namespace an IPv6 address and a default route, or
+/// disables IPv6 on its interface.
+pub(crate) fn set_ipv6(address: Option<Ipv6Addr>) -> Result<(), NetworkError> {
+    sysctl::set_container_ipv6(CONTAINER_INTERFACE, address.is_some());
+    let Some(address) = address else { return Ok(()) };
+    let (step, socket) = ("configuring IPv6 in a container", RouteSocket::open()?);
+    let index = socket.index(CONTAINER_INTERFACE)?;
+    add_ipv6_address(&socket, index, address)?;
+    socket.execute(step, NewNeighbour(entry::neighbour(index, AddressFamily::Inet6, crate::ipv6::GATEWAY.into(), HOST_MAC)))?;
+    socket.execute(step, NewRoute(RouteMessageBuilder::<Ipv6Addr>::new().gateway(crate::ipv6::GATEWAY).output_interface(index).build()))
+}
+
+/// Adds an IPv6 address that can be used at once.
+pub(crate) fn add_ipv6_address(socket: &RouteSocket, index: u32, address: Ipv6Addr) -> Result<(), NetworkError> {
+    let mut message = AddressMessageBuilder::<Ipv6Addr>::new().index(index).address(address, 128).build();
+    message.attributes.push(AddressAttribute::Flags(AddressFlags::Nodad));
+    socket.execute("adding an IPv6 address", NewAddress(message))
+}
+
 /// Adds the host's routes to a container's addresses.
 pub(crate) fn add_host_routes(host: &RouteSocket, link: &str, addresses: &[TaskAddress]) -> Result<(), NetworkError> {
     let index = host.index(link)?;
@@ -113,7 +128,7 @@ pub(crate) fn add_host_routes(host: &RouteSocket, link: &str, addresses: &[TaskA
 
 /// Brings up the host's end of a veth pair.
 pub(crate) fn set_up(host: &RouteSocket, link: &str, mtu: u32) -> Result<(), NetworkError> {
-    sysctl::configure_interface(link);
+    sysctl::configure_interface(link, false);
     host.execute("bringing up a container's interface", SetLink(LinkUnspec::new_with_name(link).mtu(mtu).up().build()))
 }
 

@@ -8,9 +8,11 @@ use std::time::Duration;
 
 use axum::Router;
 use cluster_api::{Identity, tls};
+use cluster_network::HostNetwork;
 use cluster_network::probe::overlay_interface;
+use cluster_network::rules::desired::own_view;
 use cluster_registry::{Registry, listener, peers};
-use cluster_types::REGISTRY_PORT;
+use cluster_types::{REGISTRY_PORT, ViewItems};
 use futures::FutureExt as _;
 use http::uri::Scheme;
 use tokio::net::{TcpListener, TcpStream};
@@ -22,6 +24,7 @@ use super::{NodeRegistry, clock, now};
 
 /// The delay before retrying to bind a port.
 const RETRY_DELAY: Duration = Duration::from_secs(10);
+const ADDRESS_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Serves clients on this host.
 pub(super) async fn serve_loopback(registry: Arc<NodeRegistry>) {
@@ -55,6 +58,29 @@ pub(super) async fn serve_remote(registry: Arc<NodeRegistry>) {
         tokio::select! {
             () = serving => {}
             () = moved => {}
+        }
+    }
+}
+
+/// Also serves the node's overlay address if the overlay has tunnels, because that may be the only
+/// address at which other nodes can reach it.
+pub(super) async fn serve_overlay(registry: Arc<NodeRegistry>, network: HostNetwork) {
+    let address_in =
+        |view: &ViewItems| own_view(view).filter(|own| own.overlay.is_some()).and_then(|own| own.pool.node_address(own.number));
+    let mut views = network.views();
+    loop {
+        let address = address_in(&views.borrow_and_update());
+        let serving = async {
+            let Some(address) = address else { return std::future::pending().await };
+            // A view is published before its address has been assigned.
+            while std::net::UdpSocket::bind((address, 0)).is_err() {
+                tokio::time::sleep(ADDRESS_POLL_INTERVAL).await;
+            }
+            serve_at(&registry, address.into()).await;
+        };
+        tokio::select! {
+            () = serving => {}
+            () = views.wait_for(|view| address_in(view) != address).map(drop) => {}
         }
     }
 }

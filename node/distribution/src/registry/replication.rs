@@ -148,7 +148,15 @@ impl Replicator {
     /// Uploads local blobs until each is stored on the required number of nodes.
     pub(super) async fn replicate(&self, contents: &[Digest]) -> Result<(), ReplicationError> {
         let others = self.peers().await?;
-        let each = contents.iter().map(|digest| self.replicate_one(&others, digest).boxed());
+        let Err(error) = self.replicate_to(&others, contents).await else { return Ok(()) };
+        // The address of a node changes when the managers find that it is behind NAT.
+        let current = self.peers_with_max_age(Duration::ZERO).await?;
+        let has_moved = current.addresses.iter().any(|(node, address)| others.addresses.get(node).is_some_and(|before| before != address));
+        if has_moved { self.replicate_to(&current, contents).await } else { Err(error) }
+    }
+
+    async fn replicate_to(&self, others: &PeerSet, contents: &[Digest]) -> Result<(), ReplicationError> {
+        let each = contents.iter().map(|digest| self.replicate_one(others, digest).boxed());
         stream::iter(each.collect::<Vec<_>>()).buffer_unordered(MAX_CONCURRENT_UPLOADS).try_collect().await
     }
 
@@ -251,7 +259,11 @@ impl PeerSet {
 }
 
 fn addresses(answer: &pb::ListKeepersResponse) -> BTreeMap<NodeId, SocketAddr> {
-    answer.keepers.iter().filter_map(|holder| Some((holder.node.parse().ok()?, holder.address.parse().ok()?))).collect()
+    answer
+        .keepers
+        .iter()
+        .filter_map(|holder| Some((holder.node.parse().ok()?, holder.overlay_address.parse().or_else(|_| holder.address.parse()).ok()?)))
+        .collect()
 }
 
 /// Creates an HTTP client that addresses each node by its ID, which is the name in the node's

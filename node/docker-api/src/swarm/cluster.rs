@@ -98,6 +98,7 @@ pub(super) async fn update(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
             request_id: request_id(),
             node_timeout_ms: None,
             docker_settings: None,
+            ..Default::default()
         }))
         .await?;
     }

@@ -81,6 +81,7 @@ fn init_request(body: &Fields<'_>) -> pb::InitRequest {
             data_port: body.get("DataPathPort"),
         }),
         autolock: body.get::<bool>("AutoLockManagers") | cluster::autolock(&spec).unwrap_or_default(),
+        ..Default::default()
     }
 }
 

@@ -89,6 +89,9 @@ pub(crate) async fn create(engine: &Engine, body: &Value) -> Result<(String, Str
     {
         return Err(ApiError::conflict(phrases::rpc("AlreadyExists", &format!("ingress network ({id}) is already present"))));
     }
+    if go::field(body, "Options").get(ENCRYPTED_OPTION).is_some() {
+        cluster_client::overlay::require_encryption(&engine.client).await?;
+    }
     let request = pb::CreateNetworkRequest { spec: Some((&spec).into()), request_id: request_id() };
     let made = call_with_timeout(engine.client.control().create_network(request)).await;
     Ok((made.map_err(|failure| phrases::network(failure, &spec.name))?.network.unwrap_or_default().id, warning))
@@ -113,9 +116,10 @@ fn spec(body: &Fields<'_>) -> NetworkSpec {
     ["Ingress", "EnableIPv6"].iter().for_each(|key| body.ignore::<bool>(key, &[]));
     for option in body.get::<BTreeMap<String, String>>("Options").keys() {
         if option == ENCRYPTED_OPTION {
-            body.unsupported("Options", "overlay networks cannot be encrypted; connect the hosts through a VPN and omit `encrypted`");
+            body.at("Options").get::<String>(option);
+        } else {
+            body.at("Options").ignore::<String>(option, &[]);
         }
-        body.at("Options").ignore::<String>(option, &[]);
     }
     if body.given("EnableIPv4") == Some(false) {
         body.unsupported("EnableIPv4", "only IPv4 networks are supported");
@@ -175,6 +179,6 @@ mod tests {
         assert_eq!(warning, "These settings have no effect: Options.mtu, IPAM.Config[0].Subnet, IPAM.Config[1].Gateway.");
         assert_eq!((spec.subnet, spec.labels.len()), ("10.7.0.0/24".parse().ok(), 1));
         assert!(read(&json!({ "Name": "n", "Options": {} })).unwrap().0.labels.is_empty());
-        assert_eq!(read(&json!({ "Options": { "encrypted": "" } })).unwrap_err().status, 501);
+        assert_eq!(read(&json!({ "Options": { "encrypted": "" } })).unwrap().1, "");
     }
 }

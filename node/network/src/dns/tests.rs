@@ -62,7 +62,14 @@ fn service(id: u128, name: &str, mode: EndpointMode, networks: Vec<ServiceNetwor
 fn view() -> ViewItems {
     use EndpointMode::{Dnsrr, Vip};
     let items = [
-        ViewItem::Own(LocalNodeView { node: NodeId::from_bits(1), number: 1, pool: NetworkPool::large() }),
+        ViewItem::Own(LocalNodeView {
+            node: NodeId::from_bits(1),
+            number: 1,
+            pool: NetworkPool::large(),
+            ipv6: false,
+            is_relay: false,
+            overlay: None,
+        }),
         network(FRONT, "front", "10.200.0.0/16", false),
         network(BACK, "back", "172.20.0.0/16", false),
         network(VAULT, "vault", "10.202.0.0/16", true),

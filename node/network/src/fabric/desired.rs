@@ -1,7 +1,7 @@
 //! Computes the desired kernel state from the network view and the containers on this host.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 
 use cluster_types::{LocalNodeView, PeerView, Subnet, ViewItem, ViewItems};
 
@@ -13,9 +13,9 @@ use crate::rules::desired::{own_view, ranges};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Underlay {
     /// The address at which the other hosts reach it.
-    pub address: Ipv4Addr,
+    pub address: IpAddr,
     /// The source address of its packets. Behind 1:1 NAT it differs from `address`.
-    pub local: Ipv4Addr,
+    pub local: IpAddr,
     /// The interface that has the local address.
     pub interface: String,
     /// The MTU of that interface.
@@ -41,13 +41,7 @@ pub fn desired(places: &KernelNames, view: &ViewItems, underlay: Option<&Underla
         destination: *range,
         target: RouteTarget::Unreachable,
     }));
-    let device = underlay.map(|underlay| VxlanDevice {
-        mac: node_mac(own.number),
-        local: underlay.local,
-        port: own.pool.data_port,
-        mtu: underlay.mtu.saturating_sub(VXLAN_OVERHEAD),
-        address: own.pool.node_address(own.number),
-    });
+    let device = underlay.map(|underlay| device(own, underlay));
     if device.is_some() {
         entries.extend([FabricEntry::Policy(PolicyRule::End), FabricEntry::Policy(PolicyRule::Skip)]);
         for item in view.values() {
@@ -57,6 +51,19 @@ pub fn desired(places: &KernelNames, view: &ViewItems, underlay: Option<&Underla
         }
     }
     Fabric { device, entries }
+}
+
+pub(crate) fn device(own: &LocalNodeView, underlay: &Underlay) -> VxlanDevice {
+    VxlanDevice {
+        mac: node_mac(own.number),
+        local: match underlay.local {
+            IpAddr::V4(local) if own.sending_generation().is_none() => local,
+            _ => Ipv4Addr::UNSPECIFIED,
+        },
+        port: own.vxlan_port(),
+        mtu: underlay.mtu.saturating_sub(VXLAN_OVERHEAD),
+        address: own.pool.node_address(own.number),
+    }
 }
 
 /// Returns a local route for the first address of a host-local network, where Docker users expect
@@ -70,8 +77,9 @@ fn add_peer(entries: &mut BTreeSet<FabricEntry>, places: &KernelNames, own: &Loc
     let Some(address) = own.pool.node_address(peer.number).filter(|_| peer.number != own.number) else { return };
     let mac = node_mac(peer.number);
     let route = |table, destination, via| FabricEntry::Route { table, destination, target: RouteTarget::Overlay(via) };
+    // In an encrypted overlay, this entry depends on the path that `tunnel` has chosen.
+    entries.extend(peer.underlay.filter(|_| own.sending_generation().is_none()).map(|underlay| FabricEntry::Tunnel { mac, underlay }));
     entries.extend([
-        FabricEntry::Tunnel { mac, underlay: peer.underlay },
         FabricEntry::Neighbour { address, mac },
         route(MAIN_TABLE, host_prefix(address), None),
         route(places.table_of(peer.number), default_prefix(), Some(address)),

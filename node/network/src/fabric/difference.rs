@@ -26,6 +26,7 @@ enum Key {
     /// destination.
     Route(u32, Subnet, bool),
     Policy(PolicyRule),
+    Ipv6(Box<Key>),
 }
 
 /// Returns the operations that turn `old` into `new`. Additions come first, so that an entry that
@@ -44,6 +45,7 @@ fn key(entry: &FabricEntry) -> Key {
         FabricEntry::Neighbour { address, .. } => Key::Neighbour(*address),
         FabricEntry::Route { table, destination, target } => Key::Route(*table, *destination, *target == RouteTarget::Unreachable),
         FabricEntry::Policy(policy) => Key::Policy(*policy),
+        FabricEntry::Ipv6(entry) => Key::Ipv6(Box::new(key(entry))),
     }
 }
 
@@ -57,6 +59,7 @@ impl Operation {
             FabricEntry::Neighbour { .. } => "neighbour",
             FabricEntry::Route { .. } => "route",
             FabricEntry::Policy(_) => "policy rule",
+            FabricEntry::Ipv6(_) => "routing setting",
         }
     }
 }

@@ -14,11 +14,12 @@ use netlink_packet_route::route::{RouteAddress, RouteAttribute, RouteProtocol};
 use rtnetlink::{Handle, LinkUnspec, LinkVxlan, RouteMessageBuilder};
 
 use super::{Fabric, FabricEntry, Operation, Underlay, VxlanDevice};
-use crate::naming::{KernelNames, Mac, RESOLVER, VNI};
+use crate::naming::{KernelNames, Mac, RESOLVER, VNI, is_container_bridge, is_managed_interface};
 use crate::{NetworkError, sysctl};
 
 pub(crate) mod entry;
 mod read;
+mod translate;
 
 /// The protocol number that marks routes and policy rules as managed by this crate.
 pub(crate) const ROUTE_PROTOCOL: RouteProtocol = RouteProtocol::Other(67);
@@ -32,8 +33,18 @@ pub(crate) struct KernelState {
     pub(crate) fabric: Fabric,
     /// All interfaces of the host, by name.
     pub(crate) links: BTreeMap<String, InterfaceInfo>,
-    /// All IPv4 addresses of the host, each with its interface index.
-    addresses: Vec<(Ipv4Addr, u32)>,
+    /// All addresses of the host.
+    addresses: Vec<HostAddress>,
+}
+
+/// An address of an interface.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct HostAddress {
+    pub(crate) address: IpAddr,
+    pub(crate) prefix: u8,
+    pub(crate) index: u32,
+    /// Whether the address has global scope and is neither temporary nor deprecated.
+    pub(crate) is_lasting: bool,
 }
 
 /// A network interface.
@@ -49,15 +60,30 @@ pub(crate) struct InterfaceInfo {
 
 impl KernelState {
     /// Returns the underlay of the interface that has `address`.
-    pub(crate) fn underlay(&self, address: Ipv4Addr) -> Option<Underlay> {
-        let (_, index) = self.addresses.iter().find(|(has, _)| *has == address)?;
+    pub(crate) fn underlay(&self, address: IpAddr) -> Option<Underlay> {
+        let HostAddress { index, .. } = self.addresses.iter().find(|has| has.address == address)?;
         let (interface, link) = self.links.iter().find(|(_, link)| link.index == *index)?;
         Some(Underlay { address, local: address, interface: interface.clone(), mtu: link.mtu })
     }
 
     /// Returns whether any interface of the host has the address.
     pub(crate) fn has_address(&self, address: Ipv4Addr) -> bool {
-        self.addresses.iter().any(|(has, _)| *has == address)
+        self.addresses.iter().any(|has| has.address == address)
+    }
+
+    /// Returns the IPv4 addresses of an interface.
+    pub(crate) fn addresses_of(&self, index: u32) -> impl Iterator<Item = Ipv4Addr> {
+        self.addresses.iter().filter_map(move |has| match has.address {
+            IpAddr::V4(address) if has.index == index => Some(address),
+            _ => None,
+        })
+    }
+
+    /// Returns the addresses at which other hosts may be able to reach this one.
+    pub(crate) fn external_addresses(&self) -> Vec<HostAddress> {
+        let is_external = |name: &str| name != "lo" && !is_managed_interface(name) && !is_container_bridge(name);
+        let uplinks: BTreeSet<u32> = self.links.iter().filter(|(name, _)| is_external(name)).map(|(_, link)| link.index).collect();
+        self.addresses.iter().filter(|has| has.is_lasting && uplinks.contains(&has.index)).copied().collect()
     }
 }
 
@@ -93,8 +119,8 @@ pub(crate) async fn underlay_behind_nat(
     peer: Option<Ipv4Addr>,
 ) -> Option<Underlay> {
     for destination in [Some(address), peer].into_iter().flatten() {
-        if let Some(local) = route_to(handle, destination).await.and_then(|route| seen.underlay(route.source?)) {
-            return Some(Underlay { address, ..local });
+        if let Some(local) = route_to(handle, destination).await.and_then(|route| seen.underlay(route.source?.into())) {
+            return Some(Underlay { address: address.into(), ..local });
         }
     }
     None
@@ -114,10 +140,10 @@ pub(crate) async fn read_interfaces(handle: &Handle, places: &KernelNames) -> Re
     }
     let mut addresses = handle.address().get().execute();
     while let Some(address) = addresses.try_next().await.map_err(NetworkError::kernel(step))? {
-        seen.addresses.extend(read::address(&address).map(|has| (has, address.header.index)));
+        seen.addresses.extend(read::address(&address));
     }
     let index = seen.links.get(&places.device).map(|link| link.index);
-    let own = seen.addresses.iter().find(|(_, at)| Some(*at) == index).map(|(address, _)| *address);
+    let own = index.and_then(|index| seen.addresses_of(index).next());
     if let Some(device) = &mut seen.fabric.device {
         device.address = own;
     }
@@ -153,7 +179,7 @@ pub(crate) async fn reconcile_device(
     if has == wanted {
         return Ok(false);
     }
-    let fits = |wanted: &VxlanDevice| has.is_some_and(|has| (has.mac, has.local, has.port) == (wanted.mac, wanted.local, wanted.port));
+    let fits = |wanted: &VxlanDevice| has.is_some_and(|has| (has.mac, has.port) == (wanted.mac, wanted.port));
     let keep = wanted.is_some_and(fits);
     if let Some(index) = index.filter(|_| !keep) {
         handle.link().del(index).execute().await.map_err(NetworkError::kernel(step))?;
@@ -163,8 +189,12 @@ pub(crate) async fn reconcile_device(
         let new = LinkVxlan::new(&places.device, VNI).port(wanted.port).local(wanted.local).learning(false);
         let new = new.address(wanted.mac.to_vec()).mtu(wanted.mtu).build();
         handle.link().add(new).execute().await.map_err(NetworkError::kernel(step))?;
+        sysctl::configure_interface(&places.device, false);
+    } else if has.is_some_and(|has| has.local != wanted.local) {
+        // The device is changed in place, because replacing it would interrupt the traffic.
+        let changed = LinkVxlan::new(&places.device, VNI).local(wanted.local).build();
+        handle.link().change(changed).execute().await.map_err(NetworkError::kernel(step))?;
     }
-    sysctl::configure_interface(&places.device);
     let index = link_index(handle, &places.device).await?;
     let up = LinkUnspec::new_with_index(index).mtu(wanted.mtu).up().build();
     handle.link().set(up).execute().await.map_err(NetworkError::kernel(step))?;
@@ -220,7 +250,10 @@ pub(crate) async fn apply_operations(handle: &Handle, places: &KernelNames, oper
     let mut failed = Ok(());
     // Additions are independent of each other, except for policy rules, which need their goto
     // target and are added last, in order.
-    let is_policy = |operation: &&Operation| matches!(operation, Operation::Put(FabricEntry::Policy(_)));
+    let is_policy = |operation: &&Operation| match operation {
+        Operation::Put(FabricEntry::Ipv6(entry)) => matches!(**entry, FabricEntry::Policy(_)),
+        other => matches!(other, Operation::Put(FabricEntry::Policy(_))),
+    };
     let (policies, others): (Vec<_>, Vec<_>) = operations.iter().filter(|step| matches!(step, Operation::Put(_))).partition(is_policy);
     let mut under_way = FuturesUnordered::new();
     for step in others {

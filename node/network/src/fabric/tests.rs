@@ -16,12 +16,20 @@ fn subnet(base: [u8; 4], prefix: u8) -> Subnet {
 
 fn view() -> ViewItems {
     let list = [
-        ViewItem::Own(LocalNodeView { node: NodeId::from_bits(1), number: 1, pool: NetworkPool::large() }),
+        ViewItem::Own(LocalNodeView {
+            node: NodeId::from_bits(1),
+            number: 1,
+            pool: NetworkPool::large(),
+            ipv6: false,
+            is_relay: false,
+            overlay: None,
+        }),
         ViewItem::Peer(PeerView {
             node: NodeId::from_bits(2),
             number: 2,
-            underlay: Ipv4Addr::new(192, 0, 2, 2),
+            underlay: Some(Ipv4Addr::new(192, 0, 2, 2)),
             blocks: vec![subnet([10, 196, 2, 0], 26)],
+            tunnel: None,
         }),
         ViewItem::Network(NetworkView {
             id: NetworkId::from_bits(2),
@@ -38,12 +46,11 @@ fn view() -> ViewItems {
 #[test]
 fn a_peer_gets_a_tunnel_a_neighbor_entry_and_a_route_for_each_block() {
     let places = KernelNames::of("x");
-    let underlay =
-        Underlay { address: Ipv4Addr::new(192, 0, 2, 1), local: Ipv4Addr::new(192, 0, 2, 1), interface: "eth0".to_owned(), mtu: 1500 };
+    let underlay = Underlay { address: [192, 0, 2, 1].into(), local: [192, 0, 2, 1].into(), interface: "eth0".to_owned(), mtu: 1500 };
     let containers = BTreeMap::from([(Ipv4Addr::new(10, 196, 1, 9), "clux1".to_owned())]);
     let fabric = desired(&places, &view(), Some(&underlay), &containers);
     let device = fabric.device.unwrap();
-    assert_eq!((device.mac, device.local, device.port, device.mtu), (node_mac(1), underlay.address, 4789, 1450));
+    assert_eq!((device.mac, device.local.into(), device.port, device.mtu), (node_mac(1), underlay.address, 4789, 1450));
     assert_eq!(device.address, Some(Ipv4Addr::new(10, 192, 0, 1)));
     let (peer, pool, outer) = (Ipv4Addr::new(10, 192, 0, 2), subnet([10, 192, 0, 0], 10), subnet([10, 1, 0, 0], 24));
     let route = |table, destination, target| FabricEntry::Route { table, destination, target };
@@ -105,6 +112,7 @@ fn name(entry: &FabricEntry) -> String {
         FabricEntry::Neighbour { address, .. } => format!("{address}"),
         FabricEntry::Route { table, destination, target } => format!("{table} {destination} {}", *target == RouteTarget::Unreachable),
         FabricEntry::Policy(policy) => format!("{policy:?}"),
+        FabricEntry::Ipv6(entry) => format!("IPv6 {}", name(entry)),
     }
 }
 

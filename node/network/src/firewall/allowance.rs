@@ -3,6 +3,8 @@
 
 use std::collections::BTreeSet;
 
+use cluster_types::REGISTRY_PORT;
+
 use super::ruleset::Hook;
 use crate::dns::{PORT, RESOLVER};
 use crate::naming::KernelNames;
@@ -13,6 +15,8 @@ pub(super) struct Interfaces {
     pub(super) tag: String,
     containers: String,
     overlay: String,
+    tunnels: Option<String>,
+    is_ipv6: bool,
     docker: BTreeSet<String>,
 }
 
@@ -28,6 +32,8 @@ enum Packets {
     Dns(&'static str),
     /// Echo requests, with which nodes check each other.
     Ping,
+    /// Connections to the registry, which a node behind NAT can offer only through the overlay.
+    Registry,
 }
 
 /// A rule to add to another firewall.
@@ -44,11 +50,43 @@ impl Interfaces {
         let places = KernelNames::of(tag);
         // `docker0` and `docker_gwbridge` are covered even before Docker starts.
         let docker = docker_bridges.into_iter().filter(|name| !name.starts_with("docker")).chain(["docker+".to_owned()]).collect();
-        Self { tag: tag.to_owned(), containers: format!("{}+", places.links), overlay: places.device, docker }
+        Self {
+            tag: tag.to_owned(),
+            containers: format!("{}+", places.links),
+            overlay: places.device,
+            tunnels: None,
+            is_ipv6: false,
+            docker,
+        }
+    }
+
+    pub(super) fn with_tunnels(self, has_tunnels: bool) -> Self {
+        Self { tunnels: has_tunnels.then(|| format!("{}+", KernelNames::of(&self.tag).tunnels)), ..self }
+    }
+
+    /// Leaves out the rules that apply only to IPv4.
+    pub(super) fn for_ipv6(self) -> Self {
+        Self { tunnels: None, is_ipv6: true, ..self }
     }
 
     /// Returns the rules for a hook, in order.
     pub(super) fn rules(&self, hook: Hook) -> Vec<Allowance<'_>> {
+        let all = self.container_rules(hook).into_iter().chain(self.tunnel_rules(hook));
+        all.filter(|rule| !self.is_ipv6 || !matches!(rule.packets, Packets::Dns(_) | Packets::Ping)).collect()
+    }
+
+    /// The cluster's own table restricts what comes out of the tunnels, so these rules need not.
+    fn tunnel_rules(&self, hook: Hook) -> Vec<Allowance<'_>> {
+        let tunnels @ Some(_) = self.tunnels.as_deref() else { return Vec::new() };
+        let accept = |from, to, packets| Allowance { from, to, packets, accepts: true };
+        match hook {
+            Hook::Input => vec![accept(tunnels, None, Packets::All), accept(Some(&self.overlay), None, Packets::Registry)],
+            Hook::Output => vec![accept(None, tunnels, Packets::All)],
+            Hook::Forward => vec![accept(tunnels, tunnels, Packets::All)],
+        }
+    }
+
+    fn container_rules(&self, hook: Hook) -> Vec<Allowance<'_>> {
         let (containers, overlay) = (Some(self.containers.as_str()), Some(self.overlay.as_str()));
         let accept = |from, to, packets| Allowance { from, to, packets, accepts: true };
         match hook {
@@ -86,6 +124,7 @@ impl Allowance<'_> {
             Packets::Translated => Some("-m conntrack --ctstate DNAT".to_owned()),
             Packets::Dns(protocol) => Some(format!("-p {protocol} -m {protocol} --dport {PORT}")),
             Packets::Ping => Some("-p icmp -m icmp --icmp-type 8".to_owned()),
+            Packets::Registry => Some(format!("-p tcp -m tcp --dport {REGISTRY_PORT}")),
         };
         let (from, to) = (self.from.map(|name| format!("-i {name}")), self.to.map(|name| format!("-o {name}")));
         join([destination, from, to, packets], if self.accepts { "-j ACCEPT" } else { "-j DROP" })
@@ -99,6 +138,7 @@ impl Allowance<'_> {
             Packets::Translated => Some("ct status dnat".to_owned()),
             Packets::Dns(protocol) => Some(format!("ip daddr {RESOLVER} {protocol} dport {PORT}")),
             Packets::Ping => Some("icmp type echo-request".to_owned()),
+            Packets::Registry => Some(format!("tcp dport {REGISTRY_PORT}")),
         };
         let interface = |key: &str, name: Option<&str>| name.map(|name| format!("{key} \"{}\"", name.replace('+', "*")));
         join([interface("iifname", self.from), interface("oifname", self.to), packets], if self.accepts { "accept" } else { "drop" })

@@ -21,6 +21,9 @@ pub(super) struct Firewalld {
     /// The name of the policy. It is abbreviated because firewalld limits policy names to 18
     /// characters.
     policy: String,
+    /// The name of the zone of the WireGuard devices, and whether it is needed.
+    tunnel_zone: String,
+    has_tunnels: bool,
     places: KernelNames,
     /// The services and ports that were copied from the default zone, as pairs such as
     /// `("service", "ssh")`.
@@ -37,12 +40,26 @@ type Opening = (&'static str, String);
 impl Firewalld {
     pub(super) fn new(tag: &str) -> Self {
         let (zone, policy) = (format!("cluster-{tag}"), format!("clu-{tag}-out"));
-        Self { zone, policy, places: KernelNames::of(tag), copied: BTreeSet::new(), compared: None, has_reloaded: false }
+        Self {
+            zone,
+            policy,
+            tunnel_zone: format!("clu-{tag}-wg"),
+            has_tunnels: false,
+            places: KernelNames::of(tag),
+            copied: BTreeSet::new(),
+            compared: None,
+            has_reloaded: false,
+        }
     }
 
     /// Creates or removes the zone and the policy. `chains` holds the names of firewalld's chains,
     /// or `None` if firewalld is not running. Returns whether anything had to change.
-    pub(super) async fn sync(&mut self, chains: Option<&BTreeSet<String>>, is_wanted: bool) -> Result<bool, NetworkError> {
+    pub(super) async fn sync(
+        &mut self,
+        chains: Option<&BTreeSet<String>>,
+        is_wanted: bool,
+        has_tunnels: bool,
+    ) -> Result<bool, NetworkError> {
         let is_loaded = |name: &String| chains.is_some_and(|chains| chains.iter().any(|chain| chain.contains(name.as_str())));
         if !is_wanted {
             return self.remove(is_loaded(&self.zone)).await;
@@ -50,9 +67,9 @@ impl Firewalld {
         if chains.is_none() {
             return Ok(false);
         }
-        let is_missing = !is_loaded(&self.zone) || !is_loaded(&self.policy);
+        let is_missing = !is_loaded(&self.zone) || !is_loaded(&self.policy) || has_tunnels && !is_loaded(&self.tunnel_zone);
         let rules = hash(&program::run("nft", &["--stateless", "--terse", "list", "table", "inet", "firewalld"], "").await?);
-        if self.compared == Some(rules) {
+        if std::mem::replace(&mut self.has_tunnels, has_tunnels) == has_tunnels && self.compared == Some(rules) {
             return Ok(false);
         }
         self.compared = None;
@@ -70,9 +87,9 @@ impl Firewalld {
     }
 
     /// Returns the paths and contents of the files. The zone comes first, because the policy refers
-    /// to it.
-    fn files(&self) -> [(PathBuf, String); 2] {
-        let Self { zone, policy, places: KernelNames { links, device, .. }, .. } = self;
+    /// to it, and the zone of the tunnels comes last.
+    fn files(&self) -> [(PathBuf, String); 3] {
+        let Self { zone, policy, tunnel_zone, places: KernelNames { links, device, tunnels, .. }, .. } = self;
         let [udp, tcp] = ["udp", "tcp"].map(|protocol| {
             format!(r#"<rule family="ipv4"><destination address="{RESOLVER}"/><port port="{PORT}" protocol="{protocol}"/><accept/></rule>"#)
         });
@@ -87,16 +104,22 @@ impl Firewalld {
 </zone>"#
         );
         let policy_file = format!(r#"<policy target="ACCEPT"><ingress-zone name="{zone}"/><egress-zone name="ANY"/></policy>"#);
-        [("zones", zone, zone_file), ("policies", policy, policy_file)].map(|(directory, name, content)| {
-            (format!("/etc/firewalld/{directory}/{name}.xml").into(), format!("<?xml version=\"1.0\" encoding=\"utf-8\"?>\n{content}\n"))
-        })
+        let tunnel_file = format!(r#"<zone target="ACCEPT"><interface name="{tunnels}+"/><forward/></zone>"#);
+        [("zones", zone, zone_file), ("policies", policy, policy_file), ("zones", tunnel_zone, tunnel_file)].map(
+            |(directory, name, content)| {
+                (
+                    format!("/etc/firewalld/{directory}/{name}.xml").into(),
+                    format!("<?xml version=\"1.0\" encoding=\"utf-8\"?>\n{content}\n"),
+                )
+            },
+        )
     }
 
     /// Writes the zone and policy files and reloads firewalld. The reload is needed because zones
     /// and policies can only be added to the permanent configuration. Existing files are kept,
     /// because the operator may have edited them.
     async fn create(&mut self) -> Result<(), NetworkError> {
-        for (path, content) in self.files().into_iter().filter(|(path, _)| !path.exists()) {
+        for (path, content) in self.files().into_iter().take(2 + usize::from(self.has_tunnels)).filter(|(path, _)| !path.exists()) {
             // Write to a temporary file and rename it, because a partial file would keep firewalld
             // from starting.
             let draft = path.with_extension("new");
@@ -122,7 +145,9 @@ impl Firewalld {
     /// routes on port 443. Services and ports that the operator has added to our zone are kept.
     async fn copy_openings(&mut self, default_zone: &str) -> Result<(), NetworkError> {
         let zone = format!("--zone={}", self.zone);
-        let (wanted, present) = (openings(default_zone), openings(&program::run(COMMAND, &[&zone, "--list-all"], "").await?));
+        let (mut wanted, present) = (openings(default_zone), openings(&program::run(COMMAND, &[&zone, "--list-all"], "").await?));
+        // A node behind NAT offers its registry only through the overlay.
+        wanted.extend(self.has_tunnels.then(|| ("port", format!("{}/tcp", cluster_types::REGISTRY_PORT))));
         for (verb, openings) in [("add", &wanted - &present), ("remove", &(&self.copied - &wanted) & &present)] {
             // `firewall-cmd` accepts only one kind of change per call, so services and ports are
             // changed separately.

@@ -14,13 +14,15 @@ use super::{PortCommands, program};
 use crate::NetworkError;
 
 /// The chains that ufw runs after all its rules, to log and to reject.
-const UFW_EPILOGUE: [&str; 3] = ["ufw-after-logging-", "ufw-reject-", "ufw-track-"];
+const UFW_EPILOGUE: [&str; 6] = ["ufw6-after-logging-", "ufw6-reject-", "ufw6-track-", "ufw-after-logging-", "ufw-reject-", "ufw-track-"];
 
-/// The two implementations of iptables. Both may have rules on one host.
+/// The two implementations of iptables, for IPv4 and for IPv6. Both may have rules on one host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Backend {
     Nft,
     Legacy,
+    Nft6,
+    Legacy6,
 }
 
 impl Backend {
@@ -28,6 +30,8 @@ impl Backend {
         match self {
             Self::Nft => "iptables-nft",
             Self::Legacy => "iptables-legacy",
+            Self::Nft6 => "ip6tables-nft",
+            Self::Legacy6 => "ip6tables-legacy",
         }
     }
 
@@ -35,14 +39,15 @@ impl Backend {
     /// installed or cannot interpret it.
     pub(super) async fn read(self) -> Result<Option<Table>, NetworkError> {
         // Check that the legacy table exists first, because listing it would create it.
-        let names = || std::fs::read_to_string("/proc/thread-self/net/ip_tables_names").unwrap_or_default();
-        if self == Self::Legacy && !names().lines().any(|name| name == "filter") {
+        let (is_legacy, family) = (matches!(self, Self::Legacy | Self::Legacy6), if self == Self::Legacy6 { "ip6" } else { "ip" });
+        let names = || std::fs::read_to_string(format!("/proc/thread-self/net/{family}_tables_names")).unwrap_or_default();
+        if is_legacy && !names().lines().any(|name| name == "filter") {
             return Ok(None);
         }
         let (save, arguments) = (format!("{}-save", self.program()), ["-t", "filter"]);
         match program::output(&save, &arguments, "").await {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-            Ok(output) if self == Self::Nft && !output.status.success() => Ok(None),
+            Ok(output) if !is_legacy && !output.status.success() => Ok(None),
             output => program::checked(&save, &arguments, output).map(|listing| parse(&listing)),
         }
     }

@@ -86,6 +86,10 @@ impl Chains {
         self.0.iter().any(|chain| chain.is_iptables_builtin() && chain.table == "filter")
     }
 
+    pub(super) fn has_ip6tables_filter(&self) -> bool {
+        self.0.iter().any(|chain| chain.family == "ip6" && chain.table == "filter" && chain.name == Hook::Forward.builtin())
+    }
+
     pub(super) fn of_firewalld(&self) -> Option<BTreeSet<String>> {
         let names = self.0.iter().filter(|chain| chain.table == "firewalld").map(|chain| chain.name.clone());
         Some(names.collect::<BTreeSet<_>>()).filter(|names| !names.is_empty())

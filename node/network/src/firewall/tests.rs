@@ -62,7 +62,8 @@ fn docker_bridges_are_closed_before_outbound_traffic_is_allowed() {
 fn port_commands_use_the_program_that_manages_the_firewall() {
     let commands = |listing: &str| {
         let iptables = vec![(Backend::Legacy, iptables::parse(listing).unwrap())];
-        let found = Snapshot { iptables, nftables: Vec::new(), firewalld: None }.port_commands(&[(4789, Protocol::Udp)]);
+        let found =
+            Snapshot { iptables, nftables: Vec::new(), firewalld: None, ip6tables: Vec::new() }.port_commands(&[(4789, Protocol::Udp)]);
         found.into_iter().flat_map(|found| found.commands).collect::<Vec<_>>()
     };
     assert_eq!(commands(UFW), ["ufw allow 4789/udp"]);

@@ -150,7 +150,8 @@ mod tests {
     fn outcome(reaches: &[Reachability]) -> Outcome {
         let address = Ipv4Addr::new(192, 0, 2, 1);
         let results: Vec<_> = reaches.iter().map(|reach| (Peer { overlay: address, underlay: address }, *reach)).collect();
-        overlay(&results, &Underlay { address, local: address, interface: "eth0".to_owned(), mtu: 1500 }, 4789).outcome
+        overlay(&results, &Underlay { address: address.into(), local: address.into(), interface: "eth0".to_owned(), mtu: 1500 }, 4789)
+            .outcome
     }
 
     #[test]

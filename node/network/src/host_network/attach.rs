@@ -188,7 +188,7 @@ impl HostNetwork {
         if has_ports {
             state.held.insert(task, held);
         }
-        let mut result = self.configure_addresses(state, prepared.inside, &record, subnets).await;
+        let mut result = self.configure_addresses(state, task, prepared.inside, &record, subnets).await;
         if has_ports && result.is_ok() {
             result = self.write_rules(state).await;
         }
@@ -203,6 +203,7 @@ impl HostNetwork {
     async fn configure_addresses(
         &self,
         state: &mut State,
+        task: TaskId,
         inside: veth::ContainerInterface,
         record: &AttachmentRecord,
         subnets: &[Option<Subnet>],
@@ -218,7 +219,8 @@ impl HostNetwork {
         };
         self.with_host_interface(record.index, equip).await?;
         state.fabric.entries.extend(self.routes(record));
-        Ok(())
+        state.ipv6.links.remove(&self.veth_name(record.index));
+        self.attach_ipv6(state, task).await
     }
 
     /// Returns the host's routes to a container.
@@ -240,7 +242,9 @@ impl HostNetwork {
             // The kernel removes the routes together with the interface.
             for route in self.routes(&record) {
                 state.fabric.entries.remove(&route);
+                state.fabric.entries.remove(&FabricEntry::Ipv6(Box::new(route)));
             }
+            state.ipv6.links.remove(&self.veth_name(record.index));
             self.destroy(state, record.index).await;
             let mut askers = self.shared.askers.write().unwrap_or_else(PoisonError::into_inner);
             askers.retain(|_, requester| requester.task != task);
@@ -261,6 +265,6 @@ impl HostNetwork {
         let Some(record) = state.attached.get(&task).cloned() else { return Ok(()) };
         let subnets = self.subnets_of(&record.attachment.addresses);
         let inside = namespace::run_in(record.attachment.netns.clone(), self.veth_setup(record.index, pool::mtu(state))).await?;
-        self.configure_addresses(state, inside, &record, &subnets).await
+        self.configure_addresses(state, task, inside, &record, &subnets).await
     }
 }

@@ -31,7 +31,7 @@ struct ChangeDetector {
     /// The time at which the kernel state was last verified or repaired.
     looked: Option<Instant>,
     /// The host's underlay address at the time `looked`.
-    underlay: Option<Ipv4Addr>,
+    underlay: Option<IpAddr>,
     /// The interface index of the VXLAN device at the time `looked`.
     overlay: Option<u32>,
     /// The number of attached containers at the last check.
@@ -41,7 +41,7 @@ struct ChangeDetector {
 impl ChangeDetector {
     /// Returns whether the kernel state must be read. It consumes the pending notifications first,
     /// so a change during the read triggers the next check.
-    fn is_due(&mut self, state: &State, underlay: Option<Ipv4Addr>) -> bool {
+    fn is_due(&mut self, state: &State, underlay: Option<IpAddr>) -> bool {
         let is_rush = std::mem::replace(&mut self.attached, state.attached.len()).abs_diff(state.attached.len()) > CHURN_THRESHOLD;
         let can_wait = is_rush && self.looked.is_some_and(|looked| looked.elapsed() < CHURN_READ_INTERVAL);
         let is_told = !can_wait && self.news.take_changed(self.overlay);
@@ -82,7 +82,8 @@ impl HostNetwork {
         let mut repaired = Vec::new();
         let result = self.repair(state, lookout, &mut repaired).await;
         let was_settled = std::mem::replace(&mut state.settled, result.is_ok());
-        let trouble = result.err().map(|error| error.to_string()).or_else(|| self.underlay_error(state));
+        let trouble =
+            result.err().map(|error| error.to_string()).or_else(|| self.underlay_error(state)).or_else(|| state.tunnels.error.clone());
         let words = repaired.join(", ");
         if !words.is_empty() && was_settled {
             tracing::warn!(repaired = words, "repaired network configuration that another program had changed");
@@ -128,15 +129,25 @@ impl HostNetwork {
         if self.repair_interfaces(state, &seen, repaired).await? {
             seen = kernel::read_state(handle, places).await?;
         }
-        let wanted = self.desired_fabric(state);
-        if seen.fabric.device != wanted.device {
+        if state.tunnels.detect_drift(&seen) {
+            repaired.push("the WireGuard device".to_owned());
+        }
+        self.sync_tunnels(state).await;
+        let device = self.desired_device(state);
+        if seen.fabric.device != device {
             repaired.push("the VXLAN device".to_owned());
-            kernel::reconcile_device(handle, places, &seen, wanted.device.as_ref()).await?;
+            kernel::reconcile_device(handle, places, &seen, device.as_ref()).await?;
+            state.known = false;
+        }
+        if device.is_some() && sysctl::configure_interface(&places.device, state.ipv6.links.contains(&places.device)) {
+            repaired.push("the sysctls of the VXLAN device".to_owned());
+            state.known = false;
+        }
+        self.sync_ipv6(state).await?;
+        if !state.known {
             seen = kernel::read_state(handle, places).await?;
         }
-        if wanted.device.is_some() && sysctl::configure_interface(&places.device) {
-            repaired.push("the sysctls of the VXLAN device".to_owned());
-        }
+        let wanted = self.desired_fabric(state);
         let steps = difference(&seen.fabric.entries, &wanted.entries);
         repaired.extend(describe_operations(&steps));
         kernel::apply_operations(handle, places, &steps).await?;
@@ -168,10 +179,11 @@ impl HostNetwork {
         for (task, index) in indexes {
             let (link, mtu) = (self.veth_name(index), pool::mtu(state));
             match seen.links.get(&link) {
-                Some(found) if found.up && !sysctl::configure_interface(&link) => continue,
+                Some(found) if found.up && !sysctl::configure_interface(&link, state.ipv6.links.contains(&link)) => continue,
                 Some(_) => self.with_host_interface(index, move |host, link| veth::set_up(host, link, mtu)).await?,
                 None => self.recreate_veth(state, task).await?,
             }
+            state.ipv6.links.remove(&link);
             repaired.push(format!("the network interface of task {}", task.short()));
             changed = true;
         }

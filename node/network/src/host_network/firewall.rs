@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::*;
-use crate::firewall::Firewalls;
+use crate::firewall::{Features, Firewalls};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// The firewalls are listed after this time even if nothing seems to have changed.
@@ -30,6 +30,7 @@ pub(super) struct FirewallState {
 struct LastSync {
     at: Instant,
     was_wanted: bool,
+    features: Features,
     foreign_transactions: Option<u32>,
     errors: Vec<String>,
 }
@@ -39,8 +40,8 @@ impl FirewallState {
         Self { firewalls: Firewalls::new(tag), last: None }
     }
 
-    async fn is_due(&self, is_wanted: bool, foreign_transactions: Option<u32>) -> bool {
-        let Some(last) = self.last.as_ref().filter(|last| last.was_wanted == is_wanted) else { return true };
+    async fn is_due(&self, is_wanted: bool, features: Features, foreign_transactions: Option<u32>) -> bool {
+        let Some(last) = self.last.as_ref().filter(|last| last.was_wanted == is_wanted && last.features == features) else { return true };
         if !last.errors.is_empty() && last.at.elapsed() >= RETRY_DELAY {
             return true;
         }
@@ -87,20 +88,24 @@ impl HostNetwork {
         let mut firewall = self.shared.firewall.lock().await;
         let is_wanted = self.is_in_cluster() && !self.shared.state.lock().await.closed;
         let foreign_transactions = self.foreign_transactions().await;
-        if firewall.is_due(is_wanted, foreign_transactions).await {
-            let synced = firewall.firewalls.sync(is_wanted).await;
+        let features = crate::rules::desired::own_view(&self.view())
+            .map(|own| Features { tunnels: own.overlay.is_some(), ipv6: own.ipv6 })
+            .unwrap_or_default();
+        if firewall.is_due(is_wanted, features, foreign_transactions).await {
+            let synced = firewall.firewalls.sync(is_wanted, features).await;
             let last = firewall.last.take();
             for error in synced.errors.iter().filter(|error| last.as_ref().is_none_or(|last| !last.errors.contains(error))) {
                 tracing::warn!(%error, "failed to update the cluster's rules in the host's firewall");
             }
-            if synced.changed && is_wanted && last.is_some_and(|last| last.was_wanted) {
+            if synced.changed && is_wanted && last.is_some_and(|last| last.was_wanted && last.features == features) {
                 tracing::info!("the host's firewall has changed, and the cluster's rules in it were updated");
                 self.shared.report.send_modify(|report| {
                     report.repairs += 1;
                     report.repaired = Some("the rules in the host's firewall".to_owned());
                 });
             }
-            firewall.last = Some(LastSync { at: Instant::now(), was_wanted: is_wanted, foreign_transactions, errors: synced.errors });
+            firewall.last =
+                Some(LastSync { at: Instant::now(), was_wanted: is_wanted, features, foreign_transactions, errors: synced.errors });
         }
         firewall.last.as_ref().map(|last| last.errors.clone()).unwrap_or_default()
     }

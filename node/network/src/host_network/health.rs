@@ -62,8 +62,12 @@ impl HostNetwork {
     /// that the cluster needs on this host.
     pub async fn diagnose(&self, tcp_ports: &[u16]) -> Vec<Check> {
         let Some(own) = self.membership() else { return Vec::new() };
-        let overlay_port = (own.pool.data_port, Protocol::Udp);
-        let ports: Vec<_> = tcp_ports.iter().map(|port| (*port, Protocol::Tcp)).chain([overlay_port]).collect();
+        let overlay_port = (own.overlay_port(), Protocol::Udp);
+        let ports: Vec<_> = tcp_ports
+            .iter()
+            .map(|port| (*port, Protocol::Tcp))
+            .chain(cluster_types::overlay::OverlayPorts::around(own.pool.data_port).map(|port| (port, Protocol::Udp)))
+            .collect();
         let mut checks = vec![self.check_configuration().await, self.check_firewalls(&ports).await];
         checks.extend(self.check(true).await);
         let is_overlay = |check: &&mut Check| check.name == verdict::OVERLAY && check.outcome == Outcome::Failed;
@@ -181,7 +185,7 @@ impl HostNetwork {
             verdict::published_port(places, port?),
             verdict::outbound(places, outbound?),
         ];
-        Ok(local.into_iter().chain(underlay.map(|underlay| verdict::overlay(&peers, underlay, own.pool.data_port))).collect())
+        Ok(local.into_iter().chain(underlay.map(|underlay| verdict::overlay(&peers, underlay, own.overlay_port()))).collect())
     }
 
     async fn probe_peers(
@@ -229,7 +233,7 @@ impl HostNetwork {
 fn sample(view: &ViewItems, own: &LocalNodeView, count: usize) -> Vec<Peer> {
     let peers = view.values().filter_map(|item| match &**item {
         ViewItem::Peer(peer) if peer.number != own.number => {
-            Some(Peer { overlay: own.pool.node_address(peer.number)?, underlay: peer.underlay })
+            own.pool.node_address(peer.number).map(|overlay| Peer { overlay, underlay: peer.underlay.unwrap_or(overlay) })
         }
         _ => None,
     });

@@ -72,7 +72,7 @@ pub(super) fn merge_views(mut told: Arc<ViewItems>, local: &ViewItems) -> Arc<Vi
     // node entry. No network uses the placeholder's address pool, and no overlay is created for it.
     let pool = Subnet::containing(Ipv4Addr::new(169, 254, 2, 0), 24).map(|pool| NetworkPool { pool, network_prefix: 24, data_port: 0 });
     if let Some(pool) = pool {
-        view.entry(ViewKey::Own).or_insert_with(|| Arc::new(ViewItem::Own(LocalNodeView { node: NO_NODE, number: 1, pool })));
+        view.entry(ViewKey::Own).or_insert_with(|| Arc::new(ViewItem::Own(LocalNodeView::plain(NO_NODE, 1, pool))));
     }
     told
 }
@@ -112,7 +112,14 @@ mod tests {
     #[test]
     fn a_local_network_that_overlaps_the_cluster_pool_is_dropped_from_the_view() {
         let local = items([network(7, "172.24.0.0/20"), network(8, "10.200.0.0/24")]);
-        let own = ViewItem::Own(LocalNodeView { node: NodeId::from_bits(3), number: 2, pool: NetworkPool::large() });
+        let own = ViewItem::Own(LocalNodeView {
+            node: NodeId::from_bits(3),
+            number: 2,
+            pool: NetworkPool::large(),
+            ipv6: false,
+            is_relay: false,
+            overlay: None,
+        });
         let joined = merge_views(Arc::new(items([own.clone()])), &local);
         assert_eq!(*joined, items([own, network(7, "172.24.0.0/20")]));
         let alone = merge_views(Arc::default(), &local);

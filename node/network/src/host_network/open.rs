@@ -42,6 +42,7 @@ impl HostNetwork {
             upstreams: Upstreams::of_host(),
             connections: Arc::new(Netfilter::open()?),
             underlay: StdMutex::new(last.underlay),
+            distant: watch::Sender::default(),
             view: watch::Sender::new(local::merge_views(Arc::clone(&told), &local)),
             is_alone: AtomicBool::new(false),
             askers: RwLock::default(),
@@ -64,6 +65,7 @@ impl HostNetwork {
         {
             let mut state = network.shared.state.lock().await;
             network.adopt(&mut state).await?;
+            network.adopt_ipv6(&mut state).await?;
             kernel::add_resolver(&network.shared.handle).await?;
             if let Err(error) = network.reconcile(&mut state).await {
                 // The interface may not be up yet. The drift check retries.
@@ -73,6 +75,7 @@ impl HostNetwork {
         }
         network.spawn_drift_check(news);
         network.watch_firewalls();
+        network.spawn_tunnel_probes();
         Ok(network)
     }
 

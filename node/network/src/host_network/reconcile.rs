@@ -14,8 +14,14 @@ impl HostNetwork {
         state.settled = false;
         let result = self.try_reconcile(state).await;
         state.settled = result.is_ok();
+        if state.settled && state.tunnels.error.is_none() {
+            state.tunnels.applied_stage =
+                crate::rules::desired::own_view(&state.told).and_then(|own| own.overlay).map_or(0, |stage| stage.number);
+        }
         let trouble = result.as_ref().err().map(ToString::to_string);
-        self.update_report(state, |report| report.trouble = trouble.or_else(|| self.underlay_error(state)));
+        self.update_report(state, |report| {
+            report.trouble = trouble.or_else(|| self.underlay_error(state)).or_else(|| state.tunnels.error.clone())
+        });
         result
     }
 
@@ -28,15 +34,19 @@ impl HostNetwork {
             let seen = kernel::read_interfaces(&self.shared.handle, &self.shared.places).await?;
             state.underlay = self.find_underlay(state, &seen).await;
         }
-        let wanted = self.desired_fabric(state);
-        // If the device changes or the cached state is not reliable, the actual state is read from
-        // the kernel.
-        if !state.known || wanted.device != state.fabric.device {
-            self.reconcile_vxlan_device(&wanted).await?;
-            state.fabric.entries = kernel::read_state(&self.shared.handle, &self.shared.places).await?.fabric.entries;
-            state.fabric.device = wanted.device.clone();
-            state.known = true;
+        self.sync_tunnels(state).await;
+        let device = self.desired_device(state);
+        if !state.known || device != state.fabric.device {
+            self.reconcile_vxlan_device(device.as_ref()).await?;
+            state.known = false;
         }
+        let ipv6 = self.sync_ipv6(state).await;
+        // If an interface has changed or the cached state is not reliable, the actual state is read from
+        // the kernel.
+        if !state.known {
+            state.fabric.entries = kernel::read_state(&self.shared.handle, &self.shared.places).await?.fabric.entries;
+        }
+        let wanted = self.desired_fabric(state);
         let steps = difference(&state.fabric.entries, &wanted.entries);
         let (puts, removals): (Vec<_>, Vec<_>) = steps.into_iter().partition(|step| matches!(step, Operation::Put(_)));
         let put = kernel::apply_operations(&self.shared.handle, &self.shared.places, &puts).await;
@@ -47,7 +57,7 @@ impl HostNetwork {
         let removed = kernel::apply_operations(&self.shared.handle, &self.shared.places, &removals).await;
         state.known = put.is_ok() && removed.is_ok();
         state.fabric = wanted;
-        put.and(wrote).and(removed)
+        put.and(wrote).and(removed).and(ipv6)
     }
 
     /// Enables IP forwarding, or restores the original setting if the host has no networks. It runs
@@ -66,9 +76,13 @@ impl HostNetwork {
     }
 
     /// Creates, updates or removes the VXLAN device.
-    async fn reconcile_vxlan_device(&self, wanted: &Fabric) -> Result<(), NetworkError> {
+    async fn reconcile_vxlan_device(&self, wanted: Option<&fabric::VxlanDevice>) -> Result<(), NetworkError> {
         let seen = kernel::read_interfaces(&self.shared.handle, &self.shared.places).await?;
-        kernel::reconcile_device(&self.shared.handle, &self.shared.places, &seen, wanted.device.as_ref()).await.map(drop)
+        kernel::reconcile_device(&self.shared.handle, &self.shared.places, &seen, wanted).await.map(drop)
+    }
+
+    pub(super) fn desired_device(&self, state: &State) -> Option<fabric::VxlanDevice> {
+        Some(desired::device(crate::rules::desired::own_view(&state.told)?, state.underlay.as_ref()?))
     }
 
     /// Returns the desired kernel state apart from the rules.
@@ -79,6 +93,8 @@ impl HostNetwork {
         }
         let view = self.view();
         let mut fabric = desired(&self.shared.places, &view, state.underlay.as_ref().filter(|_| !local::is_local_only(&view)), &containers);
+        fabric.entries.extend(self.ipv6_entries(state, &fabric.entries));
+        fabric.entries.extend(state.tunnels.entries(&view, fabric.device.is_some()));
         fabric.entries.extend(state.local.keys().filter_map(|key| desired::gateway_route(view.get(key)?)));
         fabric
     }
@@ -86,27 +102,34 @@ impl HostNetwork {
     /// Writes the rules in one transaction if they have changed.
     pub(super) async fn write_rules(&self, state: &mut State) -> Result<(), NetworkError> {
         let inputs = self.rule_inputs(state);
+        let ipv6 = self.write_ipv6_rules(state, &inputs).await;
         state.guard = match state.rules.update(inputs) {
-            RulesetChange::Whole => self.replace_table(state.rules.rules()).await?,
-            RulesetChange::Steps(steps) if steps.is_empty() => return Ok(()),
+            RulesetChange::Whole => {
+                // A new table hides earlier foreign transactions from the drift check.
+                self.repair_ipv6_rules(state).await?;
+                self.replace_table(state.rules.rules()).await?
+            }
+            RulesetChange::Steps(steps) if steps.is_empty() => return ipv6,
             RulesetChange::Steps(steps) => match self.write_steps(steps, &state.guard).await {
                 Ok(guard) => guard,
                 Err(error) => {
                     tracing::warn!(%error, "an incremental update of the nftables rules failed; rewriting the whole table");
+                    self.repair_ipv6_rules(state).await?;
                     self.replace_table(state.rules.rules()).await?
                 }
             },
         };
         state.rules.mark_written();
-        Ok(())
+        ipv6
     }
 
     /// Collects the inputs from which the rules are generated.
-    fn rule_inputs(&self, state: &State) -> RuleInputs {
+    pub(super) fn rule_inputs(&self, state: &State) -> RuleInputs {
         let attachments = || state.attached.values().map(|record| &record.attachment);
         RuleInputs {
             tag: self.shared.config.tag.clone(),
-            view: self.view(),
+            view: self.balancing_view(),
+            limits: state.tunnels.packet_limits(&state.told),
             attached: attachments().flat_map(|attachment| &attachment.addresses).map(|has| has.address).collect(),
             forwards: attachments().flat_map(forwards).collect(),
             closed: state.ingress.closed().clone(),
@@ -124,9 +147,12 @@ impl HostNetwork {
     /// Returns an error message if the view needs an overlay but this host has no usable underlay
     /// address.
     pub(super) fn underlay_error(&self, state: &State) -> Option<String> {
-        crate::rules::desired::own_view(&self.view()).filter(|_| !local::is_local_only(&self.view()))?;
+        let own = crate::rules::desired::own_view(&state.told)?;
         match self.underlay() {
-            None => Some("this host's advertised address is unknown or is not an IPv4 address".to_owned()),
+            None => Some("this host's advertised address is unknown".to_owned()),
+            Some(IpAddr::V6(_)) if own.sending_generation().is_none() => {
+                Some("this host advertises an IPv6 address, which only an encrypted overlay can use".to_owned())
+            }
             Some(address) if state.underlay.is_none() || state.is_address_lost => {
                 Some(format!("no interface of this host has the advertised address {address}"))
             }
@@ -139,6 +165,7 @@ impl HostNetwork {
     /// earlier, the host has lost it, and this returns `None`.
     pub(super) async fn find_underlay(&self, state: &mut State, seen: &kernel::KernelState) -> Option<Underlay> {
         state.is_address_lost = false;
+        state.addresses = seen.external_addresses();
         let file = self.shared.config.dir.join("local-address");
         let address = self.underlay()?;
         let was_local = std::fs::read_to_string(&file).is_ok_and(|saved| saved == address.to_string());
@@ -153,7 +180,8 @@ impl HostNetwork {
             return None;
         }
         let view = self.view();
-        let peer = view.values().find_map(|item| if let ViewItem::Peer(peer) = &**item { Some(peer.underlay) } else { None });
+        let peer = view.values().find_map(|item| if let ViewItem::Peer(peer) = &**item { peer.underlay } else { None });
+        let IpAddr::V4(address) = address else { return None };
         kernel::underlay_behind_nat(&self.shared.handle, seen, address, peer).await
     }
 
@@ -162,13 +190,14 @@ impl HostNetwork {
         self.shared.report.send_if_modified(|report| {
             let old = report.clone();
             report.conflicts = state.ingress.closed().iter().copied().collect();
+            report.tunnel = state.tunnels.report(&state.told, self.underlay(), &state.addresses);
             change(report);
             *report != old
         });
     }
 }
 
-fn forwards(attachment: &Attachment) -> impl Iterator<Item = PortForward> + '_ {
+pub(super) fn forwards(attachment: &Attachment) -> impl Iterator<Item = PortForward> + '_ {
     let address = attachment.addresses.first().map(|has| has.address);
     attachment.ports.iter().filter_map(move |port| {
         Some(PortForward { protocol: port.protocol, published: port.published, at: port.address, address: address?, target: port.target })

@@ -39,6 +39,15 @@ impl HostNetwork {
         Ok(TableFingerprint::written(Some(before), netfilter.generation()?))
     }
 
+    /// Applies a document for another table of ours, so that it does not count as a foreign transaction.
+    pub(super) async fn apply_other_table(&self, state: &mut State, document: &str) -> Result<(), NetworkError> {
+        let netfilter = self.shared.rules.lock().await;
+        nft::apply(document).await?;
+        self.shared.transactions.fetch_add(1, Ordering::Relaxed);
+        state.guard.generation = TableFingerprint::written(state.guard.generation, netfilter.generation()?).generation;
+        Ok(())
+    }
+
     /// Applies incremental changes to the table. It uses a blocking thread, because the kernel runs
     /// one transaction at a time and a large one is slow.
     pub(super) async fn write_steps(&self, steps: Vec<RulesetStep>, guard: &TableFingerprint) -> Result<TableFingerprint, NetworkError> {
@@ -65,16 +74,17 @@ impl HostNetwork {
         if state.guard.generation == Some(now) {
             return Ok(false);
         }
+        let had_drifted = self.repair_ipv6_rules(state).await?;
         let found = self.listing_digest().await?;
         if found.is_some() && found == state.guard.listing {
             state.guard.generation = Some(now);
-            return Ok(false);
+            return Ok(had_drifted);
         }
         let mut guard = self.replace_table(state.rules.rules()).await?;
         guard.listing = self.listing_digest().await?;
         let wrong = guard.listing != found;
         state.guard = guard;
-        Ok(wrong)
+        Ok(wrong || had_drifted)
     }
 
     /// Takes the reference listing once the rules have been unchanged long enough. The state is not

@@ -1,7 +1,7 @@
 //! Finds the interface through which a host sends overlay packets. The MTU of the VXLAN device is
 //! derived from it.
 
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 
 use crate::NetworkError;
 use crate::fabric::kernel;
@@ -41,12 +41,15 @@ pub async fn overlay_interface(advertised: Ipv4Addr, peer: Option<Ipv4Addr>) -> 
         // We do not need the daemon's VXLAN device here, so we pass an empty tag, which matches no
         // device.
         let seen = kernel::read_interfaces(&handle, &KernelNames::of("")).await?;
-        match seen.underlay(advertised) {
+        match seen.underlay(advertised.into()) {
             Some(underlay) => Ok(Some(underlay)),
             None => Ok::<_, NetworkError>(kernel::underlay_behind_nat(&handle, &seen, advertised, peer).await),
         }
     };
     let found = find.await;
     connection.abort();
-    Ok(found?.map(|underlay| Interface { name: underlay.interface, address: underlay.local, mtu: underlay.mtu }))
+    Ok(found?.and_then(|underlay| match underlay.local {
+        IpAddr::V4(address) => Some(Interface { name: underlay.interface, address, mtu: underlay.mtu }),
+        IpAddr::V6(_) => None,
+    }))
 }

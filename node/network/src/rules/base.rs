@@ -43,7 +43,8 @@ use crate::naming::{CHECK_PORT, KernelNames, LINK_PREFIX, NODE_MARK, OVERLAY_PRE
 /// The namespaces of the data path checks (`health`) have their own published port and may send
 /// anywhere. Nothing else can reach them.
 pub(super) fn chains(places: &KernelNames, own: &LocalNodeView, address: Ipv4Addr) -> String {
-    let (device, nodes, port) = (&places.device, own.pool.nodes(), own.pool.data_port);
+    let (device, nodes, port) = (&places.device, own.pool.nodes(), own.vxlan_port());
+    let super::tunnel::Exceptions { underlay, confined, forward } = super::tunnel::exceptions(places, own);
     let (checker, checker_address, client) = (&places.checker.name, places.checker.address, &places.check_client.name);
     let probe = u64::from_be_bytes(PROBE_MAGIC);
     let published = format!("ct mark & {PUBLISHED_MARK:#x} == {PUBLISHED_MARK:#x}");
@@ -58,7 +59,7 @@ pub(super) fn chains(places: &KernelNames, own: &LocalNodeView, address: Ipv4Add
          iifname \"{device}\" ct state new ip saddr != @overlay ct mark set ether saddr map @origins\n    \
          iifname \"{LINK_PREFIX}*\" ct direction reply ct mark & {NODE_MARK:#x} != 0 meta mark set ct mark & {NODE_MARK:#x}\n  }}\n\
          \x20 chain underlay {{\n    type filter hook input priority filter - 10;\n    \
-         udp dport {port} ip saddr != @peers @th,64,64 != {probe:#018x} drop\n    \
+         {underlay}udp dport {port} ip saddr != @peers @th,64,64 != {probe:#018x} drop\n    \
          udp dport {port} goto smuggled\n  }}\n\
          \x20 chain smuggled {{\n    \
          iifname \"{LINK_PREFIX}*\" drop\n    \
@@ -82,9 +83,9 @@ pub(super) fn chains(places: &KernelNames, own: &LocalNodeView, address: Ipv4Add
          ip daddr {RESOLVER} accept\n    \
          ip daddr 127.0.0.0/8 ip daddr != 127.0.0.1 accept\n    \
          fib daddr type local goto translate\n  }}\n\
-         \x20 chain confined {{\n    tcp flags & ack == ack accept\n    udp dport {port} accept\n    drop\n  }}\n\
+         \x20 chain confined {{\n    {confined}tcp flags & ack == ack accept\n    udp dport {port} accept\n    drop\n  }}\n\
          \x20 chain forward {{\n    type filter hook forward priority filter;\n    \
-         udp dport {port} ip daddr != @overlay jump smuggled\n    \
+         {forward}udp dport {port} ip daddr != @overlay jump smuggled\n    \
          ct state established,related accept\n    \
          {published} accept\n    \
          iifname \"{checker}\" accept\n    \

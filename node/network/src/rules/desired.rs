@@ -30,6 +30,8 @@ pub struct RuleInputsRef<'a> {
     pub local: &'a BTreeSet<NetworkId>,
     /// The connections to former addresses of single replicas.
     pub redirects: &'a Redirects,
+    /// The packet sizes that the tunnels carry.
+    pub limits: &'a super::PacketLimits,
 }
 
 /// Maps a container and an address that it has looked up to the service that no longer has that
@@ -69,7 +71,7 @@ pub fn desired(wanted: &RuleInputsRef<'_>) -> Ruleset {
     let mut rules = Ruleset { table: places.table.clone(), ..Ruleset::default() };
     let Some(own) = own_view(wanted.view) else { return rules };
     let Some(address) = own.pool.node_address(own.number) else { return rules };
-    rules.base = base::chains(&places, own, address);
+    rules.base = base::chains(&places, own, address) + &super::tunnel::chains(&places, own, wanted.limits);
     rules.chains.insert("passing".to_owned(), base::forwarding_rules(wanted.is_router));
     rules.sets = sets();
     ranges(own, wanted.view).iter().for_each(|range| rules.put("overlay", ElementKey::Subnet(*range), None));
@@ -82,8 +84,10 @@ pub fn desired(wanted: &RuleInputsRef<'_>) -> Ruleset {
             ViewItem::Own(_) => {}
             ViewItem::Routing(_) => {}
             ViewItem::Peer(peer) => {
-                rules.put("peers", ElementKey::Address(peer.underlay), None);
-                peer.blocks.iter().for_each(|block| rules.put("homeward", ElementKey::AddressToSubnet(peer.underlay, *block), None));
+                if let Some(underlay) = peer.underlay {
+                    rules.put("peers", ElementKey::Address(underlay), None);
+                    peer.blocks.iter().for_each(|block| rules.put("homeward", ElementKey::AddressToSubnet(underlay, *block), None));
+                }
                 let mac = ElementKey::Mac(node_mac(peer.number));
                 rules.put("origins", mac, Some(ElementValue::Mark(PUBLISHED_MARK | u32::from(peer.number))));
                 rules.put("zones", mac, Some(ElementValue::Zone(peer.number)));

@@ -30,6 +30,8 @@ pub struct RuleInputs {
     pub local: BTreeSet<NetworkId>,
     /// The connections to former addresses of single replicas.
     pub redirects: Redirects,
+    /// The packet sizes that the tunnels carry.
+    pub limits: super::PacketLimits,
 }
 
 /// A table that has been or is about to be written, with its inputs.
@@ -52,8 +54,8 @@ impl RuleInputs {
     /// Borrows the inputs for generating a whole table.
     #[must_use]
     pub fn as_borrowed(&self) -> RuleInputsRef<'_> {
-        let Self { tag, view, attached, forwards, closed, is_router, local, redirects } = self;
-        RuleInputsRef { tag, view, attached, forwards, closed, is_router: *is_router, local, redirects }
+        let Self { tag, view, attached, forwards, closed, is_router, local, redirects, limits } = self;
+        RuleInputsRef { tag, view, attached, forwards, closed, is_router: *is_router, local, redirects, limits }
     }
 
     fn claims_of_forwards(&self) -> impl Iterator<Item = Claim> + '_ {
@@ -106,7 +108,8 @@ impl RulesetDraft {
         // If the base chains are empty, the host had no node number and therefore no nftables
         // table. There is then nothing to update incrementally, so the caller must generate the
         // whole table.
-        let same = old.tag == inputs.tag && old.is_router == inputs.is_router && old.redirects == inputs.redirects;
+        let same =
+            old.tag == inputs.tag && old.is_router == inputs.is_router && old.redirects == inputs.redirects && old.limits == inputs.limits;
         if self.rules.base.is_empty() || !same || old.forwards != inputs.forwards || old.closed != inputs.closed {
             return None;
         }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use cluster_network::naming::{LINK_PREFIX, OVERLAY_PREFIX};
+use cluster_network::naming::{LINK_PREFIX, OVERLAY_PREFIX, TUNNEL_PREFIX};
 use rustix::fs::statvfs;
 
 use super::group::CgroupReader;
@@ -15,7 +15,7 @@ use crate::cgroup::{Layout, ROOT};
 const SECTOR_BYTES: u64 = 512;
 /// The name prefixes of interfaces that are excluded from the host's traffic. Their traffic either
 /// stays on the host or is already counted on another interface.
-const INTERNAL_INTERFACE_PREFIXES: [&str; 8] = [LINK_PREFIX, OVERLAY_PREFIX, "lo", "veth", "docker", "br-", "virbr", "tap"];
+const INTERNAL_INTERFACE_PREFIXES: [&str; 9] = [LINK_PREFIX, OVERLAY_PREFIX, TUNNEL_PREFIX, "lo", "veth", "docker", "br-", "virbr", "tap"];
 /// Block devices that are backed by another disk or by memory.
 const VIRTUAL_DISK_PREFIXES: [&str; 6] = ["loop", "ram", "zram", "dm-", "md", "sr"];
 

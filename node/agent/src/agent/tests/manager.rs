@@ -116,6 +116,10 @@ impl Dispatcher for Service {
         Err(Status::unimplemented("no agent borrows"))
     }
 
+    async fn move_manager(&self, _: Request<pb::MoveManagerRequest>) -> Result<Response<pb::MoveManagerResponse>, Status> {
+        Err(Status::unimplemented("an agent does not make this request"))
+    }
+
     async fn give_back(&self, _: Request<pb::GiveBackRequest>) -> Result<Response<pb::GiveBackResponse>, Status> {
         Err(Status::unimplemented("no agent borrows"))
     }

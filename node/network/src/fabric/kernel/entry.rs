@@ -4,11 +4,11 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use netlink_packet_route::AddressFamily;
 use netlink_packet_route::neighbour::{NeighbourAddress, NeighbourAttribute, NeighbourFlags, NeighbourMessage, NeighbourState};
-use netlink_packet_route::route::{RouteMessage, RouteScope, RouteType};
+use netlink_packet_route::route::{RouteAttribute, RouteMessage, RouteMetric, RouteScope, RouteType};
 use netlink_packet_route::rule::{RuleAction, RuleAttribute, RuleMessage};
 use rtnetlink::{Error, Handle, RouteMessageBuilder};
 
-use super::{ROUTE_PROTOCOL, link_index};
+use super::{ROUTE_PROTOCOL, link_index, translate};
 use crate::NetworkError;
 use crate::fabric::{FabricEntry, Operation, PolicyRule, RouteTarget};
 use crate::naming::{KernelNames, LOOPBACK_INDEX, Mac, NODE_MARK};
@@ -20,6 +20,13 @@ pub(crate) struct EntryWriter<'a> {
     pub(crate) places: &'a KernelNames,
     /// The interface index of the VXLAN device.
     pub(crate) device: Option<u32>,
+}
+
+/// The rtnetlink message that describes an entry.
+enum Message {
+    Neighbour(NeighbourMessage),
+    Route(RouteMessage),
+    Rule(RuleMessage),
 }
 
 impl EntryWriter<'_> {
@@ -38,22 +45,16 @@ impl EntryWriter<'_> {
     }
 
     async fn put(&self, entry: &FabricEntry) -> Result<(), NetworkError> {
-        let neighbours = self.handle.neighbours();
-        let result = match entry {
-            FabricEntry::Tunnel { mac, underlay } => {
-                let tunnel = neighbours.add_bridge(self.device()?, mac).destination(IpAddr::V4(*underlay));
-                tunnel.flags(NeighbourFlags::Own).replace().execute().await
+        let result = match self.message(entry).await? {
+            Message::Neighbour(message) => {
+                let mut request = self.handle.neighbours().add(message.header.ifindex, Ipv4Addr::UNSPECIFIED.into()).replace();
+                *request.message_mut() = message;
+                request.execute().await
             }
-            FabricEntry::Neighbour { address, mac } => {
-                let neighbour = neighbours.add(self.device()?, IpAddr::V4(*address)).link_layer_address(mac);
-                neighbour.state(NeighbourState::Permanent).replace().execute().await
-            }
-            FabricEntry::Route { table, destination, target } => {
-                self.handle.route().add(self.route(*table, *destination, target).await?).replace().execute().await
-            }
-            FabricEntry::Policy(policy) => {
+            Message::Route(message) => self.handle.route().add(message).replace().execute().await,
+            Message::Rule(message) => {
                 let mut request = self.handle.rule().add();
-                *request.message_mut() = self.policy(*policy);
+                *request.message_mut() = message;
                 request.execute().await
             }
         };
@@ -64,19 +65,35 @@ impl EntryWriter<'_> {
     }
 
     async fn remove(&self, entry: &FabricEntry) -> Result<(), NetworkError> {
-        let result = match entry {
-            FabricEntry::Tunnel { mac, underlay } => {
-                self.handle.neighbours().del(neighbour(self.device()?, AddressFamily::Bridge, *underlay, *mac)).execute().await
-            }
-            FabricEntry::Neighbour { address, mac } => {
-                self.handle.neighbours().del(neighbour(self.device()?, AddressFamily::Inet, *address, *mac)).execute().await
-            }
-            FabricEntry::Route { table, destination, target } => {
-                self.handle.route().del(self.route(*table, *destination, target).await?).execute().await
-            }
-            FabricEntry::Policy(policy) => self.handle.rule().del(self.policy(*policy)).execute().await,
+        let result = match self.message(entry).await? {
+            Message::Neighbour(message) => self.handle.neighbours().del(message).execute().await,
+            Message::Route(message) => self.handle.route().del(message).execute().await,
+            Message::Rule(message) => self.handle.rule().del(message).execute().await,
         };
         result.map_err(NetworkError::kernel(step(entry)))
+    }
+
+    async fn message(&self, entry: &FabricEntry) -> Result<Message, NetworkError> {
+        let (entry, is_ipv6) = if let FabricEntry::Ipv6(inner) = entry { (&**inner, true) } else { (entry, false) };
+        let untranslatable = || NetworkError::kernel(step(entry))("the entry has no IPv6 counterpart");
+        let message = match entry {
+            FabricEntry::Tunnel { mac, underlay } => {
+                Message::Neighbour(neighbour(self.device()?, AddressFamily::Bridge, (*underlay).into(), *mac))
+            }
+            FabricEntry::Neighbour { address, mac } => {
+                Message::Neighbour(neighbour(self.device()?, AddressFamily::Inet, (*address).into(), *mac))
+            }
+            FabricEntry::Route { table, destination, target } => Message::Route(self.route(*table, *destination, target).await?),
+            FabricEntry::Policy(policy) => Message::Rule(self.policy(*policy)),
+            FabricEntry::Ipv6(_) => return Err(untranslatable()),
+        };
+        let translated = match message {
+            message if !is_ipv6 => Some(message),
+            Message::Neighbour(message) => translate::neighbour(message).map(Message::Neighbour),
+            Message::Route(message) => translate::route(message).map(Message::Route),
+            Message::Rule(message) => translate::rule(message).map(Message::Rule),
+        };
+        translated.ok_or_else(untranslatable)
     }
 
     fn device(&self) -> Result<u32, NetworkError> {
@@ -93,6 +110,12 @@ impl EntryWriter<'_> {
             RouteTarget::Overlay(Some(via)) => route.output_interface(self.device()?).gateway(*via).onlink().build(),
             RouteTarget::Host => {
                 route.kind(RouteType::Local).scope(RouteScope::Host).output_interface(LOOPBACK_INDEX).priority(self.places.metric).build()
+            }
+            RouteTarget::Tunnel { link, source, mtu } => {
+                let mut route =
+                    route.output_interface(link_index(self.handle, link).await?).scope(RouteScope::Link).pref_source(*source).build();
+                route.attributes.extend(mtu.map(|mtu| RouteAttribute::Metrics(vec![RouteMetric::Mtu(mtu)])));
+                route
             }
             RouteTarget::Unreachable => route.kind(RouteType::Unreachable).priority(self.places.metric).build(),
             RouteTarget::Container(name) => route.output_interface(link_index(self.handle, name).await?).scope(RouteScope::Link).build(),
@@ -131,16 +154,20 @@ impl EntryWriter<'_> {
     }
 }
 
-/// Builds the message that identifies a neighbor entry, or an FDB entry if `family` is `Bridge`.
-pub(crate) fn neighbour(device: u32, family: AddressFamily, address: Ipv4Addr, mac: Mac) -> NeighbourMessage {
+/// Builds the message for a permanent neighbor entry, or an FDB entry if `family` is `Bridge`.
+pub(crate) fn neighbour(device: u32, family: AddressFamily, address: IpAddr, mac: Mac) -> NeighbourMessage {
     let mut message = NeighbourMessage::default();
     message.header.family = family;
     message.header.ifindex = device;
     if family == AddressFamily::Bridge {
         message.header.flags = NeighbourFlags::Own;
-        message.attributes.push(NeighbourAttribute::LinkLayerAddress(mac.to_vec()));
     }
-    message.attributes.push(NeighbourAttribute::Destination(NeighbourAddress::Inet(address)));
+    message.header.state = NeighbourState::Permanent;
+    message.attributes.push(NeighbourAttribute::LinkLayerAddress(mac.to_vec()));
+    message.attributes.push(NeighbourAttribute::Destination(match address {
+        IpAddr::V4(address) => NeighbourAddress::Inet(address),
+        IpAddr::V6(address) => NeighbourAddress::Inet6(address),
+    }));
     message
 }
 
@@ -151,5 +178,6 @@ fn step(entry: &FabricEntry) -> &'static str {
         FabricEntry::Route { target: RouteTarget::Container(_), .. } => "configuring the route to a container",
         FabricEntry::Route { .. } => "configuring an overlay route",
         FabricEntry::Policy(_) => "configuring a routing policy rule",
+        FabricEntry::Ipv6(_) => "configuring IPv6 routing",
     }
 }

@@ -7,14 +7,14 @@ use std::net::{IpAddr, Ipv4Addr};
 use cluster_types::Subnet;
 use futures::TryStreamExt as _;
 use netlink_packet_route::AddressFamily;
-use netlink_packet_route::address::{AddressAttribute, AddressMessage};
+use netlink_packet_route::address::{AddressAttribute, AddressHeaderFlags, AddressMessage, AddressScope};
 use netlink_packet_route::link::{InfoData, InfoVxlan, LinkAttribute, LinkFlags, LinkInfo, LinkMessage};
 use netlink_packet_route::neighbour::{NeighbourAddress, NeighbourAttribute, NeighbourMessage, NeighbourState};
-use netlink_packet_route::route::{RouteAddress, RouteAttribute, RouteMessage, RouteType};
+use netlink_packet_route::route::{RouteAddress, RouteAttribute, RouteMessage, RouteMetric, RouteType};
 use netlink_packet_route::rule::{RuleAction, RuleAttribute, RuleMessage};
-use rtnetlink::{Handle, IpVersion, RouteMessageBuilder};
+use rtnetlink::{Handle, IpVersion};
 
-use super::{InterfaceInfo, ROUTE_PROTOCOL, mac_of};
+use super::{HostAddress, InterfaceInfo, ROUTE_PROTOCOL, mac_of, translate};
 use crate::NetworkError;
 use crate::fabric::desired::default_prefix;
 use crate::fabric::{FabricEntry, PolicyRule, RouteTarget, VxlanDevice};
@@ -30,7 +30,7 @@ pub(super) fn link(link: &LinkMessage) -> InterfaceInfo {
 }
 
 /// Parses the VXLAN device. A device that is down is reported with an MTU of 0, and a device
-/// without our VNI with no local address. Neither then matches the desired state, so reconciliation
+/// without our VNI with port 0. Neither then matches the desired state, so reconciliation
 /// repairs the device.
 pub(super) fn device(message: &LinkMessage) -> VxlanDevice {
     let mut device = VxlanDevice { mac: [0; 6], local: Ipv4Addr::UNSPECIFIED, port: 0, mtu: 0, address: None };
@@ -58,14 +58,33 @@ pub(super) fn device(message: &LinkMessage) -> VxlanDevice {
             _ => {}
         }
     }
-    if ours { device } else { VxlanDevice { local: Ipv4Addr::UNSPECIFIED, ..device } }
+    if ours { device } else { VxlanDevice { port: 0, ..device } }
 }
 
-pub(super) fn address(message: &AddressMessage) -> Option<Ipv4Addr> {
-    message.attributes.iter().find_map(|attribute| match attribute {
-        AddressAttribute::Local(IpAddr::V4(address)) => Some(*address),
+pub(super) fn address(message: &AddressMessage) -> Option<HostAddress> {
+    let address = message.attributes.iter().find_map(|attribute| match attribute {
+        AddressAttribute::Local(address) | AddressAttribute::Address(address @ IpAddr::V6(_)) => Some(*address),
         _ => None,
-    })
+    })?;
+    let header = &message.header;
+    // For IPv6, the first of these flags marks a temporary address.
+    let is_lasting =
+        header.scope == AddressScope::Universe && !header.flags.intersects(AddressHeaderFlags::Secondary | AddressHeaderFlags::Deprecated);
+    Some(HostAddress { address, prefix: header.prefix_len, index: header.index, is_lasting })
+}
+
+/// Parses a message of either family with the parser for IPv4.
+fn either_family<M>(
+    family: AddressFamily,
+    message: M,
+    translate: fn(M) -> Option<M>,
+    parse: impl Fn(&M) -> Option<FabricEntry>,
+) -> Option<FabricEntry> {
+    if family == AddressFamily::Inet6 {
+        parse(&translate(message)?).map(|entry| FabricEntry::Ipv6(Box::new(entry)))
+    } else {
+        parse(&message)
+    }
 }
 
 pub(super) async fn routes(
@@ -75,10 +94,11 @@ pub(super) async fn routes(
     names: &BTreeMap<u32, &str>,
     entries: &mut BTreeSet<FabricEntry>,
 ) -> Result<(), NetworkError> {
-    let mut routes = handle.route().get(RouteMessageBuilder::<Ipv4Addr>::new().build()).execute();
+    let mut routes = handle.route().get(RouteMessage::default()).execute();
     while let Some(found) = routes.try_next().await.map_err(NetworkError::kernel("listing routes"))? {
         if found.header.protocol == ROUTE_PROTOCOL {
-            entries.extend(route(&found, places, device, names));
+            entries
+                .extend(either_family(found.header.address_family, found, translate::route, |found| route(found, places, device, names)));
         }
     }
     Ok(())
@@ -86,6 +106,7 @@ pub(super) async fn routes(
 
 fn route(message: &RouteMessage, places: &KernelNames, device: Option<u32>, names: &BTreeMap<u32, &str>) -> Option<FabricEntry> {
     let (mut table, mut oif, mut gateway, mut metric, mut base) = (u32::from(message.header.table), None, None, 0, Ipv4Addr::UNSPECIFIED);
+    let (mut source, mut mtu) = (None, None);
     for attribute in &message.attributes {
         match attribute {
             RouteAttribute::Table(number) => table = *number,
@@ -93,6 +114,10 @@ fn route(message: &RouteMessage, places: &KernelNames, device: Option<u32>, name
             RouteAttribute::Gateway(RouteAddress::Inet(address)) => gateway = Some(*address),
             RouteAttribute::Destination(RouteAddress::Inet(address)) => base = *address,
             RouteAttribute::Priority(priority) => metric = *priority,
+            RouteAttribute::PrefSource(RouteAddress::Inet(address)) => source = Some(*address),
+            RouteAttribute::Metrics(all) => {
+                mtu = all.iter().find_map(|metric| if let RouteMetric::Mtu(mtu) = metric { Some(*mtu) } else { None })
+            }
             _ => {}
         }
     }
@@ -101,19 +126,22 @@ fn route(message: &RouteMessage, places: &KernelNames, device: Option<u32>, name
         RouteType::Unreachable if metric == places.metric => RouteTarget::Unreachable,
         RouteType::Local if metric == places.metric => RouteTarget::Host,
         RouteType::Unicast if oif.is_some() && oif == device => RouteTarget::Overlay(gateway),
-        RouteType::Unicast => {
-            let link = names.get(&oif?).filter(|name| name.starts_with(&places.links))?;
-            RouteTarget::Container((*link).to_owned())
-        }
+        RouteType::Unicast => match (*names.get(&oif?)?).to_owned() {
+            link if link.starts_with(&places.links) => RouteTarget::Container(link),
+            link if link.starts_with(&places.tunnels) => RouteTarget::Tunnel { link, source: source?, mtu },
+            _ => return None,
+        },
         _ => return None,
     };
     Some(FabricEntry::Route { table, destination, target })
 }
 
 pub(super) async fn policies(handle: &Handle, places: &KernelNames, entries: &mut BTreeSet<FabricEntry>) -> Result<(), NetworkError> {
-    let mut rules = handle.rule().get(IpVersion::V4).execute();
+    let mut request = handle.rule().get(IpVersion::V4);
+    request.message_mut().header.family = AddressFamily::Unspec;
+    let mut rules = request.execute();
     while let Some(rule) = rules.try_next().await.map_err(NetworkError::kernel("listing routing policy rules"))? {
-        entries.extend(policy(&rule, places).map(FabricEntry::Policy));
+        entries.extend(either_family(rule.header.family, rule, translate::rule, |rule| policy(rule, places).map(FabricEntry::Policy)));
     }
     Ok(())
 }
@@ -145,11 +173,11 @@ fn policy(message: &RuleMessage, places: &KernelNames) -> Option<PolicyRule> {
 }
 
 pub(super) async fn neighbours(handle: &Handle, device: u32, entries: &mut BTreeSet<FabricEntry>) -> Result<(), NetworkError> {
-    for family in [AddressFamily::Inet, AddressFamily::Bridge] {
+    for family in [AddressFamily::Unspec, AddressFamily::Bridge] {
         let mut found = handle.neighbours().get().set_address_family(family).execute();
         while let Some(message) = found.try_next().await.map_err(NetworkError::kernel("listing neighbor entries"))? {
             if message.header.ifindex == device {
-                entries.extend(neighbour(&message));
+                entries.extend(either_family(message.header.family, message, translate::neighbour, neighbour));
             }
         }
     }

@@ -35,7 +35,14 @@ fn address(last: u8) -> TaskAddress {
 }
 
 fn view(networks: &[u128], services: Vec<ViewItem>) -> Arc<ViewItems> {
-    let mut list = vec![ViewItem::Own(LocalNodeView { node: NodeId::from_bits(1), number: 1, pool: NetworkPool::large() })];
+    let mut list = vec![ViewItem::Own(LocalNodeView {
+        node: NodeId::from_bits(1),
+        number: 1,
+        pool: NetworkPool::large(),
+        ipv6: false,
+        is_relay: false,
+        overlay: None,
+    })];
     for number in networks {
         let subnet = format!("10.{}.0.0/16", 195 + number).parse().unwrap();
         list.push(ViewItem::Network(NetworkView {

@@ -35,13 +35,20 @@ pub(super) fn items(list: Vec<ViewItem>) -> Arc<ViewItems> {
 
 /// Returns a host's view with the nodes, networks 1 and 2, and the services.
 fn view(host: u8, services: &[ServiceView]) -> Arc<ViewItems> {
-    let own = LocalNodeView { node: NodeId::from_bits(u128::from(host)), number: u16::from(host), pool: NetworkPool::large() };
+    let own = LocalNodeView {
+        node: NodeId::from_bits(u128::from(host)),
+        number: u16::from(host),
+        pool: NetworkPool::large(),
+        ipv6: false,
+        is_relay: false,
+        overlay: None,
+    };
     let mut list = vec![ViewItem::Own(own)];
     for peer in (1..=3).filter(|peer| *peer != host) {
         let blocks = [1, 2].map(|network| format!("{}/26", address(network, peer, 0)));
         let blocks = blocks.map(|text| serde_json::from_str(&format!("\"{text}\"")).unwrap()).to_vec();
         let node = NodeId::from_bits(u128::from(peer));
-        list.push(ViewItem::Peer(PeerView { node, number: u16::from(peer), underlay: underlay(peer), blocks }));
+        list.push(ViewItem::Peer(PeerView { node, number: u16::from(peer), underlay: Some(underlay(peer)), blocks, tunnel: None }));
     }
     for (id, subnet, internal) in [(1, "10.196.0.0/14", false), (2, "10.201.0.0/18", true)] {
         let name = format!("net{id}");
@@ -295,7 +302,7 @@ fn a_service_without_tasks_fails_at_once_and_vxlan_from_non_peers_is_dropped() {
     assert_eq!(lab.client.request_udp(4444, (address(1, 1, 11), 80)), None);
     // The same packets are accepted once the client's address is that of host 2.
     let mut view = view(1, &[]);
-    let peer = ViewItem::Peer(PeerView { node: NodeId::from_bits(2), number: 2, underlay: CLIENT, blocks: Vec::new() });
+    let peer = ViewItem::Peer(PeerView { node: NodeId::from_bits(2), number: 2, underlay: Some(CLIENT), blocks: Vec::new(), tunnel: None });
     Arc::make_mut(&mut view).insert(peer.key(), Arc::new(peer));
     let network = lab.host(1).network.clone();
     lab.host(1).machine.run(async move { network.apply(&view, Version(3)).await.unwrap() });

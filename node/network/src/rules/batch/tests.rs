@@ -104,7 +104,13 @@ fn networks(subnets: &[Subnet]) -> RuleInputs {
             names: Default::default(),
         })
     };
-    let peer = PeerView { node: NodeId::from_bits(2), number: 0x0203, underlay: Ipv4Addr::new(192, 0, 2, 2), blocks: subnets.to_vec() };
+    let peer = PeerView {
+        node: NodeId::from_bits(2),
+        number: 0x0203,
+        underlay: Some(Ipv4Addr::new(192, 0, 2, 2)),
+        blocks: subnets.to_vec(),
+        tunnel: None,
+    };
     host(subnets.iter().zip(1..).map(network).chain([ViewItem::Peer(peer)]))
 }
 

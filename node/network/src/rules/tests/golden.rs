@@ -50,12 +50,20 @@ fn view() -> ViewItems {
         })
     };
     let list = [
-        ViewItem::Own(LocalNodeView { node: NodeId::from_bits(1), number: 1, pool: NetworkPool::large() }),
+        ViewItem::Own(LocalNodeView {
+            node: NodeId::from_bits(1),
+            number: 1,
+            pool: NetworkPool::large(),
+            ipv6: false,
+            is_relay: false,
+            overlay: None,
+        }),
         ViewItem::Peer(PeerView {
             node: NodeId::from_bits(2),
             number: 0x0203,
-            underlay: Ipv4Addr::new(192, 0, 2, 2),
+            underlay: Some(Ipv4Addr::new(192, 0, 2, 2)),
             blocks: vec![Subnet::containing(Ipv4Addr::new(10, 196, 2, 0), 26).unwrap()],
+            tunnel: None,
         }),
         network(1, "10.196.0.0/14", false),
         network(2, "10.1.0.0/24", true),
@@ -81,6 +89,7 @@ fn rules(view: &ViewItems) -> Ruleset {
         local: &BTreeSet::new(),
         redirects: &Default::default(),
         is_router: false,
+        limits: &Default::default(),
     })
 }
 

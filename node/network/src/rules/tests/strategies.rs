@@ -53,7 +53,14 @@ fn services() -> impl Strategy<Value = Vec<ServiceView>> {
 /// Generates a view without services.
 fn hosts() -> impl Strategy<Value = ViewItems> {
     (btree_set(0_usize..3, 0..4), btree_set(2_u8..6, 0..4), any::<bool>()).prop_map(|(networks, peers, internal)| {
-        let own = LocalNodeView { node: NodeId::from_bits(1), number: 1, pool: NetworkPool::large() };
+        let own = LocalNodeView {
+            node: NodeId::from_bits(1),
+            number: 1,
+            pool: NetworkPool::large(),
+            ipv6: false,
+            is_relay: false,
+            overlay: None,
+        };
         let mut list = vec![ViewItem::Own(own)];
         list.extend(networks.into_iter().map(|number| {
             let id = NetworkId::from_bits(number as u128 + 1);
@@ -69,7 +76,13 @@ fn hosts() -> impl Strategy<Value = ViewItems> {
         list.extend(peers.into_iter().map(|number| {
             let blocks = (0..number % 3).map(|block| Subnet::containing(Ipv4Addr::new(10, 196, number, 64 * block), 26).unwrap()).collect();
             let underlay = Ipv4Addr::new(10, 91, 0, number);
-            ViewItem::Peer(PeerView { node: NodeId::from_bits(u128::from(number)), number: u16::from(number), underlay, blocks })
+            ViewItem::Peer(PeerView {
+                node: NodeId::from_bits(u128::from(number)),
+                number: u16::from(number),
+                underlay: Some(underlay),
+                blocks,
+                tunnel: None,
+            })
         }));
         list.into_iter().map(|item| (item.key(), Arc::new(item))).collect()
     })
@@ -105,6 +118,7 @@ pub(in crate::rules) fn inputs() -> impl Strategy<Value = RuleInputs> {
             is_router,
             local: Default::default(),
             redirects: Default::default(),
+            limits: Default::default(),
         },
     )
 }
@@ -127,6 +141,13 @@ pub(super) fn rules() -> impl Strategy<Value = Ruleset> {
 
 /// Returns the view of a host without services.
 pub(in crate::rules) fn host() -> ViewItems {
-    let own = ViewItem::Own(LocalNodeView { node: NodeId::from_bits(1), number: 1, pool: NetworkPool::large() });
+    let own = ViewItem::Own(LocalNodeView {
+        node: NodeId::from_bits(1),
+        number: 1,
+        pool: NetworkPool::large(),
+        ipv6: false,
+        is_relay: false,
+        overlay: None,
+    });
     [(own.key(), Arc::new(own))].into()
 }
