@@ -114,6 +114,9 @@ pub(crate) enum Command {
     /// Print or rotate the key that unlocks managers
     #[command(name = "unlock-key")]
     UnlockKey(unlock_key::UnlockKey),
+    /// Manage the cluster's certificate authority
+    #[command(subcommand)]
+    Ca(crate::commands::ca::Ca),
     /// Show this node, its cluster, and what is wrong with them
     Status(status::Status),
     /// Open the web dashboard, or publish it for a team

@@ -6,6 +6,7 @@ pub(crate) mod attach;
 pub(crate) mod backup;
 pub(crate) mod backup_target;
 pub(crate) mod batch;
+pub(crate) mod ca;
 pub(crate) mod certificate;
 pub(crate) mod commit;
 pub(crate) mod completions;

@@ -16,7 +16,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
         "Cluster commands",
         &["init", "node", "join", "join-token", "leave", "upgrade", "update", "rebalance", "backup", "recover", "uninstall", "daemon"],
     ),
-    ("Access and shell commands", &["context", "token", "unlock", "unlock-key", "completions"]),
+    ("Access and shell commands", &["context", "token", "ca", "unlock", "unlock-key", "completions"]),
 ];
 
 /// Returns `root` with a help template that lists its subcommands in groups.

@@ -112,6 +112,7 @@ async fn run_with_client(command: Command, client: &Client) -> Result<(), Failur
         Command::Update(update) => update.run(client).await,
         Command::Unlock(unlock) => unlock.run(client).await,
         Command::UnlockKey(key) => key.run(client).await,
+        Command::Ca(ca) => ca.run(client).await,
         Command::Status(status) => status.run(client).await,
         Command::Alerts(alerts) => alerts.run(client).await,
         Command::Notify(notify) => notify.run(client).await,

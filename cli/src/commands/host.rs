@@ -60,8 +60,8 @@ impl HostCommand {
     }
 }
 
-/// Runs the shim, the router or a backup process if this process was started as one, and returns its
-/// exit code. The shim forks, so this must be called before any thread is spawned.
+/// Runs the shim, the router, WireGuard or a backup process if this process was started as one, and
+/// returns its exit code. The shim forks, so this must be called before any thread is spawned.
 pub(crate) fn run_helper_process() -> Option<ExitCode> {
     let command = std::env::args_os().nth(1)?;
     if command == SHIM_COMMAND {
@@ -69,6 +69,9 @@ pub(crate) fn run_helper_process() -> Option<ExitCode> {
     }
     if let Some(code) = cluster_backup::run_helper(&command) {
         return Some(code);
+    }
+    if command == cluster_daemon::wireguard::SUBCOMMAND {
+        return Some(cluster_daemon::wireguard::main());
     }
     let result = (command == router::SUBCOMMAND).then(|| router::main(cluster_runtime::allocator::trim))?;
     Some(result.map_or_else(|error| crate::report_failure(&error.into()), |()| ExitCode::SUCCESS))

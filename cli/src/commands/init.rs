@@ -44,13 +44,21 @@ pub(crate) struct Init {
     #[arg(long = "subnet-prefix", aliases = ["network-size", "default-addr-pool-mask-length"], value_name = "LENGTH")]
     #[arg( value_parser = clap::value_parser!(u8).range(8..=29))]
     network_size: Option<u8>,
-    /// UDP port for container traffic between nodes (VXLAN). Cannot be changed later [default:
-    /// 4789]
+    /// UDP port for container traffic between nodes. Encryption also reserves the next two ports.
+    /// Cannot be changed later [default: 4789]
     #[arg(long, alias = "data-path-port", value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
     data_port: Option<u16>,
     /// Require an unlock key whenever a manager restarts, and print that key
     #[arg(long)]
     autolock: bool,
+    /// Encrypt the traffic between containers on different nodes; use `--overlay-encryption=false` only
+    /// on a trusted network [default: true]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    overlay_encryption: Option<bool>,
+    /// Publish ports over IPv6, and let containers reach IPv6 destinations [default: true if the host
+    /// has a global IPv6 address]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    ipv6: Option<bool>,
 }
 
 impl Init {
@@ -62,7 +70,13 @@ impl Init {
         let made = call_without_timeout(client.local()?.init(pb::InitRequest::from(self.first_node_options()))).await?;
         print::status(&local_summary(&made));
         print::status(&unlock_key_message(&made.unlock_key));
-        print::data(&format!("{}\n", made.node_id))
+        print::data(&format!("{}\n", made.node_id))?;
+        if [self.overlay_encryption, self.ipv6].contains(&Some(true)) && cluster_client::settings::fetch(client).await?.overlay.is_none() {
+            let failure =
+                Failure::new("E0215", "the cluster was created without overlay encryption and IPv6, because the daemon is too old");
+            return Err(failure.fix("upgrade the daemon, then turn them on with `cluster update`"));
+        }
+        Ok(())
     }
 
     /// Installs the daemon on a remote host over ssh and creates the cluster there.
@@ -96,6 +110,8 @@ impl Init {
             network_prefix: self.network_size.unwrap_or_default().into(),
             data_port: self.data_port.unwrap_or_default().into(),
             autolock: self.autolock,
+            overlay_encryption: self.overlay_encryption,
+            ipv6: self.ipv6,
         }
     }
 }

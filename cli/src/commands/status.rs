@@ -1,6 +1,7 @@
 //! `cluster status`: shows the state of the local daemon and of its cluster, and what is wrong.
 
 mod problems;
+pub(super) mod settings;
 
 use clap::Args;
 use cluster_api::pb;
@@ -104,6 +105,7 @@ fn cluster_rows(cluster: &pb::GetClusterResponse) -> Vec<(&'static str, String)>
         lines.push(("warning", warning));
     }
     lines.push(("encryption", describe_encryption(cluster.encryption()).to_owned()));
+    lines.extend(settings::rows(cluster));
     lines
 }
 
@@ -155,7 +157,7 @@ fn status_json(host: &pb::StatusResponse, cluster: Option<&pb::GetClusterRespons
 }
 
 fn cluster_json(cluster: &pb::GetClusterResponse) -> serde_json::Value {
-    json!({
+    let mut object = json!({
         "ID": cluster.id,
         "Name": cluster.name,
         "CreatedAt": rfc3339(Timestamp(cluster.created_ms)),
@@ -174,5 +176,7 @@ fn cluster_json(cluster: &pb::GetClusterResponse) -> serde_json::Value {
             pb::Encryption::KeyOnDisk => "key on disk",
             pb::Encryption::Autolock => "autolock",
         },
-    })
+    });
+    settings::add_to(&mut object, cluster);
+    object
 }

@@ -316,6 +316,7 @@ fn inspect_shows_network_errors_and_conflicts_of_services_and_nodes() {
         trouble: Some("the kernel has no vxlan".into()),
         repairs: 3,
         repaired: Some("a rule was gone".into()),
+        tunnel: None,
     };
     insta::assert_snapshot!(view.inspect()["Overlay"].to_string(), @r#"{"Addr":"10.0.0.1","Conflicts":["8080/tcp","53/udp"],"Error":"the kernel has no vxlan","Number":2,"Repaired":"a rule was gone","Repairs":3,"Trouble":"the kernel has no vxlan"}"#);
 }

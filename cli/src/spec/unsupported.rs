@@ -46,7 +46,6 @@ const NETWORK_FLAGS: &[Flag] = &[
     ("ipam-opt", true, "IPAM driver options are"),
     ("ipv4", false, "choosing between IPv4 and IPv6 is"),
     ("ipv6", false, "IPv6 networks are"),
-    ("opt", true, "network driver options, such as encrypted, are"),
     ("scope", true, "choosing a network scope is"),
 ];
 
@@ -80,11 +79,7 @@ impl<C: UnsupportedFlagSet> Args for UnsupportedFlags<C> {
     fn augment_args(command: Command) -> Command {
         C::FLAGS.iter().fold(command, |command, &(name, takes_value, _)| {
             let action = if takes_value { ArgAction::Append } else { ArgAction::Count };
-            let arg = Arg::new(name).long(name).hide(true).action(action);
-            command.arg(match name {
-                "opt" => arg.short('o'),
-                _ => arg,
-            })
+            command.arg(Arg::new(name).long(name).hide(true).action(action))
         })
     }
 

@@ -84,6 +84,12 @@ pub struct NewCluster {
     /// Whether managers must be unlocked after a restart.
     #[serde(default)]
     pub autolock: bool,
+    /// Whether the overlay is encrypted.
+    #[serde(default)]
+    pub overlay_encryption: Option<bool>,
+    /// Whether containers have IPv6 addresses.
+    #[serde(default)]
+    pub ipv6: Option<bool>,
 }
 
 /// A response from the remote side.
@@ -185,7 +191,14 @@ impl From<pb::JoinResponse> for ReportLine {
 impl From<NewCluster> for pb::InitRequest {
     fn from(first: NewCluster) -> Self {
         let network = pb::NetworkPool { pool: first.pool, network_prefix: first.network_prefix, data_port: first.data_port };
-        Self { name: first.name, advertise_address: first.advertise, network: Some(network), autolock: first.autolock }
+        Self {
+            name: first.name,
+            advertise_address: first.advertise,
+            network: Some(network),
+            autolock: first.autolock,
+            overlay_encryption: first.overlay_encryption,
+            ipv6: first.ipv6,
+        }
     }
 }
 

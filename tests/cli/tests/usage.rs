@@ -101,12 +101,12 @@ fn unsupported_network_drivers_and_options_are_rejected_by_name() {
 
     For more information, try '--help'.
     ");
-    insta::assert_snapshot!(run(&["network", "create", "-o", "encrypted", "back"]).text(), @"
+    insta::assert_snapshot!(run(&["network", "create", "-o", "mtu=1400", "back"]).text(), @"
     exit 2
     stderr:
-    error: --opt: network driver options, such as encrypted, are not supported yet
-      fix:   remove the flag and run the command again
-      Nothing was changed.
+    error: invalid value 'mtu=1400' for '--opt <OPTION>': the only supported driver option is `encrypted`
+
+    For more information, try '--help'.
     ");
     insta::assert_snapshot!(run(&["netwrok", "crate", "back"]).text(), @r#"
     exit 2

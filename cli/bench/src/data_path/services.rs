@@ -43,7 +43,14 @@ fn address(number: u32) -> Ipv4Addr {
 
 /// Returns a view without services.
 pub(super) fn empty_view() -> ViewItems {
-    let own = ViewItem::Own(LocalNodeView { node: NodeId::from_bits(1), number: 1, pool: NetworkPool::large() });
+    let own = ViewItem::Own(LocalNodeView {
+        node: NodeId::from_bits(1),
+        number: 1,
+        pool: NetworkPool::large(),
+        ipv6: false,
+        is_relay: false,
+        overlay: None,
+    });
     let network = NetworkView {
         id: DEFAULT_NETWORK,
         name: DEFAULT_NETWORK_NAME.to_owned(),

@@ -38,6 +38,9 @@ pub(crate) struct Create {
     /// Set a label on the network
     #[arg(long, value_name = "KEY=VALUE", value_parser = value::pair)]
     label: Vec<(String, String)>,
+    /// Driver option; only `encrypted` is supported, which checks that the overlay is encrypted
+    #[arg(short, long, value_name = "OPTION", value_parser = parse_option)]
+    opt: Vec<String>,
     #[command(flatten)]
     refused: UnsupportedFlags<NetworkFlagSet>,
 }
@@ -51,6 +54,14 @@ fn parse_driver(text: &str) -> Result<String, String> {
     }
 }
 
+/// Parses `--opt`. As in Swarm, the value of `encrypted` does not matter.
+fn parse_option(text: &str) -> Result<String, String> {
+    match text.split('=').next() {
+        Some("encrypted") => Ok(text.to_owned()),
+        _ => Err("the only supported driver option is `encrypted`".to_owned()),
+    }
+}
+
 impl Create {
     /// Returns an error if an unsupported flag was given.
     pub(super) fn check(&self) -> Result<(), Failure> {
@@ -59,6 +70,9 @@ impl Create {
 
     /// Creates the network and prints its ID.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
+        if !self.opt.is_empty() {
+            cluster_client::overlay::require_encryption(client).await?;
+        }
         let spec = NetworkSpec {
             name: self.name,
             labels: self.label.into_iter().collect(),
@@ -103,7 +117,6 @@ mod tests {
             (&["-d", "overly", "back"], "unknown network driver `overly`"),
             (&["--gateway", "10.0.0.1", "back"], "--gateway: custom gateways are not supported yet"),
             (&["--ipv6", "back"], "--ipv6: IPv6 networks are not supported yet"),
-            (&["-o", "encrypted", "back"], "--opt: network driver options, such as encrypted, are not supported yet"),
             (&["--subnet", "10.210.0.1/20", "back"], "`10.210.0.1/20` is not a valid subnet"),
             (&["--subnet", "10.1.0.0/20", "--subnet", "10.2.0.0/20", "back"], "cannot be used multiple times"),
             (&[], "NETWORK"),

@@ -58,6 +58,11 @@ impl NodeView {
         let mut object = Map::new();
         insert_nonempty(&mut object, "Number", json!(node.number));
         insert_nonempty(&mut object, "Addr", json!(node.description.data_address));
+        if let Some(tunnel) = &network.tunnel {
+            object.insert("Addresses".to_owned(), json!(tunnel.addresses));
+            object.insert("Distant".to_owned(), json!(tunnel.is_distant));
+            insert_nonempty(&mut object, "NATAddr", json!(node.nat_address()));
+        }
         object.insert("Repairs".to_owned(), json!(network.repairs));
         insert_nonempty(&mut object, "Repaired", json!(network.repaired));
         insert_nonempty(&mut object, "Error", json!(network.trouble));

@@ -33,7 +33,7 @@ impl Converter<'_> {
             self.error(&format!("{path}.driver"), format!("the network driver {} is not supported", network.driver), "remove the driver");
         }
         if network.driver_opts.contains_key("encrypted") {
-            self.note(&format!("{path}.driver_opts"), "network encryption is not supported yet: traffic on this network is not encrypted");
+            self.note(&format!("{path}.driver_opts"), "encryption is set for the whole cluster: `cluster status` shows whether it is on");
         }
         let subnet = subnets.first().and_then(|subnet| match subnet.parse() {
             Ok(subnet) => Some(subnet),
