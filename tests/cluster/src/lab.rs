@@ -77,8 +77,13 @@ impl Lab {
 
     /// Forms a cluster from hosts whose daemons are running.
     pub fn form(&self, managers: &[&str], workers: &[&str]) {
+        self.form_with(&[], managers, workers);
+    }
+
+    /// Like [`Lab::form`], with extra flags for `init`.
+    pub fn form_with(&self, flags: &[&str], managers: &[&str], workers: &[&str]) {
         let first = managers[0];
-        self.run_ok(first, &["init", "--name", "lab"]);
+        self.run_ok(first, &[&["init", "--name", "lab"], flags].concat());
         for (role, hosts) in [("manager", &managers[1..]), ("worker", workers)] {
             self.join(first, role, hosts);
         }

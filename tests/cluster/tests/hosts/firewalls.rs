@@ -149,7 +149,11 @@ fn networking_works_with_preexisting_ufw_and_docker() {
     sh(&lab, "w1", &format!("ufw {}; ufw reload", rule.replace("route", "route delete")));
     open_ports(&lab, "ufw allow");
     all_paths_work(&lab, "after a reload");
-    sh(&lab, "w1", "for port in 80 443 4740 4750; do ufw delete allow $port/tcp; done");
+    sh(
+        &lab,
+        "w1",
+        "for port in 80 443 4740 4750; do ufw delete allow $port/tcp; done; ufw delete allow 4790/udp; ufw delete allow 4791/udp",
+    );
     leave(&lab);
     assert_eq!(sh(&lab, "w1", settings), before);
     docker_works(&lab);

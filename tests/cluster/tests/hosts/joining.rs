@@ -112,8 +112,15 @@ fn a_join_fails_if_the_data_port_is_blocked_in_either_direction() {
 }
 
 #[test]
-fn a_join_fails_if_the_link_drops_full_size_packets() {
+fn an_encrypted_cluster_accepts_a_host_whose_link_drops_full_size_packets() {
     let (lab, token) = manager_and_joining_host(&[]);
+    lab.set_link_mtu("w1", 1400);
+    assert_join_succeeds(&lab, &token, &["the overlay will send smaller ones"]);
+}
+
+#[test]
+fn a_join_fails_if_the_link_drops_full_size_packets() {
+    let (lab, token) = manager_and_joining_host(&["--overlay-encryption=false"]);
     lab.set_link_mtu("w1", 1400);
     assert_join_fails(
         &lab,

@@ -54,7 +54,12 @@ fn assert_reported_everywhere(lab: &Lab, host: &str, [check, message, fix]: [&st
 #[test]
 fn each_network_fault_is_repaired_or_reported_and_no_healthy_node_is_flagged() {
     let sabotaged = ["policy", "forward", "overlay", "dns", "cable", "mtu", "moved"];
-    let lab = Lab::cluster(&["m1"], &[&sabotaged[..], &["dead"]].concat());
+    // A small MTU is a fault only without encryption. `overlay_paths` shows that tunnels adapt to it.
+    let hosts = [&["m1"], &sabotaged[..], &["dead"]].concat();
+    let mut lab = Lab::boot(&hosts);
+    hosts.iter().for_each(|host| lab.start(host));
+    lab.form_with(&["--overlay-encryption=false"], &hosts[..1], &hosts[1..]);
+    hosts.iter().for_each(|host| lab.import(host));
     sabotaged.iter().zip(8000..).for_each(|(host, port)| create_service(&lab, host, port));
     assert_eq!(faults(&lab), BTreeMap::new());
     lab.run_ok("m1", &["doctor"]);
