@@ -3,7 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::io::Read;
-use std::net::TcpListener;
+use std::net::{TcpListener, TcpStream};
 use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
 
@@ -19,10 +19,15 @@ pub struct Daemon {
     pub address: String,
 }
 
-/// Returns a loopback address whose port is free and unlikely to be taken in the next moment.
+/// Returns a loopback address whose port is reserved for a minute. A closed connection holds it in the
+/// `TIME_WAIT` state, in which the kernel gives it only to a listener that asks for it.
 #[must_use]
 pub fn free_address() -> String {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string()
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap();
+    let _client = TcpStream::connect(address).unwrap();
+    drop(listener.accept().unwrap());
+    address.to_string()
 }
 
 impl Daemon {
