@@ -38,10 +38,18 @@ type PackPlan = BTreeMap<u32, (DataId, u32, Vec<(usize, u64)>)>;
 /// The content that a restore must write.
 #[derive(Default)]
 struct Plan {
-    /// The path and the size of each file.
-    files: Vec<(PathBuf, u64)>,
+    files: Vec<PlannedFile>,
     packs: BTreeMap<Id, PackPlan>,
     bytes: u64,
+}
+
+/// A file whose content must be written.
+struct PlannedFile {
+    path: PathBuf,
+    size: u64,
+    /// Whether the file is created together with its only blob, so that the download does not wait for
+    /// the creation of many small files.
+    is_deferred: bool,
 }
 
 impl<'a> Snapshot<'a> {
@@ -97,7 +105,7 @@ impl<'a> Snapshot<'a> {
         writer.finish()
     }
 
-    /// Creates an empty file, and adds its content to the plan.
+    /// Adds the content of a file to the plan, and creates the file unless that can be deferred.
     fn plan_file(&self, plan: &mut Plan, path: &Path, node: &Node) -> io::Result<()> {
         let mut size = 0;
         for id in node.content.iter().flatten() {
@@ -107,11 +115,12 @@ impl<'a> Snapshot<'a> {
             size += u64::from(found.data_length());
         }
         plan.bytes += size;
-        plan.files.push((path.to_owned(), size));
-        File::create_new(path).map(drop)
+        let is_deferred = node.meta.links <= 1 && node.content.as_ref().is_some_and(|blobs| blobs.len() == 1);
+        plan.files.push(PlannedFile { path: path.to_owned(), size, is_deferred });
+        if is_deferred { Ok(()) } else { File::create_new(path).map(drop) }
     }
 
-    fn write_pack(&self, pack: &Id, blobs: &PackPlan, files: &[(PathBuf, u64)], destination: &Path) -> io::Result<()> {
+    fn write_pack(&self, pack: &Id, blobs: &PackPlan, files: &[PlannedFile], destination: &Path) -> io::Result<()> {
         let (Some((start, _)), Some((last, (_, length, _)))) = (blobs.first_key_value(), blobs.last_key_value()) else { return Ok(()) };
         let backend = &self.repository.backend;
         backend.with_prefetched(pack, u64::from(*start)..u64::from(*last) + u64::from(*length), || {
@@ -126,7 +135,7 @@ impl<'a> Snapshot<'a> {
             Ok(())
         })?;
         let written = BTreeSet::from_iter(blobs.values().flat_map(|(_, _, places)| places).map(|(file, _)| *file));
-        for (path, _) in written.into_iter().map(|file| &files[file]).filter(|(_, size)| *size >= UNCACHED_FILE_BYTES) {
+        for PlannedFile { path, .. } in written.into_iter().map(|file| &files[file]).filter(|file| file.size >= UNCACHED_FILE_BYTES) {
             // The disk starts to write during the download, and the services keep their cached data.
             let _ = fadvise(File::open(path)?, 0, None, Advice::DontNeed);
         }
@@ -147,8 +156,8 @@ impl<'a> Snapshot<'a> {
     }
 }
 
-fn write_blob((path, size): &(PathBuf, u64), offset: u64, data: &[u8]) -> io::Result<()> {
-    let file = File::options().write(true).open(path)?;
+fn write_blob(PlannedFile { path, size, is_deferred }: &PlannedFile, offset: u64, data: &[u8]) -> io::Result<()> {
+    let file = File::options().write(true).create_new(*is_deferred).open(path)?;
     write_sparse(&file, offset, data)?;
     // Zeros at the end of a file may not have been written.
     if offset + data.len() as u64 == *size && data.ends_with(&[0]) { file.set_len(*size) } else { Ok(()) }

@@ -32,7 +32,8 @@ impl TreeWriter {
     }
 
     /// Creates an entry. For the first link of a file, `create_file` must create a file at the path
-    /// that it is given, and fail if that path exists.
+    /// that it is given, and fail if that path exists. A file with one link may be created in the same
+    /// way later, before [`Self::finish`].
     pub(crate) fn add(&mut self, entry: Entry, create_file: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<()> {
         let path = self.locate(&entry)?;
         let created = match entry.kind() {
