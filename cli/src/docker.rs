@@ -24,7 +24,7 @@ const COMMANDS: &[(&str, Equivalent)] = &[
     ("swarm join", Renamed("join")),
     ("swarm join-token", Renamed("join-token")),
     ("swarm leave", Renamed("leave")),
-    ("swarm ca", Unsupported("rotating the cluster's root CA certificate is not supported yet")),
+    ("swarm ca", Unsupported("replace the root CA certificate with `cluster ca rotate`")),
     ("swarm unlock", Renamed("unlock")),
     ("swarm unlock-key", Renamed("unlock-key")),
     ("swarm update", Renamed("update")),

@@ -1,8 +1,7 @@
 //! `cluster ca`: manages the cluster's certificate authority.
 
 use clap::Subcommand;
-use cluster_api::pb;
-use cluster_client::{Client, Failure, call_with_timeout, request_id, settings};
+use cluster_client::{Client, Failure, settings};
 
 use crate::print;
 
@@ -20,9 +19,7 @@ Examples:
 impl Ca {
     /// Starts a rotation unless one is in progress, waits for it, and prints the new root's digest.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
-        settings::require_support(client, "the rotation of the CA").await?;
-        let request = pb::UpdateClusterRequest { rotate_ca: true, request_id: request_id(), ..pb::UpdateClusterRequest::default() };
-        call_with_timeout(client.control().update_cluster(request)).await?;
+        settings::begin_ca_rotation(client).await?;
         let cluster = settings::wait(client, |cluster| &cluster.ca_rotation, print::status).await?;
         print::status("ok  all nodes use the new certificate authority, and the join tokens have changed");
         print::status("Make a new backup, and run `cluster registry trust` again wherever Docker uses the cluster's registry.");

@@ -5,7 +5,7 @@ use std::time::Duration;
 use cluster_api::pb;
 use tokio::time::Instant;
 
-use crate::{Client, Exit, Failure};
+use crate::{Client, Exit, Failure, call_with_timeout, request_id};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a change may make no progress before the client stops waiting for it.
@@ -20,6 +20,13 @@ pub async fn fetch(client: &Client) -> Result<pb::GetClusterResponse, Failure> {
 /// the CA. They would ignore such a request and report success.
 pub async fn require_support(client: &Client, feature: &str) -> Result<(), Failure> {
     fetch(client).await?.overlay.map(drop).ok_or_else(|| too_old(feature))
+}
+
+/// Starts a rotation of the CA, unless one is in progress.
+pub async fn begin_ca_rotation(client: &Client) -> Result<(), Failure> {
+    require_support(client, "the rotation of the CA").await?;
+    let request = pb::UpdateClusterRequest { rotate_ca: true, request_id: request_id(), ..pb::UpdateClusterRequest::default() };
+    call_with_timeout(client.control().update_cluster(request)).await.map(drop)
 }
 
 /// Returns the error for managers that do not support a feature.

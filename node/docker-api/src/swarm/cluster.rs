@@ -24,12 +24,16 @@ pub(super) async fn inspect(engine: &Arc<Engine>, call: Call) -> ApiResult {
     let shows_tokens = call.access == Access::Full;
     cache::cached_response(engine, format!("swarm {shows_tokens}"), |moment| async move {
         let (mut swarm, tokens) = swarm_and_tokens(&moment).await?;
-        let keepers = moment.client.read(moment.client.images().list_keepers(pb::ListKeepersRequest {})).await?;
-        swarm["TLSInfo"] = json!({ "TrustRoot": keepers.root_pem });
+        swarm["TLSInfo"] = tls_info(&moment.client).await?;
         swarm["JoinTokens"] = if shows_tokens { tokens } else { json!({ "Worker": "", "Manager": "" }) };
         Ok(reply::line(&swarm))
     })
     .await
+}
+
+/// Returns the root certificate, which Docker's client compares between the swarm and its nodes.
+pub(super) async fn tls_info(client: &Client) -> Result<Value, ApiError> {
+    Ok(json!({ "TrustRoot": client.read(client.images().list_keepers(pb::ListKeepersRequest {})).await?.root_pem }))
 }
 
 /// Returns the swarm object and its join tokens.
@@ -57,7 +61,7 @@ pub(super) async fn swarm_and_tokens(moment: &Snapshot) -> Result<(Value, Value)
             "EncryptionConfig": { "AutoLockManagers": has_autolock(cluster) },
         },
         "TLSInfo": {},
-        "RootRotationInProgress": false,
+        "RootRotationInProgress": !cluster.ca_rotation.is_empty(),
         "DefaultAddrPool": [pool.pool],
         "SubnetSize": pool.network_prefix,
         "DataPathPort": pool.data_port,
@@ -86,10 +90,13 @@ pub(super) async fn update(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
     let (client, moment) = (&engine.client, cache::snapshot(engine).await?);
     let (wanted, settings) = fields::read_strict(&body, |spec| {
         spec.allow_only("Name", &[DEFAULT_SWARM_NAME, &moment.cluster.name], "a cluster cannot be renamed");
-        (autolock(spec), Settings::of(&moment.cluster).merged(spec, false))
+        (autolock(spec), Settings::of(&moment.cluster).merged(spec))
     })?;
     if swarm_and_tokens(&moment).await?.0["Version"]["Index"] != version {
         return Err(ApiError::out_of_sequence());
+    }
+    if settings.rotations() != Settings::of(&moment.cluster).rotations() {
+        cluster_client::settings::begin_ca_rotation(client).await?;
     }
     settings.store(client, &moment.cluster).await?;
     if wanted.is_some_and(|wanted| wanted != has_autolock(&moment.cluster)) {

@@ -86,7 +86,7 @@ fn init_request(body: &Fields<'_>) -> pb::InitRequest {
 }
 
 fn init_settings(body: &Fields<'_>) -> Settings {
-    let mut settings = Settings::default().merged(&body.at("Spec"), true);
+    let mut settings = Settings::default().merged(&body.at("Spec"));
     settings.unused_pools = body.parsed("DefaultAddrPool", str::parse::<Subnet>).iter().skip(1).map(Subnet::to_string).collect();
     settings.data_path_address = ignored_data_path_address(body);
     settings

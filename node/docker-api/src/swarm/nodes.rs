@@ -26,7 +26,8 @@ pub(super) async fn list(engine: &Arc<Engine>, call: Call) -> ApiResult {
     cache::cached_response(engine, format!("nodes {}", call.param("filters")), |moment| async move {
         let filters = call.filters(&["id", "name", "label", "node.label", "role", "membership"])?;
         let nodes: Vec<NodeView> = moment.client.all().await?;
-        Ok(cache::json_array(nodes.iter().filter(|view| matches_filters(view, &filters)).map(to_json)))
+        let tls = cluster::tls_info(&moment.client).await?;
+        Ok(cache::json_array(nodes.iter().filter(|view| matches_filters(view, &filters)).map(|view| to_json(view, &tls))))
     })
     .await
 }
@@ -44,12 +45,12 @@ fn matches_filters(view: &NodeView, filters: &Filters) -> bool {
 
 pub(super) async fn inspect(engine: &Arc<Engine>, call: Call) -> ApiResult {
     cache::cached_response(engine, format!("node {}", call.object), |moment| async move {
-        Ok(reply::line(&to_json(&cache::find_one(&moment.client, &call.object).await?)))
+        Ok(reply::line(&to_json(&cache::find_one(&moment.client, &call.object).await?, &cluster::tls_info(&moment.client).await?)))
     })
     .await
 }
 
-fn to_json(view: &NodeView) -> Value {
+fn to_json(view: &NodeView, tls: &Value) -> Value {
     let (mut node, spec) = (view.inspect(), &view.node.spec);
     let mut labels = spec.labels.clone();
     let name = labels.remove(NAME_LABEL);
@@ -57,6 +58,7 @@ fn to_json(view: &NodeView) -> Value {
     if let Some(name) = name {
         node["Spec"]["Name"] = json!(name);
     }
+    node["Description"]["TLSInfo"] = tls.clone();
     node["Status"]["Addr"] = json!(without_port(&view.node.status.address));
     node
 }

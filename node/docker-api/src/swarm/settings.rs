@@ -54,8 +54,8 @@ impl Settings {
 
     /// Returns the settings with those of a swarm spec applied. Settings that would leave the
     /// cluster less protected than requested are recorded as errors.
-    pub(super) fn merged(mut self, spec: &Fields<'_>, is_new_cluster: bool) -> Self {
-        let (authority, rotations) = (spec.at("CAConfig"), self.numbers.get(&path(ROTATION)).copied());
+    pub(super) fn merged(mut self, spec: &Fields<'_>) -> Self {
+        let authority = spec.at("CAConfig");
         for key in ["ExternalCAs", "SigningCACert", "SigningCAKey"] {
             authority.allow_only(key, &[], "the cluster always uses its own CA; omit this field");
         }
@@ -65,12 +65,14 @@ impl Settings {
             let given = spec.at(section).given::<i64>(key).filter(|number| can_be_zero || *number != 0);
             self.numbers.extend(given.map(|number| (path(setting), number)));
         }
-        if !is_new_cluster && self.numbers.get(&path(ROTATION)).copied() != rotations {
-            authority.unsupported(ROTATION.1, "the cluster's CA cannot be rotated");
-        }
         self.numbers.retain(|key, number| *key != path(HISTORY) || json!(*number) != json!(limits::TASK_HISTORY));
         self.labels = spec.given("Labels").unwrap_or(self.labels);
         self
+    }
+
+    /// Returns the counter that a client increments in order to rotate the CA.
+    pub(super) fn rotations(&self) -> Option<i64> {
+        self.numbers.get(&path(ROTATION)).copied()
     }
 
     /// Writes the settings into a swarm object.
@@ -90,7 +92,7 @@ impl Settings {
     pub(super) fn warning(&self) -> Option<String> {
         let pools = self.unused_pools.iter().map(|pool| format!("DefaultAddrPool {pool}"));
         let address = self.data_path_address.iter().map(|address| format!("DataPathAddr {address}"));
-        let names: Vec<String> = self.numbers.keys().cloned().chain(pools).chain(address).collect();
+        let names: Vec<String> = self.numbers.keys().filter(|key| **key != path(ROTATION)).cloned().chain(pools).chain(address).collect();
         (!names.is_empty()).then(|| format!("WARNING: These swarm settings have no effect: {}", names.join(", ")))
     }
 
@@ -118,8 +120,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn harmless_settings_are_returned_with_a_warning_and_a_rotation_is_rejected() {
-        let merge = |old: &Settings, spec: Value| read_strict(&spec, |spec| old.clone().merged(spec, false));
+    fn harmless_settings_are_returned_with_a_warning_and_another_ca_is_rejected() {
+        let merge = |old: &Settings, spec: Value| read_strict(&spec, |spec| old.clone().merged(spec));
         let usual = json!({ "Orchestration": { "TaskHistoryRetentionLimit": limits::TASK_HISTORY }, "Raft": { "ElectionTick": 0 } });
         assert_eq!(merge(&Settings::default(), usual), Ok(Settings::default()));
         let settings = merge(&Settings::default(), json!({ "Raft": { "SnapshotInterval": 7 } })).unwrap();
@@ -127,6 +129,6 @@ mod tests {
         merge(&settings, json!({})).unwrap().show(&mut swarm);
         assert_eq!(swarm["Spec"]["Raft"]["SnapshotInterval"], 7);
         assert!(settings.warning().unwrap().ends_with("no effect: Raft.SnapshotInterval"));
-        assert_eq!(merge(&settings, json!({ "CAConfig": { "ForceRotate": 1 } })).unwrap_err().status, 501);
+        assert_eq!(merge(&settings, json!({ "CAConfig": { "SigningCAKey": "key" } })).unwrap_err().status, 501);
     }
 }

@@ -182,9 +182,10 @@ fn after_a_ca_rotation_former_certificates_and_join_tokens_fail_but_access_token
     let (before, identity) = (cluster(&lab, "m1")["CADigest"].clone(), lab.disk("w1").join("identity.json"));
     let read = || serde_json::from_slice::<Value>(&fs::read(&identity).unwrap()).unwrap();
     let mut former = read();
-    for _ in 0..2 {
-        assert_ne!(lab.run_ok("m1", &["ca", "rotate"]).out.trim(), before);
-    }
+    assert_ne!(lab.run_ok("m1", &["ca", "rotate"]).out.trim(), before);
+    let root = crate::docker::docker(&lab, "m1", "swarm ca");
+    crate::docker::docker(&lab, "m1", "swarm ca --rotate --quiet");
+    assert_ne!(crate::docker::docker(&lab, "m1", "swarm ca"), root);
     sh(&lab, "w2", &format!("CLUSTER_TOKEN={} {} -H {} service ls", access.trim(), cluster_lab::binary().display(), lab.address("m1")));
     lab.start("w2");
     assert_ne!(lab.try_run("w2", &["join", "--token", join.trim(), &lab.address("m1")]).code, 0);
