@@ -39,6 +39,27 @@ fn workers_behind_strict_nats_connect_through_a_manager() {
     until_workers_connect(&lab);
     assert!(lab.try_run("m1", &["doctor", "w1"]).out.contains("w2: relayed through m1, MTU"));
 
+    lab.run_ok("m1", &["volume", "create", "--node", "w1", "data"]);
+    sh(&lab, "w1", "echo saved >/var/lib/cluster/volumes/data/data/note");
+    lab.run_ok(
+        "m1",
+        &[
+            "backup-target",
+            "create",
+            "peers",
+            "hosts",
+            "--passphrase-file",
+            &lab.passphrase_file(),
+            "--schedule",
+            "never",
+            "--verify",
+            "never",
+        ],
+    );
+    lab.run_ok("m1", &["volume", "backup", "data"]);
+    lab.run_ok("m1", &["volume", "restore", "--node", "w2", "--as", "copy", "data"]);
+    sh(&lab, "w2", "grep saved /var/lib/cluster/volumes/copy/data/note");
+
     // The mapping expires, and the next packet gets another port.
     sh(&lab, "nat1", "conntrack -D -p udp");
     until_workers_connect(&lab);
