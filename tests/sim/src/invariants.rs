@@ -18,6 +18,7 @@ mod forward;
 mod images;
 mod jobs;
 mod nodes;
+mod overlay;
 mod plans;
 mod prefetch;
 mod removals;
@@ -80,6 +81,7 @@ pub(crate) struct Checker {
     volumes: volumes::Volumes,
     backups: backups::Backups,
     stacks: stacks::Stacks,
+    pub(crate) overlay: overlay::Stages,
 }
 
 /// The result of a check. The error describes the violation.
@@ -180,6 +182,7 @@ impl Checker {
     /// Checks the plan that a leader computed from `view`.
     pub(crate) fn decided(&mut self, view: &View, plan: &Plan, now: Timestamp) {
         self.record("failures", update_failures::check_plan(view, plan));
+        self.record("overlay", self.overlay.check_plan(view, plan));
         self.record("delays", delays::check_plan(view, plan, now));
         self.record("jobs", jobs::check_plan(view, plan, now));
         let found = dependencies::check_plan(view, plan, |task| self.runs.has_run(task));

@@ -62,6 +62,8 @@ pub(crate) enum AgentMessage {
     Heartbeat,
     Report(Vec<(TaskId, TaskStatus)>),
     Applied(Version),
+    /// The number of the overlay stage that the node has applied.
+    OverlayStage(u64),
     /// The agent closed the session.
     Closed,
 }

@@ -47,6 +47,8 @@ pub(crate) enum Operation {
     AddChannel,
     /// Silences all alerts for this long.
     Silence(Duration),
+    /// Turns the overlay's encryption on or off. An overlay that is already encrypted gets new keys.
+    EncryptOverlay(bool),
 }
 
 /// An action on the backups of a volume.
@@ -184,6 +186,7 @@ impl fmt::Display for Operation {
         match self {
             Self::Create(spec) => write!(f, "create {} {:?} {}", spec.name, spec.mode, spec.task.container.image),
             Self::Update(name, edit) => write!(f, "update {name} {edit:?}"),
+            Self::EncryptOverlay(is_on) => write!(f, "overlay encryption: {is_on}"),
             Self::AddChannel => f.write_str("add a channel"),
             Self::Silence(duration) => write!(f, "silence alerts for {duration:?}"),
             Self::Remove(name) => write!(f, "remove {name}"),

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use cluster_task::{Fence, SessionSequence};
-use cluster_types::{SessionStamp, SyncUpdate};
+use cluster_types::{SessionStamp, SyncUpdate, ViewItem, ViewKey};
 
 use super::Host;
 use super::agent::{Connection, OpenSession};
@@ -189,9 +189,14 @@ impl Host {
         delivery.apply(&mut self.view);
         agent.viewed = Some(version);
         context.trace.mix(version.0);
+        let stage = if let Some(ViewItem::Own(own)) = self.view.get(&ViewKey::Own).map(AsRef::as_ref) { own.overlay } else { None };
+        context.watch.overlay.applied(self.node, stage);
         if let Some(open) = agent.open() {
             let stream = open.stream;
             context.send_to_manager(stream, AgentMessage::Applied(version));
+            if let Some(stage) = stage {
+                context.send_to_manager(stream, AgentMessage::OverlayStage(stage.number));
+            }
         }
     }
 

@@ -28,6 +28,7 @@ pub(crate) fn check(world: &World) -> CheckResult {
     view.tasks().try_for_each(|task| has_service(&view, task))?;
     containers(world, &view)?;
     super::sidecars::check_settled(&view)?;
+    super::overlay::check_settled(&view)?;
     check_files(world, &view)?;
     super::prefetch::check_settled(&world.hosts, &view)?;
     world.context.watch.check_volumes_settled(&world.hosts, &view)?;

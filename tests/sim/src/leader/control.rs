@@ -2,6 +2,7 @@
 //! as one atomic entry.
 
 mod image;
+mod overlay;
 mod stack;
 mod versioned_file;
 mod volume;
@@ -124,6 +125,7 @@ fn changes(view: &View, request: &Request, now: Timestamp) -> Result<Vec<Change>
             edit.apply(&mut next.spec, now);
             Ok(vec![Change::Update { object: Object::Node(Arc::new(next)), expect: node.meta.version }])
         }
+        Operation::EncryptOverlay(is_on) => overlay::changes(view, *is_on, now),
         Operation::AddChannel => Ok(create_named(request.key, NamedContent::Channel(Box::default()))),
         Operation::Silence(duration) => {
             Ok(create_named(request.key, NamedContent::Silence(Silence { target: None, rule: None, until: now.plus(*duration) })))

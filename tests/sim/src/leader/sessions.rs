@@ -45,6 +45,10 @@ impl Manager {
                 let own = statuses.into_iter().filter(|(id, _)| view.task(*id).is_some_and(|task| task.node == Some(node))).collect();
                 self.report_tasks((stream, node), own, received, context);
             }
+            (AgentMessage::OverlayStage(stage), Some(session)) => {
+                let node = session.node;
+                self.report_overlay_stage(node, stage, context);
+            }
             (AgentMessage::Applied(version), Some(session)) => {
                 session.heard = now;
                 let before = session.progress.applied();
