@@ -10,6 +10,7 @@ pub mod machine;
 pub mod pool;
 pub mod requirements;
 pub mod socket;
+pub mod tcp;
 
 pub use config::{ConfigError, DaemonConfig, Settings};
 pub use error::DaemonError;

@@ -84,7 +84,7 @@ impl ManagerListener {
 async fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     let until = Instant::now() + PORT_RELEASE_TIMEOUT;
     loop {
-        match TcpListener::bind(address).await {
+        match cluster_host::tcp::listen_for_nodes(address).await {
             Err(error) if error.kind() == io::ErrorKind::AddrInUse && Instant::now() < until => {
                 tokio::time::sleep(PORT_RELEASE_TIMEOUT / 20).await
             }

@@ -146,7 +146,7 @@ async fn listen(address: IpAddr) -> TcpListener {
     let address = SocketAddr::new(address, REGISTRY_PORT);
     let mut is_told = false;
     loop {
-        match TcpListener::bind(address).await {
+        match cluster_host::tcp::listen_for_nodes(address).await {
             Ok(listener) => return listener,
             // The address is not on any interface, because the interface is not up yet or the host
             // is behind NAT. No warning is logged, because the node's network status already

@@ -51,10 +51,14 @@ fn a_worker_leaves_and_joins_again_and_a_manager_is_promoted_and_demoted() {
 
 /// Boots a manager and a host that will join it. Also returns the worker join token.
 fn manager_and_joining_host(flags: &[&str]) -> (Lab, String) {
+    initialized_with(&["init"], flags)
+}
+
+fn initialized_with(init: &[&str], flags: &[&str]) -> (Lab, String) {
     let mut lab = Lab::boot(&["m1", "w1"]);
     lab.start("m1");
     lab.start_with("w1", flags);
-    lab.run_ok("m1", &["init"]);
+    lab.run_ok("m1", init);
     let token = lab.run_ok("m1", &["join-token", "worker", "-q"]).out.trim().to_owned();
     (lab, token)
 }
@@ -120,7 +124,7 @@ fn an_encrypted_cluster_accepts_a_host_whose_link_drops_full_size_packets() {
 
 #[test]
 fn a_join_fails_if_the_link_drops_full_size_packets() {
-    let (lab, token) = manager_and_joining_host(&["--overlay-encryption=false"]);
+    let (lab, token) = initialized_with(&["init", "--overlay-encryption=false"], &[]);
     lab.set_link_mtu("w1", 1400);
     assert_join_fails(
         &lab,
