@@ -136,6 +136,7 @@ impl Tunnels {
         for parity in [0, 1] {
             if generations.iter().all(|generation| generation % 2 != parity) {
                 veth::delete(host.handle, &host.device_name(parity)).await;
+                cluster_wireguard::Device::new(host.device_name(parity), host.dir).wait_for_removal().await;
             }
         }
         keys::retain(host.dir, generations);

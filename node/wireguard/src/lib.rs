@@ -109,6 +109,11 @@ impl Device {
         if is_in_kernel() { kernel::create(links, &self.name, private, port).await } else { process::spawn(self, private, port).await }
     }
 
+    /// Waits until a device whose interface was deleted has released its port.
+    pub async fn wait_for_removal(&self) {
+        process::wait_for_exit(self).await;
+    }
+
     /// Applies the changes, and returns the resulting state or `None` if the device does not exist.
     ///
     /// # Errors

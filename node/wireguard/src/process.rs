@@ -28,6 +28,7 @@ pub(crate) const MAX_MTU: u16 = 4000;
 /// The line that the process prints when it has started. Any other line is an error message.
 const READY: &str = "ready";
 const START_TIMEOUT: Duration = Duration::from_secs(30);
+const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(20);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Serialize, Deserialize)]
@@ -53,6 +54,17 @@ pub(crate) async fn spawn(device: &Device, private: Key, port: u16) -> io::Resul
         Some(line) if line == READY => Ok(()),
         error => Err(io::Error::other(error.unwrap_or_else(|| "the WireGuard process exited".to_owned()))),
     }
+}
+
+/// Each request makes the process check whether its interface still exists.
+pub(crate) async fn wait_for_exit(device: &Device) {
+    let exited = async {
+        while !matches!(update(device, &[]).await, Ok(None)) {
+            tokio::time::sleep(EXIT_POLL_INTERVAL).await;
+        }
+    };
+    // A process that hangs is reported by whatever needs its port next.
+    let _ = timeout(REQUEST_TIMEOUT, exited).await;
 }
 
 pub(crate) async fn update(device: &Device, changes: &[PeerChange]) -> io::Result<Option<Status>> {

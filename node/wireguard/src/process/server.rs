@@ -64,6 +64,7 @@ async fn serve() -> Result<()> {
 /// Leaves the daemon's session and drops all privileges.
 fn detach() -> nix::Result<()> {
     setsid()?;
+    nix::sys::prctl::set_name(c"cluster-tunnel")?;
     chdir("/")?;
     // Some hosts do not allow a higher priority, and the process works without it.
     let _ = rustix::process::setpriority_process(None, NICENESS);
