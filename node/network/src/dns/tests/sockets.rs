@@ -75,19 +75,27 @@ fn upstream_response(query: &[u8], code: ResponseCode) -> Message {
     message
 }
 
+/// Finds a port that is free for both TCP and UDP.
+async fn bind_both_protocols() -> (TcpListener, UdpSocket) {
+    loop {
+        let streams = TcpListener::bind((HERE, 0)).await.unwrap();
+        if let Ok(datagrams) = UdpSocket::bind(streams.local_addr().unwrap()).await {
+            return (streams, datagrams);
+        }
+    }
+}
+
 /// Starts a fake upstream server on both protocols. Over UDP it sends invalid responses before the
 /// valid one.
 async fn upstream(code: ResponseCode) -> SocketAddr {
-    let datagrams = UdpSocket::bind((HERE, 0)).await.unwrap();
+    let (streams, datagrams) = bind_both_protocols().await;
     let address = datagrams.local_addr().unwrap();
-    if let Ok(streams) = TcpListener::bind(address).await {
-        tokio::spawn(async move {
-            while let Ok((mut stream, _)) = streams.accept().await {
-                let query = frame::read(&mut stream).await.unwrap();
-                frame::write(&mut stream, &upstream_response(&query, code).to_vec().unwrap()).await.unwrap();
-            }
-        });
-    }
+    tokio::spawn(async move {
+        while let Ok((mut stream, _)) = streams.accept().await {
+            let query = frame::read(&mut stream).await.unwrap();
+            frame::write(&mut stream, &upstream_response(&query, code).to_vec().unwrap()).await.unwrap();
+        }
+    });
     tokio::spawn(async move {
         let mut buffer = vec![0; 4096];
         while let Ok((length, from)) = datagrams.recv_from(&mut buffer).await {
