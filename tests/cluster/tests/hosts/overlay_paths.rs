@@ -40,7 +40,7 @@ fn workers_behind_strict_nats_connect_through_a_manager() {
     assert!(lab.try_run("m1", &["doctor", "w1"]).out.contains("w2: relayed through m1, MTU"));
 
     lab.run_ok("m1", &["volume", "create", "--node", "w1", "data"]);
-    sh(&lab, "w1", "echo saved >/var/lib/cluster/volumes/data/data/note");
+    sh(&lab, "w1", "mkdir -p /var/lib/cluster/volumes/data/data; echo saved >/var/lib/cluster/volumes/data/data/note");
     lab.run_ok(
         "m1",
         &[
