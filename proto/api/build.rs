@@ -10,7 +10,7 @@ use std::path::PathBuf;
 
 use prost_reflect::{DescriptorPool, MethodDescriptor, Value};
 
-const FILES: [&str; 14] = [
+const FILES: [&str; 15] = [
     "options",
     "backup",
     "backup_process",
@@ -25,6 +25,7 @@ const FILES: [&str; 14] = [
     "alert",
     "alerting",
     "overlay",
+    "scaling",
 ];
 
 /// The messages that contain a key or a secret. `src/redact.rs` implements `Debug` for them.

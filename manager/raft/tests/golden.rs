@@ -64,6 +64,16 @@ fn tunnels_and_rotations_are_stored_with_format_19() {
 }
 
 #[test]
+fn scaling_labels_are_stored_with_format_20() {
+    let (text, mut spec) =
+        (fs::read_to_string(cluster_golden::golden_paths("scaling-labels").remove(0)).unwrap(), cluster_types::ServiceSpec::default());
+    spec.labels = text.lines().filter_map(|line| line.split_once(' ')).map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+    spec.task.container.labels = spec.labels.clone();
+    assert_eq!(spec.autoscale(), Some(cluster_types::scaling::Autoscale { min: 0, max: 50, targets: [80, 10, 100] }));
+    assert_eq!((spec.task.container.sleep_after().unwrap().as_secs(), spec.format()), (36 * 3_600, cluster_types::FormatVersion::SCALING));
+}
+
+#[test]
 fn a_node_timeout_is_stored_with_format_15() {
     let written = cluster_golden::golden_paths("snapshot-with-node-timeout").remove(0);
     let bytes = fs::read(&written).unwrap();

@@ -49,6 +49,7 @@ rules! {
     OutOfMemory = "out-of-memory", "The kernel killed a container.";
     CrashLoop = "crash-loop", "A service's containers keep exiting.";
     ServiceDown = "service-down", "A service has no serving replica.";
+    ScalingStopped = "scaling-stopped", "More replicas do not help an autoscaled service, or find no room.";
     ServiceDegraded = "service-degraded", "A service has fewer serving replicas than desired.";
     RouteBlocked = "route-blocked", "A route is not served.";
     RouteErrors = "route-errors", "A route responds with server errors.";

@@ -62,8 +62,10 @@ impl FormatVersion {
     pub const MONITORING: Self = Self(18);
     /// Overlay encryption, IPv6 in containers, rotation of the CA, and replacement of managers.
     pub const TUNNELS: Self = Self(19);
+    /// Autoscaling and sleep.
+    pub const SCALING: Self = Self(20);
     /// The newest format that this binary supports.
-    pub const NEWEST: Self = Self::TUNNELS;
+    pub const NEWEST: Self = Self::SCALING;
 
     /// Returns whether this is the format that all binaries support.
     #[must_use]
@@ -130,6 +132,7 @@ impl Named {
         match &self.content {
             NamedContent::Token(_) => FormatVersion::NAMED,
             NamedContent::Value(_) => FormatVersion::SECRETS,
+            NamedContent::Alert(alert) if alert.problem.rule == crate::alert::Rule::ScalingStopped => FormatVersion::SCALING,
             NamedContent::Channel(_) | NamedContent::Alert(_) | NamedContent::Silence(_) => FormatVersion::MONITORING,
             NamedContent::BackupTarget(_) | NamedContent::BackupRepository(_) => FormatVersion::BACKUPS,
             NamedContent::Volume(volume) if volume.is_being_restored() || volume.pending.is_some() => FormatVersion::BACKUPS,
@@ -170,6 +173,7 @@ impl ServiceSpec {
         let has_volume = container.mounts.iter().any(|mount| matches!(mount.kind, MountKind::Volume(_)));
         let asks = self.task.sidecar_of().is_some() || self.task.networks.iter().any(|attachment| attachment.address.is_some());
         let words = [
+            (self.is_elastic(), FormatVersion::SCALING),
             (matches!(self.task.on_node_lost, NodeLossPolicy::Restore { .. }), FormatVersion::BACKUPS),
             (container.compose.is_some() || container.mounts.iter().any(Mount::may_cover_kernel_path), FormatVersion::COMPOSE),
             (container.volumes().any(|volume| plugin(&volume.options).is_some()), FormatVersion::COMPOSE),

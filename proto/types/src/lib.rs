@@ -46,6 +46,7 @@ pub mod prefetch;
 pub mod privileges;
 pub mod rollout;
 pub mod route;
+pub mod scaling;
 pub mod service;
 pub mod service_state;
 pub mod spec;

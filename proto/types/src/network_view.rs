@@ -160,6 +160,9 @@ pub struct RoutesView {
     /// replica that accepts connections.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_updating: bool,
+    /// Whether the service sleeps when it is idle. Unused connections would keep it awake.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub may_sleep: bool,
     /// The canary replicas, if they receive a fixed share of requests.
     pub canary: Option<Canary>,
 }

@@ -4,8 +4,17 @@
 use cluster_tidy::sources;
 
 /// Types that nodes report. An older manager may drop unknown fields, because nodes report again.
-const REPORTED_BY_NODES: [&str; 8] =
-    ["ContainerStatus", "NodeDescription", "NodeNetwork", "NodeStatus", "Platform", "PortBinding", "TaskHealth", "TaskStatus"];
+const REPORTED_BY_NODES: [&str; 9] = [
+    "ContainerStatus",
+    "NodeDescription",
+    "NodeNetwork",
+    "NodeStatus",
+    "Platform",
+    "PortBinding",
+    "RouterLoad",
+    "TaskHealth",
+    "TaskStatus",
+];
 /// Modules whose types are only sent between managers and nodes, or stored on a single node.
 const NOT_REPLICATED: [&str; 8] = ["assignment", "constraint", "container", "image", "network_view", "state_version", "sync", "traffic"];
 

@@ -2,6 +2,7 @@
 //! form.
 
 use cluster_types::route::{ResponseStats, RouteTraffic};
+use cluster_types::scaling::RouterLoad;
 use cluster_types::{Canary, Ratio, ReplicaInfo, Route, RoutesView, RoutingConfig, RoutingView};
 
 use super::{FieldError, parsed, required, to_map};
@@ -77,7 +78,7 @@ impl TryFrom<pb::RoutingView> for RoutingView {
 impl From<&RoutesView> for pb::RoutesView {
     fn from(view: &RoutesView) -> Self {
         let canary = view.canary.map(|canary| pb::CanaryView { revision: canary.revision, share: canary.share.0 });
-        Self { list: to_strings(&view.list), is_stopped: view.is_stopped, is_updating: view.is_updating, canary }
+        Self { list: to_strings(&view.list), is_stopped: view.is_stopped, is_updating: view.is_updating, may_sleep: view.may_sleep, canary }
     }
 }
 
@@ -86,7 +87,13 @@ impl TryFrom<pb::RoutesView> for RoutesView {
 
     fn try_from(view: pb::RoutesView) -> Result<Self, FieldError> {
         let canary = view.canary.map(|canary| Canary { revision: canary.revision, share: Ratio(canary.share) });
-        Ok(Self { list: parse_all("list", &view.list)?, is_stopped: view.is_stopped, is_updating: view.is_updating, canary })
+        Ok(Self {
+            list: parse_all("list", &view.list)?,
+            is_stopped: view.is_stopped,
+            is_updating: view.is_updating,
+            may_sleep: view.may_sleep,
+            canary,
+        })
     }
 }
 
@@ -121,6 +128,18 @@ impl From<&pb::RouteTraffic> for ResponseStats {
             times: traffic.times[..].try_into().unwrap_or_default(),
             time: traffic.time_us,
         }
+    }
+}
+
+impl From<RouterLoad> for pb::RouterLoad {
+    fn from(RouterLoad { at_us, requests, answered, waited_us, open }: RouterLoad) -> Self {
+        Self { at_us, requests, answered, waited_us, open }
+    }
+}
+
+impl From<pb::RouterLoad> for RouterLoad {
+    fn from(pb::RouterLoad { at_us, requests, answered, waited_us, open }: pb::RouterLoad) -> Self {
+        Self { at_us, requests, answered, waited_us, open }
     }
 }
 

@@ -99,7 +99,7 @@ prop_compose! {
         (list, is_stopped, canary) in (super::routes(), any::<bool>(), any::<Option<(u64, u32)>>()),
     ) -> ServiceView {
         let canary = canary.map(|(revision, share)| Canary { revision, share: Ratio(share) });
-        let routes = (!list.is_empty()).then_some(RoutesView { list, is_stopped, is_updating: !is_stopped, canary });
+        let routes = (!list.is_empty()).then_some(RoutesView { list, is_stopped, is_updating: !is_stopped, may_sleep: is_stopped, canary });
         ServiceView { id, name, mode, affinity, networks, ports, routes }
     }
 }
