@@ -9,6 +9,7 @@ pub mod admission;
 pub mod alerts;
 mod allocate;
 pub mod assignment;
+pub mod autoscale;
 pub mod backup;
 pub mod canary;
 pub mod certificates;
@@ -45,6 +46,7 @@ pub mod revision;
 mod rollout;
 pub mod routes;
 pub mod schedule;
+mod scratch;
 mod sidecar;
 mod slots;
 pub mod stack;
@@ -55,6 +57,7 @@ pub mod versioned_files;
 pub mod view_acks;
 pub mod volume_access;
 pub mod volume_move;
+pub mod what_if;
 
 #[cfg(test)]
 mod samples;

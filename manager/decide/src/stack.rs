@@ -187,8 +187,17 @@ pub fn belongs_to(service: &Service, stack: &str) -> bool {
 /// Returns the stack's services that were created or changed after a plan was made.
 #[must_use]
 pub fn changed_since(view: &View, stack: &str, seen: Version) -> Vec<String> {
-    let services = view.services().filter(|service| belongs_to(service, stack) && service.spec_version > seen);
+    let services = view
+        .services()
+        .filter(|service| belongs_to(service, stack) && service.spec_version > seen && !was_only_autoscaled(view, service, seen));
     services.map(|service| service.spec.name.clone()).collect()
+}
+
+/// Returns whether an autoscaled service already had its current revision at the index `seen`.
+fn was_only_autoscaled(view: &View, service: &Service, seen: Version) -> bool {
+    let current = service.revision_of(service.spec_version);
+    service.spec.autoscale().is_some()
+        && view.tasks_of_service(service.id).any(|task| task.spec_version <= seen && service.revision_of(task.spec_version) == current)
 }
 
 struct StackDraft<'a> {
@@ -310,6 +319,7 @@ impl StackDraft<'_> {
         if old.as_ref().is_some_and(|old| !needs_restart(&old.spec, &spec) && retry::is_needed(&view, old)) {
             spec.task.force_update += 1;
         }
+        crate::autoscale::keep_count(old.as_ref().map(|old| &*old.spec), &mut spec);
         let problems = old.as_ref().map_or_else(|| validate::service(&spec), |old| validate::update(&old.spec, &spec));
         if !self.record_problems(name, problems) {
             return;

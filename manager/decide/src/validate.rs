@@ -20,6 +20,7 @@ mod ports;
 mod references;
 mod rollout;
 mod routes;
+mod scaling;
 mod security;
 mod syntax;
 mod task;
@@ -74,6 +75,7 @@ pub fn service(spec: &ServiceSpec) -> Vec<Problem> {
     rollout::check(&mut problems, spec);
     ports::check(&mut problems, spec);
     routes::check(&mut problems, spec);
+    scaling::check(&mut problems, spec);
     problems.list
 }
 

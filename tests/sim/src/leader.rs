@@ -4,6 +4,7 @@
 //! one step at a time, and leadership can end between any two steps.
 
 mod alerts;
+mod autoscaling;
 mod backups;
 mod cleanup;
 mod control;
@@ -83,6 +84,7 @@ pub(crate) struct Leader {
     restores: BTreeMap<RequestId, Restore>,
     tidy: Cleanup,
     alerting: alerts::Alerting,
+    autoscaling: autoscaling::Autoscaling,
     /// The log index of the current or most recent deployment.
     deploys: Option<u64>,
 }
@@ -132,6 +134,7 @@ impl Leader {
             restores: BTreeMap::new(),
             tidy: Cleanup::default(),
             alerting: alerts::Alerting::default(),
+            autoscaling: autoscaling::Autoscaling::default(),
             deploys: None,
         }
     }
@@ -179,6 +182,7 @@ impl Manager {
         self.start_due_restores(context);
         self.watch_decider(context);
         self.run_alerting(context);
+        self.run_autoscaling(context);
     }
 
     /// Handles an entry that was applied while this manager is the leader.

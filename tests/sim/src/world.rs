@@ -4,6 +4,8 @@
 mod faults;
 pub(crate) mod incidents;
 mod machines;
+#[cfg(test)]
+mod predictions;
 mod recovery;
 mod relay;
 mod setup;

@@ -54,6 +54,8 @@ struct NodeRecord {
 pub struct Readings {
     /// Why the leader cannot write its history, if it cannot.
     pub history_failure: Option<String>,
+    /// The autoscaler's last decisions.
+    pub scaling: BTreeMap<cluster_types::ServiceId, crate::autoscale::Decision>,
     /// The time of the first reading.
     started: Option<Timestamp>,
     nodes: BTreeMap<NodeId, NodeRecord>,

@@ -12,6 +12,7 @@ use super::condition::{Condition, minutes};
 use super::readings::Readings;
 use super::replicas::{Replicas, dependencies, lost_node};
 use super::{exits, nodes, policy, thresholds};
+use crate::autoscale::Limit;
 
 /// The authors of the rollbacks that the cluster starts by itself.
 const AUTOMATIC_AUTHORS: [&str; 2] = ["rollout", "judge"];
@@ -46,7 +47,9 @@ fn cause(view: &View, service: &Service, rule: Rule, outages: &Outages) -> Optio
     let first = match rule {
         Rule::OutOfMemory | Rule::Cpu | Rule::Memory => None,
         Rule::LogPattern => own_outage().or_else(|| failed_dependency(service)),
-        Rule::RouteErrors | Rule::Latency => own_outage().or_else(|| failed_dependency(service)).or_else(|| failed().find(is_neighbor)),
+        Rule::RouteErrors | Rule::Latency | Rule::ScalingStopped => {
+            own_outage().or_else(|| failed_dependency(service)).or_else(|| failed().find(is_neighbor))
+        }
         _ => failed_dependency(service),
     };
     outages.get(&std::iter::successors(first, |other| failed_dependency(other)).take(outages.len()).last()?.id).cloned()
@@ -57,6 +60,7 @@ fn of_service(view: &View, service: &Service, readings: &Readings, now: Timestam
     let mut all = exits::conditions(view, service, now);
     all.extend(failed_update(view, service, now));
     all.extend(availability(view, service, now));
+    all.extend(stopped_scaling(service, readings));
     all.extend(thresholds::conditions(view, service, &policy, readings, now));
     let deploy = service.history.iter().rfind(|revision| !is_automatic(revision));
     for condition in &mut all {
@@ -112,4 +116,11 @@ fn availability(view: &View, service: &Service, now: Timestamp) -> Option<Condit
     // A task that waits for its restart says less than the failure before it.
     let previous = exits::last_failure(view, service).filter(|_| task.failures > 0 && task.node.is_some() && !task.status.is_unhealthy());
     Some(Condition { cause: lost_node(view, task).map(nodes::down_key), ..exits::with_task(condition, view, previous.unwrap_or(task)) })
+}
+
+fn stopped_scaling(service: &Service, readings: &Readings) -> Option<Condition> {
+    let decision = readings.scaling.get(&service.id)?;
+    let limit = decision.limit.filter(|limit| matches!(limit, Limit::NoEffect | Limit::NoRoom))?;
+    let summary = format!("autoscaling of service {} has stopped: {}", service.spec.name, limit.describe());
+    Some(about(service, Rule::ScalingStopped, summary).details(service.unplaced.iter().map(|unplaced| unplaced.reason.clone())))
 }

@@ -85,9 +85,10 @@ impl PreparedService {
 }
 
 fn routes(view: &View, service: &Service) -> Option<RoutesView> {
-    let (list, is_stopped) = (service.spec.routes.clone(), service.spec.mode.tasks() == Some(0));
+    let (list, is_stopped) = (service.spec.routes.clone(), service.spec.mode.tasks() == Some(0) && !service.spec.starts_on_request());
+    let may_sleep = service.spec.starts_on_request() || service.spec.task.container.sleep_after().is_some();
     let is_updating = crate::routes::is_updating(service);
-    (!list.is_empty()).then(|| RoutesView { list, is_stopped, is_updating, canary: canary::share(view, service) })
+    (!list.is_empty()).then(|| RoutesView { list, is_stopped, is_updating, may_sleep, canary: canary::share(view, service) })
 }
 
 /// Returns the service's tasks that receive traffic, by network.

@@ -5,32 +5,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_state::{State, View};
-use cluster_types::{
-    Change, DesiredState, Entry, EntryMode, Event, EventKind, NodeId, NodeState, Object, Rejection, RequestId, ServiceId, Task, TaskId,
-    TaskState, TaskStep, Timestamp, UpdateState,
-};
+use cluster_state::View;
+use cluster_types::{Change, Event, EventKind, NodeId, Object, Rejection, ServiceId, Task, TaskId, TaskState, Timestamp, UpdateState};
 
-use crate::liveness::Presence;
-use crate::{Dirty, pass};
+use crate::Dirty;
+use crate::scratch::{MAX_ROUNDS, Scratch, TICK, report};
 
-/// The number of passes after which a simulation that has not converged is abandoned.
-const MAX_ROUNDS: usize = 1_000;
-/// The node timeout. It is longer than any simulation, so no node is marked down.
-const GRACE: Duration = Duration::from_secs(2 * 366 * 24 * 60 * 60);
 /// Wake-ups beyond this horizon, which exceeds any delay in a spec, are ignored.
 const HORIZON: Duration = Duration::from_secs(366 * 24 * 60 * 60);
-/// The simulated duration of one round.
-const TICK: Duration = Duration::from_millis(1);
-/// The seed, which affects only jitter.
-const SEED: u64 = 0;
 
 /// The copied state and the counts so far.
 pub(super) struct Simulation {
-    state: State,
-    now: Timestamp,
+    state: Scratch,
     service: ServiceId,
-    dirty: Dirty,
     /// The service's tasks that changed since the simulated nodes last acted.
     moving: BTreeSet<TaskId>,
     /// The tasks that existed at the start and are still wanted.
@@ -43,10 +30,8 @@ impl Simulation {
     pub(super) fn new(view: &View, now: Timestamp, service: ServiceId) -> Self {
         let live = view.tasks_of_service(service).filter(|task| task.should_run() && task.holds_resources());
         Self {
-            state: view.fork(),
-            now,
+            state: Scratch::new(view, now, Dirty::default()),
             service,
-            dirty: Dirty::default(),
             moving: view.tasks_of_service(service).map(|task| task.id).collect(),
             old: live.filter_map(|task| Some((task.id, task.node?))).collect(),
             starts: BTreeMap::new(),
@@ -63,17 +48,15 @@ impl Simulation {
     /// whether the simulation converged.
     pub(super) fn run_to_convergence(&mut self) -> bool {
         for _ in 0..MAX_ROUNDS {
-            let view = self.state.view();
-            let plan = pass(&view, self.now, SEED, &self.dirty, &self.presence(&view));
-            self.dirty = plan.carry;
-            let decided = !plan.changes.is_empty();
-            self.apply(plan.changes);
+            let (changes, wake_at) = self.state.pass();
+            let decided = !changes.is_empty();
+            self.apply(changes);
             if self.simulate_nodes() || decided {
-                self.now = self.now.plus(TICK);
+                self.state.now = self.state.now.plus(TICK);
                 continue;
             }
-            match plan.wake_at.filter(|at| at.since(self.now) < HORIZON && self.is_update_progressing()) {
-                Some(at) => self.now = at.max(self.now.plus(TICK)),
+            match wake_at.filter(|at| at.since(self.state.now) < HORIZON && self.is_update_progressing()) {
+                Some(at) => self.state.now = at.max(self.state.now.plus(TICK)),
                 None => return true,
             }
         }
@@ -90,22 +73,12 @@ impl Simulation {
         goes_on && !view.tasks_of_service(self.service).any(waits)
     }
 
-    fn presence(&self, view: &View) -> Presence {
-        let ready = view.nodes().filter(|node| node.status.state == NodeState::Ready);
-        Presence { leader_since: self.now, sessions: ready.map(|node| (node.id, self.now)).collect(), grace: GRACE }
-    }
-
     fn apply(&mut self, changes: Vec<Change>) -> Vec<Result<(), Rejection>> {
         if changes.is_empty() {
             return Vec::new();
         }
-        let index = self.state.index().0 + 1;
-        let entry = Entry { request: RequestId::from_bits(u128::from(index)), at: self.now, mode: EntryMode::Each, changes };
-        let applied = self.state.apply(index, &entry);
-        for event in &applied.events {
-            self.dirty.note(event);
-            self.count(event);
-        }
+        let applied = self.state.apply(changes);
+        applied.events.iter().for_each(|event| self.count(event));
         applied.outcomes
     }
 
@@ -130,7 +103,7 @@ impl Simulation {
         let view = self.state.view();
         let is_job = view.service(self.service).is_some_and(|service| service.spec.mode.is_job());
         let moving = std::mem::take(&mut self.moving);
-        let reports: Vec<Change> = moving.iter().filter_map(|id| report(&view, view.task(*id)?, is_job, self.now)).collect();
+        let reports: Vec<Change> = moving.iter().filter_map(|id| report(&view, view.task(*id)?, is_job, self.state.now)).collect();
         let acted = !reports.is_empty();
         self.apply(reports);
         acted
@@ -162,21 +135,4 @@ impl Simulation {
 
 fn is_waiting(task: &Task) -> bool {
     task.should_run() && task.status.state < TaskState::Assigned
-}
-
-/// Returns the next status report for a task, from a node on which nothing fails.
-fn report(view: &View, task: &Task, is_job: bool, now: Timestamp) -> Option<Change> {
-    let node = view.node(task.node?).filter(|node| node.status.state == NodeState::Ready)?;
-    let state = task.status.state;
-    if state < TaskState::Assigned || state.is_terminal() {
-        return None;
-    }
-    let next = match task.desired {
-        DesiredState::Shutdown | DesiredState::Remove => TaskState::Shutdown,
-        DesiredState::Running if state < TaskState::Running => TaskState::Running,
-        DesiredState::Running if is_job => TaskState::Complete,
-        DesiredState::Ready if state < TaskState::Ready => TaskState::Ready,
-        DesiredState::Running | DesiredState::Ready => return None,
-    };
-    Some(Change::Task(task.id, TaskStep::report(node.id, next, now, "", None)))
 }

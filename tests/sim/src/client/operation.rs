@@ -4,6 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use cluster_decide::stack;
+use cluster_types::scaling::AUTOSCALE_LABEL;
 use cluster_types::{
     Availability, Dependency, DrainSpec, EndpointMode, FileKind, FileMount, HealthSpec, NetworkAttachment, NetworkId, NetworkMode,
     NetworkSpec, NodeDescription, NodeId, NodeSpec, PublishedPort, Role, RolloutAction, ServiceMode, ServiceSpec, Timestamp, UpdateConfig,
@@ -95,6 +96,8 @@ pub(crate) enum ImageAction {
 #[derive(Debug, Clone)]
 pub(crate) enum SpecEdit {
     Replicas(u64),
+    /// Sets the range for autoscaling.
+    Autoscale(u64, u64),
     Image(String),
     Cpus(u64),
     Force,
@@ -142,6 +145,7 @@ impl SpecEdit {
                     *replicas = *count;
                 }
             }
+            Self::Autoscale(min, max) => drop(spec.labels.insert(AUTOSCALE_LABEL.to_owned(), format!("{min}..{max}"))),
             Self::Image(image) => spec.task.container.image.clone_from(image),
             Self::Cpus(nano_cpus) => spec.task.reservation.nano_cpus = *nano_cpus,
             Self::Force => spec.task.force_update += 1,

@@ -191,7 +191,8 @@ fn data(name: &str, view: &View, chance: &mut SeededRng) -> VolumeSetup {
 
 fn edit(name: &str, view: &View, chance: &mut SeededRng) -> SpecEdit {
     match chance.below(26) {
-        0..=5 => SpecEdit::Replicas(chance.below(8)),
+        0 => SpecEdit::Autoscale(1, chance.below(8)),
+        1..=5 => SpecEdit::Replicas(chance.below(8)),
         6..=10 => SpecEdit::Image(image(chance)),
         11 => SpecEdit::Cpus(chance.below(3) * 500_000_000),
         12 | 13 => SpecEdit::Force,

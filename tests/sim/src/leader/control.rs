@@ -85,6 +85,7 @@ fn changes(view: &View, request: &Request, now: Timestamp) -> Result<Vec<Change>
             let service = view.service_by_name(name).ok_or("there is no such service")?;
             let mut next = Service::clone(service);
             edit.apply(Arc::make_mut(&mut next.spec));
+            cluster_decide::autoscale::keep_count(Some(&service.spec), Arc::make_mut(&mut next.spec));
             next.spec = Arc::new(versioned_file::resolved(view, &next.spec)?);
             next.author = author();
             let mut problems = validate::update(&service.spec, &next.spec);

@@ -205,24 +205,24 @@ impl World {
         self.request(Operation::Update(name.to_owned(), edit));
     }
 
-    fn request(&mut self, operation: Operation) {
+    pub(super) fn request(&mut self, operation: Operation) {
         while self.managers.iter().all(|manager| manager.leader.is_none()) && self.step() {}
         self.context.log(&format!("the client wants {operation}"));
         self.clients[0].submit(operation, &mut self.context);
         while self.clients[0].is_waiting() && self.step() {}
     }
 
-    fn pass_time(&mut self, millis: u64) {
+    pub(super) fn pass_time(&mut self, millis: u64) {
         let end = self.context.now + millis;
         while self.context.now < end && self.step() {}
     }
 
-    fn node(&self, host: usize) -> NodeId {
+    pub(super) fn node(&self, host: usize) -> NodeId {
         self.hosts[host].node
     }
 }
 
-fn spec(name: &str, image: &str, mode: ServiceMode) -> ServiceSpec {
+pub(super) fn spec(name: &str, image: &str, mode: ServiceMode) -> ServiceSpec {
     let mut spec = ServiceSpec { name: name.to_owned(), mode, ..ServiceSpec::default() };
     image.clone_into(&mut spec.task.container.image);
     spec

@@ -1,0 +1,83 @@
+//! Autoscaling: turns the nodes' counters into changes of replica counts.
+//!
+//! The history of the load exists only in the leader's memory. A new leader starts without one, and so
+//! can add replicas at once but removes none until it has seen five quiet minutes.
+
+mod meter;
+mod scaler;
+mod window;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use cluster_state::View;
+use cluster_types::scaling::AUTOSCALER;
+use cluster_types::{Author, Change, Object, Service, ServiceId, ServiceMode, ServiceSpec, Timestamp};
+
+use self::meter::Meter;
+pub use self::meter::{Counters, routers};
+pub use self::scaler::{Decision, Limit, Scaler, Situation};
+pub use self::window::Load;
+
+/// The leader's memory of all autoscaled services.
+#[derive(Debug, Default)]
+pub struct Autoscaler(BTreeMap<ServiceId, (Meter, Scaler)>);
+
+impl Autoscaler {
+    /// Takes in one round of counters, and returns the decision for each autoscaled service.
+    pub fn step(&mut self, view: &View, counters: &Counters, now: Timestamp) -> BTreeMap<ServiceId, Decision> {
+        let decide = |service: &Arc<Service>| {
+            let situation = situation(view, service)?;
+            let (meter, scaler) = self.0.entry(service.id).or_default();
+            Some((service.id, scaler.decide(&situation, meter.measure(view, service, counters, now), now)))
+        };
+        let decisions: BTreeMap<_, _> = view.services().filter_map(decide).collect();
+        self.0.retain(|id, _| decisions.contains_key(id));
+        decisions
+    }
+}
+
+fn situation(view: &View, service: &Service) -> Option<Situation> {
+    let (policy, ServiceMode::Replicated { replicas }) = (service.spec.autoscale()?, service.spec.mode) else { return None };
+    let wanted = || view.tasks_of_service(service.id).filter(|task| task.should_run());
+    Some(Situation {
+        policy,
+        replicas,
+        serving: wanted().filter(|task| task.status.is_serving()).count() as u64,
+        has_no_room: wanted().any(|task| service.unschedulable_reason(task).is_some()),
+        is_updating: service.update.as_ref().is_some_and(|update| !update.state.is_completed()),
+        sleep_after: service.spec.task.container.sleep_after(),
+    })
+}
+
+/// Returns the changes that carry out some decisions.
+#[must_use]
+pub fn changes(view: &View, decisions: &BTreeMap<ServiceId, Decision>) -> Vec<Change> {
+    decisions.iter().filter_map(|(id, decision)| scale(view.service(*id)?, decision.replicas, &decision.reason)).collect()
+}
+
+/// Returns the change that starts a stopped service for which a request is waiting.
+#[must_use]
+pub fn wake(view: &View, name: &str) -> Option<Change> {
+    let service = view.service_by_name(name).filter(|service| service.spec.starts_on_request() && service.spec.mode.tasks() == Some(0))?;
+    scale(service, 1, scaler::WAKE_REASON)
+}
+
+/// Returns the change to a number of replicas, unless the service has that number or is global.
+pub(crate) fn scale(service: &Service, replicas: u64, reason: &str) -> Option<Change> {
+    let mode = service.spec.mode.scaled(replicas).filter(|mode| *mode != service.spec.mode)?;
+    let author = Author { by: AUTOSCALER.to_owned(), message: reason.to_owned() };
+    let scaled = Service::new(service.id, ServiceSpec { mode, ..ServiceSpec::clone(&service.spec) }, author);
+    Some(Change::Update { object: Object::Service(Arc::new(scaled)), expect: service.meta.version })
+}
+
+/// Gives a submitted spec the count that the autoscaler has chosen, within the new range. A stopped
+/// service gets one replica if its tasks change, so that the deploy shows whether they work.
+pub fn keep_count(old: Option<&ServiceSpec>, new: &mut ServiceSpec) {
+    let (Some(policy), ServiceMode::Replicated { replicas }) = (new.autoscale(), new.mode) else { return };
+    let current = old.filter(|old| old.autoscale().is_some()).and_then(|old| Some(old.mode.tasks()?.max((old.task != new.task).into())));
+    new.mode = ServiceMode::Replicated { replicas: policy.clamp(current.unwrap_or(replicas)) };
+}
+
+#[cfg(test)]
+mod tests;
