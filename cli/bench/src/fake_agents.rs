@@ -141,7 +141,7 @@ async fn start_one(number: usize, node: FleetNode, managers: Vec<String>) -> Res
         standalone: Default::default(),
     };
     // Fake agents receive network views, so they put the same load on the managers as real nodes.
-    // They have no data path to configure, so they acknowledge each view without decoding it.
+    // They decode and keep each view, but have no data path to configure.
     let config = AgentConfig { describe: Arc::new(describe), ..AgentConfig::new(node.node, node.dial, managers) };
     Ok((Agent::start(config, Arc::clone(&runtime) as Arc<dyn cluster_runtime::Runtime>).await?, runtime))
 }

@@ -1,13 +1,14 @@
 //! The agent's interface to the data path, which carries the node's traffic. The data path applies
 //! complete network views and reports its status.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use cluster_runtime::{LogOptions, LogStream};
 use cluster_types::route::RouteTraffic;
+use cluster_types::scaling::RouterLoad;
 use cluster_types::{FileContent, NodeNetwork, SyncUpdate, Version, ViewItems};
 use tokio::sync::watch;
 
@@ -21,11 +22,6 @@ pub trait DataPath: Send + Sync + 'static {
     /// # Errors
     /// Returns the reason why the host does not match the view yet.
     async fn apply(&self, items: &Arc<ViewItems>, version: Version) -> Result<(), String>;
-
-    /// Returns whether the data path uses the contents of a view.
-    fn reads_views(&self) -> bool {
-        true
-    }
 
     /// Returns a receiver for the data path's status. If its sender has been dropped, no status is
     /// reported to the managers.
@@ -48,6 +44,16 @@ pub trait DataPath: Send + Sync + 'static {
         Vec::new()
     }
 
+    /// Returns the routers' load for the named services. A service whose load is unknown is left out.
+    async fn loads(&self, _services: Vec<String>) -> BTreeMap<String, RouterLoad> {
+        BTreeMap::new()
+    }
+
+    /// Returns a receiver for the names of the sleeping services for which requests have begun to wait.
+    fn awaited_services(&self) -> watch::Receiver<Vec<String>> {
+        watch::channel(Vec::new()).1
+    }
+
     /// Returns the current paths to the other nodes, if the overlay is encrypted.
     async fn paths(&self) -> Vec<cluster_api::pb::PeerPath> {
         Vec::new()
@@ -68,10 +74,6 @@ pub struct NoDataPath;
 impl DataPath for NoDataPath {
     async fn apply(&self, _: &Arc<ViewItems>, _: Version) -> Result<(), String> {
         Ok(())
-    }
-
-    fn reads_views(&self) -> bool {
-        false
     }
 
     fn report(&self) -> watch::Receiver<NodeNetwork> {

@@ -47,7 +47,8 @@ impl UsageSampler {
             }
             let tasks: BTreeSet<TaskId> = wanted.tasks.iter().filter_map(|task| task.parse().ok()).collect();
             let usage = runtime.usage(Some(&tasks).filter(|_| !wanted.all)).await;
-            pb::NodeUsage { volumes: volumes(&*runtime, &wanted.volumes).await, ..usage_response(wanted.question, &usage) }
+            let loads = data_path.loads(wanted.loads).await.into_iter().map(|(name, load)| (name, load.into())).collect();
+            pb::NodeUsage { loads, volumes: volumes(&*runtime, &wanted.volumes).await, ..usage_response(wanted.question, &usage) }
         });
     }
 

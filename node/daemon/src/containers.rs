@@ -63,6 +63,7 @@ impl Containers {
 /// # Errors
 /// The host does not meet a requirement, or a kernel, disk or `nft` operation fails.
 pub(crate) async fn open(config: &DaemonConfig) -> Result<Containers, DaemonError> {
+    tokio::spawn(release_memory());
     match config.runtime {
         RuntimeKind::Fake => {
             let runtime = Arc::new(FakeRuntime::default());
@@ -123,12 +124,18 @@ async fn embedded(config: &DaemonConfig) -> Result<Containers, DaemonError> {
 }
 
 /// Periodically removes unused images if the disk is nearly full, even if other data filled it.
-/// Also releases freed heap memory, such as that from builds and pushes, back to the OS.
 async fn reclaim_space(images: ImageStore) {
     loop {
         if let Err(error) = images.free_space().await {
             tracing::warn!(%error, "failed to remove unused images");
         }
+        tokio::time::sleep(DISK_CHECK_INTERVAL).await;
+    }
+}
+
+/// Periodically returns freed heap memory, such as that from builds and from many tasks, to the kernel.
+async fn release_memory() {
+    loop {
         tokio::time::sleep(DISK_CHECK_INTERVAL).await;
         cluster_runtime::allocator::trim();
     }

@@ -1,7 +1,7 @@
 //! Implements the agent's data path on top of this host's container network, DNS server and HTTP
 //! router.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
@@ -11,6 +11,7 @@ use cluster_network::{HostNetwork, PathKind, PeerPath};
 use cluster_router::{AccessLogQuery, Routers};
 use cluster_runtime::{LogLine, LogOptions, LogStream};
 use cluster_types::route::RouteTraffic;
+use cluster_types::scaling::RouterLoad;
 use cluster_types::{FileContent, NodeNetwork, SyncUpdate, Version, ViewItems};
 use futures::StreamExt as _;
 use tokio::sync::watch;
@@ -79,6 +80,14 @@ impl DataPath for HostDataPath {
 
     async fn traffic(&self, services: Vec<String>) -> Vec<RouteTraffic> {
         self.routers.traffic(services).await
+    }
+
+    async fn loads(&self, services: Vec<String>) -> BTreeMap<String, RouterLoad> {
+        self.routers.loads(services).await
+    }
+
+    fn awaited_services(&self) -> watch::Receiver<Vec<String>> {
+        self.routers.awaited_services()
     }
 
     async fn paths(&self) -> Vec<pb::PeerPath> {

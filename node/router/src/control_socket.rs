@@ -42,6 +42,10 @@ pub(crate) enum ControlRequest {
     /// Returns an [`AccessLogPage`] that starts at the given cursor. Without a cursor, the query
     /// determines where the page starts.
     Requests(AccessLogQuery, Option<u64>),
+    /// Returns the load counters of the named services.
+    Loads(Vec<String>),
+    /// Waits until a request needs a sleeping service, and returns the names of such services.
+    Awaited,
 }
 
 /// The version and ports of a router.

@@ -29,6 +29,7 @@ const MAX_UNPROCESSED_RETRIES: u32 = 8;
 /// The minimum and maximum delay before retrying replicas that refused the connection.
 const MIN_RECONNECT_DELAY: Duration = Duration::from_millis(20);
 const MAX_RECONNECT_DELAY: Duration = Duration::from_millis(500);
+const RECONNECT_DELAY_PER_REQUEST: Duration = Duration::from_millis(10);
 /// The status codes that count as a failure of the replica.
 const UPSTREAM_FAILURE_STATUSES: [StatusCode; 3] = [StatusCode::BAD_GATEWAY, StatusCode::SERVICE_UNAVAILABLE, StatusCode::GATEWAY_TIMEOUT];
 
@@ -126,7 +127,14 @@ impl Forwarder<'_> {
             if held.is_none() {
                 (*held, self.tries.was_held) = (Some(service.book.try_queue(limits.held).ok_or(refusal)?), true);
             }
-            let _ = timeout(failing.map_or(left, |_| (begun.elapsed() / 4).clamp(MIN_RECONNECT_DELAY, MAX_RECONNECT_DELAY)), changed).await;
+            if service.is_awaited() {
+                self.router.demand.notify_one();
+            }
+            // A few requests can afford to retry often, which lets them notice a started replica sooner.
+            let delay = (begun.elapsed() / 4).clamp(MIN_RECONNECT_DELAY, MAX_RECONNECT_DELAY);
+            let delay =
+                if service.routes.may_sleep { delay.min(RECONNECT_DELAY_PER_REQUEST * service.book.queued().max(1)) } else { delay };
+            let _ = timeout(failing.map_or(left, |_| delay), changed).await;
             self.desired.tried.clear();
             if let Some(open) = self.choose(Instant::now()) {
                 return Ok(open);

@@ -22,6 +22,7 @@ mod head;
 mod incoming_body;
 mod limits;
 mod listener;
+mod load;
 mod middleware;
 mod path_guard;
 mod pool;

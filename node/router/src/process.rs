@@ -63,6 +63,7 @@ pub fn main(trim: fn()) -> io::Result<()> {
 impl RouterProcess {
     async fn run(self: Arc<Self>, socket: std::os::unix::net::UnixListener, trim: fn()) -> io::Result<()> {
         let (socket, mut hangups) = (UnixListener::from_std(socket)?, signal(SignalKind::hangup())?);
+        tokio::spawn(Arc::clone(&self.router).allow_sleep());
         let mut end = std::pin::pin!(async {
             self.router.retired.run_until_cancelled(self.router.sweep(trim)).await;
             tokio::time::timeout(RETIRED_DRAIN_TIMEOUT, self.router.wait_until_drained()).await
@@ -95,6 +96,11 @@ impl RouterProcess {
             ControlRequest::Requests(wanted, from) => {
                 return send(line, &spawn_blocking(move || router.access_log(&wanted, from)).await?, &[]).await;
             }
+            ControlRequest::Loads(services) => return send(line, &router.loads(&services), &[]).await,
+            ControlRequest::Awaited => tokio::select! {
+                names = router.awaited_services() => return send(line, &names, &[]).await,
+                gone = line.read_u8() => return gone.map(drop),
+            },
             ControlRequest::Certificates(news) => spawn_blocking(move || router.certificates.apply(&news)).await?,
             ControlRequest::Listen(scheme) => {
                 let listener = Arc::new(TcpListener::from_std(sockets.into_iter().next().ok_or(io::ErrorKind::InvalidInput)?.into())?);

@@ -1,13 +1,14 @@
 //! The state shared by all connections of a router: the routing table of the latest view, the
 //! certificates, and the replicas that are draining.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use cluster_types::route::{RouteTraffic, drain_timeout};
+use cluster_types::scaling::RouterLoad;
 use cluster_types::{SyncUpdate, ViewItem, ViewItems};
 use http::HeaderValue;
 use parking_lot::Mutex;
@@ -27,6 +28,8 @@ use crate::tls::Certificates;
 const LAST_REPLICA_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// The interval at which idle upstream connections are closed.
 const IDLE_SWEEP_INTERVAL: Duration = Duration::from_secs(30);
+/// The same for services that may sleep.
+const SLEEP_SWEEP_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The state shared by all connections of a router.
 pub(crate) struct Router {
@@ -36,6 +39,8 @@ pub(crate) struct Router {
     pub(crate) table: ArcSwap<RoutingTable>,
     /// Notified when the table is replaced.
     pub(crate) changes: Notify,
+    /// Notified when a request waits for a sleeping service.
+    pub(crate) demand: Notify,
     pub(crate) certificates: Certificates,
     pub(crate) crowd: Arc<ConnectionLimiter>,
     /// Cancelled when another router has taken over the ports or no router is needed.
@@ -51,9 +56,9 @@ struct RoutingState {
 
 impl Router {
     pub(crate) fn new(limits: Limits) -> Result<Arc<Self>, rustls::Error> {
-        let (table, changes, crowd, retired, known) = Default::default();
+        let (table, changes, demand, crowd, retired, known) = Default::default();
         let hostname = header_value(std::fs::read_to_string("/proc/sys/kernel/hostname").as_deref().unwrap_or("localhost").trim());
-        Ok(Arc::new(Self { limits, hostname, table, changes, certificates: Certificates::new()?, crowd, retired, known }))
+        Ok(Arc::new(Self { limits, hostname, table, changes, demand, certificates: Certificates::new()?, crowd, retired, known }))
     }
 
     /// Applies a view update. Returns the addresses of draining replicas, which get no new requests
@@ -80,6 +85,29 @@ impl Router {
             .filter(|it| names.is_empty() || names.contains(&it.view.name))
             .flat_map(|service| service.traffic())
             .collect()
+    }
+
+    pub(crate) fn loads(&self, names: &[String]) -> BTreeMap<String, RouterLoad> {
+        let table = self.table.load();
+        table.services.values().filter(|it| names.contains(&it.view.name)).map(|it| (it.view.name.clone(), it.book.load())).collect()
+    }
+
+    /// Waits until a request needs a sleeping service, and returns such services.
+    pub(crate) async fn awaited_services(&self) -> Vec<String> {
+        self.demand.notified().await;
+        self.table.load().services.values().filter(|service| service.is_awaited()).map(|service| service.view.name.clone()).collect()
+    }
+
+    /// Closes the unused connections that would keep services awake. It never returns.
+    pub(crate) async fn allow_sleep(self: Arc<Self>) {
+        loop {
+            let (changed, table) = (self.changes.notified(), self.table.load_full());
+            let replicas = table.services.values().filter(|service| service.routes.may_sleep).flat_map(|service| &service.replicas);
+            match replicas.inspect(|replica| replica.close_idle(SLEEP_SWEEP_INTERVAL)).count() {
+                0 => changed.await,
+                _ => tokio::time::sleep(SLEEP_SWEEP_INTERVAL).await,
+            }
+        }
     }
 
     pub(crate) fn access_log(&self, wanted: &AccessLogQuery, from: Option<u64>) -> AccessLogPage {

@@ -6,6 +6,7 @@
 //! the router that it starts.
 
 mod handle;
+mod scaling;
 mod supervisor;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,6 +38,9 @@ pub struct Routers {
     wake: Arc<Notify>,
     answering: watch::Sender<BTreeSet<Ipv4Addr>>,
     trouble: watch::Sender<Option<String>>,
+    /// The control sockets of the routers, with the active one last.
+    sockets: watch::Sender<Vec<PathBuf>>,
+    awaited: watch::Sender<Vec<String>>,
 }
 
 impl Routers {
@@ -45,12 +49,17 @@ impl Routers {
     pub async fn discover(directory: PathBuf) -> Self {
         let wake = Arc::default();
         let crew = Mutex::new(RouterSupervisor::discover(directory, Arc::clone(&wake)).await);
-        Self { crew, certificates: Default::default(), wake, answering: Default::default(), trouble: Default::default() }
+        let (certificates, answering, trouble, sockets, awaited) = Default::default();
+        Self { crew, certificates, wake, answering, trouble, sockets, awaited }
     }
 
     /// Replaces a router that exits, polls draining replicas and retries ports that could not be
     /// opened. It never returns.
     pub async fn supervise(&self) {
+        tokio::join!(self.keep_running(), self.watch_demand());
+    }
+
+    async fn keep_running(&self) {
         loop {
             let pause =
                 if self.answering.borrow().is_empty() { self.trouble.borrow().as_ref().map(|_| RETRY_DELAY) } else { Some(POLL_INTERVAL) };
@@ -139,6 +148,7 @@ impl Routers {
     async fn reconcile(&self, crew: &mut RouterSupervisor) {
         let certificates = self.certificates.borrow().clone();
         let trouble = Some(crew.reconcile(certificates.as_ref()).await.join("; ")).filter(|trouble| !trouble.is_empty());
+        self.sockets.send_if_modified(|known| std::mem::replace(known, crew.sockets()) != *known);
         self.answering.send_if_modified(|told| std::mem::replace(told, crew.draining()) != *told);
         if self.trouble.send_if_modified(|told| std::mem::replace(told, trouble.clone()) != *told) {
             trouble.inspect(|trouble| tracing::warn!("{trouble}"));

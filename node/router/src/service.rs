@@ -77,8 +77,15 @@ impl UpstreamService {
     /// Returns whether every replica refuses connections to `port` and is not expected to accept
     /// them soon.
     pub(crate) fn refuses(&self, port: u16, hold: Duration) -> bool {
-        let refuses = |replica: &Arc<Replica>| replica.refusal(port, self.routes.is_updating).is_some_and(|it| !it.may_end_soon(hold));
+        let refuses = |replica: &Arc<Replica>| {
+            replica.refusal(port, self.routes.is_updating || self.routes.may_sleep).is_some_and(|it| !it.may_end_soon(hold))
+        };
         !self.replicas.is_empty() && self.replicas.iter().all(refuses)
+    }
+
+    /// Returns whether requests are waiting for the service to wake up.
+    pub(crate) fn is_awaited(&self) -> bool {
+        self.routes.may_sleep && self.replicas.is_empty() && self.book.queued() > 0
     }
 
     /// Chooses a replica, or returns `None` if all have been tried.

@@ -9,11 +9,13 @@ use std::time::{Duration, Instant, SystemTime};
 
 use cluster_types::limits::REVISION_HISTORY;
 use cluster_types::route::RouteTraffic;
+use cluster_types::scaling::RouterLoad;
 use parking_lot::Mutex;
 use serde_json::json;
 
 use crate::control_socket::{AccessLogLine, AccessLogPage, AccessLogQuery};
 use crate::head::{REQUEST_ID, RequestHead};
+use crate::load::LoadCounter;
 use crate::replica::Replica;
 use crate::table::{CompiledRoute, RouteEntry};
 
@@ -41,6 +43,7 @@ struct StatsState {
     /// The total number of entries ever written.
     written: u64,
     held: usize,
+    load: LoadCounter,
     /// The used part of the retry budget. Each request repays one unit.
     debt: u32,
 }
@@ -99,6 +102,15 @@ impl ServiceStats {
             .collect()
     }
 
+    pub(crate) fn load(&self) -> RouterLoad {
+        self.0.lock().load.read(Instant::now())
+    }
+
+    /// Returns the number of requests that are waiting for a replica.
+    pub(crate) fn queued(&self) -> u32 {
+        self.0.lock().held.try_into().unwrap_or(u32::MAX)
+    }
+
     pub(crate) fn try_queue(self: &Arc<Self>, most: usize) -> Option<QueuedRequest> {
         let mut pages = self.0.lock();
         (pages.held < most).then(|| pages.held += 1).map(|()| QueuedRequest(Arc::clone(self)))
@@ -151,7 +163,9 @@ impl RequestRecorder {
         let (route, (tries, bytes, began_after, took)) = (Arc::clone(&entry.way.name), Default::default());
         let record =
             AccessLogEntry { route, client: head.client, words, tries, status: 0, bytes, began_after, took, ended: SystemTime::UNIX_EPOCH };
-        Self(Box::new((Arc::clone(&entry.service.book), Instant::now(), record)))
+        let now = Instant::now();
+        entry.service.book.0.lock().load.begin(now);
+        Self(Box::new((Arc::clone(&entry.service.book), now, record)))
     }
 
     pub(crate) fn tries(&mut self) -> &mut Attempts {
@@ -163,6 +177,7 @@ impl RequestRecorder {
         let (book, begun, record) = &mut *self.0;
         (record.status, record.began_after) = (status, begun.elapsed());
         let mut pages = book.0.lock();
+        pages.load.respond(status < CLIENT_CLOSED_REQUEST, *begun + record.began_after);
         pages.debt = pages.debt.saturating_sub(1);
         let counts = pages.counts.entry((record.tries.revision(), Arc::clone(&record.route))).or_default();
         counts.answers.record(status, record.began_after.as_micros().try_into().unwrap_or(u64::MAX));
@@ -185,6 +200,7 @@ impl Drop for RequestRecorder {
         pages.last.drain(..over);
         pages.last.push_back(AccessLogEntry { words, took: begun.elapsed(), ended: SystemTime::now(), ..record.clone() });
         pages.written += 1;
+        pages.load.end();
     }
 }
 

@@ -27,6 +27,7 @@ mod probe;
 mod release;
 mod remove;
 mod shutdown;
+mod sleep;
 mod spawner;
 mod standalone;
 mod start;

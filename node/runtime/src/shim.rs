@@ -41,6 +41,7 @@ mod probe;
 mod program;
 mod resolve_path;
 mod root;
+mod sleep;
 mod staging;
 mod stdio;
 mod trim_memory;
@@ -118,6 +119,7 @@ fn handle_request(Received { request, reply, streams }: Received, void: &EmptyMo
         }
         (Ok(()), ShimOperation::Start(sizes)) => monitor::start(&directory, void, StartPayload::Files(sizes, streams), reply),
         (Ok(()), ShimOperation::StartAttached { once }) => monitor::start(&directory, void, StartPayload::Client(streams, once), reply),
+        (Ok(()), ShimOperation::Sleep) => sleep::run(&directory, &streams, &reply),
         (Ok(()), ShimOperation::Adopt) => monitor::adopt(&directory, reply),
         (Ok(()), ShimOperation::Probe(check)) => probe::run(&directory, check, &reply),
         (Ok(()), ShimOperation::Exec(exec)) => exec::run(&directory, &exec, streams, reply),

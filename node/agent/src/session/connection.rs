@@ -275,7 +275,7 @@ impl<'a> SessionConnection<'a> {
     /// for it to be applied.
     fn handle_network_view(&mut self, piece: pb::NetworkPiece) -> Result<(), SessionEnd> {
         let (more, version) = (piece.more, Version(piece.version));
-        let piece = if self.agent.data_path.reads_views() { decode(piece)? } else { ViewUpdate::default() };
+        let piece = decode(piece)?;
         if let Some(whole) = self.view.accumulate(piece, more) {
             // A mismatch ends the session, and the next one starts with a full view.
             self.agent.views.update(self.number, version, whole).map_err(|misfit| SessionEnd::Lost(misfit.to_string()))?;

@@ -17,6 +17,7 @@ pub(super) struct NetworkStatusUpdates {
     applied: watch::Receiver<ViewStamp>,
     report: watch::Receiver<NodeNetwork>,
     answering: watch::Receiver<BTreeSet<Ipv4Addr>>,
+    awaited: watch::Receiver<Vec<String>>,
 }
 
 impl NetworkStatusUpdates {
@@ -35,7 +36,7 @@ impl NetworkStatusUpdates {
         if report.has_changed().is_ok() {
             report.mark_changed();
         }
-        Self { session, applied: views.applied(), report, answering }
+        Self { session, applied: views.applied(), report, answering, awaited: data_path.awaited_services() }
     }
 
     /// Waits for the next update. This method is cancel safe.
@@ -49,6 +50,7 @@ impl NetworkStatusUpdates {
                     let addresses = self.answering.borrow_and_update().iter().map(ToString::to_string).collect();
                     return Say::Answering(pb::Answering { addresses });
                 }
+                Ok(()) = self.awaited.changed() => return Say::Wake(pb::WakeServices { names: self.awaited.borrow_and_update().clone() }),
                 Ok(()) = self.report.changed() => return Say::Network((&*self.report.borrow_and_update()).into()),
                 Ok(()) = self.applied.changed() => {
                     // If the draining set changed after its branch was polled, report it first and

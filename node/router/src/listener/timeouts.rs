@@ -20,6 +20,9 @@ const CONTENT_LENGTH_PREFIX: &[u8] = b"content-length:";
 /// The size of the first read, before hyper allocates its buffers. It is enough for the headers of
 /// many requests.
 const INITIAL_READ_BYTES: usize = 512;
+/// The first interval between checks. A connection that is used once returns its buffers soon, and one
+/// that stays busy is checked ever less often.
+const FIRST_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Tracks the activity of one connection to enforce its timeouts.
 #[derive(Default)]
@@ -121,9 +124,10 @@ impl ActivityTracker {
 
     /// Waits until the connection becomes idle or exceeds a timeout.
     pub(super) async fn wait_for_inactivity(&self, limits: &Limits) -> IdleReason {
-        let (mut seen, mut since) = (0, Instant::now());
+        let (mut seen, mut since, mut interval) = (0, Instant::now(), FIRST_CHECK_INTERVAL);
         loop {
-            tokio::time::sleep(limits.head / 10).await;
+            tokio::time::sleep(interval).await;
+            interval = (2 * interval).min(limits.head / 10);
             let left = {
                 let mut state = self.state.lock();
                 if std::mem::replace(&mut seen, state.moves) != seen {

@@ -108,7 +108,7 @@ impl RouterHandle {
         }
         let mut news = delta(&mut self.view, view);
         if self.is_other_build {
-            news.put.iter_mut().for_each(remove_raw_paths);
+            news.put.iter_mut().for_each(remove_new_fields);
         }
         if !news.is_empty() || !self.answering.is_empty() || self.has_ended.load(Ordering::Relaxed) {
             (self.answering, _) = call(&self.socket, &ControlRequest::View(news), &[]).await?;
@@ -184,7 +184,7 @@ pub(super) async fn call<T: DeserializeOwned>(
     tokio::time::timeout(CONTROL_TIMEOUT, call_without_timeout(socket, call, sockets)).await?
 }
 
-async fn call_without_timeout<T: DeserializeOwned>(
+pub(super) async fn call_without_timeout<T: DeserializeOwned>(
     socket: &Path,
     call: &ControlRequest,
     sockets: &[BorrowedFd<'_>],
@@ -194,10 +194,11 @@ async fn call_without_timeout<T: DeserializeOwned>(
     control_socket::receive(&mut line).await
 }
 
-/// Removes the option `raw-path`. An older router would reject the view and be killed, along with the
+/// Removes the newer fields. An older router would reject the view and be killed, along with the
 /// connections that it still serves.
-fn remove_raw_paths(item: &mut Arc<cluster_types::ViewItem>) {
+fn remove_new_fields(item: &mut Arc<cluster_types::ViewItem>) {
     if let cluster_types::ViewItem::Service(service) = Arc::make_mut(item) {
         service.routes.iter_mut().flat_map(|routes| &mut routes.list).for_each(|route| route.raw_path = false);
+        service.routes.iter_mut().for_each(|routes| routes.may_sleep = false);
     }
 }

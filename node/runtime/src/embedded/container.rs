@@ -15,7 +15,8 @@ pub(super) struct Container {
     /// The current status. Tasks that wait for the exit subscribe to this channel.
     observed: watch::Sender<ObservedContainer>,
     life: Mutex<RunState>,
-    /// Held while a probe runs.
+    pub(super) sleep: super::sleep::SleepState,
+    /// Held while a probe runs, and while the container is frozen.
     pub(super) probing: Arc<tokio::sync::Mutex<()>>,
 }
 
@@ -42,7 +43,7 @@ impl Container {
         let observed =
             ObservedContainer { phase: ContainerPhase::Prepared, container, checks, awaits_hooks, ..ObservedContainer::default() };
         let life = Mutex::new(RunState { image, ..RunState::default() });
-        Self { directory, record, observed: watch::channel(observed).0, life, probing: Arc::default() }
+        Self { directory, record, observed: watch::channel(observed).0, life, sleep: Default::default(), probing: Arc::default() }
     }
 
     pub(super) fn observed(&self) -> ObservedContainer {

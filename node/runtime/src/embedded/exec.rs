@@ -41,6 +41,7 @@ pub(super) fn submit(shared: &Shared, task: TaskId, verb: ShimOperation, streams
     let Streams { input, output, errors, control, theirs } = streams.map_err(failed("create the streams of the process"))?;
     let request = Request { verb, dir: shared.container_dir(task).0 };
     check_size(&request)?;
+    let awake = shared.find(task).ok().map(|container| container.sleep.keep_awake());
     let reply = shared.spawner.submit(&request, &theirs).map_err(failed("contact the shim"))?;
     let ended = reply.map(|reply| match reply.map_err(failed("get the exit status of the process"))? {
         Some(Reply::Executed(code)) => Ok(code),
@@ -49,7 +50,7 @@ pub(super) fn submit(shared: &Shared, task: TaskId, verb: ShimOperation, streams
             Err(RuntimeError::Failed("the shim process that supervised the command was killed".to_owned()))
         }
     });
-    Ok(Execution { input, output, errors, control, ended: ended.boxed() })
+    Ok(Execution { input, output, errors, control, ended: ended.inspect(move |_| drop(awake)).boxed() })
 }
 
 fn check_size(request: &Request) -> Result<(), RuntimeError> {

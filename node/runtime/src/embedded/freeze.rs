@@ -69,6 +69,7 @@ impl EmbeddedRuntime {
             crate::record::private_dir(&written).map_err(failed("read the container's files"))?;
             return Ok(FrozenContainer { written, freezer: None, _no_check: None });
         }
+        let _awake = container.sleep.keep_awake();
         let no_check = Arc::clone(&container.probing).lock_owned().await;
         let freezer = self.shared.layout.freezer(&container.record.cgroup);
         let freezer =

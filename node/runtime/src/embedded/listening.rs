@@ -45,10 +45,14 @@ fn reachable_ports(table: impl BufRead) -> impl Iterator<Item = u16> {
     let rows = table.lines().skip(1).map_while(Result::ok).take_while(|row| row.split_whitespace().nth(3) == Some(LISTEN));
     rows.filter_map(|row| {
         let (address, port) = row.split_whitespace().nth(1)?.split_once(':')?;
-        // Each 32-bit word of an address is in little-endian order.
-        let is_loopback = address.ends_with("7F") || address == "00000000000000000000000001000000";
-        u16::from_str_radix(port, 16).ok().filter(|_| !is_loopback)
+        u16::from_str_radix(port, 16).ok().filter(|_| !is_loopback(address))
     })
+}
+
+/// Returns whether an address in a socket table is a loopback address.
+pub(super) fn is_loopback(address: &str) -> bool {
+    // Each 32-bit word of an address is in little-endian order.
+    address.ends_with("7F") || address == "00000000000000000000000001000000"
 }
 
 #[cfg(test)]

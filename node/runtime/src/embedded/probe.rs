@@ -13,13 +13,19 @@ pub(super) async fn probe(shared: &Shared, task: TaskId, check: CheckKind) -> Re
     if container.record.checks.get(check).is_none() {
         return Err(RuntimeError::Rejected(format!("the requested probe is not configured for container {task}")));
     }
-    let _one = container.probing.lock().await;
+    let _one = tokio::select! {
+        turn = container.probing.lock() => turn,
+        () = container.sleep.wait_until_asleep() => return Ok(ProbeOutcome::NotRun("the container is asleep".to_owned())),
+    };
     if container.phase() != ContainerPhase::Running {
         return Ok(ProbeOutcome::NotRun("the container is not running".to_owned()));
     }
     let request = Request { verb: ShimOperation::Probe(check), dir: container.directory.0.clone() };
     Ok(match shared.spawner.call(&request, &[]).await.map_err(failed("contact the shim"))? {
-        Some(Reply::Probed(outcome)) => outcome,
+        Some(Reply::Probed(outcome)) => {
+            container.sleep.record_probe(check, matches!(outcome, ProbeOutcome::Exited { code: 0, .. }));
+            outcome
+        }
         Some(Reply::Failed(reason) | Reply::Rejected(reason)) => ProbeOutcome::NotRun(reason),
         Some(Reply::Started(_) | Reply::Executed(_)) | None => ProbeOutcome::NotRun("the process that ran the probe was killed".to_owned()),
     })

@@ -22,6 +22,7 @@ pub(super) fn stop(shared: &Arc<Shared>, task: TaskId) -> Result<(), RuntimeErro
     if container.phase() != ContainerPhase::Running || !container.begin_stop() {
         return Ok(());
     }
+    container.sleep.end();
     let (signal, has_hooks) = (stop_signal(&container), !container.record.config.spec.container.pre_stop_timeout().is_zero());
     tracing::debug!(%task, signal, "stopping");
     if !has_hooks {
@@ -67,5 +68,6 @@ async fn kill_after_grace_period(shared: &Shared, container: &Container, started
 /// Sends SIGKILL to PID 1, which makes the kernel kill the whole PID namespace.
 pub(super) fn kill(container: &Container, started: &StartRecord) {
     tracing::debug!(task = %container.record.config.task, "killing");
+    container.sleep.end();
     started.init.signal(libc::SIGKILL);
 }

@@ -44,6 +44,8 @@ pub(crate) enum ShimOperation {
     Copy(CopyOperation),
     /// Copies files into or out of a stopped container, with the three attached streams.
     Visit(CopyOperation),
+    /// Freezes the container until one of the attached descriptors is readable or closed.
+    Sleep,
 }
 
 /// A request to the shim.

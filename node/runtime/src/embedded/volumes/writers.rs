@@ -52,6 +52,7 @@ impl EmbeddedRuntime {
         let containers = self.running_writers(&volumes);
         let mut no_checks = Vec::new();
         for container in containers.iter().filter(|_| delays_probes) {
+            let _awake = container.sleep.keep_awake();
             no_checks.push(Arc::clone(&container.probing).lock_owned().await);
         }
         let freezers = containers.iter().map(|container| self.shared.layout.freezer(&container.record.cgroup)).collect::<Option<_>>();
