@@ -42,6 +42,7 @@ mod usage;
 mod versioned_file;
 mod volume;
 mod watch;
+mod what_if;
 
 use std::sync::Arc;
 
@@ -157,6 +158,10 @@ impl Control for ControlService {
 
     async fn preview_service(&self, request: Request<pb::PreviewServiceRequest>) -> Result<Response<pb::PreviewServiceResponse>, Status> {
         read!(self, preview::preview, request)
+    }
+
+    async fn what_if(&self, request: Request<pb::WhatIfRequest>) -> Result<Response<pb::WhatIfResponse>, Status> {
+        read!(self, what_if::what_if, request)
     }
 
     async fn explain(&self, request: Request<pb::ExplainRequest>) -> Result<Response<pb::ExplainResponse>, Status> {

@@ -3,6 +3,7 @@
 //! worse than none.
 
 mod alerting;
+mod autoscaling;
 mod canary_analysis;
 mod decide;
 mod log_patterns;
@@ -147,7 +148,8 @@ async fn lead(control: &ControlService, number: u64, search: Duration) -> TermEn
 fn spawn_leader_tasks(control: &ControlService, term: &LeaderTerm, search: Duration) -> JoinSet<()> {
     let (core, tidier, archiver, searcher) = (&control.core, control.clone(), control.clone(), control.clone());
     let mut parts = JoinSet::new();
-    let [decider, router, reporter, members, looker, orderer, judge, sampler, alerter, rotator] = std::array::from_fn(|_| Arc::clone(core));
+    let [decider, router, reporter, members, looker, orderer, judge, sampler, alerter, rotator, scaler] =
+        std::array::from_fn(|_| Arc::clone(core));
     let listening = Arc::new(StallDetector::new(term.since));
     let (ticker, ticking) = (Arc::clone(core), Arc::clone(&listening));
     let overload = Arc::new(OverloadDetector::default());
@@ -166,6 +168,7 @@ fn spawn_leader_tasks(control: &ControlService, term: &LeaderTerm, search: Durat
     parts.spawn(async move { sampling::run(&sampler).await });
     parts.spawn(async move { alerting::run(&alerter).await });
     parts.spawn(async move { crate::ca::rotation::run(&rotator).await });
+    parts.spawn(async move { autoscaling::run(&scaler).await });
     parts.spawn(async move { log_patterns::run(&searcher).await });
     parts
 }

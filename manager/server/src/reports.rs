@@ -37,8 +37,8 @@ struct PendingReports {
 }
 
 impl ReportQueue {
-    /// Queues a node change.
-    pub(crate) fn push_node_change(&self, change: Change) {
+    /// Queues a change to a node, or to the scale of a service.
+    pub(crate) fn push_change(&self, change: Change) {
         self.lock().nodes.push(change);
         self.filled.notify_one();
     }

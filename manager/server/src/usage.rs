@@ -43,6 +43,12 @@ pub(crate) fn query(core: &Arc<Core>, wanted: BTreeMap<NodeId, pb::UsageWanted>)
     Ok(ReceiverStream::new(told).boxed())
 }
 
+/// Returns the responses of the nodes that respond in time.
+pub(crate) async fn responses(core: &Arc<Core>, queries: BTreeMap<NodeId, pb::UsageWanted>) -> Vec<pb::UsageResponse> {
+    let Ok(responses) = query(core, queries) else { return Vec::new() };
+    responses.filter_map(|response| std::future::ready(response.ok().filter(|response| response.silent.is_empty()))).collect().await
+}
+
 /// Sends the queries and forwards the responses, until all nodes have responded, the timeout
 /// expires or the client disconnects.
 async fn collect_responses(
@@ -109,6 +115,7 @@ fn enriched_response(view: &View, id: NodeId, load: NodeUsage, usage: pb::NodeUs
         volumes: usage.volumes,
         routes: usage.routes,
         paths: usage.paths,
+        loads: usage.loads,
         ..base_response(view, id)
     }
 }

@@ -8,7 +8,7 @@ use cluster_api::{ApiError, pb};
 use cluster_decide::routes;
 use cluster_decide::schedule::{Explanation, NodeVerdict, Score, Subject, why};
 use cluster_state::View;
-use cluster_types::{NodeId, Task, TaskState};
+use cluster_types::{NodeId, Service, Task, TaskState};
 
 use super::reference::{self, ServiceOrTask};
 use crate::core::{Core, Freshness};
@@ -23,10 +23,23 @@ pub(super) async fn explain(core: &Core, request: pb::ExplainRequest) -> Result<
     };
     let table = why(&view, core.clock.now(), subject).ok_or_else(|| ApiError::not_found("service", &request.reference))?;
     let routes = view.service(table.service).map(|service| routes::explain(&view, service, core.clock.wall())).unwrap_or_default();
-    Ok((explain_response(&view, &table, routes), freshness))
+    let scaling = view.service(table.service).map(|service| describe_scaling(core, service)).unwrap_or_default();
+    Ok((explain_response(&view, &table, routes, scaling), freshness))
 }
 
-fn explain_response(view: &View, table: &Explanation, routes: Vec<String>) -> pb::ExplainResponse {
+fn describe_scaling(core: &Core, service: &Service) -> Vec<String> {
+    let mut lines =
+        Vec::from_iter(service.spec.autoscale().map(|policy| format!("Autoscaling keeps {} to {} replicas.", policy.min, policy.max)));
+    if let Some(decision) = core.readings().scaling.get(&service.id) {
+        lines.extend(decision.readings.iter().cloned());
+        lines.push(format!("The count is {}: {}.", decision.replicas, decision.reason));
+        lines.extend(decision.limit.map(|limit| format!("It is not higher because {}.", limit.describe())));
+    }
+    lines.extend(service.spec.task.container.sleep_after().map(|idle| format!("A replica sleeps after {idle:?} without a connection.")));
+    lines
+}
+
+fn explain_response(view: &View, table: &Explanation, routes: Vec<String>, scaling: Vec<String>) -> pb::ExplainResponse {
     let task = table.task.and_then(|id| view.task(id));
     let nodes = table.rows.iter().map(|row| {
         let (rank, mut verdict) = describe_verdict(view, &row.verdict);
@@ -46,6 +59,7 @@ fn explain_response(view: &View, table: &Explanation, routes: Vec<String>) -> pb
         nodes: nodes.collect(),
         remedies: table.remedies.clone(),
         routes,
+        scaling,
         failure: last_failure(view, table).unwrap_or_default(),
     }
 }

@@ -8,7 +8,7 @@ use cluster_types::{Change, Object, Service, ServiceSpec, Version};
 
 use super::caller::Requester;
 use super::reference;
-use super::service::{current_message, prepare_spec};
+use super::service::{check_spec, current_message};
 use crate::core::Core;
 use crate::request::IdempotencyKey;
 
@@ -42,9 +42,12 @@ async fn scale_once(
 ) -> Result<pb::ScaleServiceResponse, ApiError> {
     let view = core.read_current().await?;
     let service = reference::service(&view, &request.reference)?;
-    let mode = service.spec.mode.scaled(request.replicas).ok_or_else(|| not_scalable(&service.spec.name))?;
-    let mut spec = ServiceSpec { mode, ..ServiceSpec::clone(&service.spec) };
-    let warnings = prepare_spec(&view, &mut spec, Some(service))?;
+    if let Some(policy) = service.spec.autoscale().filter(|policy| policy.clamp(request.replicas) != request.replicas) {
+        let (name, min, max) = (&service.spec.name, policy.min, policy.max);
+        let error = ApiError::precondition(format!("{name} is autoscaled between {min} and {max} replicas"));
+        return Err(error.hint(format!("change the range, or turn autoscaling off: cluster service update --autoscale off {name}")));
+    }
+    let (spec, warnings) = scaled_spec(&view, service, request.replicas)?;
     // As in an update, check the spec for host access only if more than the replica count changes.
     if (ServiceSpec { mode: service.spec.mode, ..spec.clone() }) != *service.spec {
         by.authorize_spec(&spec)?;
@@ -59,6 +62,13 @@ async fn scale_once(
         warnings,
         index: view.index().0 + 1,
     })
+}
+
+/// Returns the validated spec with another number of replicas, and its warnings.
+pub(super) fn scaled_spec(view: &cluster_state::View, service: &Service, replicas: u64) -> Result<(ServiceSpec, Vec<String>), ApiError> {
+    let mode = service.spec.mode.scaled(replicas).ok_or_else(|| not_scalable(&service.spec.name))?;
+    let mut spec = ServiceSpec { mode, ..ServiceSpec::clone(&service.spec) };
+    check_spec(view, &mut spec, Some(service)).map(|warnings| (spec, warnings))
 }
 
 fn not_scalable(name: &str) -> ApiError {

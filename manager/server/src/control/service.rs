@@ -209,9 +209,19 @@ pub(super) fn current_message(view: &View, id: ServiceId) -> Result<pb::Service,
     Ok(service_message(view, service, &Conflicts::of(view)))
 }
 
+/// Like [`check_spec`], but leaves the count of an autoscaled service to the autoscaler.
+pub(super) fn prepare_spec(view: &View, spec: &mut ServiceSpec, of: Option<&Service>) -> Result<Vec<String>, ApiError> {
+    let (requested, mut warnings) = (spec.mode, check_spec(view, spec, of)?);
+    cluster_decide::autoscale::keep_count(of.map(|service| &*service.spec), spec);
+    if spec.mode != requested && of.is_some_and(|service| service.spec.mode != requested) {
+        warnings.push(format!("the number of replicas is ignored, because {} is autoscaled", spec.name));
+    }
+    Ok(warnings)
+}
+
 /// Adds the routes defined by a spec's labels and validates the spec, either as a new service or as
 /// an update of `of`. Returns the warnings.
-pub(super) fn prepare_spec(view: &View, spec: &mut ServiceSpec, of: Option<&Service>) -> Result<Vec<String>, ApiError> {
+pub(super) fn check_spec(view: &View, spec: &mut ServiceSpec, of: Option<&Service>) -> Result<Vec<String>, ApiError> {
     // Older clients and the Docker API do not know the Compose settings, and must not remove them.
     if spec.compose().is_none() {
         spec.task.container.compose = of.and_then(|service| service.spec.task.container.compose.clone());

@@ -101,5 +101,5 @@ fn correct_node_status(core: &Core, node: NodeId, status: &NodeStatus) {
         address,
         certified: certified.max(status.certified),
     };
-    core.reports.push_node_change(Change::Node(node, NodeStep::Status(status)));
+    core.reports.push_change(Change::Node(node, NodeStep::Status(status)));
 }

@@ -130,7 +130,7 @@ impl Session {
         }
         let NodeStatus { state, address, certified, .. } = &known.status;
         if *state != NodeState::Ready || *address != self.peer.address || *certified < self.peer.certified {
-            self.core.reports.push_node_change(self.status_change(NodeState::Ready, "connected"));
+            self.core.reports.push_change(self.status_change(NodeState::Ready, "connected"));
         }
         self.send(Item::Welcome(super::welcome(&view))).await?;
         self.flush_pending().await
@@ -197,6 +197,14 @@ impl Session {
             }
             Some(pb::agent_message::Item::Usage(usage)) => {
                 self.core.questions.deliver(self.handle.node, usage);
+                Ok(())
+            }
+            Some(pb::agent_message::Item::Wake(wake)) => {
+                let (view, names) = (self.core.raft.view(), std::collections::BTreeSet::from_iter(wake.names));
+                names
+                    .iter()
+                    .filter_map(|name| cluster_decide::autoscale::wake(&view, name))
+                    .for_each(|change| self.core.reports.push_change(change));
                 Ok(())
             }
             Some(pb::agent_message::Item::Hello(_)) => Err(Status::invalid_argument("hello is only allowed as the first message")),
@@ -312,7 +320,7 @@ impl Session {
     /// was lost.
     fn mark_disconnected(&self, reason: &str) {
         if self.core.sessions.close(&self.handle) && !self.term.ended.is_cancelled() {
-            self.core.reports.push_node_change(self.status_change(NodeState::Disconnected, reason));
+            self.core.reports.push_change(self.status_change(NodeState::Disconnected, reason));
         }
     }
 

@@ -1,18 +1,18 @@
 //! Samples the usage of all nodes, containers and routes at a fixed interval, for the history and the
 //! alert rules.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_api::pb;
 use cluster_decide::alerts::{NodeReading, Readings, ReplicaReading};
 use cluster_history::{Frame, SAMPLE_INTERVAL_MS, Sampler};
-use cluster_types::{NodeId, Timestamp};
-use futures::StreamExt as _;
+use cluster_types::Timestamp;
 
 use crate::core::Core;
-use crate::{history, usage};
+use crate::history;
+use crate::usage::{self, responses};
 
 /// Takes samples until the future is dropped.
 pub(super) async fn run(core: &Arc<Core>) {
@@ -65,9 +65,4 @@ async fn collect(core: &Arc<Core>) -> (Vec<pb::UsageResponse>, Vec<pb::UsageResp
     let exists = |traffic: &pb::RouteTraffic| routes.contains(&traffic.route) && view.service_by_name(&traffic.service).is_some();
     routers.iter_mut().for_each(|response| response.routes.retain(exists));
     (hosts, routers)
-}
-
-async fn responses(core: &Arc<Core>, queries: BTreeMap<NodeId, pb::UsageWanted>) -> Vec<pb::UsageResponse> {
-    let Ok(responses) = usage::query(core, queries) else { return Vec::new() };
-    responses.filter_map(|response| std::future::ready(response.ok().filter(|response| response.silent.is_empty()))).collect().await
 }

@@ -51,7 +51,7 @@ impl Session {
             description.standalone = StandaloneUsage::default();
         }
         if *self.host.queued.as_ref().unwrap_or(&node.description) != description {
-            self.core.reports.push_node_change(Change::Node(node.id, NodeStep::Describe(description.clone())));
+            self.core.reports.push_change(Change::Node(node.id, NodeStep::Describe(description.clone())));
         }
         self.host.queued = Some(description);
     }

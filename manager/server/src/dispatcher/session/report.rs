@@ -49,7 +49,7 @@ impl Session {
         let has_tunnels = view.cluster().is_some_and(|cluster| cluster.overlay.is_some());
         network.tunnel = network.tunnel.or_else(|| known?.tunnel.clone()).filter(|_| has_tunnels);
         if known != Some(&network) {
-            self.core.reports.push_node_change(Change::Node(node, NodeStep::Network(network.clone())));
+            self.core.reports.push_change(Change::Node(node, NodeStep::Network(network.clone())));
         }
         self.described = Some(network);
     }
