@@ -10,7 +10,7 @@ use crate::commands::{
     alerts, attach, backup, backup_target, certificate, commit, completions, config, context, cp, dashboard, doctor, events, exec, host,
     image, init, join, join_token, leave, login, logout, logs, network, node, notify, port_forward, ps, rebalance, recover, registry,
     restart, rollout, route, run, secret, service, stack, stats, status, system, token, top, uninstall, unlock, unlock_key, update,
-    upgrade, volume, why,
+    upgrade, volume, what_if, why,
 };
 use crate::project::with_full_names;
 use crate::target::{TargetSelection, env_var};
@@ -140,6 +140,8 @@ pub(crate) enum Command {
     Rollout(rollout::Rollout),
     /// Explain why a task, service or route is not working
     Why(why::Why),
+    /// Predict the effects of losing or adding nodes, or of scaling
+    WhatIf(what_if::WhatIf),
     /// Stream cluster events, or list past events
     Events(events::Events),
     /// Redistribute running tasks evenly across the nodes

@@ -55,4 +55,5 @@ pub(crate) mod update;
 pub(crate) mod upgrade;
 pub(crate) mod versioned_file;
 pub(crate) mod volume;
+pub(crate) mod what_if;
 pub(crate) mod why;

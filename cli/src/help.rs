@@ -8,7 +8,10 @@ use clap::Command;
 /// The groups with their commands, the most used first.
 const GROUPS: [(&str, &[&str]); 7] = [
     ("Application commands", &["deploy", "up", "plan", "down", "ps", "restart", "stack", "service", "scale", "rollout"]),
-    ("Diagnostic commands", &["status", "dashboard", "alerts", "notify", "logs", "why", "events", "top", "stats", "doctor", "system"]),
+    (
+        "Diagnostic commands",
+        &["status", "dashboard", "alerts", "notify", "logs", "why", "what-if", "events", "top", "stats", "doctor", "system"],
+    ),
     ("Container commands", &["exec", "run", "cp", "port-forward", "attach", "commit"]),
     ("Resource commands", &["secret", "config", "volume", "backup-target", "network", "route", "certificate"]),
     ("Image commands", &["image", "login", "logout", "registry"]),

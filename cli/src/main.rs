@@ -123,6 +123,7 @@ async fn run_with_client(command: Command, client: &Client) -> Result<(), Failur
         Command::Rollout(rollout) => rollout.run(client).await,
         Command::Why(why) => why.run(client).await,
         Command::Events(events) => events.run(client).await,
+        Command::WhatIf(what_if) => what_if.run(client).await,
         Command::Rebalance(rebalance) => rebalance.run(client).await,
         Command::Scale(scale) => scale.run(client).await,
         Command::Top(top) => top.run(client).await,

@@ -12,6 +12,7 @@ pub(crate) mod sanitize;
 pub(crate) mod stack;
 pub(crate) mod table;
 pub(crate) mod template;
+pub(crate) mod what_if;
 pub(crate) mod why;
 
 #[cfg(test)]

@@ -17,6 +17,7 @@ pub(crate) mod placement;
 pub(crate) mod removals;
 pub(crate) mod resources;
 pub(crate) mod rollout;
+mod scaling;
 pub(crate) mod shared;
 pub(crate) mod unsupported;
 pub(crate) mod update;

@@ -19,6 +19,8 @@ pub(crate) fn text(investigation: &Investigation) -> String {
     if findings.len() > MAX_FINDINGS {
         sections.push(format!("To see all {} findings, use --format json.\n", findings.len()));
     }
+    let scaling: String = investigation.explained.scaling.iter().map(|line| format!("  {}\n", sanitize(line))).collect();
+    sections.extend((!scaling.is_empty()).then(|| format!("Scaling:\n{scaling}")));
     sections.extend(placement(investigation));
     sections.join("\n")
 }
@@ -94,6 +96,7 @@ pub(crate) fn object(Investigation { findings, explained, .. }: &Investigation) 
         "Remedies": explained.remedies,
         "Failure": if is_failing { explained.failure.as_str() } else { "" },
         "Routes": explained.routes,
+        "Scaling": explained.scaling,
         "Status": first.map(|finding| finding.severity.as_str()),
         "Cause": first.map(|finding| finding.kind.as_str()),
         "Summary": first.map(|finding| &finding.summary),

@@ -14,6 +14,7 @@ use super::logging::LogFlags;
 use super::placement::PlacementFlags;
 use super::resources::ResourceFlags;
 use super::rollout::RolloutFlags;
+use super::scaling::ScalingFlags;
 use super::unsupported::{ServiceFlagSet, UnsupportedFlags};
 
 /// The flags shared by `create` and `update`.
@@ -35,6 +36,8 @@ pub(crate) struct SharedFlags {
     placing: PlacementFlags,
     #[command(flatten)]
     job: JobFlags,
+    #[command(flatten)]
+    scaling: ScalingFlags,
     #[command(flatten)]
     pub(super) rollout: RolloutFlags,
     /// Do not pin the image tag to a digest; each host resolves the tag itself
@@ -62,10 +65,11 @@ impl SharedFlags {
 
     /// Applies the flags that were given.
     pub(crate) fn apply(&self, spec: &mut ServiceSpec) -> Result<(), String> {
-        let Self { reach, process, opening, logs, bounds, health, placing, job, rollout, no_resolve_image: _, refused: _ } = self;
+        let Self { reach, process, opening, logs, bounds, health, placing, job, scaling, rollout, no_resolve_image: _, refused: _ } = self;
         placing.apply(&mut spec.task);
         health.apply(&mut spec.task.container)?;
         job.apply(spec)?;
+        scaling.apply(spec)?;
         process.apply(&mut spec.task.container)?;
         opening.apply(&mut spec.task.container);
         logs.apply(&mut spec.task.container);

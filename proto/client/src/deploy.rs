@@ -120,6 +120,9 @@ impl<'a> DeployPlan<'a> {
     pub async fn new(client: &'a Client, stack: &'a Stack, options: PlanOptions, observer: DeployObserver<'_>) -> Result<Self, Failure> {
         let services = client.all::<ServiceView>().await?.into_iter().filter(|view| stack_of(&view.spec().labels) == Some(&stack.name));
         let deployed = services.map(|view| (view.name().to_owned(), view)).collect();
+        for service in &stack.services {
+            crate::settings::require_support_for(client, &service.spec).await?;
+        }
         let files = files::changed(client, stack, &deployed).await?;
         let values = files.iter().map(|(file, _)| file_name(file)).collect();
         let mut plan = Self { client, stack, options, files, response: pb::DeployStackResponse::default(), deployed };

@@ -22,6 +22,11 @@ pub async fn require_support(client: &Client, feature: &str) -> Result<(), Failu
     fetch(client).await?.overlay.map(drop).ok_or_else(|| too_old(feature))
 }
 
+/// Fails if a spec uses autoscaling or sleep, and the managers would only store its labels.
+pub async fn require_support_for(client: &Client, spec: &cluster_types::ServiceSpec) -> Result<(), Failure> {
+    if !spec.is_elastic() || fetch(client).await?.supports_scaling { Ok(()) } else { Err(too_old("autoscaling and sleep")) }
+}
+
 /// Starts a rotation of the CA, unless one is in progress.
 pub async fn begin_ca_rotation(client: &Client) -> Result<(), Failure> {
     require_support(client, "the rotation of the CA").await?;

@@ -60,6 +60,7 @@ pub async fn update_spec(
         let service = client.one::<ServiceView>(reference).await?;
         let ended = client.ended_task_ids(&service).await?;
         let spec = edit(service.spec())?;
+        crate::settings::require_support_for(client, &spec).await?;
         let request = pb::UpdateServiceRequest {
             reference: service.service.id.to_string(),
             expect: how.check.unwrap_or(service.service.meta.version.0),

@@ -18,7 +18,7 @@ export interface Measure {
 
 export interface Marker {
   at: number;
-  kind: "deploy" | "crash";
+  kind: "deploy" | "crash" | "scale";
   text: string;
 }
 

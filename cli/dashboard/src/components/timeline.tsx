@@ -78,9 +78,12 @@ const HOST: Measure[] = [
   },
 ];
 
+const MARKER_NAMES = { crash: "Crash", deploy: "Deploy", scale: "Scale" };
+
 function toMarkers({ Type, Action, Message, Actor, time }: ClusterEvent): Marker[] {
   const marker = { at: time * 1000, text: `${Actor.Attributes.name} ${Message}` };
   if (Type === "task") return [{ ...marker, kind: "crash" }];
+  if (/^updated: \d+ \w+ -> \d+ \w+($|[^,\w])/.test(Message)) return [{ ...marker, kind: "scale" }];
   return Type === "service" && (Action === "create" || /^(updated|rolled back)/.test(Message))
     ? [{ ...marker, kind: "deploy" }]
     : [];
@@ -166,7 +169,7 @@ function MarkerButtons({ markers, onSelect }: { markers: Marker[]; onSelect: (ra
             title={text}
             onClick={() => onSelect({ since: at - MINUTE, until: at + MINUTE })}
           >
-            {kind === "crash" ? "Crash" : "Deploy"} {time(at).slice(Date.now() - at < DAY ? -8 : 0)}
+            {MARKER_NAMES[kind]} {time(at).slice(Date.now() - at < DAY ? -8 : 0)}
           </button>
         ))}
       <small>Drag across a chart to see what happened then.</small>

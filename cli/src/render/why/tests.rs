@@ -62,7 +62,7 @@ fn a_healthy_service_shows_where_another_replica_could_run_and_no_old_failure() 
     n1     1      fits
     n2     2      fits
     ");
-    insta::assert_snapshot!(object(&healthy).to_string(), @r#"{"Cause":"healthy","Failure":"","Findings":[{"Cause":"healthy","CheckOutput":"","Evidence":[],"Next":[],"Output":"","RootCause":null,"Service":"web","Status":"ok","Summary":"All 2 replicas are running."}],"Node":"","NodeID":"","Nodes":[{"Fits":true,"Hostname":"n1","ID":"","Rank":1,"Verdict":"fits"},{"Fits":true,"Hostname":"n2","ID":"","Rank":2,"Verdict":"fits"}],"Remedies":[],"Routes":[],"Service":"web","ServiceID":"","Status":"ok","Summary":"All 2 replicas are running.","Task":"","TaskID":"","Waiting":0}"#);
+    insta::assert_snapshot!(object(&healthy).to_string(), @r#"{"Cause":"healthy","Failure":"","Findings":[{"Cause":"healthy","CheckOutput":"","Evidence":[],"Next":[],"Output":"","RootCause":null,"Service":"web","Status":"ok","Summary":"All 2 replicas are running."}],"Node":"","NodeID":"","Nodes":[{"Fits":true,"Hostname":"n1","ID":"","Rank":1,"Verdict":"fits"},{"Fits":true,"Hostname":"n2","ID":"","Rank":2,"Verdict":"fits"}],"Remedies":[],"Routes":[],"Scaling":[],"Service":"web","ServiceID":"","Status":"ok","Summary":"All 2 replicas are running.","Task":"","TaskID":"","Waiting":0}"#);
 }
 
 #[test]

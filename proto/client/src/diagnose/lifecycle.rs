@@ -11,6 +11,14 @@ use crate::{ServiceView, rfc3339};
 /// Returns the findings about a service's tasks, with the state of the service taken into account.
 pub(super) fn of_service(snapshot: &Snapshot, service: &ServiceView, of_tasks: Vec<Finding>) -> Vec<Finding> {
     let (name, mode) = (service.name(), service.spec().mode);
+    if mode.tasks() == Some(0) && service.spec().starts_on_request() {
+        return vec![Finding::new(
+            FindingKind::ScaledToZero,
+            Severity::Ok,
+            name,
+            format!("{name} is asleep, and the next request starts it."),
+        )];
+    }
     if mode.tasks() == Some(0) {
         let finding =
             Finding::new(FindingKind::ScaledToZero, Severity::Ok, name, format!("{name} is scaled to zero, so nothing is running."));

@@ -9,6 +9,7 @@ mod job;
 mod labels;
 mod near_miss;
 mod readiness;
+mod scaling;
 mod setting;
 
 use std::time::Duration;
@@ -24,7 +25,7 @@ type Apply = fn(&mut Target<'_, '_>, &Setting) -> Result<(), InvalidSetting>;
 
 /// The keys, in the order in which they are applied. `x-schedule` changes the mode, on which later
 /// keys depend.
-const KEYS: [(&str, Apply); 13] = [
+const KEYS: [(&str, Apply); 15] = [
     ("x-schedule", job::schedule),
     ("x-max-concurrent", job::max_concurrent),
     ("x-readiness", readiness::readiness),
@@ -38,6 +39,8 @@ const KEYS: [(&str, Apply); 13] = [
     ("x-platform", platform),
     ("x-endpoint-affinity", endpoint_affinity),
     ("x-alerts", alerts::alerts),
+    ("x-autoscale", scaling::autoscale),
+    ("x-sleep-after", scaling::sleep_after),
 ];
 
 /// Returns all `x-` keys that the cluster reads, including those that other modules convert.

@@ -320,3 +320,15 @@ fn alert_settings_are_checked_and_reach_the_managers() {
         assert!(error.contains(words), "{value}: {error}");
     }
 }
+
+#[test]
+fn scaling_settings_are_checked_and_reach_the_managers() {
+    let policy =
+        |value: &str| web(&service(&format!("x-autoscale: {value}"))).autoscale().map(|policy| policy.to_string()).unwrap_or_default();
+    assert_eq!(["2..50", "{min: 2, max: '9', cpu: 80%}", "false"].map(policy), ["2..50", "2..9,cpu=80", ""]);
+    assert_eq!(web(&service("x-sleep-after: 10m")).task.container.sleep_after(), Some(Duration::from_secs(600)));
+    for (value, words) in [("{min: 2}", "no maximum"), ("9..2", "above"), ("{max: 3, cpus: 1}", "cpu"), ("[2, 5]", "2..50")] {
+        let error = convert(&[&service(&format!("x-autoscale: {value}"))]).unwrap_err().to_string();
+        assert!(error.contains(words), "{value}: {error}");
+    }
+}

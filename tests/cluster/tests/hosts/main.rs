@@ -61,6 +61,7 @@ mod roles;
 mod rollout;
 mod routes;
 mod sabotage;
+mod scaling;
 mod secrets_and_configs;
 mod setup;
 mod shutdown;

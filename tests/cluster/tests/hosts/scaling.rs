@@ -1,0 +1,83 @@
+//! Autoscaling and sleep on real hosts.
+
+use cluster_lab::Lab;
+use cluster_lab::world::WORLD;
+
+use crate::firewalls::sh;
+
+fn run(lab: &Lab, host: &str, line: &str) -> String {
+    lab.run_ok(host, &line.split(' ').collect::<Vec<_>>()).out
+}
+
+fn is_frozen(lab: &Lab) -> bool {
+    lab.shell("w1", r"find /sys/fs/cgroup \( -name freezer.state -o -name cgroup.events \) -exec cat {} + | grep -qE 'FROZEN|frozen 1'")
+        .code
+        == 0
+}
+
+#[test]
+fn a_frozen_service_wakes_for_connections_and_commands() {
+    let mut lab = Lab::cluster(&["m1"], &["w1"]);
+    let create = "service create --name web --sleep-after 500ms --publish 8080:80 --constraint node.hostname==w1 --mount source=data,target=/data --stop-grace-period 1h";
+    let health = ["--health-cmd", "wget -qO- http://127.0.0.1/cgi-bin/index.cgi", "--health-interval", "300ms", "web"];
+    lab.run_ok("m1", &create.split(' ').chain(health).collect::<Vec<_>>());
+    let task = run(&lab, "m1", "service ps -q web");
+    let until_frozen = |lab: &Lab| lab.until("the container is frozen", || is_frozen(lab).then_some(()));
+    let request = format!("curl -sSf --noproxy '*' --max-time 30 http://{}:8080/cgi-bin/index.cgi", lab.ip("w1"));
+
+    until_frozen(&lab);
+    sh(
+        &lab,
+        "m1",
+        &format!(
+            "bash -ec 'exec 3<>/dev/tcp/{}/8080; sleep 2; printf \"GET / HTTP/1.0\r\n\r\n\" >&3; timeout 30 grep -q HTTP <&3'",
+            lab.ip("w1")
+        ),
+    );
+    for command in ["exec web touch /data/note", "volume export data -o /run/data.tar"] {
+        until_frozen(&lab);
+        run(&lab, "m1", command);
+    }
+    until_frozen(&lab);
+    sh(&lab, "w1", "kill -KILL $(pgrep -x cluster-sleep)");
+    sh(&lab, "m1", &request);
+    for host in ["m1", "w1"] {
+        until_frozen(&lab);
+        lab.kill_daemon(host, "KILL");
+        sh(&lab, "m1", &request);
+    }
+    lab.start("w1");
+    lab.start("m1");
+    lab.until_running("m1", "web", 1);
+    until_frozen(&lab);
+    assert_eq!(run(&lab, "m1", "service ps -q web"), task);
+    run(&lab, "m1", "service rm web");
+    lab.until("the stop signal has ended the container", || (lab.shell("w1", "pgrep -x cluster-keep").code == 1).then_some(()));
+}
+
+#[test]
+fn a_routed_service_starts_for_a_request_and_follows_the_load_through_a_failover() {
+    let managers = ["m1", "m2", "m3"];
+    let mut lab = Lab::with_world(&managers, &[], &[]);
+    run(&lab, "m1", "service create -d --name web --route http://shop.test --autoscale 0..3 --autoscale-rate 1 --sleep-after 3s site");
+    let until_count = |lab: &Lab, count: &str| {
+        let inspect = ["service", "inspect", "--format", "{{.Spec.Mode.Replicated.Replicas}}", "web"];
+        lab.until(&format!("the count is {count}"), || (lab.try_run("m1", &inspect).out.trim() == count).then_some(()));
+    };
+    lab.until_served(&managers, "http://shop.test");
+    until_count(&lab, "0");
+    assert!(run(&lab, "m1", "why web").contains("web is asleep") && !run(&lab, "m1", "status").contains("web"));
+
+    let leader = lab.leader(&managers);
+    lab.kill_daemon(&leader, "KILL");
+    lab.start(&leader);
+    let request = format!("curl -sSf --noproxy '*' --max-time 50 -H Host:shop.test --data order 'http://{}/[1-5]'", lab.ip("m2"));
+    let mut load = lab.spawn_program(WORLD, "sh", &["-ec", &format!("until [ -e /run/done ]; do {request} >/dev/null; sleep 0.1; done")]);
+    until_count(&lab, "3");
+    lab.until_running("m1", "web", 3);
+    assert!(run(&lab, "m1", "events --since 1h --until 0s").contains("requests per second at 1 per replica"));
+    run(&lab, "m1", "service update --autoscale 0..1 web");
+    sh(&lab, WORLD, "touch /run/done");
+    assert!(load.wait().unwrap().success(), "a request failed");
+    until_count(&lab, "0");
+}
