@@ -1,5 +1,5 @@
-//! Lists the fields in which two specs differ. It compares the specs as JSON, so new spec fields
-//! need no change here.
+//! Lists the fields in which two specs differ. It compares the specs as JSON, so only a new
+//! top-level field needs a change here.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -23,17 +23,34 @@ pub struct FieldChange {
 pub fn changes(old: Option<&ServiceSpec>, new: &ServiceSpec) -> Vec<FieldChange> {
     let nothing = ServiceSpec::default();
     let mut changes = Vec::new();
-    walk("", &to_json(old.unwrap_or(&nothing)), &to_json(new), &mut changes);
+    let base = old.unwrap_or(&nothing);
+    walk("", &to_json(base, new), &to_json(new, base), &mut changes);
     if old.is_none() {
         changes.iter_mut().for_each(|change| change.before = None);
     }
     changes
 }
 
-/// Converts a spec to JSON, using the human-readable form of the fields that have one.
-fn to_json(spec: &ServiceSpec) -> Value {
-    // Serializing plain data cannot fail.
-    let mut data = serde_json::to_value(spec).unwrap_or(Value::Null);
+/// Converts the top-level fields in which a spec differs from `other`. Every manager compares the
+/// specs of every update, and converting the equal fields would take most of that time.
+fn differing_fields(spec: &ServiceSpec, other: &ServiceSpec) -> Value {
+    let mut fields = Map::new();
+    macro_rules! convert {
+        ($($field:ident),*) => {
+            let ServiceSpec { $($field),* } = spec;
+            $(if *$field != other.$field {
+                // Serializing plain data cannot fail.
+                fields.insert(stringify!($field).to_owned(), serde_json::to_value($field).unwrap_or(Value::Null));
+            })*
+        };
+    }
+    convert!(name, labels, task, mode, update, rollback, schedule, ports, endpoint, depends_on, routes);
+    Value::Object(fields)
+}
+
+/// Like [`differing_fields`], but uses the human-readable form of the fields that have one.
+fn to_json(spec: &ServiceSpec, other: &ServiceSpec) -> Value {
+    let mut data = differing_fields(spec, other);
     let (placement, values) = (&spec.task.placement, &spec.task.container.values);
     set(&mut data, "/task/placement/constraints", placement.constraints.iter().map(ToString::to_string).collect());
     set(&mut data, "/task/placement/affinities", placement.affinities.iter().map(ToString::to_string).collect());
@@ -59,8 +76,7 @@ fn walk(path: &str, old: &Value, new: &Value, changes: &mut Vec<FieldChange>) {
         (Value::Object(old), Value::Object(new)) if duration(old).is_none() && duration(new).is_none() => {
             let keys: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
             for key in keys {
-                let value = |fields: &Map<String, Value>| fields.get(key).cloned().unwrap_or(Value::Null);
-                walk(&join(path, key), &value(old), &value(new), changes);
+                walk(&join(path, key), old.get(key).unwrap_or(&Value::Null), new.get(key).unwrap_or(&Value::Null), changes);
             }
         }
         // An added or removed object is also reported field by field.
