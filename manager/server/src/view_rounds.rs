@@ -31,7 +31,9 @@ const MAX_PENDING_EVENTS: usize = 20_000;
 pub(crate) struct ViewRound {
     pub(crate) view: Arc<View>,
     pub(crate) fabric: Fabric,
-    pub(crate) wording: EncodeCache,
+    pub(crate) packed: EncodeCache,
+    /// The encoded items for older agents.
+    pub(crate) unpacked: EncodeCache,
     /// The log index up to which `fabric` is current. `view` may include a few later entries, which
     /// the next round applies to `fabric`.
     pub(crate) index: Version,
@@ -151,12 +153,18 @@ async fn compute_round(
 /// Derives a round from the previous one, or builds it from scratch if there is none.
 fn advance(last: Option<Arc<ViewRound>>, view: Arc<View>, noted: &PendingRound) -> ViewRound {
     let Some(last) = last else {
-        return ViewRound { fabric: Fabric::of(&view), wording: EncodeCache::default(), index: view.index(), view };
+        return ViewRound {
+            fabric: Fabric::of(&view),
+            packed: EncodeCache::packed(),
+            unpacked: EncodeCache::default(),
+            index: view.index(),
+            view,
+        };
     };
     let index = noted.index.max(last.index);
     let mut fabric = Arc::try_unwrap(last).map_or_else(|shared| shared.fabric.clone(), |last| last.fabric);
     fabric.apply_events(&view, &noted.events);
-    ViewRound { view, fabric, wording: EncodeCache::default(), index }
+    ViewRound { view, fabric, packed: EncodeCache::packed(), unpacked: EncodeCache::default(), index }
 }
 
 /// Sends a round to the waiting sessions without waiting for any of them, so that a stuck agent

@@ -3,6 +3,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use cluster_runtime::Runtime;
@@ -144,6 +145,7 @@ impl AgentStatus {
 pub struct Agent {
     status: watch::Receiver<AgentStatus>,
     reports: Arc<ReportQueue>,
+    view_bytes: Arc<AtomicUsize>,
     commands: mpsc::WeakSender<WorkerCommand>,
     farewell: CancellationToken,
     stop: CancellationToken,
@@ -164,6 +166,7 @@ impl Agent {
         let fence = fence.max(Fence { incarnation: config.incarnation, term: 0 });
         config.dial.set_known_managers(&contents.known);
         let reports = Arc::new(ReportQueue::default());
+        let view_bytes = Arc::default();
         let (commands, heard) = mpsc::channel(COMMAND_QUEUE_CAPACITY);
         let own_commands = commands.downgrade();
         let (status, watched) = watch::channel(AgentStatus { managers: contents.managers.clone(), ..AgentStatus::default() });
@@ -172,6 +175,7 @@ impl Agent {
         let (dial, stopped) = (Arc::clone(&config.dial), stop.clone());
         let errands = RelayHandler::new(dial, Arc::clone(&runtime), config.successor, config.store, watched.clone(), stopped);
         let connector = Connector {
+            view_bytes: Arc::clone(&view_bytes),
             errands,
             dial: config.dial,
             describe: config.describe,
@@ -216,7 +220,7 @@ impl Agent {
             }
         });
         tasks.close();
-        Ok(Self { status: watched, reports, commands: own_commands, farewell, stop, tasks })
+        Ok(Self { status: watched, reports, view_bytes, commands: own_commands, farewell, stop, tasks })
     }
 
     /// Returns the current status.
@@ -229,6 +233,12 @@ impl Agent {
     #[must_use]
     pub fn watch(&self) -> watch::Receiver<AgentStatus> {
         self.status.clone()
+    }
+
+    /// Returns the total size of the network view items that the agent has received.
+    #[must_use]
+    pub fn view_bytes(&self) -> usize {
+        self.view_bytes.load(Ordering::Relaxed)
     }
 
     /// Returns how many `Running` statuses of this node's tasks have been committed to the

@@ -11,6 +11,7 @@ mod network_status;
 mod removal;
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 use std::time::Instant;
 
 use cluster_task::Fence;
@@ -52,6 +53,7 @@ pub(crate) struct Connector {
     pub(crate) removal: RemovalDetector,
     /// The network view, which is kept across sessions.
     pub(crate) views: ViewSender,
+    pub(crate) view_bytes: Arc<AtomicUsize>,
     /// The prefetched images, which are kept across sessions.
     pub(crate) ahead: ImagePrefetcher,
     /// The data path, which supplies its status and traffic statistics.

@@ -65,7 +65,7 @@ impl Replica {
         let sum = digest(&SHA256, format!("{service}{}", view.address).as_bytes());
         let mark = sum.as_ref()[..8].iter().map(|byte| format!("{byte:02x}")).collect();
         let (cords, open, is_gone, notice, record, pools) = Default::default();
-        let revision = view.replica.map_or(0, |replica| replica.revision).into();
+        let revision = view.replica.as_ref().map_or(0, |replica| replica.revision).into();
         Self { view, mark, cords, revision, since: Instant::now(), inherited_ports, open, is_gone, notice, record, pools }
     }
 
@@ -89,7 +89,7 @@ impl Replica {
     }
 
     pub(crate) fn load(&self, here: Option<NodeId>, now: Instant) -> ReplicaLoad {
-        let (record, is_here) = (self.record.lock(), self.view.replica.map(|replica| replica.node) == here);
+        let (record, is_here) = (self.record.lock(), self.view.replica.as_ref().map(|replica| replica.node) == here);
         ReplicaLoad {
             open: self.in_flight(),
             time: record.time(now),
@@ -182,7 +182,7 @@ impl Replica {
             goes_on && notice.take().is_some()
         });
         self.is_gone.store(!goes_on, Ordering::SeqCst);
-        self.revision.store(view.replica.map_or(0, |replica| replica.revision), Ordering::Relaxed);
+        self.revision.store(view.replica.as_ref().map_or(0, |replica| replica.revision), Ordering::Relaxed);
         goes_on
     }
 

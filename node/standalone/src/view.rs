@@ -33,7 +33,8 @@ pub(crate) fn unpublished_names(view: &ViewItems, network: &NetworkView) -> Opti
     let services = view.values().filter_map(|item| if let ViewItem::Service(service) = &**item { Some(service) } else { None });
     let parts = services.flat_map(|service| &service.networks).filter(|part| part.network == network.id);
     let endpoints = parts.flat_map(|part| part.endpoints.iter().filter(|it| is_own(&it.address)).map(move |it| (it, &part.aliases)));
-    let named = endpoints.map(|(endpoint, aliases)| (endpoint.address, publishable_names([&endpoint.hostname].into_iter().chain(aliases))));
+    let named = endpoints
+        .map(|(endpoint, aliases)| (endpoint.address, publishable_names([&endpoint.hostname.to_string()].into_iter().chain(aliases))));
     let names: LeasedNames = named.filter(|(_, names)| !names.is_empty()).collect();
     names.iter().ne(network.names.iter().filter(|(address, _)| is_own(address))).then_some(names)
 }
@@ -62,7 +63,7 @@ fn service(container: &Container, links: &Links<'_>) -> Option<ViewItem> {
         aliases.sort();
         aliases.dedup();
         let address = container.address(endpoint.network)?;
-        let endpoints = vec![EndpointView { address, hostname: name.clone(), replica: None }];
+        let endpoints = vec![EndpointView { address, hostname: name.clone().into(), replica: None }];
         let member = MemberView { address, names: vec![format!("{name}.{}", endpoint.name)], is_current: true };
         let containers = Some(ContainerNames { is_direct: false, members: vec![member] });
         Some(ServiceNetworkView { network: endpoint.network, vip: None, containers, aliases, endpoints })

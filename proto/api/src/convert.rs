@@ -24,6 +24,7 @@ mod network_view;
 mod node;
 mod outcome;
 mod overlay;
+mod packed_endpoints;
 mod placement;
 mod rollout;
 mod route;

@@ -76,8 +76,12 @@ impl EndpointDelta {
     fn apply(self, items: &mut ViewItems) {
         let Some(ViewItem::Service(service)) = items.get_mut(&ViewKey::Service(self.service)).map(Arc::make_mut) else { return };
         let Some(part) = service.networks.iter_mut().find(|part| part.network == self.network) else { return };
-        let staying = std::mem::take(&mut part.endpoints).into_iter().filter(|it| self.gone.binary_search(&it.address).is_err());
-        part.endpoints = staying.merge(self.come).collect();
+        if !self.gone.is_empty() {
+            part.endpoints.retain(|it| self.gone.binary_search(&it.address).is_err());
+        }
+        part.endpoints.extend(self.come);
+        // The stable sort merges two sorted runs in linear time.
+        part.endpoints.sort();
     }
 }
 
@@ -113,7 +117,8 @@ mod tests {
     /// Generates a service from few addresses and names, so that addresses are often reused.
     fn service() -> impl Strategy<Value = ServiceView> {
         proptest::collection::vec(proptest::collection::btree_map(0..8_u32, "[ab]", 0..8), 2).prop_map(|networks| {
-            let endpoint = |(address, hostname): (u32, String)| EndpointView { address: address.into(), hostname, replica: None };
+            let endpoint =
+                |(address, hostname): (u32, String)| EndpointView { address: address.into(), hostname: hostname.into(), replica: None };
             let networks = (1..).zip(networks).map(|(number, endpoints)| ServiceNetworkView {
                 network: NetworkId::from_bits(number),
                 vip: None,

@@ -22,6 +22,7 @@ pub mod container;
 pub mod duration;
 mod effect;
 pub mod endpoint_delta;
+mod endpoint_name;
 pub mod event;
 pub mod format;
 pub mod health;
@@ -73,6 +74,7 @@ pub use compose::{CgroupOptions, ComposeOptions, DeviceIo, Hook, JoinedNamespace
 pub use constraint::Constraint;
 pub use container::{CheckKind, Checks, ContainerPhase, ObservedContainer};
 pub use endpoint_delta::{DeltaMismatch, EndpointDelta, ViewUpdate};
+pub use endpoint_name::EndpointName;
 pub use event::{Event, EventKind};
 pub use format::FormatVersion;
 pub use health::{HealthCheck, HealthSpec, HealthState, HealthTest, TaskHealth};

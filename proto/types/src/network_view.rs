@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::overlay::{OverlayStage, PeerTunnel};
 use crate::{
-    EndpointAffinity, EndpointMode, NetworkId, NetworkPool, NodeId, PublishedPort, Ratio, Route, RoutingConfig, ServiceId, Subnet,
-    SyncItem, SyncSet,
+    EndpointAffinity, EndpointMode, EndpointName, NetworkId, NetworkPool, NodeId, PublishedPort, Ratio, Route, RoutingConfig, ServiceId,
+    Subnet, SyncItem, SyncSet,
 };
 
 /// The key of an item in a view.
@@ -247,10 +247,10 @@ pub struct EndpointView {
     /// The task's address.
     pub address: Ipv4Addr,
     /// The task's host name, such as `web.3`.
-    pub hostname: String,
+    pub hostname: EndpointName,
     /// Details for the router. Set only for services that have routes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub replica: Option<ReplicaInfo>,
+    pub replica: Option<Box<ReplicaInfo>>,
 }
 
 /// The information that a router needs about an endpoint.

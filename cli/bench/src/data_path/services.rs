@@ -123,7 +123,7 @@ fn service(number: u32, plan: BenchConfig) -> ServiceView {
 /// Returns the endpoint at index `at` of a service.
 fn backend(service: u32, at: usize) -> EndpointView {
     let number = service.wrapping_add(u32::try_from(at).unwrap_or_default()) % BACKEND_COUNT;
-    EndpointView { address: container(number), hostname: format!("service-{service}.{}", at + 1), replica: None }
+    EndpointView { address: container(number), hostname: format!("service-{service}.{}", at + 1).into(), replica: None }
 }
 
 fn id(service: u32) -> ServiceId {

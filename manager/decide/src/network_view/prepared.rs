@@ -100,7 +100,7 @@ fn candidates(view: &View, service: &Service, members: &Members<'_>) -> BTreeMap
         let is_open = view.node(node).is_some_and(|node| node_is_ready(node));
         let replica = (!service.spec.routes.is_empty()).then(|| ReplicaInfo { node, revision: service.revision_of(task.spec_version) });
         for has in &task.addresses {
-            let endpoint = EndpointView { address: has.address, hostname: hostname.clone(), replica };
+            let endpoint = EndpointView { address: has.address, hostname: hostname.clone().into(), replica: replica.map(Box::new) };
             candidates.entry(has.network).or_default().push(Candidate { node, is_open, endpoint });
         }
     }

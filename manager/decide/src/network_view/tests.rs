@@ -106,7 +106,7 @@ fn service_on(bed: &Testbed, node: u128, service: u128) -> Option<ServiceView> {
 
 fn endpoints(bed: &Testbed, node: u128, service: u128) -> Vec<String> {
     let service = service_on(bed, node, service).unwrap();
-    let mut names: Vec<_> = service.networks[0].endpoints.iter().map(|endpoint| endpoint.hostname.clone()).collect();
+    let mut names: Vec<_> = service.networks[0].endpoints.iter().map(|endpoint| endpoint.hostname.to_string()).collect();
     names.sort();
     names
 }

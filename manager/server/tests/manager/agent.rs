@@ -87,6 +87,7 @@ impl Agent {
             boot_id: "boot".into(),
             value_key: Vec::new(),
             takes_turnovers: nonce != OLD_AGENT_NONCE,
+            takes_packed_endpoints: nonce != OLD_AGENT_NONCE,
         };
         up.try_send(pb::AgentMessage { item: Some(Up::Hello(hello)) }).unwrap();
         let running = tokio::spawn(run(channel, up.clone(), messages, Arc::clone(&told)));

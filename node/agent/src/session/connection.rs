@@ -1,6 +1,7 @@
 //! One session with a manager, from connecting until it ends.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use cluster_api::envelope::Envelope;
@@ -106,7 +107,14 @@ impl<'a> SessionConnection<'a> {
         let description = NodeDescription { standalone, ..(agent.describe)() };
         let (envelope, value_key) = Envelope::new();
         let (nonce, boot_id) = (agent.nonce.clone(), agent.boot_id.clone());
-        let hello = pb::Hello { description: Some((&description).into()), nonce, boot_id, value_key, takes_turnovers: true };
+        let hello = pb::Hello {
+            description: Some((&description).into()),
+            nonce,
+            boot_id,
+            value_key,
+            takes_turnovers: true,
+            takes_packed_endpoints: true,
+        };
         send_message(&outgoing, Say::Hello(hello))?;
         let mut client = DispatcherClient::new(channel.clone());
         let answer = client.session(ReceiverStream::new(messages)).await.map_err(|status| classify_status(&status))?;
@@ -275,6 +283,7 @@ impl<'a> SessionConnection<'a> {
     /// for it to be applied.
     fn handle_network_view(&mut self, piece: pb::NetworkPiece) -> Result<(), SessionEnd> {
         let (more, version) = (piece.more, Version(piece.version));
+        self.agent.view_bytes.fetch_add(piece.put.iter().map(|item| item.len()).sum(), Ordering::Relaxed);
         let piece = decode(piece)?;
         if let Some(whole) = self.view.accumulate(piece, more) {
             // A mismatch ends the session, and the next one starts with a full view.

@@ -174,8 +174,8 @@ impl Directory {
     fn add_containers(&mut self, part: &ServiceNetworkView, replica_of: Option<(ServiceId, NetworkId)>) {
         let names = self.names.entry(part.network).or_default();
         for endpoint in part.endpoints.iter().filter(|_| part.members().is_empty()) {
-            self.owners.insert(endpoint.address, (part.network, endpoint.hostname.clone()));
-            put(names, &endpoint.hostname, NameEntry::new(NamePriority::Host, vec![endpoint.address]));
+            self.owners.insert(endpoint.address, (part.network, endpoint.hostname.to_string()));
+            put(names, &endpoint.hostname.to_string(), NameEntry::new(NamePriority::Host, vec![endpoint.address]));
         }
         for member in part.members() {
             self.owners.extend(member.names.first().map(|name| (member.address, (part.network, name.clone()))));

@@ -36,7 +36,7 @@ fn network(id: NetworkId, name: &str, subnet: &str, internal: bool) -> ViewItem 
 /// Returns a service's view in one network, with tasks at the addresses after `first`.
 fn part(network: NetworkId, name: &str, first: &str, tasks: u32, vip: Option<&str>, aliases: &[&str]) -> ServiceNetworkView {
     let first = u32::from(first.parse::<Ipv4Addr>().unwrap());
-    let endpoint = |slot| EndpointView { address: Ipv4Addr::from(first + slot), hostname: format!("{name}.{slot}"), replica: None };
+    let endpoint = |slot| EndpointView { address: Ipv4Addr::from(first + slot), hostname: format!("{name}.{slot}").into(), replica: None };
     ServiceNetworkView {
         network,
         vip: vip.map(|vip| vip.parse().unwrap()),

@@ -262,7 +262,7 @@ mod tests {
     use super::*;
 
     fn endpoints(count: u8) -> ServiceNetworkView {
-        let endpoint = |last| EndpointView { address: Ipv4Addr::new(10, 0, 0, last), hostname: String::new(), replica: None };
+        let endpoint = |last| EndpointView { address: Ipv4Addr::new(10, 0, 0, last), hostname: Default::default(), replica: None };
         let (network, endpoints) = (NetworkId::from_bits(1), (0..count).map(endpoint).collect());
         ServiceNetworkView { network, vip: None, aliases: Vec::new(), endpoints, containers: None }
     }

@@ -92,8 +92,8 @@ impl TestRouter {
     fn service(&self, name: &str, routes: &[&str], replicas: &[u8]) -> ServiceView {
         let endpoint = |number: &u8| EndpointView {
             address: Ipv4Addr::new(127, 0, 1, *number),
-            hostname: format!("{name}.{number}"),
-            replica: Some(cluster_types::ReplicaInfo { node: NodeId::from_bits(1), revision: (*number).into() }),
+            hostname: format!("{name}.{number}").into(),
+            replica: Some(cluster_types::ReplicaInfo { node: NodeId::from_bits(1), revision: (*number).into() }.into()),
         };
         let endpoints = replicas.iter().map(endpoint).collect();
         let list = routes.iter().map(|route| format!("{route},port={}", self.port).parse().unwrap()).collect();

@@ -5,11 +5,12 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use bytes::Bytes;
-use cluster_types::{EndpointDelta, SyncItem as _, SyncUpdate, Version, ViewItem, ViewItems};
+use cluster_types::{EndpointDelta, ServiceView, SyncItem as _, SyncUpdate, Version, ViewItem, ViewItems};
 use prost::Message as _;
 
 use super::{Chunk, split};
 use crate::pb;
+use crate::pb::view_item::Item;
 
 /// The maximum number of endpoints in one item. Even with the longest host names, that many
 /// endpoints fill only two thirds of a chunk.
@@ -22,6 +23,7 @@ const ENTRY_OVERHEAD_BYTES: usize = 256;
 #[derive(Default)]
 pub struct EncodeCache {
     steps: Mutex<CacheEntries>,
+    packs_endpoints: bool,
 }
 
 #[derive(Default)]
@@ -42,6 +44,12 @@ struct CacheEntry {
 }
 
 impl EncodeCache {
+    /// Creates a cache for agents that support packed endpoints.
+    #[must_use]
+    pub fn packed() -> Self {
+        Self { packs_endpoints: true, ..Self::default() }
+    }
+
     /// Splits an update into messages. `version` is the version of the view after the update, and
     /// `known` is the view that the receiver already has. If only the endpoints of a service in
     /// `known` have changed, just the endpoint delta is sent. A large service is split into parts,
@@ -64,7 +72,7 @@ impl EncodeCache {
         if let Some(step) = self.entries().known.get(&key) {
             return put.extend_from_slice(&step.words);
         }
-        let words = encode_item(before.map(|it| &**it), item);
+        let words = encode_item(before.map(|it| &**it), item, self.packs_endpoints);
         put.extend_from_slice(&words);
         self.entries().insert(key, CacheEntry { words, item: Arc::downgrade(item), _before: before.map(Arc::downgrade) });
     }
@@ -99,15 +107,30 @@ fn address_of(item: &Arc<ViewItem>) -> usize {
     Arc::as_ptr(item).addr()
 }
 
-fn encode_item(before: Option<&ViewItem>, item: &ViewItem) -> Vec<Bytes> {
+fn encode_item(before: Option<&ViewItem>, item: &ViewItem, packs_endpoints: bool) -> Vec<Bytes> {
     let encode = |item: pb::ViewItem| Bytes::from(item.encode_to_vec());
     let ViewItem::Service(service) = item else { return vec![encode(item.into())] };
     if let Some(ViewItem::Service(before)) = before
         && let Some(turnovers) = EndpointDelta::between(before, service)
     {
-        return turnovers.iter().flat_map(|turnover| turnover.split(MAX_ENDPOINTS_PER_ITEM)).map(|part| encode(part.into())).collect();
+        let parts = turnovers.iter().flat_map(|turnover| turnover.split(MAX_ENDPOINTS_PER_ITEM));
+        return parts.map(|part| encode(if packs_endpoints { pack_delta(part) } else { part.into() })).collect();
     }
-    service.split(MAX_ENDPOINTS_PER_ITEM).into_iter().map(|part| encode((&ViewItem::Service(part)).into())).collect()
+    let parts = service.split(MAX_ENDPOINTS_PER_ITEM).into_iter();
+    parts.map(|part| encode(if packs_endpoints { pack_service(part) } else { (&ViewItem::Service(part)).into() })).collect()
+}
+
+fn pack_delta(mut delta: EndpointDelta) -> pb::ViewItem {
+    let packed = pb::PackedEndpoints::take_from(&mut delta.come);
+    pb::ViewItem { item: Some(Item::Turnover(pb::Turnover { packed, ..delta.into() })) }
+}
+
+fn pack_service(mut service: ServiceView) -> pb::ViewItem {
+    let networks = std::mem::take(&mut service.networks).into_iter().map(|mut network| {
+        let packed = pb::PackedEndpoints::take_from(&mut network.endpoints);
+        pb::ServiceNetworkView { packed, ..(&network).into() }
+    });
+    pb::ViewItem { item: Some(Item::Service(pb::ServiceView { networks: networks.collect(), ..(&service).into() })) }
 }
 
 #[cfg(test)]

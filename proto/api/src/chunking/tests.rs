@@ -26,7 +26,7 @@ fn assignment(number: u128, padding: usize) -> Arc<TaskAssignment> {
 }
 
 fn item(number: u128, endpoints: u32) -> Arc<ViewItem> {
-    let endpoint = |number: u32| EndpointView { address: number.into(), hostname: format!("web.{number}"), replica: None };
+    let endpoint = |number: u32| EndpointView { address: number.into(), hostname: format!("web.{number}").into(), replica: None };
     let endpoints = (0..endpoints).map(endpoint).collect();
     let network = ServiceNetworkView { network: NetworkId::from_bits(1), vip: None, containers: None, aliases: Vec::new(), endpoints };
     Arc::new(ViewItem::Service(ServiceView {
@@ -56,6 +56,13 @@ fn adding_an_endpoint_sends_a_small_delta_encoded_once_for_all_nodes() {
     assert!(first.len() == 1 && first[0].len() < 100, "{first:?}");
     assert_eq!(first[0].as_ptr(), second[0].as_ptr());
     assert_eq!(told(None).len(), 3, "a node without a previous view gets the full service");
+}
+
+#[test]
+fn a_packed_endpoint_takes_less_than_seven_bytes() {
+    let (old, new) = (view([item(1, 1)]), view([item(1, 10_001)]));
+    let pieces = EncodeCache::packed().chunks(&SyncUpdate::between(&old, &new), Some(&old), Version(7));
+    assert!(pieces.len() == 1 && pieces[0].encoded_len() < 70_000);
 }
 
 /// Agents that predate endpoint deltas decode `put` as a list of messages.
@@ -104,7 +111,7 @@ proptest::proptest! {
     #[test]
     fn view_chunks_fit_the_size_limit_and_reassemble_into_the_view(
         sizes in vec(proptest::prop_oneof![3 => 0_u32..8_000, 1 => 8_000_u32..60_000], 0..6), removed in 0_u128..40_000, full: bool, version: u64,
-        had in 0_u32..20_000,
+        had in 0_u32..20_000, is_packed: bool,
     ) {
         let put: Vec<_> = sizes.iter().enumerate().map(|(number, endpoints)| item(1_000_000 + number as u128, *endpoints)).collect();
         let remove: Vec<_> = (0..removed).map(|number| ViewKey::Service(ServiceId::from_bits(number))).collect();
@@ -112,7 +119,8 @@ proptest::proptest! {
         let mut items = view((0..8).map(|number| item(number, 1)).chain([item(1_000_000, had)]));
         let mut wanted = items.clone();
         delivery.apply(&mut wanted);
-        let pieces = EncodeCache::default().chunks(&delivery, Some(&items).filter(|_| !full), Version(version));
+        let cache = if is_packed { EncodeCache::packed() } else { EncodeCache::default() };
+        let pieces = cache.chunks(&delivery, Some(&items).filter(|_| !full), Version(version));
         for (place, piece) in pieces.iter().enumerate() {
             proptest::prop_assert!(piece.encoded_len() < MAX_MESSAGE_BYTES);
             proptest::prop_assert_eq!((piece.full, piece.version), (full && place == 0, version));

@@ -184,8 +184,8 @@ impl From<&ServiceNetworkView> for pb::ServiceNetworkView {
     fn from(part: &ServiceNetworkView) -> Self {
         let endpoint = |view: &EndpointView| pb::EndpointView {
             address: view.address.to_string(),
-            hostname: view.hostname.clone(),
-            replica: view.replica.map(Into::into),
+            hostname: view.hostname.to_string(),
+            replica: view.replica.as_deref().copied().map(Into::into),
         };
         Self {
             network: part.network.to_string(),
@@ -193,6 +193,7 @@ impl From<&ServiceNetworkView> for pb::ServiceNetworkView {
             aliases: part.aliases.clone(),
             endpoints: part.endpoints.iter().map(endpoint).collect(),
             containers: part.containers.as_ref().map(Into::into),
+            packed: None,
         }
     }
 }
@@ -204,8 +205,8 @@ impl TryFrom<pb::ServiceNetworkView> for ServiceNetworkView {
         let endpoint = |view: pb::EndpointView| {
             Ok(EndpointView {
                 address: parsed("endpoints.address", &view.address)?,
-                hostname: view.hostname,
-                replica: optional("endpoints.replica", view.replica)?,
+                hostname: view.hostname.into(),
+                replica: optional("endpoints.replica", view.replica)?.map(Box::new),
             })
         };
         Ok(Self {
@@ -213,17 +214,26 @@ impl TryFrom<pb::ServiceNetworkView> for ServiceNetworkView {
             vip: if part.vip.is_empty() { None } else { Some(parsed("vip", &part.vip)?) },
             aliases: part.aliases,
             containers: optional("containers", part.containers)?,
-            endpoints: part.endpoints.into_iter().map(endpoint).collect::<Result<_, FieldError>>()?,
+            endpoints: part.packed.map_or_else(|| part.endpoints.into_iter().map(endpoint).collect(), pb::PackedEndpoints::unpack)?,
         })
     }
 }
 
 impl From<EndpointDelta> for pb::ViewItem {
+    fn from(delta: EndpointDelta) -> Self {
+        Self { item: Some(Item::Turnover(delta.into())) }
+    }
+}
+
+impl From<EndpointDelta> for pb::Turnover {
     fn from(EndpointDelta { service, network, gone, come }: EndpointDelta) -> Self {
-        let newcomer =
-            |it: EndpointView| Newcomer { address: it.address.into(), hostname: it.hostname, replica: it.replica.map(Into::into) };
+        let newcomer = |it: EndpointView| Newcomer {
+            address: it.address.into(),
+            hostname: it.hostname.into(),
+            replica: it.replica.map(|replica| (*replica).into()),
+        };
         let (gone, come) = (gone.into_iter().map(Into::into).collect(), come.into_iter().map(newcomer).collect());
-        Self { item: Some(Item::Turnover(pb::Turnover { service: service.to_string(), network: network.to_string(), gone, come })) }
+        Self { service: service.to_string(), network: network.to_string(), gone, come, packed: None }
     }
 }
 
@@ -232,13 +242,17 @@ impl TryFrom<pb::Turnover> for EndpointDelta {
 
     fn try_from(turnover: pb::Turnover) -> Result<Self, FieldError> {
         let endpoint = |Newcomer { address, hostname, replica }| {
-            Ok(EndpointView { address: address.into(), hostname, replica: optional("turnover.come.replica", replica)? })
+            Ok(EndpointView {
+                address: address.into(),
+                hostname: hostname.into(),
+                replica: optional("turnover.come.replica", replica)?.map(Box::new),
+            })
         };
         Ok(Self {
             service: parsed("turnover.service", &turnover.service)?,
             network: parsed("turnover.network", &turnover.network)?,
             gone: turnover.gone.into_iter().map(Into::into).collect(),
-            come: turnover.come.into_iter().map(endpoint).collect::<Result<_, FieldError>>()?,
+            come: turnover.packed.map_or_else(|| turnover.come.into_iter().map(endpoint).collect(), pb::PackedEndpoints::unpack)?,
         })
     }
 }

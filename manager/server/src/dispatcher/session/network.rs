@@ -27,6 +27,7 @@ pub(super) struct SentNetworkView {
     /// The peer entries of all nodes, including this node. The value is shared between sessions.
     peers: Arc<ViewItems>,
     takes_turnovers: bool,
+    takes_packed_endpoints: bool,
     /// The log index up to which the view has been evaluated.
     looked: Version,
     /// The deadline after which draining tasks are stopped, even without acknowledgments from the
@@ -37,7 +38,7 @@ pub(super) struct SentNetworkView {
 impl SentNetworkView {
     /// Creates the initial state for an agent, with nothing sent.
     pub(super) fn for_agent(hello: &pb::Hello) -> Self {
-        Self { takes_turnovers: hello.takes_turnovers, ..Self::default() }
+        Self { takes_turnovers: hello.takes_turnovers, takes_packed_endpoints: hello.takes_packed_endpoints, ..Self::default() }
     }
 
     /// Returns the messages that bring a node's view up to date.
@@ -51,7 +52,8 @@ impl SentNetworkView {
             self.peers = peers;
         }
         let known = self.items.replace(wanted).filter(|_| self.takes_turnovers);
-        look.wording.chunks(&delivery, known.as_ref(), look.index)
+        let cache = if self.takes_packed_endpoints { &look.packed } else { &look.unpacked };
+        cache.chunks(&delivery, known.as_ref(), look.index)
     }
 }
 

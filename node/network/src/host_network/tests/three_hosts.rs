@@ -66,7 +66,8 @@ fn view(host: u8, services: &[ServiceView]) -> Arc<ViewItems> {
 }
 
 pub(super) fn service(id: u128, network: u8, published: u16, endpoints: &[Ipv4Addr]) -> ServiceView {
-    let endpoints = endpoints.iter().map(|address| EndpointView { address: *address, hostname: String::new(), replica: None }).collect();
+    let endpoints =
+        endpoints.iter().map(|address| EndpointView { address: *address, hostname: Default::default(), replica: None }).collect();
     let port = |protocol| PublishedPort { target: 80, published, protocol, mode: PublishMode::Ingress, address: None };
     ServiceView {
         id: ServiceId::from_bits(id),

@@ -70,7 +70,7 @@ fn host(items: impl IntoIterator<Item = ViewItem>) -> RuleInputs {
 }
 
 fn service(number: u16, affinity: EndpointAffinity, endpoints: u32, protocols: &[Protocol]) -> ViewItem {
-    let endpoint = |at| EndpointView { address: Ipv4Addr::from_bits(0x0ac5_0001 + at), hostname: String::new(), replica: None };
+    let endpoint = |at| EndpointView { address: Ipv4Addr::from_bits(0x0ac5_0001 + at), hostname: Default::default(), replica: None };
     let port = |&protocol| PublishedPort { target: 80, published: 8000 + number, protocol, mode: PublishMode::Ingress, address: None };
     let network = ServiceNetworkView {
         network: NetworkId::from_bits(1),

@@ -50,7 +50,7 @@ fn many() -> RuleInputs {
     let mut view = strategies::host();
     for number in 1..=50_u8 {
         let endpoints =
-            [1, 2].map(|last| EndpointView { address: Ipv4Addr::new(10, 196, number, last), hostname: String::new(), replica: None });
+            [1, 2].map(|last| EndpointView { address: Ipv4Addr::new(10, 196, number, last), hostname: Default::default(), replica: None });
         let network = ServiceNetworkView {
             network: NetworkId::from_bits(1),
             vip: Some(Ipv4Addr::new(10, 196, 0, number)),

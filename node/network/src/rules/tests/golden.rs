@@ -20,7 +20,7 @@ fn view() -> ViewItems {
             mode: PublishMode::Ingress,
             address: None,
         };
-        let endpoint = |host: &u8| EndpointView { address: Ipv4Addr::new(10, 196, *host, 9), hostname: String::new(), replica: None };
+        let endpoint = |host: &u8| EndpointView { address: Ipv4Addr::new(10, 196, *host, 9), hostname: Default::default(), replica: None };
         let network = ServiceNetworkView {
             network: NetworkId::from_bits(1),
             vip: Some(Ipv4Addr::new(10, 196, 0, id)),

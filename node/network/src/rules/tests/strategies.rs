@@ -31,7 +31,7 @@ fn service(id: u8) -> impl Strategy<Value = ServiceView> {
             vip: (!dnsrr).then(|| Ipv4Addr::new(10, 196, 99, 10 * network + id)),
             containers: None,
             aliases: Vec::new(),
-            endpoints: endpoints.into_iter().map(|address| EndpointView { address, hostname: String::new(), replica: None }).collect(),
+            endpoints: endpoints.into_iter().map(|address| EndpointView { address, hostname: Default::default(), replica: None }).collect(),
         });
         let port = |(published, protocol)| PublishedPort { target: 80, published, protocol, mode: PublishMode::Ingress, address: None };
         ServiceView {

@@ -85,7 +85,7 @@ prop_compose! {
 prop_compose! {
     fn service_network()(
         (network, vip, aliases) in (id(), option::of(ipv4()), texts()),
-        endpoints in vec((ipv4(), text()).prop_map(|(address, hostname)| EndpointView { address, hostname, replica: None }), 0..3),
+        endpoints in vec((ipv4(), text()).prop_map(|(address, hostname)| EndpointView { address, hostname: hostname.into(), replica: None }), 0..3),
         containers in proptest::option::of(super::compose::container_names()),
     ) -> ServiceNetworkView {
         ServiceNetworkView { network, vip, containers, aliases, endpoints }
