@@ -36,9 +36,9 @@ impl Agents {
         let fleet = Fleet::join(&client, self.nodes, &label).await?;
         let joined = joining.read();
         crate::status(&format!("{} simulated nodes are ready after {:.1} s", self.nodes, joined.seconds));
-        let meter = Meter::start();
+        let (meter, received) = (Meter::start(), fleet.agents.view_bytes());
         let measured = run_tasks(&client, &fleet, &label, Workload { tasks: self.tasks, timeout: self.timeout }, async || Ok(())).await;
-        let reading = meter.read();
+        let (reading, received) = (meter.read(), fleet.agents.view_bytes() - received);
         fleet.leave().await?;
         measured?;
         #[expect(clippy::cast_precision_loss, reason = "an approximate rate is sufficient")]
@@ -46,6 +46,7 @@ impl Agents {
         let figures = json!({
             "nodes": self.nodes, "tasks": self.tasks, "seconds": reading.seconds, "tasks_per_second": rate.round(),
             "fleet_cpu_seconds": reading.cpu_seconds, "join_seconds": joined.seconds,
+            "view_bytes_per_node": received / self.nodes.max(1),
         });
         print_result("agents", figures)
     }

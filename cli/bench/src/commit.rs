@@ -10,6 +10,7 @@ use cluster_client::{Client, Failure, Target, call_with_timeout, request_id};
 use cluster_types::{ContainerSpec, ServiceMode, ServiceSpec, TaskSpec};
 use serde_json::json;
 
+use crate::etcd::EtcdWriter;
 use crate::meter::{Meter, percentiles, print_result};
 
 /// The key of the label that the writers update.
@@ -27,6 +28,9 @@ pub struct Commit {
     /// Duration of the benchmark
     #[arg(long, value_name = "DURATION", value_parser = cluster_client::spec::value::duration, default_value = "5s")]
     time: Duration,
+    /// Write to this etcd server instead, for comparison
+    #[arg(long, value_name = "URL")]
+    etcd: Option<String>,
 }
 
 impl Commit {
@@ -34,9 +38,13 @@ impl Commit {
     pub(crate) async fn run(self, target: &Target) -> Result<(), Failure> {
         let mut writers = Vec::new();
         for _ in 0..self.connections {
+            if let Some(url) = &self.etcd {
+                writers.extend(EtcdWriter::connect(url, self.streams).await?.into_iter().map(|writer| AnyWriter::Etcd(Box::new(writer))));
+                continue;
+            }
             let client = Client::open(target, crate::status).await?;
             for _ in 0..self.streams {
-                writers.push(Writer::new(client.clone()).await?);
+                writers.push(AnyWriter::Cluster(Box::new(Writer::new(client.clone()).await?)));
             }
         }
         let meter = Meter::start();
@@ -49,7 +57,9 @@ impl Commit {
         let reading = meter.read();
         let mut times = Vec::new();
         for (writer, outcome) in outcomes {
-            writer.remove().await?;
+            if let AnyWriter::Cluster(writer) = writer {
+                writer.remove().await?;
+            }
             times.extend(outcome?);
         }
         let (median, worst) = percentiles(&mut times);
@@ -60,6 +70,32 @@ impl Commit {
             "writes_per_second": rate.round(), "median_ms": median, "p99_ms": worst, "client_cpu_seconds": reading.cpu_seconds,
         });
         print_result("commit", figures)
+    }
+}
+
+enum AnyWriter {
+    Cluster(Box<Writer>),
+    Etcd(Box<EtcdWriter>),
+}
+
+impl AnyWriter {
+    async fn write(&mut self) -> Result<(), Failure> {
+        match self {
+            Self::Cluster(writer) => writer.write().await,
+            Self::Etcd(writer) => writer.write().await,
+        }
+    }
+
+    async fn write_until(mut self, end: Instant) -> (Self, Result<Vec<Duration>, Failure>) {
+        let mut times = Vec::new();
+        while Instant::now() < end {
+            let begun = Instant::now();
+            if let Err(failure) = self.write().await {
+                return (self, Err(failure));
+            }
+            times.push(begun.elapsed());
+        }
+        (self, Ok(times))
     }
 }
 
@@ -93,18 +129,6 @@ impl Writer {
         let request =
             pb::UpdateServiceRequest { reference: self.service.id.clone(), expect: 0, spec: Some(spec), request_id, ..Default::default() };
         call_with_timeout(self.client.control().update_service(request)).await.map(|_| ())
-    }
-
-    async fn write_until(mut self, end: Instant) -> (Self, Result<Vec<Duration>, Failure>) {
-        let mut times = Vec::new();
-        while Instant::now() < end {
-            let begun = Instant::now();
-            if let Err(failure) = self.write().await {
-                return (self, Err(failure));
-            }
-            times.push(begun.elapsed());
-        }
-        (self, Ok(times))
     }
 
     /// Removes the service.

@@ -80,6 +80,11 @@ impl FakeFleet {
         progress
     }
 
+    /// Returns the total size of the network view items that the agents have received.
+    pub(crate) fn view_bytes(&self) -> usize {
+        self.agents.iter().map(|(agent, _)| agent.view_bytes()).sum()
+    }
+
     fn is_open(&self, agent: &Agent) -> bool {
         matches!(agent.status().presence, SessionState::Open { .. })
     }

@@ -4,6 +4,7 @@
 mod agents;
 mod commit;
 mod data_path;
+mod etcd;
 mod failover;
 mod fake_agents;
 mod fleet;
