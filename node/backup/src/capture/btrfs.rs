@@ -1,4 +1,4 @@
-//! Captures volumes with a btrfs snapshot, which needs no pause.
+//! Captures volumes with a btrfs snapshot, whose cost does not depend on their size.
 //!
 //! A volume is an ordinary directory, so the snapshot is one of the subvolume that contains it. That
 //! also covers all volumes of a task at one instant.
@@ -8,9 +8,9 @@ use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
-use super::Capture;
+use super::{Capture, Pause};
 use crate::tree::Source;
 
 const BTRFS_MAGIC: u32 = 0x9123_683e;
@@ -20,27 +20,45 @@ const SUBVOLUME_INODE: u64 = 256;
 const PLACEHOLDER_INODE: u64 = 2;
 const SNAPSHOT_DIRECTORY: &str = "snapshot";
 
-/// Takes a snapshot below `work`, and scans the directories in it. Returns `None` if no single
-/// snapshot can hold all of their data, or if btrfs-progs is not installed.
-pub(crate) fn snapshot(directories: &[PathBuf], work: &Path) -> Option<Vec<Capture>> {
+/// Takes a snapshot below `work`, and returns the scans of the directories in it and the length of the
+/// pause. Returns `None` if no single snapshot can hold all of their data, or if btrfs-progs is not
+/// installed.
+pub(crate) fn snapshot(directories: &[PathBuf], work: &Path, writers: &impl Pause, limit: Duration) -> Option<(Vec<Capture>, Duration)> {
     let directories: Vec<PathBuf> = directories.iter().map(|directory| fs::canonicalize(directory).ok()).collect::<Option<_>>()?;
     let subvolume = subvolume_of(directories.first()?)?;
     if directories.iter().any(|directory| subvolume_of(directory) != Some(subvolume)) {
         return None;
     }
-    let (copy, now) = (work.join(SNAPSHOT_DIRECTORY), SystemTime::now());
-    btrfs(&["subvolume", "snapshot"], &[subvolume, &copy])?;
+    btrfs(&["filesystem", "sync"], &[subvolume])?;
+    let now = SystemTime::now();
+    let pause = take(subvolume, &work.join(SNAPSHOT_DIRECTORY), writers, limit);
     let scan = |directory: &PathBuf| {
         let source = Source::open(&snapshot_path(directory, work).ok()?).ok()?;
         let capture = Capture::new(source, PathBuf::new(), now).ok()?;
         // A nested subvolume may also have a device number of its own.
         capture.entries.iter().all(|entry| entry.stamp.inode != PLACEHOLDER_INODE && entry.stamp.inode >> 40 == 0).then_some(capture)
     };
-    let captures = directories.iter().map(scan).collect::<Option<_>>();
+    let captures = pause.and_then(|pause| Some((directories.iter().map(scan).collect::<Option<_>>()?, pause)));
     if captures.is_none() {
         delete_snapshot(work);
     }
     captures
+}
+
+/// Takes a snapshot while the writers are paused, because btrfs may leave out the unsynced data of a file
+/// that is written meanwhile. If the pause expires first, the snapshot is still what a power failure
+/// after the last sync would have left.
+fn take(subvolume: &Path, copy: &Path, writers: &impl Pause, limit: Duration) -> Option<Duration> {
+    let create = || btrfs(&["subvolume", "snapshot"], &[subvolume, copy]);
+    if limit.is_zero() {
+        return create().map(|()| limit);
+    }
+    let mut created = None;
+    let paused = writers.during(limit, &mut |_| {
+        created = create();
+        Ok(())
+    });
+    created.and(paused.ok()).map(|paused| paused.duration)
 }
 
 /// Returns the path that a directory has in the snapshot below `work`.

@@ -27,16 +27,16 @@ pub(super) fn back_up(job: &Job, store: &pb::StoreJob, source: &pb::VolumeSource
     let directories = names.iter().map(|name| data_directory(job, name, source.may_be_unused)).collect::<io::Result<Vec<_>>>()?;
     let mut archives = in_background(|| job.repositories.iter().map(Archive::open).collect::<io::Result<Vec<_>>>())?;
     let has_writers = || job.host.writers(names, false).map(|writers| !writers.is_empty());
-    let snapshot = has_writers()?.then(|| job.host.work_directory()).transpose()?.and_then(|work| capture::snapshot(&directories, &work));
-    let (captures, method, pause) = match snapshot {
-        Some(captures) => (captures, CaptureMethod::Snapshot, Duration::ZERO),
+    let writers = ContainerPause { host: &job.host, volumes: names };
+    let work = has_writers()?.then(|| job.host.work_directory()).transpose()?;
+    let (captures, method, pause) = match work.and_then(|work| capture::snapshot(&directories, &work, &writers, limit)) {
+        Some((captures, pause)) => (captures, CaptureMethod::Snapshot, pause),
         None => {
             let mut captures = in_background(|| scan_and_compare(job, &directories, &archives, has_writers()?))?;
             for ((capture, archive), name) in captures.iter_mut().zip(&mut archives).zip(names) {
                 in_background(|| preload(job, name, capture, archive, has_writers()?))?;
             }
             job.leader.begin("capturing the last changes", 0);
-            let writers = ContainerPause { host: &job.host, volumes: names };
             let captured =
                 if limit.is_zero() { Ok((CaptureMethod::Live, limit)) } else { capture::converge(&mut captures, &writers, limit) };
             captured.map(|(method, pause)| (captures, method, pause))?
@@ -154,11 +154,12 @@ fn changed() -> io::Error {
 pub(super) fn copy(job: &Job, copy: &pb::CopyJob) -> io::Result<()> {
     let (names, work) = ([copy.name.clone()], job.host.work_directory()?);
     let directories = [data_directory(job, &copy.name, false)?];
-    let mut captures = match capture::snapshot(&directories, &work) {
+    let (writers, limit) = (ContainerPause { host: &job.host, volumes: &names }, Duration::from_millis(copy.max_pause_ms));
+    let mut captures = match capture::snapshot(&directories, &work, &writers, limit) {
         Some(_) => return std::os::unix::fs::symlink(capture::snapshot_path(&directories[0], &work)?, work.join(COPY_DIRECTORY)),
         None => in_background(|| scan(job, &directories, true))?,
     };
-    capture::converge(&mut captures, &ContainerPause { host: &job.host, volumes: &names }, Duration::from_millis(copy.max_pause_ms))?;
+    capture::converge(&mut captures, &writers, limit)?;
     let (capture, mut writer) = (captures.remove(0), TreeWriter::new(work.join(COPY_DIRECTORY)));
     for entry in capture.entries {
         let staged = capture.staging.path(&entry);

@@ -1,5 +1,4 @@
-//! On btrfs, a backup reads a snapshot and pauses nothing. The file system's checksums also provide
-//! a real read error.
+//! On btrfs, a backup reads a snapshot. The file system's checksums also provide a real read error.
 
 use cluster_lab::Lab;
 
@@ -16,7 +15,7 @@ fn on_worker(lab: &Lab, script: &str) -> String {
 
 #[test]
 #[expect(clippy::print_stderr, reason = "the test runner has no way to report a skipped test")]
-fn a_snapshot_needs_no_pause_and_an_unreadable_file_fails_the_backup() {
+fn a_snapshot_holds_unsynced_writes_and_an_unreadable_file_fails_the_backup() {
     let mut lab = Lab::boot(&["m1", "w1"]);
     if lab.shell("w1", "grep -qw btrfs /proc/filesystems && test -e /dev/loop-control").code != 0 {
         return eprintln!("skipped: the kernel has no btrfs or no loop devices");
@@ -26,7 +25,7 @@ fn a_snapshot_needs_no_pause_and_an_unreadable_file_fails_the_backup() {
     lab.start("w1");
     lab.form(&["m1"], &["w1"]);
     lab.import("w1");
-    lab.create_hosts_target("m1", MANUAL);
+    lab.create_hosts_target("m1", &format!("{MANUAL} --max-pause 10s"));
     create_db(&lab, "w1", &[], WRITER);
     exec(&lab, "m1", "db", "test -s /data/z");
 
