@@ -12,7 +12,7 @@ pub(crate) mod policy;
 
 use std::sync::Arc;
 
-use cluster_types::{Change, DesiredState, ObjectKey, RestartCondition, Service, Task, TaskStep, Timestamp, bug};
+use cluster_types::{Change, DesiredState, ObjectKey, RestartCondition, Service, ServiceMode, Task, TaskStep, Timestamp, bug};
 
 use crate::constraint;
 use crate::draft::{Draft, NewTask};
@@ -22,11 +22,20 @@ use crate::slots::{Slot, SlotKey};
 pub(crate) fn step(draft: &mut Draft<'_>) {
     for id in draft.services_due() {
         let Some(service) = draft.service(id) else { continue };
+        let mut room = room_for_restarts(draft, &service);
         for slot in draft.slots(id).iter() {
             slot.wanted().for_each(|task| end_delay(draft, &service, task));
-            restart_slot(draft, &service, slot);
+            restart_slot(draft, &service, slot, &mut room);
         }
     }
+}
+
+/// Returns how many tasks can restart within a job's concurrency limit. The limit may have been lowered,
+/// or another slot may have started since a task failed.
+fn room_for_restarts(draft: &mut Draft<'_>, service: &Service) -> u64 {
+    let ServiceMode::ReplicatedJob { max_concurrent, .. } = service.spec.mode else { return u64::MAX };
+    let active = draft.slots(service.id).tasks().iter().filter(|task| task.should_run() && !task.status.state.is_terminal()).count();
+    max_concurrent.saturating_sub(active as u64)
 }
 
 fn end_delay(draft: &mut Draft<'_>, service: &Service, task: &Task) {
@@ -44,7 +53,7 @@ pub(crate) fn waits_until(service: &Service, task: &Task, now: Timestamp) -> Opt
 
 /// Restarts a slot if all of its tasks that should run have finished and the policy allows a
 /// restart. The policy is applied only to the newest of those tasks.
-fn restart_slot(draft: &mut Draft<'_>, service: &Service, slot: Slot<'_>) {
+fn restart_slot(draft: &mut Draft<'_>, service: &Service, slot: Slot<'_>, room: &mut u64) {
     let Some(last) = slot.wanted().rfind(|task| task.status.state.is_terminal()) else { return };
     let lives = slot.wanted().any(|task| !task.status.state.is_terminal());
     for other in slot.wanted().filter(|task| task.status.state.is_terminal() && (lives || task.id != last.id)) {
@@ -52,7 +61,13 @@ fn restart_slot(draft: &mut Draft<'_>, service: &Service, slot: Slot<'_>) {
     }
     let waits = waits_until(service, last, draft.now).is_some();
     if !lives && !waits && is_allowed(draft, service, slot, last) {
-        replace(draft, service, last);
+        if *room == 0 {
+            // The job orchestrator fills the vacant slot when another one has finished.
+            draft.desire(last, DesiredState::Shutdown);
+        } else {
+            *room -= 1;
+            replace(draft, service, last);
+        }
     }
 }
 

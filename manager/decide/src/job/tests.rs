@@ -68,6 +68,20 @@ fn end_all(bed: &mut Testbed, state: TaskState) {
 }
 
 #[test]
+fn a_restart_waits_for_room_within_the_concurrency_limit() {
+    let mut bed = Testbed::new(2);
+    let id = bed.create(1, job(2, 2));
+    run_for(&mut bed, SECOND);
+    bed.update(id, |spec| spec.mode = job(1, 2).mode);
+    end_all(&mut bed, TaskState::Failed);
+    for slot in [1, 2] {
+        run_for(&mut bed, 60 * SECOND);
+        assert_eq!(slots(&bed), [slot]);
+        end_all(&mut bed, TaskState::Complete);
+    }
+}
+
+#[test]
 fn a_job_completes_each_slot_once_within_its_concurrency_limit() {
     let mut bed = Testbed::new(2);
     bed.create(1, job(2, 5));
