@@ -54,7 +54,8 @@ fn networks(view: &View, chance: &mut SeededRng) -> Vec<NetworkAttachment> {
 
 fn update(chance: &mut SeededRng) -> UpdateConfig {
     UpdateConfig {
-        parallelism: chance.below(4),
+        // Small services can exceed only a low limit.
+        parallelism: [0, 1, 1, 1, 1, 1, 2, 3][chance.index(8)],
         delay: Duration::from_secs(if chance.percent(30) { chance.within(1..=3) } else { 0 }),
         order: if chance.percent(30) { UpdateOrder::StartFirst } else { UpdateOrder::StopFirst },
         monitor: Duration::from_secs(chance.within(0..=5)),
@@ -144,10 +145,10 @@ fn route(spec: &mut ServiceSpec) {
     }
 }
 
-/// Occasionally makes the service a sidecar of another one, without creating cycles.
+/// Sometimes makes the service a sidecar of another one, without creating cycles.
 fn network(name: &str, chance: &mut SeededRng) -> NetworkMode {
     let service = service(chance);
-    if *service < *name && chance.percent(20) { NetworkMode::Service(service) } else { NetworkMode::Default }
+    if *service < *name && chance.percent(50) { NetworkMode::Service(service) } else { NetworkMode::Default }
 }
 
 /// Gives most jobs an image that exits. Some jobs run every minute, and are short enough to be idle
