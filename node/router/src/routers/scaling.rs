@@ -1,6 +1,7 @@
 //! Reads what the autoscaler needs from the router processes.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use cluster_types::scaling::RouterLoad;
 use tokio::sync::watch;
@@ -8,6 +9,8 @@ use tokio::sync::watch;
 use super::handle::{call, call_without_timeout};
 use super::{POLL_INTERVAL, Routers};
 use crate::control_socket::ControlRequest;
+
+const DEMAND_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 impl Routers {
     /// Returns the load of the named services, or nothing if the active router does not respond.
@@ -42,10 +45,11 @@ impl Routers {
         loop {
             let active = sockets.borrow_and_update().last().cloned();
             let follow = async {
-                while let Some(socket) = &active
-                    && let Ok((names, _)) = call_without_timeout(socket, &ControlRequest::Awaited, &[]).await
-                {
-                    self.awaited.send_replace(names);
+                while let Some(socket) = &active {
+                    match call_without_timeout(socket, &ControlRequest::Awaited, &[]).await {
+                        Ok((names, _)) => drop(self.awaited.send_replace(names)),
+                        Err(_) => tokio::time::sleep(DEMAND_RETRY_DELAY).await,
+                    }
                     tokio::time::sleep(POLL_INTERVAL).await;
                 }
                 std::future::pending().await
