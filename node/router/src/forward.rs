@@ -2,18 +2,16 @@
 //! or if it is idempotent (RFC 9110, 9.2.2), and only while its body can be replayed. It waits
 //! while the service has no replica that accepts connections.
 
-use std::error::Error as _;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cluster_types::route::{AppProtocol, drain_timeout};
 use http::{Response, StatusCode};
-use hyper::body::Incoming;
 use tokio::time::timeout;
 
 use crate::error_response::ErrorResponse;
 use crate::head::RequestHead;
-use crate::pool::{ConnectionPool, UpstreamConnection};
+use crate::pool::{ConnectionPool, SendError, UpstreamConnection};
 use crate::replica::InFlightRequest;
 use crate::response_body::{ResponseBody, UpstreamExchange};
 use crate::router::Router;
@@ -73,9 +71,8 @@ impl Forwarder<'_> {
             let took = std::mem::replace(&mut now, Instant::now());
             self.record_outcome(&open, sent.as_ref().map(|(response, _)| response.status()), now - took, now);
             match sent {
-                Ok((response, mut connection)) => {
-                    connection.answered = Some(now);
-                    return Ok(ResponseBody::from_upstream(response, UpstreamExchange { open, pool, connection }));
+                Ok((response, connection)) => {
+                    return Ok(ResponseBody::from_upstream(response, UpstreamExchange { open, pool, connection, answered: now }));
                 }
                 Err(AttemptError::Final(refusal)) => return Err(refusal),
                 Err(AttemptError::ConnectFailed) if now - begun < self.queue_timeout() => self.avoid(&open),
@@ -160,7 +157,7 @@ impl Forwarder<'_> {
         &self,
         pool: &Arc<ConnectionPool>,
         kept: Option<UpstreamConnection>,
-    ) -> Result<(Response<Incoming>, UpstreamConnection), AttemptError> {
+    ) -> Result<(Response<()>, UpstreamConnection), AttemptError> {
         let was_used = kept.is_some();
         let mut connection = match kept {
             Some(kept) => kept,
@@ -168,12 +165,12 @@ impl Forwarder<'_> {
         };
         let answered = tokio::select! {
             biased;
-            answered = connection.send(self.head.request(pool.protocol, self.upload.attempt_body())) => answered,
+            answered = connection.send(self.head, self.upload.attempt_body()) => answered,
             () = self.response_timeout() => return Err(AttemptError::Final(ErrorResponse::UPSTREAM_TIMEOUT)),
         };
         answered.map(|response| (response, connection)).map_err(|error| match self.upload.client_error() {
             Some(refusal) => AttemptError::Final(refusal),
-            None if error.message().is_some() || was_not_processed(error.error()) => AttemptError::NotProcessed,
+            None if matches!(error, SendError::NotProcessed) => AttemptError::NotProcessed,
             None => AttemptError::ConnectionClosed { was_used },
         })
     }
@@ -218,10 +215,4 @@ impl Forwarder<'_> {
         }
         if has_failed { self.entry.service.record_failure(replica, now) } else { replica.record_success() }
     }
-}
-
-/// Returns whether an HTTP/2 server indicated that it did not process the request (RFC 9113, 8.7).
-fn was_not_processed(error: &hyper::Error) -> bool {
-    let said = error.source().and_then(|cause| cause.downcast_ref::<h2::Error>()).filter(|said| said.is_remote());
-    said.is_some_and(|said| said.reason() == Some(if said.is_go_away() { h2::Reason::NO_ERROR } else { h2::Reason::REFUSED_STREAM }))
 }

@@ -6,13 +6,11 @@ pub(crate) mod path;
 
 use std::net::IpAddr;
 
-use cluster_types::route::AppProtocol;
 use cluster_types::{RoutingConfig, Scheme};
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
 use http::request::Parts;
 use http::uri::{Authority, PathAndQuery};
 use http::{Method, Request, Uri, Version};
-use http_body::Body;
 
 use crate::error_response::ErrorResponse;
 use crate::listener::Peer;
@@ -71,7 +69,7 @@ impl RequestHead {
         parts.headers.insert(&X_FORWARDED_HOST, named.clone());
         parts.headers.insert(header::HOST, named);
         parts.headers.insert(&X_CLUSTER_ROUNDS, rounds);
-        parts.headers.entry(&REQUEST_ID).or_insert_with(|| header_value(&format!("{:016x}", rand::random::<u64>())));
+        parts.headers.entry(&REQUEST_ID).or_insert_with(new_request_id);
         let mut head = Self { parts, host, client: peer.address, scheme: peer.scheme, raw_target, has_parent_segment };
         let (way, client) = if is_trusted { head.apply_forwarded_headers(routing) } else { (peer.text.clone(), peer.text.clone()) };
         for (name, value) in
@@ -107,19 +105,11 @@ impl RequestHead {
         self.parts.headers.insert("x-forwarded-server", server.clone());
     }
 
-    pub(crate) fn request<B: Body>(&self, protocol: AppProtocol, body: B) -> Request<B> {
+    pub(crate) fn http2_request<B>(&self, body: B) -> Request<B> {
         let mut parts = self.parts.clone();
-        parts.version = Version::HTTP_11;
-        if let Some(raw) = &self.raw_target {
-            parts.uri = raw.clone().into();
-        }
-        if protocol == AppProtocol::H2c {
-            let authority = parts.headers.remove(header::HOST).and_then(|host| Authority::try_from(host.as_bytes()).ok());
-            let uri = Uri::builder().scheme("http").authority(authority.unwrap_or(Authority::from_static("localhost")));
-            (parts.uri, parts.version) = (uri.path_and_query(self.upstream_target()).build().unwrap_or_default(), Version::HTTP_2);
-        } else if !body.is_end_stream() && !parts.headers.contains_key(header::CONTENT_LENGTH) {
-            parts.headers.insert(header::TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
-        }
+        let authority = parts.headers.remove(header::HOST).and_then(|host| Authority::try_from(host.as_bytes()).ok());
+        let uri = Uri::builder().scheme("http").authority(authority.unwrap_or(Authority::from_static("localhost")));
+        (parts.uri, parts.version) = (uri.path_and_query(self.upstream_target()).build().unwrap_or_default(), Version::HTTP_2);
         Request::from_parts(parts, body)
     }
 
@@ -220,6 +210,12 @@ impl RequestHead {
     }
 }
 
+fn new_request_id() -> HeaderValue {
+    let bits = rand::random::<u64>();
+    let digits: [u8; 16] = std::array::from_fn(|index| b"0123456789abcdef"[((bits >> (4 * index)) & 0xf) as usize]);
+    HeaderValue::from_bytes(&digits).unwrap_or(HeaderValue::from_static(""))
+}
+
 fn authority(parts: &Parts) -> Result<HeaderValue, ErrorResponse> {
     let mut named = parts.headers.get_all(header::HOST).iter();
     match (named.next(), named.next(), parts.uri.authority().map(Authority::as_str)) {
@@ -285,6 +281,17 @@ pub(crate) fn strip_hop_by_hop(headers: &mut HeaderMap, also: impl Fn(&str) -> b
     };
     let going: Vec<HeaderName> = headers.keys().filter(|name| goes(name.as_str())).cloned().collect();
     going.iter().for_each(|name| drop(headers.remove(name)));
+}
+
+/// Returns whether a request may have this field after its body. Some servers merge trailers into
+/// the headers, so fields that affect framing, routing or authentication are excluded.
+pub(crate) fn may_be_trailer(name: &HeaderName) -> bool {
+    let name = name.as_str();
+    let describes_content = matches!(name.strip_prefix("content-"), Some("encoding" | "length" | "range" | "type"));
+    !describes_content
+        && !matches!(name, "authorization" | "cache-control" | "host" | "max-forwards" | "set-cookie" | "trailer")
+        && !HOP_BY_HOP_HEADERS.contains(&name)
+        && !FORWARDING_HEADER_PREFIXES.iter().any(|prefix| has_normalized_prefix(name, prefix))
 }
 
 /// Removes a header, including its spellings with `_` or `.` instead of `-`.

@@ -11,7 +11,7 @@
 //! 2. `request` handles one request: `head` validates it, `table` finds its route, and the route's
 //!    `middleware` runs.
 //! 3. `forward` chooses a `replica` of the `service`, sends the request over a connection from its
-//!    `pool`, and retries where that is safe.
+//!    `pool`, and retries where that is safe. `http1` is the client for most replicas.
 //! 4. `upload`, `response_body` and `tunnel` stream the bodies, and `stats` records the request.
 
 mod balance;
@@ -19,6 +19,7 @@ mod control_socket;
 mod error_response;
 mod forward;
 mod head;
+mod http1;
 mod incoming_body;
 mod limits;
 mod listener;

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use cluster_listener::BatchedWrites;
 use cluster_types::Scheme;
 use futures::FutureExt as _;
 use http::{HeaderValue, Method, Request, Response, StatusCode, Version, header};
@@ -33,7 +34,7 @@ use self::connection_limit::ConnectionPermit;
 pub(crate) use self::timeouts::ActiveRequest;
 use self::timeouts::{ActivityTracker, IdleReason, TrackedStream, first_bytes};
 use crate::error_response::ErrorResponse;
-use crate::head::header_value;
+use crate::head::{has_token, header_value};
 use crate::pool::STREAM_BUFFER_BYTES;
 use crate::response_body::ResponseBody;
 use crate::router::Router;
@@ -70,9 +71,21 @@ struct ClientConnection {
 }
 
 /// A client stream, with or without TLS.
-trait ClientStream: AsyncRead + AsyncWrite + Unpin + Send {}
+trait ClientStream: AsyncRead + AsyncWrite + Unpin + Send {
+    fn socket(&self) -> &TcpStream;
+}
 
-impl<S: AsyncRead + AsyncWrite + Unpin + Send> ClientStream for S {}
+impl ClientStream for TcpStream {
+    fn socket(&self) -> &TcpStream {
+        self
+    }
+}
+
+impl ClientStream for tokio_rustls::server::TlsStream<TcpStream> {
+    fn socket(&self) -> &TcpStream {
+        self.get_ref().0
+    }
+}
 
 /// Accepts connections until the router is retired.
 pub(crate) async fn accept(router: Arc<Router>, listener: Arc<TcpListener>, scheme: Scheme) {
@@ -131,6 +144,8 @@ impl ClientConnection {
     async fn serve_until_idle(self: &Arc<Self>, stream: TrackedStream) -> Option<TrackedStream> {
         let mut builder = http1::Builder::new();
         builder.max_header_size(MAX_HEADER_BYTES).max_buf_size(STREAM_BUFFER_BYTES as usize).header_read_timeout(None);
+        // Copying a response behind its headers is cheaper than a vectored write.
+        builder.writev(false);
         let service = service_fn(|request| Arc::clone(self).handle_request(request));
         let mut connection = builder.serve_connection(TokioIo::new(stream), service).with_upgrades();
         let ended = tokio::select! {
@@ -155,8 +170,8 @@ impl ClientConnection {
             .max_concurrent_streams(H2_MAX_CONCURRENT_STREAMS)
             .max_header_list_size(H2_MAX_HEADER_LIST_BYTES)
             .initial_connection_window_size(H2_CONNECTION_WINDOW_BYTES);
-        let mut connection =
-            builder.serve_connection(TokioIo::new(stream), service_fn(|request| Arc::clone(&self).handle_request(request)));
+        let mut connection = builder
+            .serve_connection(TokioIo::new(BatchedWrites::new(stream)), service_fn(|request| Arc::clone(&self).handle_request(request)));
         let limits = &self.router.limits;
         let last = tokio::select! {
             biased;
@@ -169,7 +184,8 @@ impl ClientConnection {
     }
 
     fn handle_request(self: Arc<Self>, request: Request<Incoming>) -> impl Future<Output = Result<Response<ResponseBody>, Infallible>> {
-        let mut busy = self.activity.begin(!request.body().is_end_stream());
+        let is_last = request.headers().contains_key(header::CONNECTION) && has_token(request.headers(), &header::CONNECTION, "close");
+        let mut busy = self.activity.begin(!request.body().is_end_stream(), is_last);
         let (is_h2, is_head) = (request.version() == Version::HTTP_2, request.method() == Method::HEAD);
         busy.place = is_h2.then(|| self.router.crowd.try_acquire(self.counts_as, &self.router.limits).ok()).flatten();
         async move {

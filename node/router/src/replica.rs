@@ -153,7 +153,7 @@ impl Replica {
     pub(crate) fn pool(&self, port: u16, protocol: AppProtocol) -> Arc<ConnectionPool> {
         let mut pools = self.pools.lock();
         pools.iter().find(|pool| (pool.address.port(), pool.protocol) == (port, protocol)).cloned().unwrap_or_else(|| {
-            let pool = Arc::new(ConnectionPool::new(SocketAddrV4::new(self.view.address, port), protocol, Arc::clone(&self.cords)));
+            let pool = ConnectionPool::new(SocketAddrV4::new(self.view.address, port), protocol, Arc::clone(&self.cords));
             pools.push(Arc::clone(&pool));
             pool
         })

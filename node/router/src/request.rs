@@ -52,10 +52,10 @@ pub(crate) async fn handle(router: &Router, peer: &Peer, mut request: Request<In
     let client = client.filter(|_| visit.head.upgrades());
     // A tunnel is opened only for a 101 response to an upgrade request.
     if response.status() == StatusCode::SWITCHING_PROTOCOLS {
-        if let Some((client, open)) = client.zip(response.body_mut().take_open()) {
+        if let Some((client, (replica, open))) = client.zip(response.body_mut().take_upgraded()) {
             note.record_response(response.status().as_u16());
             let is_websocket = has_token(response.headers(), &header::UPGRADE, "websocket");
-            tokio::spawn(tunnel::run([client, hyper::upgrade::on(&mut response)], is_websocket, open, note));
+            tokio::spawn(tunnel::run(client, replica, is_websocket, open, note));
             return response;
         }
         response = ErrorResponse::NO_UPSTREAM_RESPONSE.response();

@@ -5,16 +5,15 @@
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures::future::{BoxFuture, MaybeDone, maybe_done};
 use http::{Response, StatusCode, Version, header};
 use http_body::{Body, Frame, SizeHint};
-use hyper::body::Incoming;
 
 use crate::head::{self, EVENT_STREAM_TYPE};
-use crate::incoming_body::{self, BodyError, FramePoll};
+use crate::incoming_body::{BodyError, FramePoll};
 use crate::listener::ActiveRequest;
 use crate::middleware::GzipCompressor;
 use crate::pool::{ConnectionPool, UpstreamConnection};
@@ -36,6 +35,8 @@ pub(crate) struct UpstreamExchange {
     pub(crate) open: InFlightRequest,
     pub(crate) pool: Arc<ConnectionPool>,
     pub(crate) connection: UpstreamConnection,
+    /// The time at which the response started.
+    pub(crate) answered: Instant,
 }
 
 #[derive(Default)]
@@ -47,8 +48,6 @@ enum BodySource {
 }
 
 struct UpstreamBody {
-    body: Incoming,
-    version: Version,
     exchange: UpstreamExchange,
     events: Option<EventStream>,
 }
@@ -69,13 +68,13 @@ impl ResponseBody {
         response
     }
 
-    pub(crate) fn from_upstream(response: Response<Incoming>, exchange: UpstreamExchange) -> Response<Self> {
-        let (mut parts, body) = response.into_parts();
-        let is_endless = body.size_hint().exact().is_none() && !parts.headers.contains_key(header::CONTENT_ENCODING);
+    pub(crate) fn from_upstream(response: Response<()>, exchange: UpstreamExchange) -> Response<Self> {
+        let (mut parts, ()) = response.into_parts();
+        let is_endless = exchange.connection.size_hint().exact().is_none() && !parts.headers.contains_key(header::CONTENT_ENCODING);
         let events = (is_endless && head::has_type(&parts.headers, EVENT_STREAM_TYPE))
             .then(|| EventStream { closing_time: maybe_done(Box::pin(exchange.open.0.wait_for_stream_deadline())), line_ends: 2 });
         let (is_empty, mut source) =
-            (body.is_end_stream(), BodySource::Upstream(Box::new(UpstreamBody { body, version: parts.version, exchange, events })));
+            (exchange.connection.is_end_stream(), BodySource::Upstream(Box::new(UpstreamBody { exchange, events })));
         if parts.status != StatusCode::SWITCHING_PROTOCOLS {
             head::strip_hop_by_hop(&mut parts.headers, |_| false);
             is_empty.then(|| source.finish());
@@ -89,9 +88,11 @@ impl ResponseBody {
         (self.source, self.packer) = (BodySource::Empty, None);
     }
 
-    /// Takes the in-flight guard for a tunnel, which keeps the request open.
-    pub(crate) fn take_open(&mut self) -> Option<InFlightRequest> {
-        if let BodySource::Upstream(passed) = std::mem::take(&mut self.source) { Some(passed.exchange.open) } else { None }
+    /// Takes the connection for a tunnel, with the guard that keeps its request in flight.
+    pub(crate) fn take_upgraded(&mut self) -> Option<(Box<crate::http1::Connection>, InFlightRequest)> {
+        let BodySource::Upstream(body) = std::mem::take(&mut self.source) else { return None };
+        let UpstreamConnection::Http1(connection) = body.exchange.connection else { return None };
+        Some((connection, body.exchange.open))
     }
 }
 
@@ -105,22 +106,23 @@ impl BodySource {
             *self = Self::Empty;
             return Poll::Ready(None);
         }
-        let frame = ready!(incoming_body::poll_incoming(&mut passed.body, passed.version, context)).transpose()?;
+        let frame = ready!(passed.exchange.connection.poll_frame(context)).transpose()?;
         if let Some((events, data)) = passed.events.as_mut().zip(frame.as_ref().and_then(Frame::data_ref)) {
             let signs = data.iter().filter(|byte| **byte != b'\r');
             events.line_ends = signs.fold(events.line_ends, |ends, byte| if *byte == b'\n' { ends + 1 } else { 0 });
         }
-        if frame.as_ref().is_none_or(Frame::is_trailers) || passed.body.is_end_stream() {
+        if frame.as_ref().is_none_or(Frame::is_trailers) || passed.exchange.connection.is_end_stream() {
             self.finish();
         }
         Poll::Ready(frame.map(Ok))
     }
 
     fn finish(&mut self) {
-        if let Self::Upstream(passed) = std::mem::take(self)
+        if let Self::Upstream(mut passed) = std::mem::take(self)
+            && passed.exchange.connection.finish()
             && !passed.exchange.open.0.is_gone()
         {
-            passed.exchange.pool.release(passed.exchange.connection);
+            passed.exchange.pool.release(passed.exchange.connection, passed.exchange.answered);
         }
     }
 }
@@ -151,7 +153,7 @@ impl Body for ResponseBody {
             _ if self.packer.is_some() => SizeHint::new(),
             BodySource::Empty => SizeHint::with_exact(0),
             BodySource::Local(text) => SizeHint::with_exact(text.len() as u64),
-            BodySource::Upstream(passed) => passed.body.size_hint(),
+            BodySource::Upstream(passed) => passed.exchange.connection.size_hint(),
         }
     }
 }

@@ -16,6 +16,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncWrite, AsyncWriteExt as _,
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::io::InspectReader;
 
+use crate::http1;
 use crate::replica::InFlightRequest;
 use crate::stats::RequestRecorder;
 
@@ -24,10 +25,17 @@ const SERVICE_RESTART_FRAME: [u8; 4] = [0x88, 2, 0x03, 0xf4];
 /// How long one direction may continue after the other has closed.
 const HALF_CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Connects the client and the replica once both connections are upgraded.
-pub(crate) async fn run([client, replica]: [OnUpgrade; 2], is_websocket: bool, open: InFlightRequest, mut note: RequestRecorder) {
-    let Ok((client, replica)) = tokio::try_join!(client, replica) else { return };
-    let [(from_client, mut to_client), (from_replica, mut to_replica)] = [client, replica].map(|side| split(TokioIo::new(side)));
+/// Connects the client and the replica once the client's connection is upgraded.
+pub(crate) async fn run(
+    client: OnUpgrade,
+    replica: Box<http1::Connection>,
+    is_websocket: bool,
+    open: InFlightRequest,
+    mut note: RequestRecorder,
+) {
+    let Ok(client) = client.await else { return };
+    let (from_client, mut to_client) = split(TokioIo::new(client));
+    let (from_replica, mut to_replica) = replica.into_tunnel();
     let is_asked = AtomicBool::new(false);
     let mut up = pin!(async {
         copy(&mut InspectReader::new(from_client, |_| is_asked.store(true, Ordering::Relaxed)), &mut to_replica).await?;

@@ -43,6 +43,8 @@ struct State {
     untaken: usize,
     /// Whether the last request had a body, part of which may arrive after the response.
     had_body: bool,
+    /// Whether the client asked to close the connection after the response.
+    is_closing: bool,
     /// Whether writing to the client is blocked.
     is_clogged: bool,
     /// Incremented for each request and each chunk of a response.
@@ -100,9 +102,9 @@ impl ActivityTracker {
         })
     }
 
-    pub(super) fn begin(self: &Arc<Self>, has_body: bool) -> ActiveRequest {
+    pub(super) fn begin(self: &Arc<Self>, has_body: bool, is_last: bool) -> ActiveRequest {
         let mut state = self.state.lock();
-        (state.open, state.had_body) = (state.open + 1, has_body);
+        (state.open, state.had_body, state.is_closing) = (state.open + 1, has_body, is_last);
         self.record_progress(&mut state);
         ActiveRequest {
             activity: Arc::clone(self),
@@ -230,6 +232,14 @@ impl Drop for ActiveRequest {
 }
 
 impl TrackedStream {
+    /// Lets the end of a connection's last response share a packet with the FIN that follows it.
+    fn cork_before_close(&self) {
+        if matches!(*self.activity.state.lock(), State { is_closing: true, is_text: true, open: 0, had_body: false, .. }) {
+            // If this fails, the connection only needs one more packet.
+            let _ = rustix::net::sockopt::set_tcp_cork(self.stream.socket(), true);
+        }
+    }
+
     /// Waits until the client sends data.
     pub(super) async fn wait_for_data(&mut self) -> io::Result<()> {
         if self.unread.is_empty() {
@@ -246,7 +256,7 @@ impl TrackedStream {
 }
 
 /// Reads the first bytes from a client. The result is empty if the client has closed its side.
-pub(super) async fn first_bytes(stream: &mut impl ClientStream) -> io::Result<Bytes> {
+pub(super) async fn first_bytes(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Bytes> {
     let mut bytes = Vec::with_capacity(INITIAL_READ_BYTES);
     stream.read_buf(&mut bytes).await.map(|_| bytes.into())
 }
@@ -264,17 +274,9 @@ impl AsyncRead for TrackedStream {
 
 impl AsyncWrite for TrackedStream {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.cork_before_close();
         let polled = Pin::new(&mut self.stream).poll_write(context, bytes);
         self.activity.record_write(polled)
-    }
-
-    fn poll_write_vectored(mut self: Pin<&mut Self>, context: &mut Context<'_>, parts: &[io::IoSlice<'_>]) -> Poll<io::Result<usize>> {
-        let polled = Pin::new(&mut self.stream).poll_write_vectored(context, parts);
-        self.activity.record_write(polled)
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        true
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -2,6 +2,7 @@
 
 mod clients;
 mod drain;
+mod exchanges;
 mod framing;
 mod middleware;
 mod paths;
