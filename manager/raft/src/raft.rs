@@ -3,6 +3,7 @@
 //! This file covers startup and shutdown. The operations are in the submodules [`propose`],
 //! [`membership`], [`leadership`] and [`status`].
 
+mod batch;
 pub mod config;
 pub mod error;
 pub mod force_new_cluster;
@@ -12,8 +13,10 @@ pub mod leadership;
 mod maintenance;
 pub mod membership;
 pub mod propose;
+mod read_index;
 pub mod status;
 mod tick_control;
+mod write_queue;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -58,6 +61,8 @@ struct Inner {
     config: RaftConfig,
     leadership: watch::Receiver<Leadership>,
     vigil: Arc<LeaderWatch>,
+    read_index: read_index::ReadIndex,
+    writes: write_queue::WriteQueue,
     tasks: Vec<JoinHandle<()>>,
 }
 
@@ -102,13 +107,17 @@ impl Raft {
         let raft = openraft::Raft::new(config.raft_id, settings, network, log.clone(), machine)
             .await
             .map_err(|error| StartError::Stopped(error.to_string()))?;
+        let (read_index, confirm_reads) = read_index::batched(raft.clone());
+        let (writes, submit_writes) = write_queue::batched(raft.clone());
         let tasks = vec![
+            tokio::spawn(submit_writes),
+            tokio::spawn(confirm_reads),
             tokio::spawn(leadership::track(raft.clone(), sender)),
             tokio::spawn(tick_control::run(raft.clone(), config.timing)),
             tokio::spawn(maintenance::run(raft.clone(), log.clone(), snapshots.clone(), config.raft_id)),
             tokio::spawn(leader_watch::run(vigil.clone(), raft.clone(), leadership.clone(), peers)),
         ];
-        Ok(Self { inner: Arc::new(Inner { raft, log, publisher, first, snapshots, config, leadership, vigil, tasks }) })
+        Ok(Self { inner: Arc::new(Inner { raft, log, publisher, first, snapshots, config, leadership, vigil, read_index, writes, tasks }) })
     }
 
     /// Returns the latest state that this manager has applied, without any I/O. It may be stale on

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use cluster_types::limits::MAX_ENTRY_BYTES;
 use cluster_types::{Entry, Rejection, Version};
-use openraft::ReadPolicy;
 use openraft::errors::{ClientWriteError, ForwardToLeader, LinearizableReadError, RaftError};
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -55,7 +54,7 @@ impl Raft {
         let deadline = Instant::now() + self.inner.config.timing.propose;
         let mut tried = false;
         loop {
-            match timeout_at(deadline, self.inner.raft.client_write(command.clone())).await {
+            match timeout_at(deadline, self.inner.writes.write(command.clone())).await {
                 Ok(Ok(written)) => return written.data.0.ok_or_else(|| ProposeError::Unavailable("raft returned no result".into())),
                 Ok(Err(error)) => self.handle_write_error(error, deadline, &mut tried)?,
                 Err(_) => return Err(ProposeError::Timeout),
@@ -74,8 +73,8 @@ impl Raft {
     pub async fn barrier(&self) -> Result<Version, ProposeError> {
         let deadline = Instant::now() + self.inner.config.timing.propose;
         loop {
-            match timeout_at(deadline, self.inner.raft.ensure_linearizable(ReadPolicy::ReadIndex)).await {
-                Ok(Ok(read)) => return Ok(Version(read.index())),
+            match timeout_at(deadline, self.inner.read_index.confirm()).await {
+                Ok(Ok(index)) => return Ok(index),
                 Ok(Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)))) => match self.handle_forward(&forward) {
                     RetryDecision::GiveUp(error) => return Err(error),
                     RetryDecision::Retry if Instant::now() + RETRY_INTERVAL >= deadline => {
