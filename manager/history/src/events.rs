@@ -18,13 +18,15 @@ impl History {
     ///
     /// # Errors
     /// The events cannot be written.
-    pub fn record_events(&self, events: &[pb::Event]) -> io::Result<()> {
+    pub fn record_events(&self, events: impl IntoIterator<Item = pb::Event>) -> io::Result<()> {
         let index = |event: &pb::Event| event.place.unwrap_or_default().index;
-        let pack = |events: &[pb::Event]| {
+        let (mut remaining, mut packer, mut records) = (events.into_iter().peekable(), segment::Packer::new()?, Vec::new());
+        while let Some((at_ms, entry)) = remaining.peek().map(|first| (first.at_ms, index(first))) {
+            let events: Vec<_> = std::iter::from_fn(|| remaining.next_if(|event| index(event) == entry)).collect();
             let is_anonymous = !events.iter().all(|event| event.facts.contains_key(AUTHOR_ATTRIBUTE));
-            segment::pack((events[0].at_ms, 2 * index(&events[0]) + u64::from(is_anonymous)), &pb::EventRecord { events: events.to_vec() })
-        };
-        self.append(&self.events, &events.chunk_by(|one, next| index(one) == index(next)).map(pack).collect::<io::Result<Vec<_>>>()?)
+            records.push(packer.pack((at_ms, 2 * entry + u64::from(is_anonymous)), &pb::EventRecord { events })?);
+        }
+        self.append(&self.events, &records)
     }
 
     /// Passes the events of each log entry since a time to `visit`, in order.

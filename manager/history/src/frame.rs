@@ -27,7 +27,7 @@ impl Frame {
             let series = self.of_kind(kind).take(MAX_SERIES_PER_KIND);
             series.map(move |(name, point)| Row { kind: kind.into(), name: name.clone(), point: point.encode_to_vec() })
         });
-        segment::pack((at_ms, 0), &pb::HistoryFrame { rows: rows.collect() })
+        segment::Packer::new()?.pack((at_ms, 0), &pb::HistoryFrame { rows: rows.collect() })
     }
 
     /// Reads the wanted series from a record. Kinds that a later version added are skipped.

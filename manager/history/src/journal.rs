@@ -4,9 +4,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirBuilder, OpenOptions};
-use std::io;
+use std::io::{self, BufWriter, Write as _};
 use std::ops::Range;
-use std::os::unix::fs::{DirBuilderExt as _, FileExt as _};
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use cluster_api::pb::fetch_history_request as inventory;
@@ -84,7 +84,7 @@ impl Journal {
             return Err(io::Error::other(format!("{} has reached its size limit for the current period", self.layout.name)));
         }
         DirBuilder::new().recursive(true).mode(0o700).create(&self.directory)?;
-        let file = OpenOptions::new().create(true).write(true).truncate(false).open(self.path(start))?;
+        let file = OpenOptions::new().create(true).append(true).open(self.path(start))?;
         if file.metadata()?.len() != summary.bytes {
             *summary = self.summarize(start, |_| true)?;
             file.set_len(summary.bytes)?;
@@ -93,10 +93,14 @@ impl Journal {
         if records.iter().any(|record| key(record) <= summary.last) {
             known = self.records(start)?.map(|record| Ok(key(&record?))).collect::<io::Result<_>>()?;
         }
+        // After an error, the file may be longer than its summary, which the next call repairs.
+        let (mut output, mut extended) = (BufWriter::new(file), *summary);
         for record in records.iter().filter(|record| known.insert(key(record))) {
-            file.write_all_at(&segment::encode(record)?, summary.bytes)?;
-            *summary = summary.with(record);
+            output.write_all(&segment::encode(record)?)?;
+            extended = extended.with(record);
         }
+        output.flush()?;
+        *summary = extended;
         Ok(())
     }
 

@@ -10,12 +10,16 @@ use std::path::Path;
 
 pub(crate) use cluster_api::pb::history_records::Record;
 use prost::Message;
+use zstd::zstd_safe::CParameter;
 
 const HEADER_BYTES: usize = 24;
 /// The limit for the compressed data of a record, which must fit in a message between managers.
 const MAX_DATA_BYTES: usize = 2 << 20;
 const MAX_MESSAGE_BYTES: u64 = 32 << 20;
 const COMPRESSION_LEVEL: i32 = 1;
+/// A negative level skips the Huffman table, which is slow to build and saves little in a small message.
+const SMALL_MESSAGE_LEVEL: i32 = -1;
+const SMALL_MESSAGE_BYTES: usize = 512;
 
 /// The time and the sequence number, which identify a record.
 pub(crate) type Key = (u64, u64);
@@ -28,9 +32,24 @@ pub(crate) fn stored_size(record: &Record) -> u64 {
     (HEADER_BYTES + record.data.len()) as u64
 }
 
-/// Creates a record that holds a message.
-pub(crate) fn pack((at_ms, sequence): Key, message: &impl Message) -> io::Result<Record> {
-    Ok(Record { at_ms, sequence, data: zstd::bulk::compress(&message.encode_to_vec(), COMPRESSION_LEVEL)? })
+/// Creates records. Setting up the compressor takes longer than compressing a small record.
+pub(crate) struct Packer(zstd::bulk::Compressor<'static>);
+
+impl Packer {
+    pub(crate) fn new() -> io::Result<Self> {
+        zstd::bulk::Compressor::new(COMPRESSION_LEVEL).map(Self)
+    }
+
+    /// Creates a record that holds a message.
+    pub(crate) fn pack(&mut self, (at_ms, sequence): Key, message: &impl Message) -> io::Result<Record> {
+        let bytes = message.encode_to_vec();
+        self.0.set_parameter(CParameter::CompressionLevel(if bytes.len() < SMALL_MESSAGE_BYTES {
+            SMALL_MESSAGE_LEVEL
+        } else {
+            COMPRESSION_LEVEL
+        }))?;
+        Ok(Record { at_ms, sequence, data: self.0.compress(&bytes)? })
+    }
 }
 
 /// Returns the message in a record.

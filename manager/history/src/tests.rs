@@ -112,9 +112,9 @@ fn an_event_is_read_once_with_the_author_that_the_leader_knew() {
     let directory = tempfile::tempdir().unwrap();
     let [leader, follower] = ["leader", "follower"].map(|name| History::new(&directory.path().join(name)));
     let expected = [event(1, None), event(2, Some("token ci")), event(3, None)];
-    leader.record_events(&expected[..2]).unwrap();
+    leader.record_events(expected[..2].to_vec()).unwrap();
     for _ in 0..2 {
-        follower.record_events(&[event(2, None), event(3, None)]).unwrap();
+        follower.record_events([event(2, None), event(3, None)]).unwrap();
     }
     copy(&follower, &leader);
     copy(&leader, &follower);

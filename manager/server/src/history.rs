@@ -75,7 +75,7 @@ async fn store_events(history: &Arc<History>, recent: &EventHistory) {
     while changes.changed().await.is_ok() {
         let events = recent.buffer().all_after(stored);
         let Some(end) = events.last().map(|last| last.place) else { continue };
-        match access(history, move |history| history.record_events(&Vec::from_iter(events.iter().map(|event| event.message())))).await {
+        match access(history, move |history| history.record_events(events.iter().map(|event| event.message()))).await {
             Ok(()) => stored = end,
             Err(error) => {
                 tracing::debug!(%error, "failed to store events");
