@@ -52,14 +52,18 @@ impl State {
     /// Applies all changes or none. The first rejection rolls the entry back and marks the other
     /// changes as aborted.
     fn apply_atomic(&mut self, stamp: Stamp, entry: &Entry) -> (Outcomes, Vec<Event>) {
-        let before = self.clone();
+        // While a copy exists, each change must copy its path in every table. A single change needs
+        // no rollback, because a rejected change leaves the state untouched.
+        let before = (entry.changes.len() > 1).then(|| self.clone());
         let mut outcomes: Outcomes = vec![Ok(()); entry.changes.len()];
         let mut events = Vec::new();
         for (place, change) in entry.changes.iter().enumerate() {
             match self.change(stamp, change) {
                 Ok(event) => events.extend(event),
                 Err(rejection) => {
-                    *self = before;
+                    if let Some(before) = before {
+                        *self = before;
+                    }
                     outcomes.fill(Err(Rejection::Aborted));
                     outcomes[place] = Err(rejection);
                     events.clear();

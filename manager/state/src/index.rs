@@ -3,6 +3,7 @@
 
 use std::fmt::Debug;
 use std::ops::{Bound, RangeBounds};
+use std::sync::Arc;
 
 use cluster_types::{
     Availability, Cluster, Named, NamedKind, Network, NetworkId, Node, NodeId, NodeState, Protocol, Service, ServiceId, Task, TaskId,
@@ -14,11 +15,13 @@ use crate::record::Record;
 /// A secondary index over the rows of one table.
 pub(crate) trait Index<R>: Clone + Default + PartialEq + Debug {
     /// Adds a row that was inserted into the table.
-    fn insert(&mut self, row: &R);
+    fn insert(&mut self, row: &Arc<R>);
     /// Removes a row. `row` is identical to the row that was inserted.
     fn remove(&mut self, row: &R);
     /// Returns whether an update changes the row's index keys. Most updates do not.
     fn keys_differ(before: &R, after: &R) -> bool;
+    /// Replaces a row whose keys are unchanged. Only an index that holds rows needs this.
+    fn replace(&mut self, _row: &Arc<R>) {}
 }
 
 /// The index of kinds that are only looked up by id.
@@ -26,7 +29,7 @@ pub(crate) trait Index<R>: Clone + Default + PartialEq + Debug {
 pub(crate) struct NoIndex;
 
 impl Index<Cluster> for NoIndex {
-    fn insert(&mut self, _: &Cluster) {}
+    fn insert(&mut self, _: &Arc<Cluster>) {}
     fn remove(&mut self, _: &Cluster) {}
 
     fn keys_differ(_: &Cluster, _: &Cluster) -> bool {
@@ -72,7 +75,7 @@ impl NodeIndex {
 }
 
 impl Index<Node> for NodeIndex {
-    fn insert(&mut self, node: &Node) {
+    fn insert(&mut self, node: &Arc<Node>) {
         self.hostnames.entry(node.description.hostname.clone()).or_default().insert(node.id);
         if let Some(number) = node.number {
             self.numbers.insert(number, node.id);
@@ -142,7 +145,7 @@ impl ServiceIndex {
 }
 
 impl Index<Service> for ServiceIndex {
-    fn insert(&mut self, service: &Service) {
+    fn insert(&mut self, service: &Arc<Service>) {
         self.names.insert(service.spec.name.clone(), service.id);
         self.ports.extend(service.endpoint.ports.iter().map(|port| ((port.published, port.protocol), service.id)));
         self.networks.extend(service.spec.task.network_ids().map(|network| (network, service.id)));
@@ -212,7 +215,7 @@ impl<R: Unique> ByName<R> {
 }
 
 impl<R: Unique> Index<R> for ByName<R> {
-    fn insert(&mut self, row: &R) {
+    fn insert(&mut self, row: &Arc<R>) {
         self.0.insert(row.unique(), row.id());
     }
 
@@ -229,7 +232,8 @@ impl<R: Unique> Index<R> for ByName<R> {
 /// pass queries them.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct TaskIndex {
-    slots: OrdSet<(ServiceId, u64, TaskId)>,
+    /// This holds the rows, because each pass reads all tasks of a changed service several times.
+    slots: OrdMap<(ServiceId, u64, TaskId), Arc<Task>>,
     nodes: OrdSet<(NodeId, TaskId)>,
     /// The number of tasks on each node. Every pass lists the nodes that have tasks, and deriving
     /// that list from `nodes` would dominate the run time of the pass.
@@ -242,13 +246,13 @@ const MAX_TASK_ID: TaskId = TaskId::from_bits(u128::MAX);
 
 impl TaskIndex {
     /// Returns the tasks of a service, ordered by slot and then by id.
-    pub(crate) fn of_service(&self, service: ServiceId) -> impl Iterator<Item = TaskId> {
-        self.slots.range((service, 0, MIN_TASK_ID)..=(service, u64::MAX, MAX_TASK_ID)).map(|&(_, _, task)| task)
+    pub(crate) fn of_service(&self, service: ServiceId) -> impl Iterator<Item = &Arc<Task>> {
+        self.slots.range((service, 0, MIN_TASK_ID)..=(service, u64::MAX, MAX_TASK_ID)).map(|(_, task)| task)
     }
 
     /// Returns the tasks in one slot of a service, ordered by id.
-    pub(crate) fn of_slot(&self, service: ServiceId, slot: u64) -> impl Iterator<Item = TaskId> {
-        self.slots.range((service, slot, MIN_TASK_ID)..=(service, slot, MAX_TASK_ID)).map(|&(_, _, task)| task)
+    pub(crate) fn of_slot(&self, service: ServiceId, slot: u64) -> impl Iterator<Item = &Arc<Task>> {
+        self.slots.range((service, slot, MIN_TASK_ID)..=(service, slot, MAX_TASK_ID)).map(|(_, task)| task)
     }
 
     /// Returns the tasks on a node, ordered by id.
@@ -259,9 +263,9 @@ impl TaskIndex {
     /// Returns the distinct services that have tasks. Skips from service to service instead of
     /// visiting every task.
     pub(crate) fn services(&self) -> impl Iterator<Item = ServiceId> {
-        let first = self.slots.get_min().map(|(service, _, _)| *service);
+        let first = self.slots.get_min().map(|((service, _, _), _)| *service);
         let beyond = |service: ServiceId| (Bound::Excluded((service, u64::MAX, MAX_TASK_ID)), Bound::Unbounded);
-        std::iter::successors(first, move |service| self.slots.range(beyond(*service)).next().map(|(service, _, _)| *service))
+        std::iter::successors(first, move |service| self.slots.range(beyond(*service)).next().map(|((service, _, _), _)| *service))
     }
 
     /// Returns the tasks that share another task's network.
@@ -283,13 +287,17 @@ impl TaskIndex {
 }
 
 impl Index<Task> for TaskIndex {
-    fn insert(&mut self, task: &Task) {
-        self.slots.insert((task.service, task.slot, task.id));
+    fn insert(&mut self, task: &Arc<Task>) {
+        self.replace(task);
         if let Some(node) = task.node {
             self.nodes.insert((node, task.id));
             *self.counts.entry(node).or_default() += 1;
         }
         self.sidecars.extend(task.beside.map(|_| task.id));
+    }
+
+    fn replace(&mut self, task: &Arc<Task>) {
+        self.slots.insert((task.service, task.slot, task.id), Arc::clone(task));
     }
 
     fn remove(&mut self, task: &Task) {

@@ -32,24 +32,30 @@ impl Revisions {
         self.0.iter()
     }
 
-    /// Updates the reference counts for an event. New references are added first, so that a
-    /// revision that is referenced both before and after the event is not dropped.
+    /// Updates the reference counts for an event. Most references are the same before and after it.
     pub(crate) fn apply_event(&mut self, event: &Event) {
-        event.after().into_iter().for_each(|after| self.add_references(after));
-        event.before.iter().flat_map(referenced_revisions).for_each(|key| self.release(key));
+        self.replace_references(event.before.as_ref(), event.after());
     }
 
     /// Adds a reference to each revision that an object refers to. For a service, also stores its
     /// current spec.
     pub(crate) fn add_references(&mut self, object: &Object) {
-        if let Some(service) = object.service() {
+        self.replace_references(None, Some(object));
+    }
+
+    fn replace_references(&mut self, before: Option<&Object>, after: Option<&Object>) {
+        if let Some(service) = after.and_then(Object::service) {
             self.add((service.id, service.spec_version), &service.spec);
         }
-        for key in referenced_revisions(object) {
-            if let Some(revision) = self.0.get_mut(&key) {
+        let [mut released, added] = [before, after].map(|object| object.map(referenced_revisions).unwrap_or_default());
+        for key in added {
+            if let Some(index) = released.iter().position(|old| *old == key) {
+                released.swap_remove(index);
+            } else if let Some(revision) = self.0.get_mut(&key) {
                 revision.holds += 1;
             }
         }
+        released.into_iter().for_each(|key| self.release(key));
     }
 
     /// Stores a spec with no references, unless it is already stored.

@@ -68,6 +68,8 @@ impl<R: Record> Table<R> {
         if before.as_ref().is_none_or(|before| R::Index::keys_differ(before, &row)) {
             before.iter().for_each(|before| self.index.remove(before));
             self.index.insert(&row);
+        } else {
+            self.index.replace(&row);
         }
         before
     }

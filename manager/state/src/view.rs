@@ -168,13 +168,13 @@ impl View {
     /// Returns the tasks of a service, including terminated ones, ordered by slot and then by id.
     /// The service itself may have been removed.
     pub fn tasks_of_service(&self, service: ServiceId) -> impl Iterator<Item = &Arc<Task>> {
-        self.state.tasks.index().of_service(service).filter_map(|id| self.task(id))
+        self.state.tasks.index().of_service(service)
     }
 
     /// Returns the tasks in one slot, including terminated ones, ordered by id. All tasks of a
     /// global service are in slot 0.
     pub fn tasks_of_slot(&self, service: ServiceId, slot: u64) -> impl Iterator<Item = &Arc<Task>> {
-        self.state.tasks.index().of_slot(service, slot).filter_map(|id| self.task(id))
+        self.state.tasks.index().of_slot(service, slot)
     }
 
     /// Returns the tasks that share another task's network, including terminated ones, ordered by

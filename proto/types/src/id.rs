@@ -101,10 +101,14 @@ impl<K> fmt::Display for Id<K> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut digits = [b'0'; ID_LENGTH];
         let mut rest = self.bits;
-        for digit in digits.iter_mut().rev() {
-            // The remainder is below 36, so the index is in bounds.
-            *digit = b"0123456789abcdefghijklmnopqrstuvwxyz"[(rest % 36) as usize];
-            rest /= 36;
+        // Dividing 128 bits is slow, so it is done once for twelve digits, which fit in 64 bits.
+        for group in digits.rchunks_mut(12) {
+            let mut value = u64::try_from(rest % 36_u128.pow(12)).unwrap_or_default();
+            rest /= 36_u128.pow(12);
+            for digit in group.iter_mut().rev() {
+                *digit = b"0123456789abcdefghijklmnopqrstuvwxyz"[(value % 36) as usize];
+                value /= 36;
+            }
         }
         f.write_str(std::str::from_utf8(&digits).unwrap_or_default())
     }

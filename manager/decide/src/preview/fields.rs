@@ -51,6 +51,9 @@ fn differing_fields(spec: &ServiceSpec, other: &ServiceSpec) -> Value {
 /// Like [`differing_fields`], but uses the human-readable form of the fields that have one.
 fn to_json(spec: &ServiceSpec, other: &ServiceSpec) -> Value {
     let mut data = differing_fields(spec, other);
+    if data.get("task").or(data.get("routes")).is_none() {
+        return data;
+    }
     let (placement, values) = (&spec.task.placement, &spec.task.container.values);
     set(&mut data, "/task/placement/constraints", placement.constraints.iter().map(ToString::to_string).collect());
     set(&mut data, "/task/placement/affinities", placement.affinities.iter().map(ToString::to_string).collect());
