@@ -66,7 +66,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .into_iter()
         .fold(tonic_prost_build::configure(), tonic_prost_build::Builder::bytes);
     let config = config.skip_debug(REDACTED_MESSAGES.map(|message| format!(".cluster.v1.{message}")));
-    config.emit_rerun_if_changed(false).compile_fds(compiler.file_descriptor_set())?;
+    config.codec_path("crate::codec::SmallBufferCodec").emit_rerun_if_changed(false).compile_fds(compiler.file_descriptor_set())?;
     Ok(())
 }
 

@@ -1,10 +1,10 @@
 //! A writer for etcd's gRPC API, so that `bench commit` can measure etcd with the same client code.
 
+use cluster_api::codec::SmallBufferCodec;
 use cluster_client::{Failure, call_with_timeout, request_id};
 use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::{Channel, Endpoint};
-use tonic_prost::ProstCodec;
 
 use crate::bench_failure;
 
@@ -36,6 +36,6 @@ impl EtcdWriter {
         let request = tonic::Request::new(PutRequest { key: self.key.clone(), value: format!("{:VALUE_BYTES$}", request_id()) });
         self.client.ready().await.map_err(bench_failure)?;
         let path = PathAndQuery::from_static("/etcdserverpb.KV/Put");
-        call_with_timeout(self.client.unary(request, path, ProstCodec::<PutRequest, ()>::default())).await
+        call_with_timeout(self.client.unary(request, path, SmallBufferCodec::<PutRequest, ()>::default())).await
     }
 }

@@ -151,7 +151,7 @@ impl Core {
                 return Ok(self.raft.view());
             }
             Ok(Err(error)) => self.propose_error(error).await,
-            Err(_) => self.no_leader_error().await,
+            Err(_) => Box::pin(self.no_leader_error()).await,
         };
         self.record_no_leader();
         Err(refused)

@@ -137,7 +137,7 @@ impl BufferedRequest {
                         return Ok(answer);
                     }
                 }
-                LeaderLocation::At(address) if !hopped => match self.forward_to(place, core, address).await {
+                LeaderLocation::At(address) if !hopped => match Box::pin(self.forward_to(place, core, address)).await {
                     Ok(answer) if !is_not_leader_response(&answer) => return Ok(answer),
                     Ok(_) => {}
                     Err(error) => tracing::debug!(%address, %error, "failed to forward a request to the leader"),
@@ -146,7 +146,7 @@ impl BufferedRequest {
             }
             if hopped || Instant::now() >= until {
                 core.record_no_leader();
-                return self.without_leader(place, core, inner).await;
+                return Box::pin(self.without_leader(place, core, inner)).await;
             }
             // Retry when the leadership changes, or after the interval with the same leader.
             drop(tokio::time::timeout(RETRY_INTERVAL, leadership.changed()).await);

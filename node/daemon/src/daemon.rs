@@ -8,8 +8,7 @@ use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::sync::Arc;
 
-use cluster_api::Identity;
-use cluster_api::authz::{AuthzLayer, CallerStatus};
+use cluster_api::incoming;
 use cluster_distribution::{LocalNode, NodeRegistry};
 use cluster_host::config::LogFormat;
 use cluster_host::{DaemonConfig, DaemonError, files, machine, socket};
@@ -21,7 +20,6 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
-use tonic::transport::Server;
 
 use crate::containers::{self, Containers};
 use crate::local::Local;
@@ -114,12 +112,9 @@ async fn serve(config: DaemonConfig, key: Option<UnlockKey>) -> Result<ExitActio
     let renewal_task = tokio::spawn(renewal::run(Arc::clone(&membership)));
     let follower = tokio::spawn(readdress::watch_address(Arc::clone(&membership)));
     let routes = membership.host.control.routes(Local::routes(Arc::clone(&membership), containers.clone()));
-    // The lookup is consulted only for callers with a certificate. Clients of the Unix socket have
-    // none, so they are never rejected.
-    let server = Server::builder().layer(AuthzLayer::new(Arc::new(|_, _: Option<&Identity>| CallerStatus::Removed))).add_routes(routes);
     notify_ready();
     let stop = CancellationToken::new();
-    let served = server.serve_with_incoming_shutdown(socket::connections(listener), stop.cancelled());
+    let served = incoming::serve_socket(routes, Box::pin(socket::connections(listener)), Box::pin(stop.clone().cancelled_owned()));
     let ended = membership.failure();
     // Some requests never finish, such as `service logs --follow`, so the drain time is limited.
     let ending = Cell::new(ExitAction::Stop);

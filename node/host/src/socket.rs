@@ -53,7 +53,7 @@ pub fn duplicate(listener: &UnixListener) -> io::Result<UnixListener> {
 
 /// Returns the stream of incoming connections.
 pub fn connections(listener: UnixListener) -> impl futures::Stream<Item = io::Result<SocketConnection>> {
-    UnixListenerStream::new(listener).map(|stream| stream.map(SocketConnection))
+    UnixListenerStream::new(listener).map(|stream| stream.map(SocketConnection::new))
 }
 
 #[cfg(test)]

@@ -61,8 +61,7 @@ impl ManagerListener {
         let routes = gate.routes(Routes::default());
         let (connections, stopped) = (incoming::tls(listener, tls), stop.clone());
         let server = tokio::spawn(async move {
-            let server = incoming::server().add_routes(routes);
-            if let Err(error) = server.serve_with_incoming_shutdown(connections, stopped.cancelled_owned()).await {
+            if let Err(error) = incoming::serve_tls(routes, connections, Box::pin(stopped.cancelled_owned())).await {
                 tracing::error!(%error, "the manager's listener failed");
             }
         });

@@ -12,8 +12,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use cluster_listener::{ConnectionLimiter, ConnectionSlot, Limits, Listener};
+use cluster_listener::{BatchedWrites, ConnectionLimiter, ConnectionSlot, Limits, Listener};
 use cluster_types::Timestamp;
+use futures::future::BoxFuture;
+use futures::stream::BoxStream;
 use rustls::ServerConfig;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream, UnixStream};
@@ -22,9 +24,11 @@ use tokio::time::{Instant, Sleep};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::service::Routes;
 use tonic::transport::Server;
 use tonic::transport::server::Connected;
 
+use crate::authz::{AuthzLayer, CallerStatus};
 use crate::flow_control::MAX_FRAME_BYTES;
 use crate::identity::Identity;
 
@@ -106,8 +110,38 @@ pub fn server() -> Server {
     server.http2_keepalive_interval(Some(KEEPALIVE_INTERVAL)).http2_keepalive_timeout(Some(KEEPALIVE_INTERVAL))
 }
 
+/// A running server. The functions that return one are not generic, so that HTTP/2 is compiled in this
+/// crate, which is optimized for speed.
+pub type Serving = BoxFuture<'static, Result<(), tonic::transport::Error>>;
+
+/// Serves the TLS port until `stop` completes.
+#[inline(never)]
+pub fn serve_tls(routes: Routes, connections: ReceiverStream<io::Result<TlsConnection>>, stop: BoxFuture<'static, ()>) -> Serving {
+    Box::pin(server().add_routes(routes).serve_with_incoming_shutdown(connections, stop))
+}
+
+/// Serves the Unix socket until `stop` completes.
+#[inline(never)]
+pub fn serve_socket(
+    routes: Routes,
+    connections: BoxStream<'static, io::Result<SocketConnection>>,
+    stop: BoxFuture<'static, ()>,
+) -> Serving {
+    // The lookup is consulted only for callers with a certificate. Clients of the Unix socket have
+    // none, so they are never rejected.
+    let authorization = AuthzLayer::new(Arc::new(|_, _: Option<&Identity>| CallerStatus::Removed));
+    Box::pin(Server::builder().layer(authorization).add_routes(routes).serve_with_incoming_shutdown(connections, stop))
+}
+
 /// A connection on the Unix socket.
-pub struct SocketConnection(pub UnixStream);
+pub struct SocketConnection(BatchedWrites<UnixStream>);
+
+impl SocketConnection {
+    /// Wraps an accepted stream.
+    pub fn new(stream: UnixStream) -> Self {
+        Self(BatchedWrites::new(stream))
+    }
+}
 
 impl Connected for TlsConnection {
     type ConnectInfo = Peer;

@@ -14,6 +14,7 @@ pub mod authz;
 pub mod caller;
 pub mod callers;
 pub mod chunking;
+pub mod codec;
 pub mod convert;
 pub mod envelope;
 pub mod flow_control;

@@ -50,7 +50,7 @@ pub(super) async fn apply(core: &Core, spec: &mut ServiceSpec, old: Option<&Serv
         return Vec::new();
     }
     let is_needed = has_new_volumes || !spec.routes.is_empty();
-    let declared = if is_needed { declarations(core, &core.read().await.0, &container.image).await.ok() } else { None };
+    let declared = if is_needed { Box::pin(declarations(core, &core.read().await.0, &container.image)).await.ok() } else { None };
     let mut warnings = ports::choose_for_labels(spec, old, declared.as_ref().map(|declared| declared.ports.as_slice()));
     let declared = declared.unwrap_or_default();
     warnings.extend(ports::mismatches(spec, &declared.ports));

@@ -28,7 +28,7 @@ pub(super) async fn pin(core: &Core, spec: &mut ServiceSpec, of: Option<&Service
         keep_platforms(spec, of);
         return None;
     }
-    Resolver::new(core).await.pin(spec, of).await.map(|failed| failed.warning)
+    Box::pin(async { Resolver::new(core).await.pin(spec, of).await }).await.map(|failed| failed.warning)
 }
 
 /// Pins the images of a stack's services, looking up each image reference only once. Returns the

@@ -97,10 +97,10 @@ impl Core {
     /// Converts a proposal error into an error for the client.
     pub(crate) async fn propose_error(&self, error: ProposeError) -> ApiError {
         match error {
-            ProposeError::NotLeader { .. } => self.no_leader_error().await,
+            ProposeError::NotLeader { .. } => Box::pin(self.no_leader_error()).await,
             ProposeError::Unavailable(reason) => ApiError::unavailable(reason),
             ProposeError::Timeout if !self.has_quorum() => {
-                let error = self.no_leader_error().await;
+                let error = Box::pin(self.no_leader_error()).await;
                 ApiError { message: format!("{}; the request may still be applied when the managers are back", error.message), ..error }
             }
             ProposeError::Timeout => ApiError::new(ApiErrorKind::Unavailable, code::TIMEOUT, error.to_string())

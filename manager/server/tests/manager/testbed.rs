@@ -284,7 +284,7 @@ where
 /// Serves the manager's Unix socket and connects to it.
 fn socket(path: &Path, manager: &Manager) -> (ControlClient<Channel>, JoinHandle<()>) {
     let listener = UnixListenerStream::new(UnixListener::bind(path).unwrap());
-    let connections = listener.map(|stream| stream.map(SocketConnection));
+    let connections = listener.map(|stream| stream.map(SocketConnection::new));
     let server = Server::builder().layer(AuthzLayer::new(manager.identity_lookup())).add_routes(manager.control());
     let serving = tokio::spawn(async move { drop(server.serve_with_incoming(connections).await) });
     let path = path.to_owned();
