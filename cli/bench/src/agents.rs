@@ -28,7 +28,8 @@ pub struct Agents {
 }
 
 impl Agents {
-    /// Measures the time from the create request to the last acknowledgement.
+    /// Measures the time from the create request to the last acknowledgement, and separately how much
+    /// longer the nodes need to learn all endpoints.
     pub(crate) async fn run(self, target: &Target) -> Result<(), Failure> {
         let client = Client::open(target, crate::status).await?;
         let label = request_id()[..8].to_owned();
@@ -37,16 +38,22 @@ impl Agents {
         let joined = joining.read();
         crate::status(&format!("{} simulated nodes are ready after {:.1} s", self.nodes, joined.seconds));
         let (meter, received) = (Meter::start(), fleet.agents.view_bytes());
-        let measured = run_tasks(&client, &fleet, &label, Workload { tasks: self.tasks, timeout: self.timeout }, async || Ok(())).await;
+        let mut view_lag = 0.0;
+        let wait_for_views = async || {
+            view_lag = fleet.agents.complete_views(self.tasks, self.timeout).await.map_err(bench_failure)?.as_secs_f64();
+            Ok(())
+        };
+        let measured = run_tasks(&client, &fleet, &label, Workload { tasks: self.tasks, timeout: self.timeout }, wait_for_views).await;
         let (reading, received) = (meter.read(), fleet.agents.view_bytes() - received);
         fleet.leave().await?;
         measured?;
+        let seconds = reading.seconds - view_lag;
         #[expect(clippy::cast_precision_loss, reason = "an approximate rate is sufficient")]
-        let rate = self.tasks as f64 / reading.seconds;
+        let rate = self.tasks as f64 / seconds;
         let figures = json!({
-            "nodes": self.nodes, "tasks": self.tasks, "seconds": reading.seconds, "tasks_per_second": rate.round(),
+            "nodes": self.nodes, "tasks": self.tasks, "seconds": seconds, "tasks_per_second": rate.round(),
             "fleet_cpu_seconds": reading.cpu_seconds, "join_seconds": joined.seconds,
-            "view_bytes_per_node": received / self.nodes.max(1),
+            "view_bytes_per_node": received / self.nodes.max(1), "view_lag_seconds": view_lag,
         });
         print_result("agents", figures)
     }

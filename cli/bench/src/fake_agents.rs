@@ -12,6 +12,8 @@ use futures::StreamExt as _;
 
 use cluster_agent::{Agent, AgentConfig, Dial, SessionState, TaskStoreError};
 
+use crate::endpoint_counter::EndpointCounter;
+
 /// The number of agents that start concurrently. It is limited because handshakes are expensive for
 /// the managers.
 const MAX_CONCURRENT_STARTS: usize = 64;
@@ -32,7 +34,7 @@ pub(crate) struct FleetNode {
 
 /// A group of fake agents in one process.
 pub(crate) struct FakeFleet {
-    agents: Vec<(Agent, Arc<FakeRuntime>)>,
+    agents: Vec<(Agent, Arc<FakeRuntime>, Arc<EndpointCounter>)>,
 }
 
 /// The progress of a fleet.
@@ -73,7 +75,7 @@ impl FakeFleet {
     #[must_use]
     pub(crate) fn progress(&self) -> FleetProgress {
         let mut progress = FleetProgress { acknowledged: self.acknowledged(), ..FleetProgress::default() };
-        for (agent, runtime) in &self.agents {
+        for (agent, runtime, _) in &self.agents {
             progress.sessions += usize::from(self.is_open(agent));
             progress.running += runtime.running().len();
         }
@@ -82,7 +84,7 @@ impl FakeFleet {
 
     /// Returns the total size of the network view items that the agents have received.
     pub(crate) fn view_bytes(&self) -> usize {
-        self.agents.iter().map(|(agent, _)| agent.view_bytes()).sum()
+        self.agents.iter().map(|(agent, ..)| agent.view_bytes()).sum()
     }
 
     fn is_open(&self, agent: &Agent) -> bool {
@@ -90,7 +92,7 @@ impl FakeFleet {
     }
 
     fn acknowledged(&self) -> u64 {
-        self.agents.iter().map(|(agent, _)| agent.running_committed()).sum()
+        self.agents.iter().map(|(agent, ..)| agent.running_committed()).sum()
     }
 
     /// Waits until every agent has a session, and returns the elapsed time.
@@ -98,7 +100,7 @@ impl FakeFleet {
     /// # Errors
     /// Fails if the timeout `timeout` expires first.
     pub(crate) async fn connected(&self, timeout: Duration) -> Result<Duration, FleetTimeout> {
-        let all = || self.agents.iter().all(|(agent, _)| self.is_open(agent));
+        let all = || self.agents.iter().all(|(agent, ..)| self.is_open(agent));
         self.wait_until(all, self.agents.len() as u64, timeout).await
     }
 
@@ -109,6 +111,12 @@ impl FakeFleet {
     /// Fails if the timeout `timeout` expires first.
     pub(crate) async fn acknowledged_tasks(&self, tasks: u64, timeout: Duration) -> Result<Duration, FleetTimeout> {
         self.wait_until(|| self.acknowledged() >= tasks, tasks, timeout).await
+    }
+
+    /// Waits until every node that runs a task knows `count` endpoints, and returns the time spent waiting.
+    pub(crate) async fn complete_views(&self, count: u64, timeout: Duration) -> Result<Duration, FleetTimeout> {
+        let all = || self.agents.iter().all(|(agent, _, endpoints)| endpoints.count() >= count || agent.running_committed() == 0);
+        self.wait_until(all, count, timeout).await
     }
 
     async fn wait_until(&self, reached: impl Fn() -> bool, wanted: u64, timeout: Duration) -> Result<Duration, FleetTimeout> {
@@ -127,11 +135,15 @@ impl FakeFleet {
 
     /// Shuts down all agents.
     pub(crate) async fn shutdown(self) {
-        futures::future::join_all(self.agents.iter().map(|(agent, _)| agent.shutdown())).await;
+        futures::future::join_all(self.agents.iter().map(|(agent, ..)| agent.shutdown())).await;
     }
 }
 
-async fn start_one(number: usize, node: FleetNode, managers: Vec<String>) -> Result<(Agent, Arc<FakeRuntime>), TaskStoreError> {
+async fn start_one(
+    number: usize,
+    node: FleetNode,
+    managers: Vec<String>,
+) -> Result<(Agent, Arc<FakeRuntime>, Arc<EndpointCounter>), TaskStoreError> {
     let runtime = Arc::new(FakeRuntime::new());
     let describe = move || NodeDescription {
         hostname: format!("fake-{number}"),
@@ -147,8 +159,10 @@ async fn start_one(number: usize, node: FleetNode, managers: Vec<String>) -> Res
     };
     // Fake agents receive network views, so they put the same load on the managers as real nodes.
     // They decode and keep each view, but have no data path to configure.
-    let config = AgentConfig { describe: Arc::new(describe), ..AgentConfig::new(node.node, node.dial, managers) };
-    Ok((Agent::start(config, Arc::clone(&runtime) as Arc<dyn cluster_runtime::Runtime>).await?, runtime))
+    let endpoints = Arc::<EndpointCounter>::default();
+    let config =
+        AgentConfig { data_path: endpoints.clone(), describe: Arc::new(describe), ..AgentConfig::new(node.node, node.dial, managers) };
+    Ok((Agent::start(config, Arc::clone(&runtime) as Arc<dyn cluster_runtime::Runtime>).await?, runtime, endpoints))
 }
 
 /// Returns an unused address from the range reserved for benchmarks. Giving each fake node a data

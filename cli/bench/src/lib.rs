@@ -4,6 +4,7 @@
 mod agents;
 mod commit;
 mod data_path;
+mod endpoint_counter;
 mod etcd;
 mod failover;
 mod fake_agents;
