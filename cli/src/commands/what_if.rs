@@ -50,13 +50,9 @@ Examples:
   cluster what-if scale web=50")]
     Scale {
         /// Service and its number of replicas
-        #[arg(value_name = "SERVICE=N", required = true, value_parser = parse_scale)]
+        #[arg(value_name = "SERVICE=N", required = true, value_parser = crate::commands::service::scale::parse_target)]
         services: Vec<(String, u64)>,
     },
-}
-
-fn parse_scale(text: &str) -> Result<(String, u64), &'static str> {
-    text.split_once('=').and_then(|(name, count)| Some((name.to_owned(), count.parse().ok()?))).ok_or("use SERVICE=N, such as web=50")
 }
 
 impl WhatIf {

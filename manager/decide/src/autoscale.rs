@@ -79,5 +79,18 @@ pub fn keep_count(old: Option<&ServiceSpec>, new: &mut ServiceSpec) {
     new.mode = ServiceMode::Replicated { replicas: policy.clamp(current.unwrap_or(replicas)) };
 }
 
+/// Explains the scaling of a service in sentences, for `cluster why`.
+#[must_use]
+pub fn describe(spec: &ServiceSpec, decision: Option<&Decision>) -> Vec<String> {
+    let mut lines = Vec::from_iter(spec.autoscale().map(|policy| format!("Autoscaling keeps {} to {} replicas.", policy.min, policy.max)));
+    if let Some(decision) = decision {
+        lines.extend(decision.readings.iter().cloned());
+        lines.push(format!("The count is {}: {}.", decision.replicas, decision.reason));
+        lines.extend(decision.limit.map(|limit| format!("It is not higher because {}.", limit.describe())));
+    }
+    lines.extend(spec.task.container.sleep_after().map(|idle| format!("A replica sleeps after {idle:?} without a connection.")));
+    lines
+}
+
 #[cfg(test)]
 mod tests;

@@ -5,10 +5,10 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 
 use cluster_api::{ApiError, pb};
-use cluster_decide::routes;
 use cluster_decide::schedule::{Explanation, NodeVerdict, Score, Subject, why};
+use cluster_decide::{autoscale, routes};
 use cluster_state::View;
-use cluster_types::{NodeId, Service, Task, TaskState};
+use cluster_types::{NodeId, Task, TaskState};
 
 use super::reference::{self, ServiceOrTask};
 use crate::core::{Core, Freshness};
@@ -23,20 +23,11 @@ pub(super) async fn explain(core: &Core, request: pb::ExplainRequest) -> Result<
     };
     let table = why(&view, core.clock.now(), subject).ok_or_else(|| ApiError::not_found("service", &request.reference))?;
     let routes = view.service(table.service).map(|service| routes::explain(&view, service, core.clock.wall())).unwrap_or_default();
-    let scaling = view.service(table.service).map(|service| describe_scaling(core, service)).unwrap_or_default();
+    let scaling = view
+        .service(table.service)
+        .map(|service| autoscale::describe(&service.spec, core.readings().scaling.get(&service.id)))
+        .unwrap_or_default();
     Ok((explain_response(&view, &table, routes, scaling), freshness))
-}
-
-fn describe_scaling(core: &Core, service: &Service) -> Vec<String> {
-    let mut lines =
-        Vec::from_iter(service.spec.autoscale().map(|policy| format!("Autoscaling keeps {} to {} replicas.", policy.min, policy.max)));
-    if let Some(decision) = core.readings().scaling.get(&service.id) {
-        lines.extend(decision.readings.iter().cloned());
-        lines.push(format!("The count is {}: {}.", decision.replicas, decision.reason));
-        lines.extend(decision.limit.map(|limit| format!("It is not higher because {}.", limit.describe())));
-    }
-    lines.extend(service.spec.task.container.sleep_after().map(|idle| format!("A replica sleeps after {idle:?} without a connection.")));
-    lines
 }
 
 fn explain_response(view: &View, table: &Explanation, routes: Vec<String>, scaling: Vec<String>) -> pb::ExplainResponse {

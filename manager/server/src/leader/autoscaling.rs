@@ -56,8 +56,8 @@ fn counters(view: &View, responses: &[pb::UsageResponse]) -> Counters {
         let load = |(name, load): (&String, &pb::RouterLoad)| {
             Some(((response.node.parse().ok()?, view.service_by_name(name)?.id), (*load).into()))
         };
-        counters.tasks.extend(response.tasks.iter().filter_map(task).collect::<BTreeMap<_, _>>());
-        counters.routers.extend(response.loads.iter().filter_map(load).collect::<BTreeMap<_, _>>());
+        counters.tasks.extend(response.tasks.iter().filter_map(task));
+        counters.routers.extend(response.loads.iter().filter_map(load));
     }
     counters
 }
