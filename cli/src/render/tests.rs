@@ -128,7 +128,7 @@ pub(crate) fn network(name: &str) -> NetworkView {
                 internal: false,
             },
             subnet: "10.210.0.0/20".parse().unwrap(),
-            blocks: [(0, BlockOwner::Services), (1, BlockOwner::Node(node))].into(),
+            blocks: [(0_u32, BlockOwner::Services), (1, BlockOwner::Node(node))].into_iter().collect(),
             names: Default::default(),
         },
         used: 4,

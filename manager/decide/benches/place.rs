@@ -179,7 +179,7 @@ fn cluster_objects() -> Vec<Change> {
     };
     let spec = NetworkSpec { name: DEFAULT_NETWORK_NAME.to_owned(), ..NetworkSpec::default() };
     let subnet = network.default_network().expect("the standard pool has one");
-    let default = Network { meta, id: DEFAULT_NETWORK, spec, subnet, blocks: BTreeMap::new(), names: BTreeMap::new() };
+    let default = Network { meta, id: DEFAULT_NETWORK, spec, subnet, blocks: Default::default(), names: BTreeMap::new() };
     [Object::Cluster(Arc::new(cluster)), Object::Network(Arc::new(default))].map(Change::Create).to_vec()
 }
 

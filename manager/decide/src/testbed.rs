@@ -100,7 +100,7 @@ pub(crate) fn cluster() -> Cluster {
 pub(crate) fn default_network() -> Network {
     let spec = NetworkSpec { name: DEFAULT_NETWORK_NAME.to_owned(), ..NetworkSpec::default() };
     let subnet = NetworkPool::large().default_network().unwrap();
-    Network { meta: Meta::default(), id: DEFAULT_NETWORK, spec, subnet, blocks: BTreeMap::new(), names: BTreeMap::new() }
+    Network { meta: Meta::default(), id: DEFAULT_NETWORK, spec, subnet, blocks: Default::default(), names: BTreeMap::new() }
 }
 
 pub(crate) fn ingress_port(published: u16) -> PublishedPort {
@@ -148,7 +148,7 @@ impl Testbed {
     pub(crate) fn create_network(&mut self, number: u128, subnet: &str) -> NetworkId {
         let spec = NetworkSpec { name: format!("net-{number}"), ..NetworkSpec::default() };
         let (id, subnet) = (network_id(number), subnet.parse().unwrap());
-        let network = Network { meta: Meta::default(), id, spec, subnet, blocks: BTreeMap::new(), names: BTreeMap::new() };
+        let network = Network { meta: Meta::default(), id, spec, subnet, blocks: Default::default(), names: BTreeMap::new() };
         self.apply(vec![Change::Create(Object::Network(Arc::new(network)))]);
         id
     }

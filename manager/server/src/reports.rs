@@ -1,7 +1,7 @@
 //! Queues node reports for the log. Statuses are coalesced per task, where the newest wins, and
 //! batched across all sessions.
 //!
-//! There is no fixed delay: everything that arrived during one proposal goes into the next. A burst
+//! Everything that arrived during one proposal goes into the next. A burst
 //! of thousands of statuses costs only a few entries, and a single status is not delayed.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,6 +18,10 @@ use crate::sessions::SessionHandle;
 
 /// The delay before a failed proposal is retried.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+/// While this many nodes report at once, proposals keep a minimum interval, because each entry makes the
+/// leader visit every session.
+const BURST_SESSIONS: usize = 4;
+const BURST_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The reports that are waiting for the next proposal.
 #[derive(Default)]
@@ -63,7 +67,11 @@ impl ReportQueue {
         loop {
             self.filled.notified().await;
             let pending = std::mem::take(&mut *self.lock());
+            let (start, is_burst) = (tokio::time::Instant::now(), pending.acknowledge.len() >= BURST_SESSIONS);
             flush(&propose, pending).await;
+            if is_burst {
+                tokio::time::sleep_until(start + BURST_INTERVAL).await;
+            }
         }
     }
 

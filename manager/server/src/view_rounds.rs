@@ -9,7 +9,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use cluster_api::chunking::EncodeCache;
+use cluster_api::chunking::{EncodeCache, PeerChanges};
 use cluster_decide::network_view::Fabric;
 use cluster_raft::Raft;
 use cluster_state::{Applied, View};
@@ -34,6 +34,7 @@ pub(crate) struct ViewRound {
     pub(crate) packed: EncodeCache,
     /// The encoded items for older agents.
     pub(crate) unpacked: EncodeCache,
+    pub(crate) peer_changes: PeerChanges,
     /// The log index up to which `fabric` is current. `view` may include a few later entries, which
     /// the next round applies to `fabric`.
     pub(crate) index: Version,
@@ -157,6 +158,7 @@ fn advance(last: Option<Arc<ViewRound>>, view: Arc<View>, noted: &PendingRound) 
             fabric: Fabric::of(&view),
             packed: EncodeCache::packed(),
             unpacked: EncodeCache::default(),
+            peer_changes: PeerChanges::default(),
             index: view.index(),
             view,
         };
@@ -164,7 +166,7 @@ fn advance(last: Option<Arc<ViewRound>>, view: Arc<View>, noted: &PendingRound) 
     let index = noted.index.max(last.index);
     let mut fabric = Arc::try_unwrap(last).map_or_else(|shared| shared.fabric.clone(), |last| last.fabric);
     fabric.apply_events(&view, &noted.events);
-    ViewRound { view, fabric, packed: EncodeCache::packed(), unpacked: EncodeCache::default(), index }
+    ViewRound { view, fabric, packed: EncodeCache::packed(), unpacked: EncodeCache::default(), peer_changes: PeerChanges::default(), index }
 }
 
 /// Sends a round to the waiting sessions without waiting for any of them, so that a stuck agent

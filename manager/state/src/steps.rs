@@ -96,7 +96,10 @@ pub(crate) fn step_network(network: &mut Network, step: &NetworkStep) -> Result<
         NetworkStep::Release(number) => {
             network.blocks.remove(number);
         }
-        NetworkStep::TakeBack(node, loan) => network.blocks.retain(|_, owner| *owner != BlockOwner::Lent { node: *node, loan: *loan }),
+        NetworkStep::TakeBack(node, loan) => {
+            let lease = BlockOwner::Lent { node: *node, loan: *loan };
+            network.blocks = std::mem::take(&mut network.blocks).into_iter().filter(|(_, owner)| *owner != lease).collect();
+        }
         NetworkStep::Names(node, names) => {
             let others = network.names.iter().filter(|(address, _)| network.lease_holder(**address) != Some(*node));
             let own = names.iter().filter(|(address, _)| network.lease_holder(**address) == Some(*node));

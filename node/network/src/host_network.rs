@@ -207,7 +207,7 @@ impl HostNetwork {
                     && items
                         .values()
                         .flat_map(|item| service_networks(item))
-                        .flat_map(|network| &network.endpoints)
+                        .flat_map(|network| network.endpoints.addresses())
                         .nth(MAX_EAGERLY_SAVED_ITEMS)
                         .is_none()
             {

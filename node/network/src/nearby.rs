@@ -37,7 +37,8 @@ mod tests {
             let blocks = vec![Subnet::containing(address(number), 26).unwrap()];
             ViewItem::Peer(PeerView { node: NodeId::from_bits(number.into()), number: number.into(), underlay: None, blocks, tunnel: None })
         };
-        let endpoints = [2, 3].map(|node| EndpointView { address: address(node), hostname: Default::default(), replica: None }).into();
+        let endpoints =
+            [2, 3].map(|node| EndpointView { address: address(node), hostname: Default::default(), replica: None }).to_vec().into();
         let networks = vec![ServiceNetworkView { network: DEFAULT_NETWORK, vip: None, aliases: Vec::new(), endpoints, containers: None }];
         let id = ServiceId::from_bits(1);
         let service = ServiceView { id, name: String::new(), mode: EndpointMode::Vip, affinity, networks, ports: Vec::new(), routes: None };

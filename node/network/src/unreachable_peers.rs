@@ -90,8 +90,8 @@ fn without_unreachable(service: &ServiceView, silent: &[&PeerView]) -> Option<Se
     let mut less = service.clone();
     for network in &mut less.networks {
         let is_there = |address| !silent.iter().any(|peer| peer.blocks.iter().any(|block| block.contains(address)));
-        if network.endpoints.iter().any(|endpoint| is_there(endpoint.address)) {
-            network.endpoints.retain(|endpoint| is_there(endpoint.address));
+        if network.endpoints.addresses().any(is_there) {
+            network.endpoints.retain(is_there);
         }
     }
     (less != *service).then_some(less)

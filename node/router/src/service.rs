@@ -45,7 +45,7 @@ impl UpstreamService {
         let known: BTreeMap<_, _> = known.map(|replica| ((replica.view.address, &replica.view.hostname), replica)).collect();
         let served_ports = old.map(|old| old.ports_served(&ways)).unwrap_or_default();
         // A service's containers are reached through its first network.
-        let endpoints = || view.networks.iter().take(1).flat_map(|network| &network.endpoints);
+        let endpoints = || view.networks.iter().take(1).flat_map(|network| network.endpoints.iter());
         let staying: BTreeSet<Ipv4Addr> = endpoints().map(|endpoint| endpoint.address).collect();
         let replaces_replicas = view.routes.as_ref().is_some_and(|routes| routes.is_updating)
             || old.is_some_and(|old| old.replaces_replicas || old.replicas.iter().any(|replica| !staying.contains(&replica.view.address)));
@@ -54,7 +54,7 @@ impl UpstreamService {
             let same = known.get(&(endpoint.address, &endpoint.hostname)).filter(|known| known.cancel_drain(endpoint));
             same.map_or_else(|| Arc::new(Replica::new(view.id, endpoint.clone(), inherited_ports.to_vec())), |same| Arc::clone(same))
         };
-        let mut replicas: Vec<_> = endpoints().map(replica).collect();
+        let mut replicas: Vec<_> = endpoints().map(|endpoint| replica(&endpoint)).collect();
         replicas.sort_by_key(|replica| replica.revision());
         let book = old.map(|old| Arc::clone(&old.book)).unwrap_or_default();
         book.keep_only(&ways, replicas.last().map_or(0, |newest| newest.revision()));

@@ -63,7 +63,7 @@ fn service(container: &Container, links: &Links<'_>) -> Option<ViewItem> {
         aliases.sort();
         aliases.dedup();
         let address = container.address(endpoint.network)?;
-        let endpoints = vec![EndpointView { address, hostname: name.clone().into(), replica: None }];
+        let endpoints = vec![EndpointView { address, hostname: name.clone().into(), replica: None }].into();
         let member = MemberView { address, names: vec![format!("{name}.{}", endpoint.name)], is_current: true };
         let containers = Some(ContainerNames { is_direct: false, members: vec![member] });
         Some(ServiceNetworkView { network: endpoint.network, vip: None, containers, aliases, endpoints })

@@ -2,6 +2,7 @@
 //! [`SyncUpdate::accumulate`].
 
 mod network;
+mod peers;
 
 use cluster_types::limits::MAX_MESSAGE_BYTES;
 use cluster_types::route::RouteTraffic;
@@ -10,6 +11,7 @@ use prost::Message;
 
 use crate::pb;
 pub use network::EncodeCache;
+pub use peers::{PeerChange, PeerChanges};
 
 /// The maximum size of a chunk. It leaves space in the message for the session stamp and framing,
 /// and is large enough to hold a spec of the maximum size plus other items.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use itertools::{EitherOrBoth, Itertools as _};
 
-use crate::{EndpointView, NetworkId, ServiceId, ServiceNetworkView, ServiceView, SyncUpdate, ViewItem, ViewItems, ViewKey};
+use crate::{AddedBlock, Endpoints, NetworkId, ServiceId, ServiceNetworkView, ServiceView, SyncUpdate, ViewItem, ViewItems, ViewKey};
 
 /// The changes to a service's endpoints in one network.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -22,7 +22,7 @@ pub struct EndpointDelta {
     /// task may reuse an address.
     pub gone: Vec<Ipv4Addr>,
     /// The added endpoints.
-    pub come: Vec<EndpointView>,
+    pub come: Endpoints,
 }
 
 /// An update that turns one network view into another.
@@ -32,6 +32,8 @@ pub struct ViewUpdate {
     pub items: SyncUpdate<ViewItem>,
     /// The endpoint deltas for services that are not sent in full.
     pub turnovers: Vec<EndpointDelta>,
+    /// The new blocks of peers that are not sent in full.
+    pub blocks: Vec<AddedBlock>,
 }
 
 /// The error for a delta that refers to a service or network that is missing from the view.
@@ -50,22 +52,22 @@ impl EndpointDelta {
     }
 
     fn for_network(service: ServiceId, old: &ServiceNetworkView, new: &ServiceNetworkView) -> Self {
-        let mut turnover = Self { service, network: new.network, gone: Vec::new(), come: Vec::new() };
-        for pair in old.endpoints.iter().merge_join_by(&new.endpoints, Ord::cmp) {
+        let (mut gone, mut come) = (Vec::new(), Vec::new());
+        for pair in old.endpoints.iter().merge_join_by(new.endpoints.iter(), Ord::cmp) {
             match pair {
-                EitherOrBoth::Left(gone) => turnover.gone.push(gone.address),
-                EitherOrBoth::Right(come) => turnover.come.push(come.clone()),
+                EitherOrBoth::Left(removed) => gone.push(removed.address),
+                EitherOrBoth::Right(added) => come.push(added.into_owned()),
                 EitherOrBoth::Both(..) => {}
             }
         }
-        turnover
+        Self { service, network: new.network, gone, come: come.into() }
     }
 
     /// Splits the delta into chunks of at most `most` endpoints.
     pub fn split(&self, most: usize) -> impl Iterator<Item = Self> {
         let part = |gone, come| Self { service: self.service, network: self.network, gone, come };
-        let gone = self.gone.chunks(most).map(move |gone| part(gone.to_vec(), Vec::new()));
-        gone.chain(self.come.chunks(most).map(move |come| part(Vec::new(), come.to_vec())))
+        let gone = self.gone.chunks(most).map(move |gone| part(gone.to_vec(), Endpoints::default()));
+        gone.chain(self.come.chunks(most).into_iter().map(move |come| part(Vec::new(), come)))
     }
 
     fn applies_to(&self, items: &ViewItems) -> bool {
@@ -77,11 +79,9 @@ impl EndpointDelta {
         let Some(ViewItem::Service(service)) = items.get_mut(&ViewKey::Service(self.service)).map(Arc::make_mut) else { return };
         let Some(part) = service.networks.iter_mut().find(|part| part.network == self.network) else { return };
         if !self.gone.is_empty() {
-            part.endpoints.retain(|it| self.gone.binary_search(&it.address).is_err());
+            part.endpoints.retain(|address| self.gone.binary_search(&address).is_err());
         }
-        part.endpoints.extend(self.come);
-        // The stable sort merges two sorted runs in linear time.
-        part.endpoints.sort();
+        part.endpoints.merge(self.come);
     }
 }
 
@@ -89,8 +89,9 @@ impl ViewUpdate {
     /// Adds a chunk, and returns the complete update if `more` is false.
     pub fn accumulate(&mut self, piece: Self, more: bool) -> Option<Self> {
         self.turnovers.extend(piece.turnovers);
+        self.blocks.extend(piece.blocks);
         let items = self.items.accumulate(piece.items, more)?;
-        Some(Self { items, turnovers: std::mem::take(&mut self.turnovers) })
+        Some(Self { items, ..std::mem::take(self) })
     }
 
     /// Applies the update to a view.
@@ -102,6 +103,7 @@ impl ViewUpdate {
             return Err(DeltaMismatch(misfit.service));
         }
         self.items.apply(items);
+        self.blocks.into_iter().for_each(|block| block.apply(items));
         self.turnovers.into_iter().for_each(|turnover| turnover.apply(items));
         Ok(())
     }
@@ -112,7 +114,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::{EndpointAffinity, EndpointMode, SyncItem as _};
+    use crate::{EndpointAffinity, EndpointMode, EndpointView, SyncItem as _};
 
     /// Generates a service from few addresses and names, so that addresses are often reused.
     fn service() -> impl Strategy<Value = ServiceView> {
@@ -142,7 +144,7 @@ mod tests {
             let whole = EndpointDelta::between(&old, &new).unwrap();
             for turnover in &whole {
                 let had = old.networks.iter().find(|part| part.network == turnover.network).unwrap();
-                prop_assert!(turnover.come.iter().all(|come| !had.endpoints.contains(come)), "a known endpoint is not sent again");
+                prop_assert!(turnover.come.iter().all(|come| !had.endpoints.iter().contains(&come)), "a known endpoint is not sent again");
             }
             let (turnovers, mut items) = (whole.iter().flat_map(|turnover| turnover.split(most)).collect(), view(&old));
             ViewUpdate { turnovers, ..ViewUpdate::default() }.apply(&mut items).unwrap();
@@ -161,8 +163,8 @@ mod tests {
 
         #[test]
         fn a_mismatched_update_changes_nothing(old in service()) {
-            let turnover = EndpointDelta { service: old.id, network: NetworkId::from_bits(9), gone: Vec::new(), come: Vec::new() };
-            let (delivery, mut items) = (ViewUpdate { items: SyncUpdate::full(&ViewItems::new()), turnovers: vec![turnover] }, view(&old));
+            let turnover = EndpointDelta { service: old.id, network: NetworkId::from_bits(9), gone: Vec::new(), come: Default::default() };
+            let (delivery, mut items) = (ViewUpdate { items: SyncUpdate::full(&ViewItems::new()), turnovers: vec![turnover], blocks: Vec::new() }, view(&old));
             prop_assert_eq!(delivery.apply(&mut items), Err(DeltaMismatch(old.id)));
             prop_assert_eq!(items, view(&old));
         }

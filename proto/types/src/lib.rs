@@ -23,6 +23,7 @@ pub mod duration;
 mod effect;
 pub mod endpoint_delta;
 mod endpoint_name;
+mod endpoints;
 pub mod event;
 pub mod format;
 pub mod health;
@@ -42,6 +43,7 @@ pub mod node;
 pub mod object;
 pub mod outcome;
 pub mod overlay;
+mod peer_delta;
 pub mod placement;
 pub mod prefetch;
 pub mod privileges;
@@ -75,6 +77,7 @@ pub use constraint::Constraint;
 pub use container::{CheckKind, Checks, ContainerPhase, ObservedContainer};
 pub use endpoint_delta::{DeltaMismatch, EndpointDelta, ViewUpdate};
 pub use endpoint_name::EndpointName;
+pub use endpoints::Endpoints;
 pub use event::{Event, EventKind};
 pub use format::FormatVersion;
 pub use health::{HealthCheck, HealthSpec, HealthState, HealthTest, TaskHealth};
@@ -97,6 +100,7 @@ pub use network_view::{
 pub use node::{Node, NodeDescription, NodeState, NodeStatus, Platform, RaftMember};
 pub use object::{Meta, Object, ObjectKey, ObjectKind, Version};
 pub use outcome::{RolloutOutcome, RolloutReport, RolloutScope};
+pub use peer_delta::AddedBlock;
 pub use placement::{
     Affinity, AffinityTarget, GenericGrant, GenericPool, GenericPools, GenericRequests, NodeLossPolicy, Placement, Ranking,
 };

@@ -56,7 +56,8 @@ pub struct Network {
     pub subnet: Subnet,
     /// The owner of each block, by block number. Written by the allocator, and when a node leases a
     /// block.
-    pub blocks: BTreeMap<u32, BlockOwner>,
+    /// Copies share their entries, because each claim of a block copies the network.
+    pub blocks: imbl::OrdMap<u32, BlockOwner>,
     /// The DNS names in leased blocks. Each node writes the names for its own blocks.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub names: LeasedNames,

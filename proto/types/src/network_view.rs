@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::overlay::{OverlayStage, PeerTunnel};
 use crate::{
-    EndpointAffinity, EndpointMode, EndpointName, NetworkId, NetworkPool, NodeId, PublishedPort, Ratio, Route, RoutingConfig, ServiceId,
-    Subnet, SyncItem, SyncSet,
+    EndpointAffinity, EndpointMode, EndpointName, Endpoints, NetworkId, NetworkPool, NodeId, PublishedPort, Ratio, Route, RoutingConfig,
+    ServiceId, Subnet, SyncItem, SyncSet,
 };
 
 /// The key of an item in a view.
@@ -197,7 +197,7 @@ pub struct ServiceNetworkView {
     /// Additional DNS names of the service in this network.
     pub aliases: Vec<String>,
     /// The tasks that serve traffic, sorted by address.
-    pub endpoints: Vec<EndpointView>,
+    pub endpoints: Endpoints,
     /// The containers of a service from a Compose file, whether or not they serve traffic.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub containers: Option<ContainerNames>,
@@ -237,7 +237,7 @@ impl ServiceNetworkView {
     /// These are the endpoints or, if no task is healthy, the current members.
     pub fn targets(&self) -> impl Iterator<Item = Ipv4Addr> {
         let fallback = self.members().iter().filter(|member| member.is_current && self.endpoints.is_empty());
-        self.endpoints.iter().map(|endpoint| endpoint.address).chain(fallback.map(|member| member.address))
+        self.endpoints.addresses().chain(fallback.map(|member| member.address))
     }
 }
 
@@ -295,14 +295,14 @@ impl ServiceView {
         let mut parts = vec![rest.clone()];
         let mut room = most;
         for (place, network) in self.networks.iter().enumerate() {
-            for endpoint in &network.endpoints {
-                if room == 0 {
+            for chunk in network.endpoints.chunks(most) {
+                if room < chunk.len() {
                     parts.push(rest.clone());
                     room = most;
                 }
+                room -= chunk.len();
                 if let Some(part) = parts.last_mut() {
-                    part.networks[place].endpoints.push(endpoint.clone());
-                    room -= 1;
+                    part.networks[place].endpoints = chunk;
                 }
             }
         }
@@ -313,7 +313,7 @@ impl ServiceView {
     pub(crate) fn without_endpoints(&self) -> Self {
         let bare = |part: &ServiceNetworkView| ServiceNetworkView {
             aliases: part.aliases.clone(),
-            endpoints: Vec::new(),
+            endpoints: Endpoints::default(),
             containers: part.containers.clone(),
             ..*part
         };
@@ -324,7 +324,7 @@ impl ServiceView {
     /// Appends the endpoints from the next chunk of the same service.
     fn append_chunk(&mut self, part: &Self) {
         for (network, more) in self.networks.iter_mut().zip(&part.networks) {
-            network.endpoints.extend(more.endpoints.iter().cloned());
+            network.endpoints.merge(more.endpoints.clone());
         }
     }
 }

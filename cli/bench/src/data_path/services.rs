@@ -74,8 +74,12 @@ pub(super) fn view(plan: BenchConfig) -> ViewItems {
 /// Replaces one endpoint of one service with another backend.
 pub(super) fn change_endpoint(view: &mut ViewItems, plan: BenchConfig, number: u16) {
     change(view, plan, number, |service| {
-        if let Some(first) = service.networks.first_mut().and_then(|network| network.endpoints.first_mut()) {
-            *first = backend(u32::from(number), plan.endpoints);
+        if let Some(network) = service.networks.first_mut() {
+            let mut endpoints = Vec::from(std::mem::take(&mut network.endpoints));
+            if let Some(first) = endpoints.first_mut() {
+                *first = backend(u32::from(number), plan.endpoints);
+            }
+            network.endpoints = endpoints.into();
         }
     });
 }

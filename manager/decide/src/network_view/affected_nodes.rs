@@ -37,7 +37,7 @@ impl AffectedNodes {
 
 /// The nodes affected by one event. A network's members are represented by the network's ID, so
 /// that they are looked up only once even if thousands of its tasks change.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Audience {
     All,
     Node(NodeId),
@@ -48,8 +48,8 @@ enum Audience {
 /// include later ones.
 #[must_use]
 pub fn affected_nodes(events: &[Event], view: &View) -> AffectedNodes {
-    let mut nodes = BTreeSet::new();
-    for who in events.iter().flat_map(|event| of_event(event, view)).collect::<BTreeSet<Audience>>() {
+    let (mut nodes, mut seen) = (BTreeSet::new(), BTreeSet::new());
+    for who in events.iter().flat_map(|event| of_event(event, view)).filter(|who| seen.insert(*who)) {
         match who {
             Audience::All => return AffectedNodes::All,
             Audience::Node(node) => nodes.extend([node]),

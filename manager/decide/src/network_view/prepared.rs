@@ -77,8 +77,8 @@ impl PreparedService {
         let mut networks: Vec<ServiceNetworkView> = needed.into_iter().cloned().collect();
         for network in &mut networks {
             let own = own.into_iter().flatten().filter(|(id, _)| *id == network.network);
-            network.endpoints.extend(own.map(|(_, endpoint)| endpoint.clone()));
-            network.endpoints.sort();
+            let sorted: BTreeSet<_> = own.map(|(_, endpoint)| endpoint).collect();
+            network.endpoints.merge(sorted.into_iter().cloned().collect());
         }
         Some(Arc::new(ViewItem::Service(ServiceView { networks, ..service.clone() })))
     }
@@ -116,5 +116,11 @@ fn in_network(view: &View, service: &Service, network: NetworkId, mut endpoints:
     if suffix.contains('.') {
         aliases.extend(aliases.clone().into_iter().map(|alias| format!("{alias}.{suffix}")));
     }
-    ServiceNetworkView { network, vip: service.endpoint.vips.get(&network).copied(), aliases, endpoints, containers: None }
+    ServiceNetworkView {
+        network,
+        vip: service.endpoint.vips.get(&network).copied(),
+        aliases,
+        endpoints: endpoints.into(),
+        containers: None,
+    }
 }

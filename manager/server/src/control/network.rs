@@ -55,7 +55,7 @@ async fn create_once(core: &Core, key: IdempotencyKey, id: NetworkId, spec: &Net
         id,
         spec: spec.clone(),
         subnet,
-        blocks: std::collections::BTreeMap::new(),
+        blocks: Default::default(),
         names: std::collections::BTreeMap::new(),
     };
     let view = core.propose(key, vec![Change::Create(Object::Network(Arc::new(network)))]).await?;

@@ -163,7 +163,7 @@ impl NewCluster {
         let subnet = pool.default_network().filter(|subnet| !subnet.overlaps(pool.nodes()));
         let subnet = subnet.ok_or_else(|| FieldError::new("network.pool", format!("{} is too small for a cluster", pool.pool)))?;
         let spec = NetworkSpec { name: DEFAULT_NETWORK_NAME.to_owned(), ..NetworkSpec::default() };
-        Ok(Network { meta: Meta::default(), id: DEFAULT_NETWORK, spec, subnet, blocks: BTreeMap::new(), names: BTreeMap::new() })
+        Ok(Network { meta: Meta::default(), id: DEFAULT_NETWORK, spec, subnet, blocks: Default::default(), names: BTreeMap::new() })
     }
 
     fn node(&self) -> Node {

@@ -55,7 +55,7 @@ impl AgentState {
             ViewItem::Service(view) if view.name == service => Some(view),
             _ => None,
         });
-        service.iter().flat_map(|view| &view.networks).flat_map(|network| &network.endpoints).map(|endpoint| endpoint.address).collect()
+        service.iter().flat_map(|view| &view.networks).flat_map(|network| network.endpoints.addresses()).collect()
     }
 }
 
@@ -88,6 +88,7 @@ impl Agent {
             value_key: Vec::new(),
             takes_turnovers: nonce != OLD_AGENT_NONCE,
             takes_packed_endpoints: nonce != OLD_AGENT_NONCE,
+            takes_added_blocks: nonce != OLD_AGENT_NONCE,
         };
         up.try_send(pb::AgentMessage { item: Some(Up::Hello(hello)) }).unwrap();
         let running = tokio::spawn(run(channel, up.clone(), messages, Arc::clone(&told)));

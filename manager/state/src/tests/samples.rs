@@ -41,7 +41,7 @@ pub(super) fn network(number: u128, prefix: u8) -> Arc<Network> {
         id: NetworkId::from_bits(number),
         spec,
         subnet,
-        blocks: BTreeMap::new(),
+        blocks: Default::default(),
         names: BTreeMap::new(),
     })
 }

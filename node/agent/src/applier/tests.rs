@@ -53,7 +53,7 @@ impl Lab {
         };
         let put = vec![Arc::new(ViewItem::Network(network))];
         self.views
-            .update(7, Version(version), ViewUpdate { items: SyncUpdate { put, ..SyncUpdate::default() }, turnovers: Vec::new() })
+            .update(7, Version(version), ViewUpdate { items: SyncUpdate { put, ..SyncUpdate::default() }, ..ViewUpdate::default() })
             .unwrap();
     }
 

@@ -114,6 +114,7 @@ impl<'a> SessionConnection<'a> {
             value_key,
             takes_turnovers: true,
             takes_packed_endpoints: true,
+            takes_added_blocks: true,
         };
         send_message(&outgoing, Say::Hello(hello))?;
         let mut client = DispatcherClient::new(channel.clone());

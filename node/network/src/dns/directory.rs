@@ -144,7 +144,7 @@ impl Directory {
         if part.containers.is_some() && part.vip.is_none() && part.members().is_empty() && part.endpoints.is_empty() {
             return;
         }
-        let tasks: Vec<Ipv4Addr> = part.endpoints.iter().map(|endpoint| endpoint.address).collect();
+        let tasks: Vec<Ipv4Addr> = part.endpoints.addresses().collect();
         // A service that has no VIP yet resolves to its tasks.
         let vip = part.vip.filter(|_| service.mode == EndpointMode::Vip);
         let mut entry = NameEntry::new(NamePriority::Alias, vip.map_or_else(|| part.targets().collect(), |vip| vec![vip]));

@@ -56,7 +56,18 @@ impl EncodeCache {
     /// which the receiver joins.
     #[must_use]
     pub fn chunks(&self, delivery: &SyncUpdate<ViewItem>, known: Option<&ViewItems>, version: Version) -> Vec<pb::NetworkPiece> {
-        let mut put = Vec::new();
+        self.chunks_after(Vec::new(), delivery, known, version)
+    }
+
+    /// Like [`EncodeCache::chunks`], but starts with the encoded items in `put`.
+    #[must_use]
+    pub fn chunks_after(
+        &self,
+        mut put: Vec<Bytes>,
+        delivery: &SyncUpdate<ViewItem>,
+        known: Option<&ViewItems>,
+        version: Version,
+    ) -> Vec<pb::NetworkPiece> {
         for item in &delivery.put {
             let before = known.filter(|_| matches!(**item, ViewItem::Service(_))).and_then(|known| known.get(&item.key()));
             self.encode_cached(before, item, &mut put);

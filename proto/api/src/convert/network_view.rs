@@ -182,7 +182,7 @@ impl TryFrom<pb::ServiceView> for ServiceView {
 
 impl From<&ServiceNetworkView> for pb::ServiceNetworkView {
     fn from(part: &ServiceNetworkView) -> Self {
-        let endpoint = |view: &EndpointView| pb::EndpointView {
+        let endpoint = |view: std::borrow::Cow<'_, EndpointView>| pb::EndpointView {
             address: view.address.to_string(),
             hostname: view.hostname.to_string(),
             replica: view.replica.as_deref().copied().map(Into::into),
@@ -232,7 +232,7 @@ impl From<EndpointDelta> for pb::Turnover {
             hostname: it.hostname.into(),
             replica: it.replica.map(|replica| (*replica).into()),
         };
-        let (gone, come) = (gone.into_iter().map(Into::into).collect(), come.into_iter().map(newcomer).collect());
+        let (gone, come) = (gone.into_iter().map(Into::into).collect(), Vec::from(come).into_iter().map(newcomer).collect());
         Self { service: service.to_string(), network: network.to_string(), gone, come, packed: None }
     }
 }
@@ -279,6 +279,7 @@ fn decode_item(delivery: &mut ViewUpdate, encoded: &[u8]) -> Result<(), FieldErr
         Item::Routing(routing) => ViewItem::Routing(routing.try_into()?),
         Item::Network(network) => ViewItem::Network(network.try_into()?),
         Item::Service(service) => ViewItem::Service(service.try_into()?),
+        Item::AddedBlocks(blocks) => return blocks.unpack().map(|blocks| delivery.blocks.extend(blocks)),
         Item::Turnover(turnover) => return turnover.try_into().map(|turnover| delivery.turnovers.push(turnover)),
     };
     delivery.items.put.push(Arc::new(item));

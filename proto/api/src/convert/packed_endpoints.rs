@@ -2,19 +2,18 @@
 //! allocation per name.
 
 use std::num::NonZeroU32;
-use std::sync::Arc;
 
-use cluster_types::{EndpointName, EndpointView};
+use cluster_types::{EndpointView, Endpoints};
 
 use super::{FieldError, optional};
 use crate::pb;
 
 impl pb::PackedEndpoints {
     /// Moves all endpoints out of a list, or leaves the list unchanged if they cannot be packed.
-    pub(crate) fn take_from(endpoints: &mut Vec<EndpointView>) -> Option<Self> {
-        let first = endpoints.first()?;
+    pub(crate) fn take_from(endpoints: &mut Endpoints) -> Option<Self> {
+        let first = endpoints.iter().next()?.into_owned();
         let mut packed = Self { prefix: first.hostname.parts()?.0.to_owned(), ..Self::default() };
-        for endpoint in &*endpoints {
+        for endpoint in endpoints.iter() {
             let (prefix, number) = endpoint.hostname.parts()?;
             if prefix != packed.prefix || endpoint.replica.is_some() != first.replica.is_some() {
                 return None;
@@ -23,26 +22,26 @@ impl pb::PackedEndpoints {
             packed.addresses.push(endpoint.address.into());
             packed.replicas.extend(endpoint.replica.as_deref().copied().map(pb::Replica::from));
         }
-        endpoints.clear();
+        *endpoints = Endpoints::default();
         Some(packed)
     }
 
-    pub(super) fn unpack(self) -> Result<Vec<EndpointView>, FieldError> {
+    pub(super) fn unpack(self) -> Result<Endpoints, FieldError> {
         let count = self.numbers.len();
         if self.addresses.len() != count || ![0, count].contains(&self.replicas.len()) {
             return Err(FieldError::new("packed", "has lists of different lengths"));
         }
-        let (prefix, mut replicas, mut endpoints) = (Arc::new(self.prefix), self.replicas.into_iter(), Vec::with_capacity(count));
-        for (number, address) in self.numbers.into_iter().zip(self.addresses) {
-            let number = NonZeroU32::new(number).ok_or_else(|| FieldError::new("packed.numbers", "contains 0"))?;
-            let replica = optional("packed.replicas", replicas.next())?.map(Box::new);
-            endpoints.push(EndpointView {
-                address: address.into(),
-                hostname: EndpointName::numbered(Arc::clone(&prefix), number),
-                replica,
-            });
+        if self.numbers.contains(&0) {
+            return Err(FieldError::new("packed.numbers", "contains 0"));
         }
-        Ok(endpoints)
+        let numbers = self.numbers.into_iter().map(|number| NonZeroU32::new(number).unwrap_or(NonZeroU32::MIN));
+        let endpoints = Endpoints::numbered(self.prefix, self.addresses.into_iter().zip(numbers).collect());
+        if self.replicas.is_empty() {
+            return Ok(endpoints);
+        }
+        let with_replica =
+            |(endpoint, replica)| Ok(EndpointView { replica: optional("packed.replicas", Some(replica))?.map(Box::new), ..endpoint });
+        Vec::from(endpoints).into_iter().zip(self.replicas).map(with_replica).collect()
     }
 }
 
@@ -61,9 +60,9 @@ mod tests {
                 EndpointView { address: address.into(), hostname: name.into(), replica }
             };
             let original: Vec<_> = all.into_iter().map(endpoint).collect();
-            let mut rest = original.clone();
+            let mut rest = Endpoints::from(original.clone());
             let packed = pb::PackedEndpoints::take_from(&mut rest).unwrap_or_default();
-            prop_assert_eq!([rest, packed.unpack().unwrap()].concat(), original);
+            prop_assert_eq!([rest, packed.unpack().unwrap()].map(Vec::from).concat(), original);
         }
     }
 

@@ -219,7 +219,7 @@ fn check_network_views(world: &World, view: &View) -> CheckResult {
 
 fn endpoints(view: &ViewItems) -> impl Iterator<Item = Ipv4Addr> + '_ {
     let services = view.values().filter_map(|item| if let ViewItem::Service(service) = &**item { Some(service) } else { None });
-    services.flat_map(|service| service.networks.iter()).flat_map(|network| network.endpoints.iter()).map(|endpoint| endpoint.address)
+    services.flat_map(|service| service.networks.iter()).flat_map(|network| network.endpoints.addresses())
 }
 
 fn serves(view: &View, address: Ipv4Addr) -> bool {

@@ -172,7 +172,7 @@ fn create_network(view: &View, id: NetworkId, spec: &NetworkSpec) -> Result<Vec<
         Some(done) => done.subnet,
         None => network::subnet(view, spec).map_err(|problem| problem.to_string())?,
     };
-    let network = Network { meta: Meta::default(), id, spec: spec.clone(), subnet, blocks: BTreeMap::new(), names: BTreeMap::new() };
+    let network = Network { meta: Meta::default(), id, spec: spec.clone(), subnet, blocks: Default::default(), names: BTreeMap::new() };
     Ok(vec![Change::Create(Object::Network(Arc::new(network)))])
 }
 

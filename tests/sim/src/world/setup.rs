@@ -112,7 +112,8 @@ fn first_state(nodes: &[(NodeId, NodeDescription)], managers: usize) -> State {
     let mut changes = vec![Change::Create(Object::Cluster(Arc::new(cluster)))];
     if let Some(subnet) = pool.default_network() {
         let spec = NetworkSpec { name: DEFAULT_NETWORK_NAME.to_owned(), ..NetworkSpec::default() };
-        let network = Network { meta: Meta::default(), id: DEFAULT_NETWORK, spec, subnet, blocks: BTreeMap::new(), names: BTreeMap::new() };
+        let network =
+            Network { meta: Meta::default(), id: DEFAULT_NETWORK, spec, subnet, blocks: Default::default(), names: BTreeMap::new() };
         changes.push(Change::Create(Object::Network(Arc::new(network))));
     }
     for (index, (id, description)) in nodes.iter().enumerate() {

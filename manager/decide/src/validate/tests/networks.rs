@@ -50,7 +50,7 @@ fn cluster_with_ports() -> Testbed {
     let spec = NetworkSpec { name: "inside".to_owned(), internal: true, ..NetworkSpec::default() };
     let (meta, id, subnet) = (Meta::default(), testbed::network_id(1), "10.1.0.0/24".parse().unwrap());
     bed.apply(vec![Change::Create(Object::Network(
-        Network { meta, id, spec, subnet, blocks: BTreeMap::new(), names: BTreeMap::new() }.into(),
+        Network { meta, id, spec, subnet, blocks: Default::default(), names: BTreeMap::new() }.into(),
     ))]);
     bed.create(1, ServiceSpec { ports: vec![ingress_port(80), host_port(81)], ..testbed::spec("web", 1) });
     bed

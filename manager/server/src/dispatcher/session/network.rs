@@ -28,6 +28,7 @@ pub(super) struct SentNetworkView {
     peers: Arc<ViewItems>,
     takes_turnovers: bool,
     takes_packed_endpoints: bool,
+    takes_added_blocks: bool,
     /// The log index up to which the view has been evaluated.
     looked: Version,
     /// The deadline after which draining tasks are stopped, even without acknowledgments from the
@@ -38,22 +39,34 @@ pub(super) struct SentNetworkView {
 impl SentNetworkView {
     /// Creates the initial state for an agent, with nothing sent.
     pub(super) fn for_agent(hello: &pb::Hello) -> Self {
-        Self { takes_turnovers: hello.takes_turnovers, takes_packed_endpoints: hello.takes_packed_endpoints, ..Self::default() }
+        Self {
+            takes_turnovers: hello.takes_turnovers,
+            takes_packed_endpoints: hello.takes_packed_endpoints,
+            takes_added_blocks: hello.takes_added_blocks,
+            ..Self::default()
+        }
     }
 
     /// Returns the messages that bring a node's view up to date.
     fn diff(&mut self, node: NodeId, look: &ViewRound) -> Vec<pb::NetworkPiece> {
         let (wanted, peers) = look.fabric.parts(&look.view, node);
         let mut delivery = self.items.as_ref().map_or_else(|| SyncUpdate::full(&wanted), |sent| SyncUpdate::between(sent, &wanted));
+        let mut added_blocks = Vec::new();
         if !Arc::ptr_eq(&self.peers, &peers) {
-            let changed = SyncUpdate::<ViewItem>::between(&self.peers, &peers);
+            let changed = if self.takes_added_blocks && !self.peers.is_empty() {
+                let change = look.peer_changes.between(&self.peers, &peers);
+                added_blocks.clone_from(&change.added_blocks);
+                change.update.clone()
+            } else {
+                SyncUpdate::<ViewItem>::between(&self.peers, &peers)
+            };
             delivery.put.extend(changed.put.into_iter().filter(|peer| peer.key() != ViewKey::Peer(node)));
             delivery.remove.extend(changed.remove);
             self.peers = peers;
         }
         let known = self.items.replace(wanted).filter(|_| self.takes_turnovers);
         let cache = if self.takes_packed_endpoints { &look.packed } else { &look.unpacked };
-        cache.chunks(&delivery, known.as_ref(), look.index)
+        cache.chunks_after(added_blocks, &delivery, known.as_ref(), look.index)
     }
 }
 

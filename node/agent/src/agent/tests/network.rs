@@ -129,7 +129,8 @@ async fn an_endpoint_delta_of_an_unknown_service_ends_the_session_and_applies_no
     let mut session = lab.manager.welcome(1).await;
     session.view(5, false, &view(true, &[1])).await;
     assert_eq!(session.applied().await, 5);
-    let turnover = EndpointDelta { service: ServiceId::from_bits(9), network: NetworkId::from_bits(1), gone: Vec::new(), come: Vec::new() };
+    let turnover =
+        EndpointDelta { service: ServiceId::from_bits(9), network: NetworkId::from_bits(1), gone: Vec::new(), come: Default::default() };
     let put = [pb::ViewItem::from(&*network(2)), turnover.into()].map(|item| prost::Message::encode_to_vec(&item).into());
     session.send(Item::Network(pb::NetworkPiece { version: 6, put: put.into(), ..Default::default() })).await;
     session.ended().await;

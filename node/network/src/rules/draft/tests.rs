@@ -56,7 +56,7 @@ fn many() -> RuleInputs {
             vip: Some(Ipv4Addr::new(10, 196, 0, number)),
             containers: None,
             aliases: Vec::new(),
-            endpoints: endpoints.to_vec(),
+            endpoints: endpoints.to_vec().into(),
         };
         let item = ViewItem::Service(ServiceView {
             id: ServiceId::from_bits(u128::from(number)),
@@ -77,7 +77,9 @@ fn with_another_endpoint(inputs: &RuleInputs, number: u8, vip: Option<Ipv4Addr>)
     let mut view = ViewItems::clone(&inputs.view);
     let key = cluster_types::ViewKey::Service(ServiceId::from_bits(u128::from(number)));
     let mut changed = service(&view[&key]).unwrap().clone();
-    changed.networks[0].endpoints[0].address = Ipv4Addr::new(10, 196, 200, 1);
+    let mut endpoints = Vec::from(changed.networks[0].endpoints.clone());
+    endpoints[0].address = Ipv4Addr::new(10, 196, 200, 1);
+    changed.networks[0].endpoints = endpoints.into();
     changed.networks[0].vip = vip.or(changed.networks[0].vip);
     view.insert(key, Arc::new(ViewItem::Service(changed)));
     RuleInputs { view: Arc::new(view), ..inputs.clone() }

@@ -88,7 +88,7 @@ prop_compose! {
         endpoints in vec((ipv4(), text()).prop_map(|(address, hostname)| EndpointView { address, hostname: hostname.into(), replica: None }), 0..3),
         containers in proptest::option::of(super::compose::container_names()),
     ) -> ServiceNetworkView {
-        ServiceNetworkView { network, vip, containers, aliases, endpoints }
+        ServiceNetworkView { network, vip, containers, aliases, endpoints: endpoints.into() }
     }
 }
 
