@@ -66,7 +66,7 @@ pub(crate) async fn open(config: &DaemonConfig) -> Result<Containers, DaemonErro
     tokio::spawn(release_memory());
     match config.runtime {
         RuntimeKind::Fake => {
-            let runtime = Arc::new(FakeRuntime::default());
+            let runtime = Arc::new(FakeRuntime::without_history());
             let (store, data_path) = (Arc::new(NoHostStore), Arc::new(NoDataPath));
             Ok(Containers { runtime, images: None, plain: None, store, network: None, data_path })
         }

@@ -44,6 +44,8 @@ pub struct FakeRuntime {
     containers: Mutex<BTreeMap<TaskId, FakeContainer>>,
     starts: Mutex<BTreeMap<TaskId, u32>>,
     probes: Mutex<BTreeMap<TaskId, Probes>>,
+    /// Whether `starts` and `probes` keep the entries of removed containers.
+    keeps_history: bool,
     /// The prefetched images. An image counts as present only while its lease is held, which the
     /// weak reference tracks.
     ahead: Mutex<BTreeMap<String, Weak<()>>>,
@@ -92,7 +94,14 @@ enum Behavior {
 impl Default for FakeRuntime {
     fn default() -> Self {
         let events = broadcast::channel(EVENT_CHANNEL_CAPACITY).0;
-        Self { containers: Mutex::default(), starts: Mutex::default(), probes: Mutex::default(), ahead: Mutex::default(), events }
+        Self {
+            containers: Mutex::default(),
+            starts: Mutex::default(),
+            probes: Mutex::default(),
+            keeps_history: true,
+            ahead: Mutex::default(),
+            events,
+        }
     }
 }
 
@@ -101,6 +110,12 @@ impl FakeRuntime {
     #[must_use]
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// Creates a runtime that forgets removed containers, so that a daemon's memory stays bounded.
+    #[must_use]
+    pub fn without_history() -> Self {
+        Self { keeps_history: false, ..Self::default() }
     }
 
     /// Makes a running container exit with `code`.
@@ -295,6 +310,10 @@ impl Runtime for FakeRuntime {
     }
 
     async fn remove(&self, task: TaskId) -> Result<(), RuntimeError> {
+        if !self.keeps_history {
+            self.starts.lock().unwrap_or_else(PoisonError::into_inner).remove(&task);
+            self.probes().remove(&task);
+        }
         if self.lock().remove(&task).is_some() {
             self.notify(task);
         }
@@ -324,7 +343,7 @@ impl Runtime for FakeRuntime {
                 ProbeOutcome::TimedOut { output: String::new() }
             }
         };
-        self.probes().entry(task).or_default().under_way -= 1;
+        self.probes().entry(task).and_modify(|probes| probes.under_way = probes.under_way.saturating_sub(1));
         Ok(outcome)
     }
 

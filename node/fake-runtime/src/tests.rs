@@ -30,8 +30,11 @@ async fn the_fake_runtime_passes_the_conformance_suite() {
         hanging: checked("fake/hanging"),
         missing: image("fake/missing", &[]),
     };
-    let runtime: Arc<dyn Runtime> = Arc::new(FakeRuntime::new());
-    conformance(&runtime, &images).await.unwrap();
+    for (fake, is_forgetful) in [(FakeRuntime::new(), false), (FakeRuntime::without_history(), true)] {
+        let fake = Arc::new(fake);
+        conformance(&(fake.clone() as Arc<dyn Runtime>), &images).await.unwrap();
+        assert_eq!([fake.starts.lock().unwrap().is_empty(), fake.probes().is_empty()], [is_forgetful; 2]);
+    }
 }
 
 #[tokio::test]
