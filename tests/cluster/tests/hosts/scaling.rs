@@ -34,7 +34,7 @@ fn a_frozen_service_wakes_for_connections_and_commands() {
             lab.ip("w1")
         ),
     );
-    for command in ["exec web touch /data/note", "volume export data -o /run/data.tar"] {
+    for command in ["exec web touch /data/note", "cp web:/data/note /run/note", "volume export data -o /run/data.tar"] {
         until_frozen(&lab);
         run(&lab, "m1", command);
     }
@@ -80,4 +80,36 @@ fn a_routed_service_starts_for_a_request_and_follows_the_load_through_a_failover
     sh(&lab, WORLD, "touch /run/done");
     assert!(load.wait().unwrap().success(), "a request failed");
     until_count(&lab, "0");
+}
+
+#[test]
+fn a_busy_compose_service_grows_until_no_node_has_room_and_keeps_its_count_in_a_deploy() {
+    let lab = Lab::cluster(&["m1"], &["w1"]);
+    let deploy = |version: u8| {
+        let file = format!(
+            "services:
+  app:
+    image: web
+    entrypoint: [sh, -c, \"while :; do :; done\"]
+    x-autoscale: 1..3
+    deploy:
+      labels: [version={version}]
+      placement: {{max_replicas_per_node: 1}}
+      resources: {{limits: {{cpus: 0.1}}, reservations: {{cpus: 0.01}}}}"
+        );
+        sh(&lab, "m1", &format!("mkdir -p /run/busy && echo '{file}' >/run/busy/compose.yaml"));
+        run(&lab, "m1", "deploy -d -f /run/busy/compose.yaml");
+    };
+    let until_shown = |line: &str, text: &str| lab.until(text, || run(&lab, "m1", line).contains(text).then_some(()));
+    deploy(1);
+    until_shown("why busy-app", "no node has room for another replica");
+    lab.until_running("m1", "busy-app", 2);
+    until_shown("events --since 1h --until 0s", "% CPU at 70 per replica");
+    let tasks = run(&lab, "m1", "service ps -q busy-app");
+    deploy(2);
+    for (scenario, expected) in [("lose w1", "1 pending: waits for w1 to return"), ("add 1", "new-1 +1")] {
+        let prediction = run(&lab, "m1", &format!("what-if {scenario}"));
+        assert!(prediction.contains(expected), "{prediction}");
+    }
+    assert_eq!((tasks.lines().count(), &run(&lab, "m1", "service ps -q busy-app")), (3, &tasks));
 }
