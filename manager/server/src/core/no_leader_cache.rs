@@ -19,11 +19,24 @@ const SHORT_TIMEOUT: Duration = Duration::from_millis(100);
 #[derive(Default)]
 pub(super) struct NoLeaderCache(Mutex<Option<(Leadership, Instant)>>);
 
+impl NoLeaderCache {
+    /// A cached failure is not renewed. Otherwise, a client that polls would keep the timeout short, and
+    /// would never reach a leader that is merely slow.
+    fn record(&self, leadership: Leadership, now: Instant) {
+        if !self.has_failure(leadership, now) {
+            *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some((leadership, now));
+        }
+    }
+
+    fn has_failure(&self, leadership: Leadership, now: Instant) -> bool {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).is_some_and(|(then, at)| then == leadership && now - at < CACHE_TTL)
+    }
+}
+
 impl Core {
     /// Records that a request failed to reach a leader or a quorum.
     pub(crate) fn record_no_leader(&self) {
-        let now = (*self.raft.leadership().borrow(), Instant::now());
-        *self.vain.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(now);
+        self.vain.record(*self.raft.leadership().borrow(), Instant::now());
     }
 
     /// Clears the cached failure after a quorum has responded.
@@ -34,11 +47,23 @@ impl Core {
     /// Returns the timeout for reaching the leader. This is normally `full`. It is much shorter if
     /// an attempt failed recently and the leadership has not changed since.
     pub(crate) fn leader_timeout(&self, full: Duration) -> Duration {
-        let vain = *self.vain.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let leadership = *self.raft.leadership().borrow();
-        match vain {
-            Some((then, at)) if then == leadership && at.elapsed() < CACHE_TTL => SHORT_TIMEOUT,
-            Some(_) | None => full,
-        }
+        if self.vain.has_failure(*self.raft.leadership().borrow(), Instant::now()) { SHORT_TIMEOUT } else { full }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failure_expires_although_requests_keep_failing() {
+        let (cache, leadership, start) = (NoLeaderCache::default(), Leadership::default(), Instant::now());
+        let was_cached = [0, 1, 2, 3].map(|step| {
+            let now = start + step * CACHE_TTL / 2;
+            let was_cached = cache.has_failure(leadership, now);
+            cache.record(leadership, now);
+            was_cached
+        });
+        assert_eq!(was_cached, [false, true, false, true]);
     }
 }
