@@ -2,16 +2,19 @@
 //! without gaps.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 
+use bytes::{BufMut as _, Bytes, BytesMut};
 use cluster_api::pb;
 use cluster_decide::events::{NameCache, UserEvent};
 use cluster_history::AUTHOR_ATTRIBUTE;
-use cluster_state::{Applied, View};
-use cluster_types::{Timestamp, Version};
+use cluster_state::{Applied, View, codec};
+use cluster_types::{ObjectKey, Timestamp, Version};
 
-/// The memory limit of the buffer, which is enough for about 20,000 events.
+/// The limit on the events' size before encoding, which is enough for about 20,000 of them.
 const MAX_BUFFER_BYTES: usize = 8 << 20;
+/// The texts of events share blocks of this size. As separate allocations, they would be scattered over
+/// the memory that a burst of tasks has used, and keep it from being returned to the kernel.
+const BLOCK_BYTES: usize = 64 << 10;
 /// The maximum number of events in a page.
 const PAGE_SIZE: usize = 256;
 
@@ -35,11 +38,14 @@ impl From<pb::EventPlace> for EventCursor {
 }
 
 /// An event with its position and time.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct RecordedEvent {
     pub(crate) place: EventCursor,
     pub(crate) at: Timestamp,
-    pub(crate) news: UserEvent,
+    about: ObjectKey,
+    /// The other fields of the event, encoded.
+    texts: Bytes,
+    size: usize,
 }
 
 /// The next events for a reader.
@@ -49,14 +55,16 @@ pub(crate) struct EventPage {
     pub(crate) missed: Option<Timestamp>,
     /// The position of the last event, or the reader's new position if the page is empty.
     pub(crate) end: EventCursor,
-    pub(crate) items: Vec<Arc<RecordedEvent>>,
+    pub(crate) items: Vec<RecordedEvent>,
 }
 
 /// The recent events, oldest first.
 #[derive(Debug, Default)]
 pub(crate) struct EventBuffer {
     names: NameCache,
-    items: VecDeque<Arc<RecordedEvent>>,
+    /// The unused part of the newest block.
+    block: BytesMut,
+    items: VecDeque<RecordedEvent>,
     size: usize,
     /// The buffer has all events after this position. `None` if it has all events from the
     /// beginning.
@@ -78,18 +86,19 @@ impl EventBuffer {
             self.names.apply_event(event);
             if let Some(mut news) = UserEvent::of(event, &self.names) {
                 news.facts.extend(author.clone().map(|author| (AUTHOR_ATTRIBUTE, author)));
-                self.push(RecordedEvent { place: EventCursor { index: applied.index, event: number }, at: applied.at, news });
+                let item = RecordedEvent::new(EventCursor { index: applied.index, event: number }, applied.at, &news, &mut self.block);
+                self.push(item);
             }
         }
     }
 
     fn push(&mut self, item: RecordedEvent) {
-        self.size += item.size();
-        self.items.push_back(Arc::new(item));
+        self.size += item.size;
+        self.items.push_back(item);
         while self.size > MAX_BUFFER_BYTES
             && let Some(oldest) = self.items.pop_front()
         {
-            self.size -= oldest.size();
+            self.size -= oldest.size;
             (self.from, self.since) = (Some(oldest.place), oldest.at);
         }
     }
@@ -100,7 +109,7 @@ impl EventBuffer {
     }
 
     /// Returns all events that follow a position.
-    pub(crate) fn all_after(&self, place: EventCursor) -> Vec<Arc<RecordedEvent>> {
+    pub(crate) fn all_after(&self, place: EventCursor) -> Vec<RecordedEvent> {
         self.items.range(self.items.partition_point(|item| item.place <= place)..).cloned().collect()
     }
 
@@ -133,28 +142,26 @@ impl EventBuffer {
 }
 
 impl RecordedEvent {
-    pub(crate) fn message(&self) -> pb::Event {
-        let UserEvent { about, noun, name, action, words, facts } = &self.news;
-        pb::Event {
-            place: Some(self.place.into()),
-            at_ms: self.at.0,
-            r#type: (*noun).to_owned(),
-            action: (*action).to_owned(),
-            id: about.id(),
-            name: name.clone(),
-            words: words.clone(),
-            facts: facts.iter().map(|(key, value)| ((*key).to_owned(), value.clone())).collect(),
+    fn new(place: EventCursor, at: Timestamp, event: &UserEvent, block: &mut BytesMut) -> Self {
+        let (UserEvent { about, noun, name, action, words, facts }, size) = (event, size_of_val(&(place, at)) + event.size());
+        if block.capacity() < size {
+            *block = BytesMut::with_capacity(BLOCK_BYTES.max(size));
         }
+        // Writing strings to memory cannot fail, and neither can reading them back.
+        let _ = codec::write(&mut block.writer(), &(noun, action, name, words, facts));
+        Self { place, at, about: *about, texts: block.split().freeze(), size }
     }
 
-    fn size(&self) -> usize {
-        size_of::<Self>() - size_of::<UserEvent>() + self.news.size()
+    pub(crate) fn message(&self) -> pb::Event {
+        let (r#type, action, name, words, facts): (_, _, _, _, Vec<(String, String)>) = codec::read(&self.texts).unwrap_or_default();
+        let facts = facts.into_iter().collect();
+        pb::Event { place: Some(self.place.into()), at_ms: self.at.0, r#type, action, id: self.about.id(), name, words, facts }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use cluster_types::{ObjectKey, TaskId};
+    use cluster_types::TaskId;
     use proptest::prelude::*;
 
     use super::*;
@@ -167,7 +174,24 @@ mod tests {
         let about = ObjectKey::Task(TaskId::from_bits(u128::from(number)));
         let news = UserEvent { about, noun: "task", name: "web.1".into(), action: "running", words: "w".repeat(words), facts: Vec::new() };
         // Each entry has two events.
-        RecordedEvent { place: cursor(number / 2, u32::try_from(number % 2).unwrap()), at: Timestamp(number / 2 * 10), news }
+        RecordedEvent::new(cursor(number / 2, u32::try_from(number % 2).unwrap()), Timestamp(number / 2 * 10), &news, &mut BytesMut::new())
+    }
+
+    #[test]
+    fn consecutive_events_share_a_block_and_keep_their_texts() {
+        let (mut block, about) = (BytesMut::new(), ObjectKey::Task(TaskId::from_bits(1)));
+        let event = UserEvent {
+            about,
+            noun: "task",
+            name: "web.1".into(),
+            action: "running",
+            words: "é\0".into(),
+            facts: vec![("node", "a".into())],
+        };
+        let [first, second] = [1, 2].map(|index| RecordedEvent::new(cursor(index, 0), Timestamp(0), &event, &mut block));
+        assert_eq!(first.texts.as_ptr_range().end, second.texts.as_ptr());
+        let pb::Event { r#type, action, name, words, facts, .. } = second.message();
+        assert_eq!([&r#type, &action, &name, &words, &facts["node"]], ["task", "running", "web.1", "é\0", "a"]);
     }
 
     /// Reads all pages from a position. Returns the positions of the events and the number of gaps.
@@ -214,7 +238,7 @@ mod tests {
             let count = u64::try_from(words.len()).unwrap();
             (0..).zip(&words).for_each(|(number, words)| past.push(item(number + 2, *words)));
             prop_assert!(past.size <= MAX_BUFFER_BYTES);
-            prop_assert_eq!(past.size, past.items.iter().map(|item| item.size()).sum::<usize>());
+            prop_assert_eq!(past.size, past.items.iter().map(|item| item.size).sum::<usize>());
             let last_read = item(from + 2, 0).place;
             let (read, missed) = read(&past, last_read);
             let rest: Vec<EventCursor> = (from + 1..count).map(|number| item(number + 2, 0).place).collect();
