@@ -13,6 +13,7 @@ use cluster_api::pb::fetch_history_request as inventory;
 use cluster_types::Timestamp;
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 
+use crate::outline::{Outline, Summary};
 use crate::segment::{self, Key, Record, key};
 
 /// The size at which a batch of records is sent to another manager.
@@ -26,25 +27,9 @@ pub(crate) struct Layout {
     pub(crate) retention_ms: u64,
 }
 
-/// What is kept in memory about a segment.
-#[derive(Debug, Clone, Copy, Default)]
-struct Summary {
-    last: Key,
-    checksum: u64,
-    bytes: u64,
-}
-
-impl Summary {
-    fn with(self, record: &Record) -> Self {
-        let hash = crc32c::crc32c(&[record.at_ms.to_le_bytes(), record.sequence.to_le_bytes()].concat());
-        let checksum = self.checksum.wrapping_add(u64::from(hash) + 1);
-        Self { last: self.last.max(key(record)), checksum, bytes: self.bytes + segment::stored_size(record) }
-    }
-}
-
 #[derive(Debug, Default)]
 struct Index {
-    segments: BTreeMap<u64, Summary>,
+    segments: BTreeMap<u64, Outline>,
     /// Segments that start before this time were deleted, and must not be copied back.
     floor_ms: u64,
 }
@@ -70,7 +55,7 @@ impl Journal {
                 self.append_to(start, index.segments.entry(start).or_default(), records, max_bytes)?;
             }
         }
-        while index.segments.values().map(|summary| summary.bytes).sum::<u64>() > max_bytes
+        while index.segments.values().map(|outline| outline.whole.bytes).sum::<u64>() > max_bytes
             && let Some(second) = index.segments.keys().nth(1).copied()
         {
             self.remove_before(&mut index, second)?;
@@ -78,29 +63,31 @@ impl Journal {
         Ok(())
     }
 
-    fn append_to(&self, start: u64, summary: &mut Summary, records: &[Record], max_bytes: u64) -> io::Result<()> {
+    fn append_to(&self, start: u64, outline: &mut Outline, records: &[Record], max_bytes: u64) -> io::Result<()> {
         // A flood of records in one period must not displace all earlier periods.
-        if summary.bytes > max_bytes / 4 {
+        if outline.whole.bytes > max_bytes / 4 {
             return Err(io::Error::other(format!("{} has reached its size limit for the current period", self.layout.name)));
         }
         DirBuilder::new().recursive(true).mode(0o700).create(&self.directory)?;
         let file = OpenOptions::new().create(true).append(true).open(self.path(start))?;
-        if file.metadata()?.len() != summary.bytes {
-            *summary = self.summarize(start, |_| true)?;
-            file.set_len(summary.bytes)?;
+        if file.metadata()?.len() != outline.whole.bytes {
+            *outline = self.read_outline(start)?;
+            file.set_len(outline.whole.bytes)?;
         }
-        let mut known = BTreeSet::new();
-        if records.iter().any(|record| key(record) <= summary.last) {
-            known = self.records(start)?.map(|record| Ok(key(&record?))).collect::<io::Result<_>>()?;
+        let mut unknown: BTreeSet<Key> = records.iter().map(key).collect();
+        if let Some(&first) = unknown.first().filter(|first| **first <= outline.whole.last) {
+            for record in self.records_after(start, outline.before(first))? {
+                if unknown.remove(&key(&record?)) && unknown.is_empty() {
+                    break;
+                }
+            }
         }
-        // After an error, the file may be longer than its summary, which the next call repairs.
-        let (mut output, mut extended) = (BufWriter::new(file), *summary);
-        for record in records.iter().filter(|record| known.insert(key(record))) {
-            output.write_all(&segment::encode(record)?)?;
-            extended = extended.with(record);
-        }
+        let new: Vec<&Record> = records.iter().filter(|record| unknown.remove(&key(record))).collect();
+        // After an error, the file may be longer than its outline, which the next call repairs.
+        let mut output = BufWriter::new(file);
+        new.iter().try_for_each(|record| output.write_all(&segment::encode(record)?))?;
         output.flush()?;
-        *summary = extended;
+        new.into_iter().for_each(|record| outline.push(record));
         Ok(())
     }
 
@@ -123,16 +110,18 @@ impl Journal {
     /// Returns the period from the start of the first segment to just after the last record.
     pub(crate) fn span(&self) -> io::Result<Option<Range<u64>>> {
         let index = self.index()?;
-        let last = index.segments.values().map(|summary| summary.last.0).max();
+        let last = index.segments.values().map(|outline| outline.whole.last.0).max();
         Ok(index.segments.keys().next().zip(last).map(|(first, last)| *first..last + 1))
     }
 
     /// Passes the records in a time range to `visit`, in the order of their keys.
     pub(crate) fn scan(&self, range: Range<u64>, mut visit: impl FnMut(&Record) -> io::Result<()>) -> io::Result<()> {
         let wanted = self.start_of(range.start)..range.end;
-        let starts: Vec<u64> = self.index()?.segments.keys().copied().filter(|start| wanted.contains(start)).collect();
-        for start in starts {
-            let records = self.records(start)?.filter(|record| !record.as_ref().is_ok_and(|record| !range.contains(&record.at_ms)));
+        let older = |(start, outline): (&u64, &Outline)| wanted.contains(start).then(|| (*start, outline.before((range.start, 0))));
+        let segments: Vec<_> = self.index()?.segments.iter().filter_map(older).collect();
+        for (start, older) in segments {
+            let records =
+                self.records_after(start, older)?.filter(|record| !record.as_ref().is_ok_and(|record| !range.contains(&record.at_ms)));
             let mut records = records.collect::<io::Result<Vec<_>>>()?;
             records.sort_by_key(key);
             records.iter().try_for_each(&mut visit)?;
@@ -142,27 +131,32 @@ impl Journal {
 
     pub(crate) fn inventory(&self) -> io::Result<inventory::Journal> {
         let index = self.index()?;
-        let describe =
-            |summary: &Summary| inventory::Segment { last_ms: summary.last.0, last_sequence: summary.last.1, checksum: summary.checksum };
-        let segments = index.segments.iter().map(|(start, summary)| (*start, describe(summary))).collect();
+        let part = |Summary { last: (last_ms, last_sequence), checksum, .. }| inventory::Segment {
+            last_ms,
+            last_sequence,
+            checksum,
+            earlier: Vec::new(),
+        };
+        let describe = |outline: &Outline| inventory::Segment { earlier: outline.earlier().map(part).collect(), ..part(outline.whole) };
+        let segments = index.segments.iter().map(|(start, outline)| (*start, describe(outline))).collect();
         Ok(inventory::Journal { segments, since_ms: index.floor_ms })
     }
 
-    /// Passes the records that another manager may lack to `send`, the newest segment first. If that
-    /// manager is only behind, these are the new records of a segment, and otherwise all of them.
+    /// Passes the records that another manager may lack to `send`, the newest segment first. These are
+    /// all that follow the last key up to which both are known to agree.
     pub(crate) fn missing(&self, theirs: &inventory::Journal, mut send: impl FnMut(Vec<Record>) -> io::Result<()>) -> io::Result<()> {
         let ours = self.index()?.segments.clone();
-        for (start, summary) in ours.range(theirs.since_ms..).rev() {
-            let segment = theirs.segments.get(start).copied().unwrap_or_default();
+        for (start, outline) in ours.range(theirs.since_ms..).rev() {
+            let segment = theirs.segments.get(start).cloned().unwrap_or_default();
             let last = (segment.last_ms, segment.last_sequence);
             // A manager that is ahead is compared again once this one has caught up.
-            if segment.checksum == summary.checksum || last > summary.last {
+            if segment.checksum == outline.whole.checksum || last > outline.whole.last {
                 continue;
             }
-            let is_only_behind = self.summarize(*start, |key| key <= last)?.checksum == segment.checksum;
+            let agreed = self.last_agreed_key(*start, outline, &segment)?;
+            let records = self.records_after(*start, outline.before(agreed.unwrap_or_default()))?;
             let (mut batch, mut bytes) = (Vec::new(), 0);
-            for record in self.records(*start)?.filter(|record| !record.as_ref().is_ok_and(|record| is_only_behind && key(record) <= last))
-            {
+            for record in records.filter(|record| !record.as_ref().is_ok_and(|record| Some(key(record)) <= agreed)) {
                 if bytes >= BATCH_BYTES {
                     send(std::mem::take(&mut batch))?;
                     bytes = 0;
@@ -174,23 +168,43 @@ impl Journal {
         Ok(())
     }
 
+    fn last_agreed_key(&self, start: u64, ours: &Outline, theirs: &inventory::Segment) -> io::Result<Option<Key>> {
+        for part in [theirs].into_iter().chain(&theirs.earlier) {
+            let last = (part.last_ms, part.last_sequence);
+            if self.summarize_until(start, ours, last)?.checksum == part.checksum {
+                return Ok(Some(last));
+            }
+        }
+        Ok(None)
+    }
+
     fn index(&self) -> io::Result<MappedMutexGuard<'_, Index>> {
         let mut index = self.index.lock();
         if index.is_none() && self.directory.exists() {
             let starts = fs::read_dir(&self.directory)?.flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-            let segments = starts.map(|start| Ok((start, self.summarize(start, |_| true)?))).collect::<io::Result<_>>()?;
+            let segments = starts.map(|start| Ok((start, self.read_outline(start)?))).collect::<io::Result<_>>()?;
             *index = Some(Index { segments, floor_ms: 0 });
         }
         Ok(MutexGuard::map(index, Option::get_or_insert_default))
     }
 
-    fn summarize(&self, start: u64, includes: impl Fn(Key) -> bool) -> io::Result<Summary> {
-        let add = |summary: Summary, record: Record| if includes(key(&record)) { summary.with(&record) } else { summary };
-        self.records(start)?.try_fold(Summary::default(), |summary, record| Ok(add(summary, record?)))
+    fn read_outline(&self, start: u64) -> io::Result<Outline> {
+        let mut outline = Outline::default();
+        for record in self.records_after(start, Summary::default())? {
+            outline.push(&record?);
+        }
+        Ok(outline)
     }
 
-    fn records(&self, start: u64) -> io::Result<impl Iterator<Item = io::Result<Record>>> {
-        segment::read(&self.path(start))
+    /// Summarizes the records of a segment whose keys are at most `last`.
+    fn summarize_until(&self, start: u64, outline: &Outline, last: Key) -> io::Result<Summary> {
+        let add = |summary: Summary, record: Record| if key(&record) <= last { summary.with(&record) } else { summary };
+        let prefix = outline.before(last);
+        self.records_after(start, prefix)?.try_fold(prefix, |summary, record| Ok(add(summary, record?)))
+    }
+
+    fn records_after(&self, start: u64, prefix: Summary) -> io::Result<impl Iterator<Item = io::Result<Record>>> {
+        segment::read(&self.path(start), prefix.bytes)
     }
 
     fn start_of(&self, at_ms: u64) -> u64 {

@@ -7,6 +7,7 @@
 mod events;
 mod frame;
 mod journal;
+mod outline;
 mod sampler;
 mod segment;
 mod series;

@@ -5,7 +5,7 @@
 //! Numbers are little-endian. A segment ends at its first damaged record.
 
 use std::fs::File;
-use std::io::{self, BufReader, Read as _};
+use std::io::{self, BufReader, Read as _, Seek as _, SeekFrom};
 use std::path::Path;
 
 pub(crate) use cluster_api::pb::history_records::Record;
@@ -66,12 +66,13 @@ pub(crate) fn encode(record: &Record) -> io::Result<Vec<u8>> {
     Ok([&crc32c::crc32c(&body).to_le_bytes()[..], &body].concat())
 }
 
-/// Reads the records of a segment. A file that does not exist has none.
-pub(crate) fn read(path: &Path) -> io::Result<impl Iterator<Item = io::Result<Record>> + use<>> {
+/// Reads the records of a segment from an offset on. A file that does not exist has none.
+pub(crate) fn read(path: &Path, offset: u64) -> io::Result<impl Iterator<Item = io::Result<Record>> + use<>> {
     let mut reader = match File::open(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
         opened => Some(BufReader::new(opened?)),
     };
+    reader.as_mut().map(|reader| reader.seek(SeekFrom::Start(offset))).transpose()?;
     Ok(std::iter::from_fn(move || match read_record(reader.as_mut()?) {
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => None,
         result => result.transpose(),

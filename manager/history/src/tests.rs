@@ -97,6 +97,23 @@ fn managers_fill_their_gaps_and_damage_from_each_other() {
 }
 
 #[test]
+fn a_difference_at_the_end_of_a_long_segment_does_not_copy_all_of_it() {
+    let directory = tempfile::tempdir().unwrap();
+    let [leader, follower] = ["leader", "follower"].map(|name| History::new(&directory.path().join(name)));
+    let apply = |entries: Range<u64>| {
+        leader.record_events(entries.clone().map(|index| event(index, Some("root")))).unwrap();
+        follower.record_events(entries.map(|index| event(index, None))).unwrap();
+        copy(&follower, &leader) + copy(&leader, &follower)
+    };
+    let sent: Vec<usize> = (0..30).map(|round| apply(500 * round..500 * (round + 1))).collect();
+    // In the end, each manager has 30,000 records.
+    assert!(sent.iter().all(|count| *count < 12_000), "{sent:?}");
+    assert_eq!(apply(0..15_000), 0);
+    let expected: Vec<_> = (0..15_000).map(|index| event(index, Some("root"))).collect();
+    assert!(events(&leader) == expected && events(&follower) == expected);
+}
+
+#[test]
 fn a_full_journal_drops_its_oldest_segments_for_good() {
     let directory = tempfile::tempdir().unwrap();
     let journal = Journal::new(directory.path(), Layout { name: "test", segment_ms: 10, retention_ms: DAY_MS });
