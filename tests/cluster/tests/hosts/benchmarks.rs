@@ -51,7 +51,8 @@ fn without_a_cluster(lab: &Lab) {
     assert_eq!(placed["placed"], 20);
     bench(lab, "w1", "network --services 3 --connections 4", "/load_ms /endpoint_change_ms /direct_us /service_us /published_us");
 
-    let resources = || lab.shell("w1", "find /sys/fs/cgroup -type d | sort; cat /proc/mounts; ls /var/lib/cluster").out;
+    // A host inherits the mounts of the switches of other labs, which disappear when those labs end.
+    let resources = || lab.shell("w1", "find /sys/fs/cgroup -type d | sort; grep -v /run/netns/lab- /proc/mounts; ls /var/lib/cluster").out;
     let before = resources();
     let rates = "/cluster/containers_per_second /runc/containers_per_second /crun/containers_per_second";
     let started = bench(lab, "w1", "start --containers 2 --parallel 2 --rounds 1 --dir /var/lib/cluster/bench", "/containers");
