@@ -66,6 +66,20 @@ async fn a_websocket_lasts_until_the_drain_timeout_and_is_closed_with_1012() {
 }
 
 #[tokio::test]
+async fn a_silent_websocket_counts_as_activity_but_not_as_a_waiting_request() {
+    let bed = TestRouter::new().await;
+    let listener = bed.scripted_replica("").await;
+    let accept = async { tokio_tungstenite::accept_async(RawConnection::accept(&listener).await.0).await };
+    let ends = tokio::try_join!(tokio_tungstenite::client_async("ws://a/", bed.client("").await.0), accept).unwrap();
+    let load = || bed.router.loads(&["web".to_owned()])["web"];
+    let before = load();
+    sleep(MOMENT).await;
+    assert_eq!((load().open, load().waited_us), (1, before.waited_us));
+    drop(ends);
+    until(|| load().open == 0).await;
+}
+
+#[tokio::test]
 async fn a_retired_router_keeps_an_idle_connection_open_for_one_last_request() {
     let bed = TestRouter::new().await;
     bed.echo(1).await;
