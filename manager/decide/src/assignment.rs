@@ -95,6 +95,7 @@ fn assignment(task: &Task, desired: DesiredState, spec: &ServiceSpec, template: 
         addresses: task.addresses.clone(),
         generic: task.generic.clone(),
         beside: task.beside,
+        is_autoscaled: spec.autoscale().is_some(),
     }
 }
 

@@ -298,6 +298,7 @@ fn config(number: u128, spec: &ContainerSpec) -> ContainerConfig {
         addresses: Vec::new(),
         generic: Default::default(),
         beside: None,
+        counts_ports: false,
         standalone: None,
     }
 }

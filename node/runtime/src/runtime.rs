@@ -44,6 +44,9 @@ pub struct ContainerConfig {
     /// The network parent: the task whose network namespace this container shares.
     #[serde(default)]
     pub beside: Option<TaskId>,
+    /// Whether to report [`ObservedContainer::open_ports`] until the checks pass. This is not stored.
+    #[serde(skip)]
+    pub counts_ports: bool,
     /// The options of a standalone container, or `None` for a task's container. A standalone
     /// container uses a task ID as its ID but belongs to no task.
     #[serde(default, skip_serializing_if = "Option::is_none")]

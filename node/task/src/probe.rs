@@ -18,6 +18,8 @@ use crate::TaskMemory;
 
 /// The minimum interval between two probes. An image may configure a shorter one.
 const MIN_PROBE_INTERVAL: Duration = Duration::from_millis(10);
+/// The pause after the probe that a new port has caused. Later pauses grow to the start interval.
+const FIRST_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// The result of a probe. The text holds the probe's output and the cause of a failure, and is at
 /// most `limits::PROBE_BYTES` long.
@@ -37,6 +39,9 @@ pub(crate) struct ProbeState {
     under_way: Option<RunningProbe>,
     health: CheckHistory,
     readiness: CheckHistory,
+    /// The highest number of open ports so far, and the time at which it was reached.
+    open_ports: usize,
+    port_opened: Option<Timestamp>,
     /// A copy of [`Checks::keeps_unhealthy`].
     keeps_unhealthy: bool,
 }
@@ -58,9 +63,18 @@ struct CheckHistory {
     last: Option<Timestamp>,
     failures: u32,
     passed: bool,
+    /// Whether a port has opened since the last probe started.
+    has_new_port: bool,
 }
 
 impl ProbeState {
+    fn observe_ports(&mut self, open_ports: usize, now: Timestamp) {
+        if open_ports > self.open_ports {
+            (self.open_ports, self.port_opened) = (open_ports, Some(now));
+            (self.health.has_new_port, self.readiness.has_new_port) = (true, true);
+        }
+    }
+
     fn history_mut(&mut self, check: CheckKind) -> &mut CheckHistory {
         match check {
             CheckKind::Health => &mut self.health,
@@ -76,6 +90,7 @@ pub(crate) fn next(observed: &ObservedContainer, memory: &mut TaskMemory, now: T
     if observed.phase != ContainerPhase::Running || over || memory.probing.under_way.is_some() {
         return (None, None);
     }
+    memory.probing.observe_ports(observed.open_ports, now);
     let all = [CheckKind::Health, CheckKind::Readiness].into_iter().filter_map(|check| Some((check, observed.checks.get(check)?)));
     let first = all
         .map(|(check, how)| (next_probe_time(check, how, observed.at, memory, now), check, how))
@@ -85,6 +100,7 @@ pub(crate) fn next(observed: &ObservedContainer, memory: &mut TaskMemory, now: T
         return (None, Some(at));
     }
     let counts = memory.has_passed(check) || now >= observed.at.plus(grace_period(how));
+    memory.probing.history_mut(check).has_new_port = false;
     memory.probing.under_way = Some(RunningProbe { check, counts, retries: how.retries });
     (Some(check), None)
 }
@@ -92,12 +108,18 @@ pub(crate) fn next(observed: &ObservedContainer, memory: &mut TaskMemory, now: T
 /// Returns when the next probe of a check is due. The host's clock may have been set back, so a
 /// timestamp in the future is treated as `now`.
 fn next_probe_time(check: CheckKind, how: &HealthCheck, started: Timestamp, memory: &mut TaskMemory, now: Timestamp) -> Timestamp {
-    let passed = memory.has_passed(check);
+    let (passed, port_opened) = (memory.has_passed(check), memory.probing.port_opened);
     let course = memory.probing.history_mut(check);
     let last = course.last.unwrap_or(started).min(now);
     course.last = Some(last);
-    let hurried = !passed && last < started.plus(grace_period(how));
-    let pause = if hurried { how.start_interval.min(how.interval) } else { how.interval };
+    let is_starting = !passed && last < started.plus(grace_period(how));
+    let start_interval = how.start_interval.min(how.interval);
+    let pause = match port_opened {
+        _ if !is_starting => how.interval,
+        _ if course.has_new_port => Duration::ZERO,
+        Some(opened) => (last.since(opened) / 2).max(FIRST_RETRY_DELAY).min(start_interval),
+        None => start_interval,
+    };
     last.plus(pause.max(MIN_PROBE_INTERVAL))
 }
 

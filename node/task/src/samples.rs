@@ -18,5 +18,6 @@ pub(crate) fn assignment(desired: DesiredState) -> TaskAssignment {
         addresses: Vec::new(),
         generic: BTreeMap::new(),
         beside: None,
+        is_autoscaled: false,
     }
 }

@@ -34,6 +34,10 @@ pub struct TaskAssignment {
     /// The task on the same node whose network namespace this task shares.
     #[serde(default)]
     pub beside: Option<TaskId>,
+    /// Whether the service is autoscaled, so that requests may be waiting for the task. This only
+    /// speeds up a start, and a node does not store it.
+    #[serde(skip)]
+    pub is_autoscaled: bool,
 }
 
 /// All tasks assigned to a node.

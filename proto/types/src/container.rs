@@ -38,6 +38,10 @@ pub struct ObservedContainer {
     /// Whether the container has `post_start` hooks that have not succeeded yet.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub awaits_hooks: bool,
+    /// The number of TCP ports that other containers can connect to. They are counted only while a
+    /// replica of an autoscaled service starts.
+    #[serde(skip)]
+    pub open_ports: usize,
 }
 
 /// A container's checks, after merging its spec with its image.

@@ -65,6 +65,7 @@ pub(super) fn config(bench: &StartBench, number: u32) -> ContainerConfig {
         addresses: Vec::new(),
         generic: Default::default(),
         beside: None,
+        counts_ports: false,
         standalone: None,
     }
 }

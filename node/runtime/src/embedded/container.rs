@@ -77,6 +77,11 @@ impl Container {
         self.observed.send_modify(|observed| observed.container.is_listening = true);
     }
 
+    /// Records the number of open ports, and returns whether it has changed.
+    pub(super) fn set_open_ports(&self, count: usize) -> bool {
+        self.observed.send_if_modified(|observed| std::mem::replace(&mut observed.open_ports, count) != count)
+    }
+
     /// Records that the `post_start` hooks have succeeded.
     pub(super) fn set_hooks_done(&self) {
         self.observed.send_modify(|observed| observed.awaits_hooks = false);

@@ -163,6 +163,7 @@ mod tests {
             addresses: (1..).zip(addresses).map(has).collect(),
             generic: Default::default(),
             beside: None,
+            counts_ports: false,
             standalone: None,
         }
     }

@@ -105,7 +105,7 @@ async fn run(shared: &Weak<Shared>, container: &Container, idle_time: Duration) 
 }
 
 /// Returns whether the container has passed its checks, which cannot run during its sleep.
-fn is_ready(container: &Container) -> bool {
+pub(super) fn is_ready(container: &Container) -> bool {
     let has_passed = |check| container.record.checks.get(check).is_none() || container.sleep.passed[check as usize].load(SeqCst);
     has_passed(CheckKind::Health) && has_passed(CheckKind::Readiness) && !container.observed().awaits_hooks
 }

@@ -47,6 +47,7 @@ pub(super) fn spawn(shared: &Arc<Shared>, container: &Arc<Container>) {
     start_log_forwarding(container);
     warn_about_skipped_settings(container);
     listening::watch(shared, container);
+    listening::count_ports(shared, container);
     super::sleep::watch(shared, container);
     uploads::watch_copies(shared, container);
     hooks::post_start(shared, container);

@@ -23,6 +23,7 @@ fn record(spec: TaskSpec, image: ImageSettings) -> Record {
             addresses: Vec::new(),
             generic: Default::default(),
             beside: None,
+            counts_ports: false,
             standalone: None,
         },
         image_id: "sha256:0".to_owned(),

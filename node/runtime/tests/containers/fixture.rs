@@ -121,6 +121,7 @@ impl Host {
             addresses: self.addresses.clone(),
             generic: Default::default(),
             beside: None,
+            counts_ports: false,
             standalone: None,
         }
     }

@@ -147,6 +147,7 @@ impl Container {
             ports: self.desired.ports.clone(),
             addresses: self.state.addresses.clone(),
             beside,
+            counts_ports: false,
             ..self.stopped_config()
         }
     }
@@ -164,6 +165,7 @@ impl Container {
             addresses: Vec::new(),
             generic: Default::default(),
             beside: None,
+            counts_ports: false,
             standalone: Some(self.desired.standalone.clone()),
         }
     }

@@ -140,6 +140,33 @@ fn a_task_runs_once_it_is_healthy() {
 }
 
 #[test]
+fn each_new_port_causes_a_probe_until_the_check_has_passed() {
+    let mut world = World::new(Some(check(0)), None);
+    assert_eq!(world.fail(), seconds(5));
+    for open_ports in [1, 2] {
+        world.observed.open_ports = open_ports;
+        assert_eq!([(); 5].map(|()| world.fail().as_millis()), [10, 50, 50, 55, 82]);
+    }
+    world.pass();
+    world.observed.open_ports = 3;
+    assert_eq!(world.pass(), seconds(30));
+}
+
+#[test]
+fn probes_for_a_new_port_do_not_make_a_container_unhealthy_earlier() {
+    let [without_port, with_port] = [0, 1].map(|open_ports| {
+        let (mut world, mut probes) = (World::new(Some(check(0)), None), 0);
+        world.observed.open_ports = open_ports;
+        while !world.memory.is_unhealthy() {
+            world.fail();
+            probes += 1;
+        }
+        (world.now, probes)
+    });
+    assert!(with_port.0 >= without_port.0 && with_port.1 <= without_port.1 + 15, "{with_port:?}, {without_port:?}");
+}
+
+#[test]
 fn consecutive_failures_stop_the_container_and_the_task_fails_on_exit() {
     let mut world = World::new(Some(check(0)), None);
     world.pass();

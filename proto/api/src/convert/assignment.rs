@@ -37,6 +37,7 @@ impl From<&TaskAssignment> for pb::TaskAssignment {
             addresses: assignment.addresses.iter().map(Into::into).collect(),
             generic: placement::grant(&assignment.generic),
             beside: network_parent(assignment.beside),
+            is_autoscaled: assignment.is_autoscaled,
         }
     }
 }
@@ -56,6 +57,7 @@ impl TryFrom<pb::TaskAssignment> for TaskAssignment {
             addresses: list("addresses", assignment.addresses)?,
             generic: placement::read_grant(assignment.generic),
             beside: read_network_parent(&assignment.beside)?,
+            is_autoscaled: assignment.is_autoscaled,
         })
     }
 }

@@ -305,7 +305,7 @@ prop_compose! {
         (desired, spec, ports, addresses) in (desired(), task_spec().boxed(), vec(port(), 0..2), vec(task_address(), 0..3)),
         (generic, beside) in (grant(), option::of(id())),
     ) -> TaskAssignment {
-        TaskAssignment { task, service, service_name, slot, desired, spec: Arc::new(spec), ports, addresses, generic, beside }
+        TaskAssignment { task, service, service_name, slot, desired, spec: Arc::new(spec), ports, addresses, generic, beside, is_autoscaled: slot % 2 == 0 }
     }
 }
 

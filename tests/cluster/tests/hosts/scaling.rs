@@ -34,10 +34,15 @@ fn a_frozen_service_wakes_for_connections_and_commands() {
             lab.ip("w1")
         ),
     );
-    for command in ["exec web touch /data/note", "cp web:/data/note /run/note", "volume export data -o /run/data.tar"] {
+    let passphrase = lab.passphrase_file();
+    run(&lab, "m1", &format!("backup-target create peers hosts --passphrase-file {passphrase} --schedule never --verify never"));
+    for command in
+        ["exec web cp /etc/group /data/note", "cp web:/data/note /run/note", "volume export data -o /run/data.tar", "volume backup data"]
+    {
         until_frozen(&lab);
         run(&lab, "m1", command);
     }
+    assert!(run(&lab, "m1", "volume restore --file note data").starts_with("root:"));
     until_frozen(&lab);
     sh(&lab, "w1", "kill -KILL $(pgrep -x cluster-sleep)");
     sh(&lab, "m1", &request);
@@ -112,4 +117,17 @@ fn a_busy_compose_service_grows_until_no_node_has_room_and_keeps_its_count_in_a_
         assert!(prediction.contains(expected), "{prediction}");
     }
     assert_eq!((tasks.lines().count(), &run(&lab, "m1", "service ps -q busy-app")), (3, &tasks));
+}
+
+#[test]
+fn only_an_autoscaled_replica_is_probed_as_soon_as_it_opens_a_port() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    for flags in ["--name fixed", "--name scaled --autoscale 1..2"] {
+        let create = format!("service create -d {flags} --health-interval 1h --health-start-interval 1h");
+        let late_server = ["--health-cmd", "wget -qO- http://127.0.0.1/", "web", "sh", "-c", "sleep 1; exec serve"];
+        lab.run_ok("m1", &create.split(' ').chain(late_server).collect::<Vec<_>>());
+    }
+    lab.until_running("m1", "scaled", 1);
+    let tasks = run(&lab, "m1", "service ps fixed");
+    assert!(tasks.to_lowercase().contains("starting"), "{tasks}");
 }

@@ -98,9 +98,16 @@ impl Runtime {
             return (Outcome::Failed("it cannot be started".to_owned()), None);
         }
         let status = ContainerStatus { pid: Some(1), ..ContainerStatus::default() };
+        let open_ports = container.assignment.is_autoscaled.into();
         let checks = checks(&container.assignment.spec.container);
-        container.observed =
-            ObservedContainer { phase: ContainerPhase::Running, container: status, at: now, error: None, checks, awaits_hooks: false };
+        container.observed = ObservedContainer {
+            phase: ContainerPhase::Running,
+            container: status,
+            at: now,
+            checks,
+            open_ports,
+            ..ObservedContainer::default()
+        };
         *self.starts.entry(task).or_default() += 1;
         let fate = match image.split(':').next() {
             Some("crash") if !all_good => Behavior::Exits(chance.within(1..=6_000), 1),
