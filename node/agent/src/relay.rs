@@ -11,6 +11,7 @@
 mod connect;
 mod copy;
 mod exec;
+mod in_use;
 mod input;
 mod volume;
 
@@ -31,6 +32,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
 
+pub(crate) use self::in_use::TasksInUse;
 use crate::agent::AgentStatus;
 use crate::dial::Dial;
 use crate::store::HostStore;
@@ -54,6 +56,7 @@ pub(crate) struct RelayHandler {
     status: watch::Receiver<AgentStatus>,
     stop: CancellationToken,
     room: Arc<Semaphore>,
+    pub(crate) in_use: TasksInUse,
 }
 
 impl RelayHandler {
@@ -65,7 +68,16 @@ impl RelayHandler {
         status: watch::Receiver<AgentStatus>,
         stop: CancellationToken,
     ) -> Self {
-        Self { dial, runtime, successor, store, status, stop, room: Arc::new(Semaphore::new(MAX_RELAY_REQUESTS)) }
+        Self {
+            dial,
+            runtime,
+            successor,
+            store,
+            status,
+            stop,
+            room: Arc::new(Semaphore::new(MAX_RELAY_REQUESTS)),
+            in_use: TasksInUse::default(),
+        }
     }
 
     /// Handles a connect-back request from the leader in a background task.
@@ -81,6 +93,7 @@ impl RelayHandler {
 
     async fn serve(&self, summons: pb::Summons) -> Result<(), Status> {
         let manager = summons.manager.clone();
+        let _in_use = self.in_use.mark(&summons.task);
         tokio::select! {
             served = self.connect_back(summons) => served,
             () = self.wait_for_manager_removal(&manager) => Err(Status::permission_denied("the relaying node is no longer a manager")),

@@ -11,6 +11,7 @@ use cluster_types::TaskId;
 use tokio::task::JoinSet;
 
 use crate::data_path::DataPath;
+use crate::relay::TasksInUse;
 
 /// The maximum number of samples in progress.
 const MAX_CONCURRENT_SAMPLES: usize = 8;
@@ -22,12 +23,13 @@ const MAX_CONTAINERS_PER_RESPONSE: usize = 8_000;
 pub(crate) struct UsageSampler {
     runtime: Arc<dyn Runtime>,
     data_path: Arc<dyn DataPath>,
+    in_use: TasksInUse,
     under_way: JoinSet<pb::NodeUsage>,
 }
 
 impl UsageSampler {
-    pub(crate) fn new(runtime: Arc<dyn Runtime>, data_path: Arc<dyn DataPath>) -> Self {
-        Self { runtime, data_path, under_way: JoinSet::new() }
+    pub(crate) fn new(runtime: Arc<dyn Runtime>, data_path: Arc<dyn DataPath>, in_use: TasksInUse) -> Self {
+        Self { runtime, data_path, in_use, under_way: JoinSet::new() }
     }
 
     /// Starts taking a sample. A request over the limit is dropped, and the manager reports the
@@ -36,7 +38,7 @@ impl UsageSampler {
         if self.under_way.len() >= MAX_CONCURRENT_SAMPLES {
             return tracing::warn!("too many concurrent usage requests; ignoring a new one");
         }
-        let (runtime, data_path) = (Arc::clone(&self.runtime), Arc::clone(&self.data_path));
+        let (runtime, data_path, in_use) = (Arc::clone(&self.runtime), Arc::clone(&self.data_path), self.in_use.clone());
         self.under_way.spawn(async move {
             if wanted.paths {
                 return pb::NodeUsage { question: wanted.question, paths: data_path.paths().await, ..pb::NodeUsage::default() };
@@ -48,7 +50,7 @@ impl UsageSampler {
             let tasks: BTreeSet<TaskId> = wanted.tasks.iter().filter_map(|task| task.parse().ok()).collect();
             let usage = runtime.usage(Some(&tasks).filter(|_| !wanted.all)).await;
             let loads = data_path.loads(wanted.loads).await.into_iter().map(|(name, load)| (name, load.into())).collect();
-            pb::NodeUsage { loads, volumes: volumes(&*runtime, &wanted.volumes).await, ..usage_response(wanted.question, &usage) }
+            pb::NodeUsage { loads, volumes: volumes(&*runtime, &wanted.volumes).await, ..usage_response(wanted.question, &usage, &in_use) }
         });
     }
 
@@ -64,10 +66,11 @@ impl UsageSampler {
     }
 }
 
-fn usage_response(question: String, usage: &Usage) -> pb::NodeUsage {
+fn usage_response(question: String, usage: &Usage, in_use: &TasksInUse) -> pb::NodeUsage {
     let tasks = usage.containers.iter().take(MAX_CONTAINERS_PER_RESPONSE).map(|(task, counted)| pb::TaskUsage {
         task: task.to_string(),
         counters: Some(counters(counted)),
+        is_in_use: in_use.contains(&task.to_string()),
         ..pb::TaskUsage::default()
     });
     let (disk_used, disk_size) = usage.disk;

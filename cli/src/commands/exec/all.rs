@@ -2,7 +2,7 @@
 
 use cluster_api::pb;
 use cluster_api::pb::errand::What;
-use cluster_client::{Client, Failure, RelayMessage, RelayStream, ServiceView, TaskView};
+use cluster_client::{Client, Failure, RelayMessage, RelayStream, ServiceView};
 use cluster_types::TaskState;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 
@@ -15,12 +15,17 @@ pub(super) async fn run(client: &Client, reference: &str, wanted: What) -> Resul
     let request = pb::ListTasksRequest { service: service.service.id.to_string(), ..Default::default() };
     let mut tasks = client.tasks(request).await?;
     tasks.retain(|view| view.task.should_run() && view.task.status.state == TaskState::Running);
-    if tasks.is_empty() {
+    let mut targets: Vec<_> = tasks.iter().map(|view| (view.task.id.to_string(), view.name())).collect();
+    if targets.is_empty() && service.service.spec.starts_on_request() {
+        // A request for the service itself starts its first replica.
+        targets.push((reference.to_owned(), service.service.spec.name.clone()));
+    }
+    if targets.is_empty() {
         return Err(Failure::new("E0420", format!("service {reference} has no running containers"))
             .fix(format!("check its tasks: cluster service ps {reference}")));
     }
-    let width = tasks.iter().map(|view| view.name().len()).max().unwrap_or_default();
-    let calls = tasks.iter().map(|view| run_in_task(client, view, wanted.clone(), width));
+    let width = targets.iter().map(|(_, name)| name.len()).max().unwrap_or_default();
+    let calls = targets.iter().map(|(reference, name)| run_in_task(client, reference, name, wanted.clone(), width));
     let mut highest = 0;
     let mut calls: FuturesUnordered<_> = calls.collect();
     while let Some(code) = calls.next().await {
@@ -31,11 +36,10 @@ pub(super) async fn run(client: &Client, reference: &str, wanted: What) -> Resul
 
 /// Runs the command in one container. If it cannot be run, returns exit code 126, as Docker does,
 /// so that the other containers are not affected.
-async fn run_in_task(client: &Client, view: &TaskView, wanted: What, width: usize) -> Result<u8, Failure> {
-    let name = view.name();
-    let mut call = match RelayStream::open(client, &view.task.id.to_string(), wanted).await {
+async fn run_in_task(client: &Client, reference: &str, name: &str, wanted: What, width: usize) -> Result<u8, Failure> {
+    let mut call = match RelayStream::open(client, reference, wanted).await {
         Ok(call) => call,
-        Err(failure) => return Ok(report_task_failure(&name, &failure)),
+        Err(failure) => return Ok(report_task_failure(name, &failure)),
     };
     call.sender().close_input().await;
     let (mut output, mut errors) = (LineBuffer::default(), LineBuffer::default());
@@ -55,7 +59,7 @@ async fn run_in_task(client: &Client, view: &TaskView, wanted: What, width: usiz
                 errors.finish(complain)?;
                 return Ok(code);
             }
-            Err(failure) => return Ok(report_task_failure(&name, &failure)),
+            Err(failure) => return Ok(report_task_failure(name, &failure)),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Computes the load of a service from the growth of the nodes' counters.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use cluster_state::View;
@@ -18,6 +18,8 @@ const NANO_CPUS_PER_CORE: u64 = 1_000_000_000;
 pub struct Counters {
     /// The time of each task's reading and its CPU time, in nanoseconds.
     pub tasks: BTreeMap<TaskId, (u64, u64)>,
+    /// The tasks to which a client has an exec or a similar request open.
+    pub in_use: BTreeSet<TaskId>,
     /// The counters of each node's routers.
     pub routers: BTreeMap<(NodeId, cluster_types::ServiceId), RouterLoad>,
 }
@@ -43,7 +45,8 @@ pub fn routers(view: &View) -> impl Iterator<Item = NodeId> {
 
 impl Meter {
     pub(super) fn measure(&mut self, view: &View, service: &Service, counters: &Counters, now: Timestamp) -> Load {
-        let mut load = Load::default();
+        let is_active = counters.in_use.iter().filter_map(|id| view.task(*id)).any(|task| task.service == service.id);
+        let mut load = Load { is_active, ..Load::default() };
         self.add_cpu(&mut load, view, service, counters, now);
         if service.spec.autoscale().is_some_and(|policy| policy.needs_routers()) {
             self.routers.retain(|node, _| view.node(*node).is_some());

@@ -10,9 +10,9 @@ use cluster_api::pb::control_client::ControlClient;
 use cluster_api::pb::control_server::ControlServer;
 use cluster_api::pb::errand::What;
 use cluster_api::pb::manager_message::Item;
-use cluster_api::{ApiError, Caller, pb};
+use cluster_api::{ApiError, ApiErrorKind, Caller, pb};
 use cluster_state::View;
-use cluster_types::{Availability, FormatVersion, Node, NodeState, Task, TaskState};
+use cluster_types::{Availability, FormatVersion, Node, NodeState, Service, Task, TaskState};
 use tokio::time::Instant;
 use tonic::{Request, Status};
 
@@ -27,15 +27,38 @@ use crate::sessions::SessionHandle;
 /// How long to wait for a node that is presumed up to connect to a new leader. The manager that
 /// received the call waits slightly longer.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a caller waits for a sleeping service to start, and how often that is checked.
+const WAKE_TIMEOUT: Duration = Duration::from_secs(60);
+const WAKE_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Asks the leader to send a connect-back request. The node then connects to this manager and
-/// presents `id`.
+/// presents `id`. If the first attempt has started a sleeping service, a second one reaches it.
 pub(super) async fn request_via_leader(
     control: &ControlService,
     caller: Caller,
     id: &str,
     errand: pb::Errand,
 ) -> Result<pb::Reached, Status> {
+    let (first, raft) = (ask_leader(control, caller, id, errand.clone()).await, &control.core.raft);
+    let is_refused = first.as_ref().is_err_and(|status| ApiError::from(status).kind == ApiErrorKind::Precondition);
+    if !is_refused || on_demand_service(&raft.view(), &errand).is_none() {
+        return first;
+    }
+    let deadline = Instant::now() + WAKE_TIMEOUT;
+    while running_task(&raft.view(), &errand.reference).is_err() && Instant::now() < deadline {
+        tokio::time::sleep(WAKE_POLL_INTERVAL).await;
+    }
+    ask_leader(control, caller, id, errand).await
+}
+
+/// Returns the service whose container a request needs, if that service stops while it is idle.
+fn on_demand_service<'v>(view: &'v View, errand: &pb::Errand) -> Option<&'v Service> {
+    let Some(What::Exec(_) | What::Attach(_) | What::CopyIn(_) | What::CopyOut(_) | What::Connect(_)) = errand.what else { return None };
+    let Ok(ServiceOrTask::Service(service)) = reference::service_or_task(view, &errand.reference) else { return None };
+    service.spec.starts_on_request().then_some(service)
+}
+
+async fn ask_leader(control: &ControlService, caller: Caller, id: &str, errand: pb::Errand) -> Result<pb::Reached, Status> {
     let core = &control.core;
     let view = core.raft.view();
     let own = view
@@ -54,6 +77,12 @@ pub(super) async fn request_connect_back(core: &Core, by: &Requester, request: p
     let mut errand = required("errand", request.errand)?;
     let volume = volume::resolve_relay_target(core, &mut errand).await?;
     let view = core.read_current().await?;
+    if let Some(service) = on_demand_service(&view, &errand)
+        && let Some(wake) = cluster_decide::autoscale::wake(&view, &service.spec.name)
+    {
+        by.authorize_spec(&service.spec)?;
+        core.reports.push_change(wake);
+    }
     let (node, reached) = match errand.what {
         Some(What::Upgrade(_) | What::Talk(_)) => {
             by.authorize_daemon_access()?;

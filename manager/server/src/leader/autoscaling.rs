@@ -57,6 +57,7 @@ fn counters(view: &View, responses: &[pb::UsageResponse]) -> Counters {
             Some(((response.node.parse().ok()?, view.service_by_name(name)?.id), (*load).into()))
         };
         counters.tasks.extend(response.tasks.iter().filter_map(task));
+        counters.in_use.extend(response.tasks.iter().filter(|usage| usage.is_in_use).filter_map(task).map(|(id, _)| id));
         counters.routers.extend(response.loads.iter().filter_map(load));
     }
     counters

@@ -131,3 +131,13 @@ fn only_an_autoscaled_replica_is_probed_as_soon_as_it_opens_a_port() {
     let tasks = run(&lab, "m1", "service ps fixed");
     assert!(tasks.to_lowercase().contains("starting"), "{tasks}");
 }
+
+#[test]
+fn a_command_starts_a_stopped_service_and_keeps_it_running() {
+    let lab = Lab::cluster(&["m1", "m2"], &[]);
+    run(&lab, "m1", "service create -d --name web --route http://shop.test --autoscale 0..2 --sleep-after 3s --stop-grace-period 0s web");
+    for command in ["exec web sleep 8", "exec --all web true", "cp web:/etc/group /run/group"] {
+        lab.until("the service has stopped", || run(&lab, "m2", "service ls").contains("0/0").then_some(()));
+        run(&lab, "m2", command);
+    }
+}
