@@ -16,7 +16,7 @@ use cluster_types::{Author, Change, Object, Service, ServiceId, ServiceMode, Ser
 
 use self::meter::Meter;
 pub use self::meter::{Counters, routers};
-pub use self::scaler::{Decision, Limit, Scaler, Situation};
+pub use self::scaler::{Decision, Limit, START_TIMEOUT, Scaler, Situation};
 pub use self::window::Load;
 
 /// The leader's memory of all autoscaled services.

@@ -22,6 +22,8 @@ const DECREASE_DELAY: Duration = Duration::from_secs(240);
 /// How long new replicas have to show that they help.
 const TRIAL_PERIOD: Duration = Duration::from_secs(30);
 const DEFAULT_IDLE_TIME: Duration = Duration::from_secs(300);
+/// How long a stopped service may take to start before that time counts as idle.
+pub const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The state of a service.
 #[derive(Debug, Clone, Copy)]
@@ -106,6 +108,8 @@ pub struct Scaler {
     trial: Option<Trial>,
     /// The last time at which the service was not known to be idle.
     active: Timestamp,
+    /// The last time at which the count was set to 0.
+    stopped: Option<Timestamp>,
     was_serving: bool,
 }
 
@@ -122,6 +126,10 @@ impl Scaler {
             _ if replicas == 0 || policy.min == 0 && is_idle => plain(0, "the service is idle, and sleeps until the next request"),
             _ => self.increase(service, now).unwrap_or_else(|| self.decrease(service)),
         };
+        if decision.replicas == 0 {
+            // A stop ends the idle period, even if the service is started again before the next reading.
+            (self.active, self.stopped) = (now, Some(now));
+        }
         let limit = service.has_no_room.then_some(Limit::NoRoom).or(decision.limit);
         Decision { limit, readings: policy.effective_targets().map(|target| self.describe(target)).collect(), ..decision }
     }
@@ -137,7 +145,8 @@ impl Scaler {
             Some((_, before)) if *before < service.replicas => Some((LONG, "the count has grown in the last minute")),
             Some(_) => None,
         };
-        if load.is_active || doubt.is_some() {
+        let is_starting = !has_served && self.stopped.is_some_and(|stopped| now.since(stopped) < START_TIMEOUT);
+        if load.is_active || is_starting || doubt.is_some() {
             self.active = now;
         }
         let needs =

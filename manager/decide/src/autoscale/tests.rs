@@ -117,3 +117,24 @@ fn a_restarted_or_silent_router_makes_a_reading_incomplete() {
     });
     assert_eq!(measured, [(0.0, true), (20.0, false), (0.0, true), (0.0, true)]);
 }
+
+/// Returns the seconds at which a service without requests is stopped. It is started again before each next reading.
+fn stops(seconds: u64, is_serving: impl Fn(u64) -> bool) -> Vec<u64> {
+    let Run { mut scaler, service, .. } = Run::new("0..2", 1);
+    let is_stopped = |second: &u64| {
+        let service = Situation { serving: is_serving(*second).into(), sleep_after: Some(std::time::Duration::from_secs(3)), ..service };
+        scaler.decide(&service, Load::default(), Timestamp(second * 1_000)).replicas == 0
+    };
+    (0..=seconds).filter(is_stopped).collect()
+}
+
+#[test]
+fn a_service_that_is_started_right_after_its_stop_gets_a_new_idle_period() {
+    assert_eq!(stops(7, |_| true), [3, 6]);
+}
+
+#[test]
+fn the_first_minute_of_a_start_is_not_idle_time() {
+    assert_eq!(stops(24, |second| !(4..20).contains(&second)), [3, 23]);
+    assert_eq!(stops(70, |second| second < 4), [3, 65]);
+}

@@ -11,6 +11,7 @@ use cluster_api::pb::control_server::ControlServer;
 use cluster_api::pb::errand::What;
 use cluster_api::pb::manager_message::Item;
 use cluster_api::{ApiError, ApiErrorKind, Caller, pb};
+use cluster_decide::autoscale::{self, START_TIMEOUT};
 use cluster_state::View;
 use cluster_types::{Availability, FormatVersion, Node, NodeState, Service, Task, TaskState};
 use tokio::time::Instant;
@@ -27,28 +28,34 @@ use crate::sessions::SessionHandle;
 /// How long to wait for a node that is presumed up to connect to a new leader. The manager that
 /// received the call waits slightly longer.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a caller waits for a sleeping service to start, and how often that is checked.
-const WAKE_TIMEOUT: Duration = Duration::from_secs(60);
+/// How often a waiting caller checks whether a sleeping service has started.
 const WAKE_POLL_INTERVAL: Duration = Duration::from_millis(20);
+const POLLS_PER_WAKE: u32 = 50;
 
 /// Asks the leader to send a connect-back request. The node then connects to this manager and
-/// presents `id`. If the first attempt has started a sleeping service, a second one reaches it.
+/// presents `id`. If the first attempt has started a sleeping service, a later one reaches it.
 pub(super) async fn request_via_leader(
     control: &ControlService,
     caller: Caller,
     id: &str,
     errand: pb::Errand,
 ) -> Result<pb::Reached, Status> {
-    let (first, raft) = (ask_leader(control, caller, id, errand.clone()).await, &control.core.raft);
-    let is_refused = first.as_ref().is_err_and(|status| ApiError::from(status).kind == ApiErrorKind::Precondition);
-    if !is_refused || on_demand_service(&raft.view(), &errand).is_none() {
-        return first;
+    let (raft, deadline) = (&control.core.raft, Instant::now() + START_TIMEOUT);
+    let may_start = || Instant::now() < deadline && on_demand_service(&raft.view(), &errand).is_some();
+    // A follower may still see the task that was stopped, so the leader can refuse more than once.
+    loop {
+        match ask_leader(control, caller, id, errand.clone()).await {
+            Err(status) if ApiError::from(&status).kind == ApiErrorKind::Precondition && may_start() => {}
+            result => return result,
+        }
+        // The leader is also asked at intervals, because a change of leader can lose the start.
+        for _ in 0..POLLS_PER_WAKE {
+            tokio::time::sleep(WAKE_POLL_INTERVAL).await;
+            if running_task(&raft.view(), &errand.reference).is_ok() {
+                break;
+            }
+        }
     }
-    let deadline = Instant::now() + WAKE_TIMEOUT;
-    while running_task(&raft.view(), &errand.reference).is_err() && Instant::now() < deadline {
-        tokio::time::sleep(WAKE_POLL_INTERVAL).await;
-    }
-    ask_leader(control, caller, id, errand).await
 }
 
 /// Returns the service whose container a request needs, if that service stops while it is idle.
@@ -78,7 +85,7 @@ pub(super) async fn request_connect_back(core: &Core, by: &Requester, request: p
     let volume = volume::resolve_relay_target(core, &mut errand).await?;
     let view = core.read_current().await?;
     if let Some(service) = on_demand_service(&view, &errand)
-        && let Some(wake) = cluster_decide::autoscale::wake(&view, &service.spec.name)
+        && let Some(wake) = autoscale::wake(&view, &service.spec.name)
     {
         by.authorize_spec(&service.spec)?;
         core.reports.push_change(wake);

@@ -1,7 +1,7 @@
 //! Autoscaling and sleep on real hosts.
 
-use cluster_lab::Lab;
 use cluster_lab::world::WORLD;
+use cluster_lab::{Lab, StreamingCommand};
 
 use crate::firewalls::sh;
 
@@ -140,4 +140,21 @@ fn a_command_starts_a_stopped_service_and_keeps_it_running() {
         lab.until("the service has stopped", || run(&lab, "m2", "service ls").contains("0/0").then_some(()));
         run(&lab, "m2", command);
     }
+}
+
+#[test]
+fn port_forward_and_attach_wait_for_a_start_that_outlasts_the_idle_time() {
+    let lab = Lab::cluster(&["m1", "m2"], &[]);
+    let create = "service create -d --name web --route http://shop.test --autoscale 0..2 --sleep-after 2s --stop-grace-period 0s";
+    let slow_server =
+        ["--health-cmd", "wget -qO- http://127.0.0.1/", "web", "sh", "-c", "sleep 4; serve & while sleep 0.2; do echo tick; done"];
+    lab.run_ok("m1", &create.split(' ').chain(slow_server).collect::<Vec<_>>());
+    let until_stopped = || lab.until("the service has stopped", || run(&lab, "m2", "service ls").contains("0/0").then_some(()));
+
+    until_stopped();
+    let forward = StreamingCommand::begin(&lab, "m2", &["port-forward", "web", "0:80"]);
+    let line = forward.next_line();
+    sh(&lab, "m2", &format!("curl -sSf --noproxy '*' --max-time 60 http://{}/", line.split(' ').next().unwrap()));
+    until_stopped();
+    assert_eq!(StreamingCommand::begin(&lab, "m2", &["attach", "web"]).next_line(), "tick");
 }
