@@ -6,6 +6,7 @@
 //! the state, so a plan can be applied unless a concurrent change comes first.
 
 mod anonymous;
+mod baseline;
 mod compose;
 mod obsolete;
 mod retry;
@@ -19,9 +20,10 @@ use cluster_types::compose::dns_label;
 use cluster_types::{
     Author, Change, Entry, EntryMode, FileKind, FileMount, IdStream, Meta, Mount, MountKind, Named, NamedAttachment, NamedContent,
     NamedStep, Network, NetworkAttachment, NetworkSpec, Object, ObjectKey, Rejection, RequestId, Service, ServiceMode, ServiceSpec,
-    Version, VersionedFile, bug, stack_of,
+    VersionedFile, bug, stack_of,
 };
 
+pub use self::baseline::Baseline;
 use crate::network;
 use crate::preview::{FieldChange, changes};
 use crate::rollout::needs_restart;
@@ -182,22 +184,6 @@ pub fn with_versioned_files(view: &View, values: &[(FileKind, String)], seed: u1
 #[must_use]
 pub fn belongs_to(service: &Service, stack: &str) -> bool {
     stack_of(&service.spec.labels) == Some(stack)
-}
-
-/// Returns the stack's services that were created or changed after a plan was made.
-#[must_use]
-pub fn changed_since(view: &View, stack: &str, seen: Version) -> Vec<String> {
-    let services = view
-        .services()
-        .filter(|service| belongs_to(service, stack) && service.spec_version > seen && !was_only_autoscaled(view, service, seen));
-    services.map(|service| service.spec.name.clone()).collect()
-}
-
-/// Returns whether an autoscaled service already had its current revision at the index `seen`.
-fn was_only_autoscaled(view: &View, service: &Service, seen: Version) -> bool {
-    let current = service.revision_of(service.spec_version);
-    service.spec.autoscale().is_some()
-        && view.tasks_of_service(service.id).any(|task| task.spec_version <= seen && service.revision_of(task.spec_version) == current)
 }
 
 struct StackDraft<'a> {

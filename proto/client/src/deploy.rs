@@ -191,7 +191,12 @@ impl<'a> DeployPlan<'a> {
         for (file, exists) in &self.files {
             files::write(client, &stack.name, file, *exists, message).await?;
         }
-        let request = pb::DeployStackRequest { seen: planned.index, message: message.to_owned(), ..self.request() };
+        let request = pb::DeployStackRequest {
+            seen: planned.index,
+            seen_revisions: planned.revisions.clone(),
+            message: message.to_owned(),
+            ..self.request()
+        };
         let done = call_with_timeout(client.control().deploy_stack(request)).await?;
         done.warnings
             .iter()

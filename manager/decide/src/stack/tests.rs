@@ -3,7 +3,7 @@
 use cluster_state::State;
 use cluster_types::*;
 
-use super::{Plan, StackService, StackSpec, StepAction, changed_since, plan, with_versioned_files};
+use super::{Baseline, Plan, StackService, StackSpec, StepAction, plan, with_versioned_files};
 use crate::samples::{add_node, apply, spec};
 
 fn stack_spec(names: &[&str]) -> StackSpec {
@@ -81,13 +81,30 @@ fn a_redeploy_changes_only_the_services_that_differ() {
 
     // One service is scaled manually, and the files set no replica count.
     scale(&mut state, "shop-web", 7);
-    let seen = state.index();
+    let seen = Baseline::of(&state.view(), "shop");
     let mut next = stack_spec(&["web"]);
     next.services[0].spec.task.container.image = "web:2".to_owned();
     assert_eq!(summary(&deploy(&mut state, &next)), ["-service shop-db", "~service shop-web"]);
     assert_eq!(state.view().service_by_name("shop-web").unwrap().spec.mode, ServiceMode::Replicated { replicas: 7 });
-    assert_eq!(changed_since(&state.view(), "shop", seen), ["shop-web"]);
+    assert_eq!(seen.changed_services(&state.view(), "shop"), ["shop-web"]);
     assert_eq!(summary(&deploy(&mut state, &StackSpec { name: "shop".to_owned(), ..StackSpec::default() })), ["-service shop-web"]);
+}
+
+#[test]
+fn autoscaling_is_no_change_even_without_a_task_from_before_the_plan() {
+    let (mut state, mut desired) = (cluster(), stack_spec(&["web", "db"]));
+    desired.services[0].spec.labels.insert(scaling::AUTOSCALE_LABEL.to_owned(), "1..9".to_owned());
+    deploy(&mut state, &desired);
+    let seen = Baseline::of(&state.view(), "shop");
+    scale(&mut state, "shop-web", 7);
+    assert!(seen.changed_services(&state.view(), "shop").is_empty());
+
+    desired.services[0].spec.task.container.image = "web:2".to_owned();
+    deploy(&mut state, &desired);
+    scale(&mut state, "shop-web", 8);
+    assert_eq!(seen.changed_services(&state.view(), "shop"), ["shop-web"]);
+    scale(&mut state, "shop-db", 7);
+    assert_eq!(seen.changed_services(&state.view(), "shop").len(), 2);
 }
 
 /// Adds a volume that is populated from a directory, as the client sends it.

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cluster_api::status::{ApiError, ApiErrorKind, code};
 use cluster_api::{FieldError, pb};
 use cluster_decide::images;
-use cluster_decide::stack::{self, Plan, PlanStep, StackService, StackSpec, StepAction};
+use cluster_decide::stack::{self, Baseline, Plan, PlanStep, StackService, StackSpec, StepAction};
 use cluster_decide::validate::Problem;
 use cluster_state::View;
 use cluster_types::{FileKind, ImageRef, NamedAttachment, NetworkSpec, STACK_LABEL, Service, Version};
@@ -34,13 +34,14 @@ pub(super) async fn deploy(
         return Err(FieldError::new("name", "is missing").into());
     }
     let view = core.read_current().await?;
+    let baseline = Baseline::of(&view, &request.name);
     if is_applied(&view, key) {
-        return Ok(deploy_response(view.index(), &Plan::default(), Vec::new()));
+        return Ok(deploy_response(baseline, &Plan::default(), Vec::new()));
     }
     let author = by.author(request.message.clone())?;
-    let index = view.index();
+    let seen = Baseline { index: Version(request.seen), revisions: request.seen_revisions.clone().into_iter().collect() };
     let decide = |view: &View, desired: &StackSpec| {
-        check_unchanged(view, &request.name, Version(request.seen))?;
+        check_unchanged(view, &request.name, &seen)?;
         authorize(by, view, desired)?;
         stack::plan(view, desired, &author, key.request().bits()).map_err(validation_error)
     };
@@ -58,7 +59,7 @@ pub(super) async fn deploy(
     let mut plan =
         if request.plan_only { decide(&view, &desired)? } else { apply(core, key, &request.name, |view| decide(view, &desired)).await? };
     plan.steps.splice(0..0, written);
-    Ok(deploy_response(index, &plan, warnings))
+    Ok(deploy_response(baseline, &plan, warnings))
 }
 
 /// Plans against the latest state and proposes the plan. Returns an empty plan if the request has
@@ -79,7 +80,7 @@ async fn apply(core: &Core, key: IdempotencyKey, name: &str, decide: impl Fn(&Vi
         }
         let Err(error) = core.propose(key.for_attempt(attempt), plan.changes.clone()).await else { return Ok(plan) };
         // Report a conflict if a service was changed after the state was read.
-        check_unchanged(&*core.read_current().await?, name, view.index())?;
+        check_unchanged(&*core.read_current().await?, name, &Baseline::of(&view, name))?;
         attempt += 1;
         // Retry after a conflict. The plan may change an object's pruning mark, and the leader loop
         // may have changed or pruned that object in the meantime.
@@ -147,10 +148,10 @@ fn parse_files(field: &str, values: &[pb::StackValue]) -> Result<Vec<(FileKind, 
     values.iter().map(read).collect()
 }
 
-/// Checks that the stack has not changed since index `seen`, so that a deploy applies exactly the
+/// Checks that the stack has not changed since `seen`, so that a deploy applies exactly the
 /// plan that the user reviewed.
-fn check_unchanged(view: &View, name: &str, seen: Version) -> Result<(), ApiError> {
-    let changed = if seen == Version::default() { Vec::new() } else { stack::changed_since(view, name, seen) };
+fn check_unchanged(view: &View, name: &str, seen: &Baseline) -> Result<(), ApiError> {
+    let changed = if seen.index == Version::default() { Vec::new() } else { seen.changed_services(view, name) };
     let changed: Vec<&str> = changed.iter().map(String::as_str).collect();
     let Some(changed) = network::join_truncated(&changed, MAX_SERVICES_IN_ERROR) else { return Ok(()) };
     let message = format!("stack {name} was changed by another request after the plan was made: {changed}");
@@ -180,11 +181,11 @@ fn parse_request(view: &View, request: &pb::DeployStackRequest) -> Result<StackS
     })
 }
 
-/// Builds the response. `index` is the log index of the state that the plan is based on.
-fn deploy_response(index: Version, plan: &Plan, warnings: Vec<String>) -> pb::DeployStackResponse {
+fn deploy_response(baseline: Baseline, plan: &Plan, warnings: Vec<String>) -> pb::DeployStackResponse {
     pb::DeployStackResponse {
         steps: plan.steps.iter().map(step_message).collect(),
-        index: index.0,
+        index: baseline.index.0,
+        revisions: baseline.revisions.into_iter().collect(),
         warnings,
         changes_pruning: plan.changes_marks,
         knows_compose_options: true,

@@ -1,17 +1,17 @@
 //! Stack commands for scripts. As on a real manager, all services of a deployment change in one
 //! entry.
 
-use cluster_decide::stack::{self, Plan, StackService, StackSpec, StepAction};
-use cluster_types::{Author, EntryMode, STACK_LABEL, Version};
+use cluster_decide::stack::{self, Baseline, Plan, StackService, StackSpec, StepAction};
+use cluster_types::{Author, EntryMode, STACK_LABEL};
 
 use super::command::Options;
 use super::options;
 use super::scripted_cluster::ScriptedCluster;
 
-/// A planned stack, and the index of the state that the plan was based on.
+/// A planned stack, and the state that the plan was based on.
 pub(super) struct Planned {
     desired: StackSpec,
-    seen: Version,
+    seen: Baseline,
 }
 
 /// Builds a stack from service names and their images.
@@ -33,7 +33,7 @@ fn decide(stage: &ScriptedCluster, desired: &StackSpec) -> Result<Plan, String> 
 
 /// Saves a plan for `apply`, and returns its steps.
 pub(super) fn plan(stage: &mut ScriptedCluster, name: &str, images: &Options) -> Result<Vec<String>, String> {
-    let (desired, seen) = (desired_stack(name, images), stage.view().index());
+    let (desired, seen) = (desired_stack(name, images), Baseline::of(&stage.view(), name));
     let plan = decide(stage, &desired)?;
     stage.planned = Some(Planned { desired, seen });
     let word = |deed: &StepAction| match deed {
@@ -51,7 +51,7 @@ pub(super) fn deploy(stage: &mut ScriptedCluster, name: &str, images: &Options) 
 /// Deploys the last plan, unless the stack has changed since it was made.
 pub(super) fn apply(stage: &mut ScriptedCluster) -> Result<(), String> {
     let Planned { desired, seen } = stage.planned.take().ok_or("nothing is planned")?;
-    match stack::changed_since(&stage.view(), &desired.name, seen).as_slice() {
+    match seen.changed_services(&stage.view(), &desired.name).as_slice() {
         [] => plan_and_propose(stage, &desired),
         changed => Err(format!("somebody else has changed {} since the plan was made", changed.join(", "))),
     }
