@@ -142,8 +142,8 @@ impl Journal {
         Ok(inventory::Journal { segments, since_ms: index.floor_ms })
     }
 
-    /// Passes the records that another manager may lack to `send`, the newest segment first. These are
-    /// all that follow the last key up to which both are known to agree.
+    /// Passes the records that another manager may lack to `send`, the newest segment first. Within a
+    /// segment, it skips the records on which both managers agree.
     pub(crate) fn missing(&self, theirs: &inventory::Journal, mut send: impl FnMut(Vec<Record>) -> io::Result<()>) -> io::Result<()> {
         let ours = self.index()?.segments.clone();
         for (start, outline) in ours.range(theirs.since_ms..).rev() {

@@ -16,6 +16,8 @@ const INTERVALS: (Duration, Duration) = (Duration::from_millis(50), Duration::fr
 /// The shortest and the longest interval between two counts of the ports. Between them, it is a
 /// fiftieth of the container's age.
 const COUNT_INTERVALS: (Duration, Duration) = (Duration::from_millis(5), Duration::from_secs(5));
+/// How often the socket table is read anyway, because one socket may have closed as another opened.
+const FULL_READ_ROUNDS: u64 = 16;
 /// The state of a listening socket in `/proc/net/tcp`.
 const LISTEN: &str = "0A";
 
@@ -50,7 +52,7 @@ pub(super) fn count_ports(shared: &Arc<Shared>, container: &Arc<Container>) {
             let pid = container.observed().container.pid.filter(|_| !super::sleep::is_ready(&container));
             let Some((shared, pid)) = shared.upgrade().zip(pid) else { return };
             // Reading a socket table takes milliseconds, so most rounds skip it unless the counts have changed.
-            if std::mem::replace(&mut sockets, socket_counts(pid)) == sockets && round % 16 != 0 {
+            if std::mem::replace(&mut sockets, socket_counts(pid)) == sockets && round % FULL_READ_ROUNDS != 0 {
                 continue;
             }
             if container.set_open_ports(open_ports(pid).await.len()) {
