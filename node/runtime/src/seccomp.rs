@@ -9,24 +9,45 @@ mod abi;
 mod filter;
 mod profile;
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::OnceLock;
 
 use serde_json::{Value, json};
 
-use crate::spec::capabilities::Capabilities;
+use crate::spec::capabilities::{self, Capabilities};
 use abi::Abi;
 use filter::Verdict;
 use profile::{ALWAYS, ALWAYS_32_BIT, ArgumentTest, CONDITIONAL, WITH_CAPABILITY};
 
 pub(crate) use filter::probe;
 
+/// The default capabilities and their filter.
+static DEFAULT_FILTER: OnceLock<(Capabilities, Vec<libc::sock_filter>)> = OnceLock::new();
+
+/// Compiles the filter for the default capabilities, so that the processes that the caller forks need
+/// not do that for each container, health check and exec.
+pub(crate) fn compile_default() -> io::Result<()> {
+    let capabilities = Capabilities::from(capabilities::DEFAULT);
+    let program = program(abi::NATIVE, &capabilities)?;
+    DEFAULT_FILTER.get_or_init(|| (capabilities, program));
+    Ok(())
+}
+
 /// Restricts the calling process and its descendants to the calls that a capability set allows.
 ///
 /// # Errors
 /// Fails if the kernel rejects the filter. The container must not run in that case.
 pub(crate) fn load(capabilities: &Capabilities) -> io::Result<()> {
-    filter::load(&program(abi::NATIVE, capabilities)?)
+    filter::load(&native_program(capabilities)?)
+}
+
+fn native_program(capabilities: &Capabilities) -> io::Result<Cow<'static, [libc::sock_filter]>> {
+    match DEFAULT_FILTER.get() {
+        Some((default, program)) if default == capabilities => Ok(program.into()),
+        _ => program(abi::NATIVE, capabilities).map(Cow::Owned),
+    }
 }
 
 fn program(abis: &[Abi], capabilities: &Capabilities) -> io::Result<Vec<libc::sock_filter>> {

@@ -99,6 +99,7 @@ fn run_spawner() -> io::Result<()> {
     // Let the kernel reap the monitors.
     fork::ignore_children()?;
     nix::sys::prctl::set_name(c"cluster-shim")?;
+    crate::seccomp::compile_default()?;
     let void = EmptyMountNamespace::create();
     let agent = std::io::stdin();
     let mut packet = vec![0; message::MAX_REQUEST_BYTES];

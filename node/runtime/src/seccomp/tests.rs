@@ -160,3 +160,15 @@ fn every_name_in_the_profile_exists_and_programs_are_short() {
         }
     }
 }
+
+#[test]
+fn only_the_default_capabilities_get_the_filter_that_was_compiled_in_advance() {
+    compile_default().unwrap();
+    let (abi, default) = (abi::NATIVE[0], Capabilities::from(capabilities::DEFAULT));
+    let numbers = header(abi);
+    for (held, expected) in [(default.clone(), [ALLOW, EPERM]), (Capabilities::new(), [EPERM, EPERM]), (ALL.into(), [ALLOW, ALLOW])] {
+        let program = native_program(&held).unwrap();
+        assert_eq!(matches!(program, Cow::Borrowed(_)), held == default);
+        assert_eq!(["chroot", "mount"].map(|call| filter::interpret(&program, abi.audit_arch(), numbers[call], 0)), expected);
+    }
+}

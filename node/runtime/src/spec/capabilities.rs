@@ -9,7 +9,7 @@ pub use cluster_types::linux::CAPABILITIES as ALL;
 use super::SpecError;
 
 /// Docker's default capabilities.
-const DEFAULT: [&str; 14] = [
+pub(crate) const DEFAULT: [&str; 14] = [
     "CHOWN",
     "DAC_OVERRIDE",
     "FSETID",
