@@ -24,6 +24,7 @@ export function testActions(page) {
     await visit(page, "services/shop-api", "Revision 1");
     await act("Scale", "cluster service scale shop-api=2", "2");
     await until(async () => (await service("shop-api")).Replicas === "2/2");
+    await see(page, /^Scale \d\d:/);
     await act("Restart", "cluster service restart shop-api");
     assert.equal(await revisions(), 2);
     await act("Roll back", "cluster service rollback shop-api");
