@@ -143,7 +143,7 @@ impl Journal {
     }
 
     /// Passes the records that another manager may lack to `send`, the newest segment first. Within a
-    /// segment, it skips the records on which both managers agree.
+    /// segment, it skips the leading records on which both managers agree.
     pub(crate) fn missing(&self, theirs: &inventory::Journal, mut send: impl FnMut(Vec<Record>) -> io::Result<()>) -> io::Result<()> {
         let ours = self.index()?.segments.clone();
         for (start, outline) in ours.range(theirs.since_ms..).rev() {

@@ -108,7 +108,7 @@ pub struct Scaler {
     trial: Option<Trial>,
     /// The last time at which the service was not known to be idle.
     active: Timestamp,
-    /// The last time at which the count was set to 0.
+    /// The time of the last decision for 0 replicas. It advances for as long as the service is stopped.
     stopped: Option<Timestamp>,
     was_serving: bool,
 }

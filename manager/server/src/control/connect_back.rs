@@ -30,6 +30,7 @@ use crate::sessions::SessionHandle;
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often a waiting caller checks whether a sleeping service has started.
 const WAKE_POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The number of checks after which the leader is asked again to start the service.
 const POLLS_PER_WAKE: u32 = 50;
 
 /// Asks the leader to send a connect-back request. The node then connects to this manager and
