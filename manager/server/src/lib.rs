@@ -2,7 +2,7 @@
 //! replicated state.
 //!
 //! The modules are layered. A module may only use modules in lower layers, which
-//! `tests/tidy/tests/layers.rs` enforces. From top to bottom:
+//! `tests/tidy/tests/rules/layers.rs` enforces. From top to bottom:
 //!
 //! 1. [`manager`]: the entry point that a daemon starts, including cluster creation and recovery.
 //! 2. `leader`: the reconciliation loop and the leader's other duties.

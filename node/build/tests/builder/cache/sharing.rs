@@ -8,7 +8,7 @@ use cluster_build::{BuildError, BuildRequest, ProgressEvent, ProgressKind};
 use cluster_image::StoreConfig;
 use tokio::sync::mpsc;
 
-use crate::fixture::{BuildFixture, Steps};
+use super::fixture::{BuildFixture, Steps};
 
 fn cache_hits(steps: &Steps) -> Vec<bool> {
     steps.iter().filter(|(title, _)| !title.contains("FROM")).map(|(_, is_found)| *is_found).collect()

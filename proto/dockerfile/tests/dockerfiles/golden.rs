@@ -46,7 +46,7 @@ fn build(case: &Value) -> Result<(ImageConfig, Vec<String>), DockerfileError> {
 
 #[test]
 fn image_config_and_history_match_buildkit() {
-    let cases: Vec<Value> = include_str!("golden.jsonl").lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    let cases: Vec<Value> = include_str!("../golden.jsonl").lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     let mut wrong = Vec::new();
     for case in &cases {
         let name = case["name"].as_str().unwrap();

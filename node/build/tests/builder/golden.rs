@@ -320,7 +320,7 @@ async fn layers_contain_the_same_files_as_docker_builds() {
     };
     let builder = Builder { images, shim, tag: format!("g{}", std::process::id()), turns: BuildConcurrency::default() };
     let cases: Vec<Value> =
-        include_str!("../../../proto/dockerfile/tests/golden.jsonl").lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+        include_str!("../../../../proto/dockerfile/tests/golden.jsonl").lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     let (mut wrong, mut same) = (Vec::new(), 0);
     for case in &cases {
         let name = case["name"].as_str().unwrap();

@@ -1,14 +1,14 @@
 //! Tests of several managers over real gRPC on loopback: elections, failover, catching up and
 //! membership.
 
-#[path = "support/group.rs"]
-mod group;
+#[path = "../support/group.rs"]
+mod support;
 
 use std::time::{Duration, Instant};
 
 use cluster_raft::{ProposeError, Raft, StartError, StateUpdate, Timing};
 use cluster_types::{Object, RequestId};
-use group::{Group, config, dial_count, node, node_id, wait_for_view};
+use support::{Group, config, dial_count, node, node_id, wait_for_view};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_elects_and_replicates_to_every_manager() {

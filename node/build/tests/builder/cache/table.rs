@@ -5,7 +5,7 @@ use std::os::unix::fs::{PermissionsExt as _, chown, symlink};
 use std::path::Path;
 use std::time::SystemTime;
 
-use crate::fixture::BuildFixture;
+use super::fixture::BuildFixture;
 
 /// A description, a change to the context, and the Dockerfile steps before and after.
 type Row = (&'static str, fn(&Path), &'static str, &'static str);

@@ -33,8 +33,8 @@ fn expressions() -> Vec<String> {
         }
     }
     let mut found = Vec::new();
-    find(&serde_json::from_str(include_str!("../../../deploy/monitoring/grafana.json")).unwrap(), &mut found);
-    let rules = include_str!("../../../deploy/monitoring/alerts.yaml").lines();
+    find(&serde_json::from_str(include_str!("../../../../deploy/monitoring/grafana.json")).unwrap(), &mut found);
+    let rules = include_str!("../../../../deploy/monitoring/alerts.yaml").lines();
     found.extend(rules.filter_map(|line| line.trim().strip_prefix("expr: ")).map(str::to_owned));
     found
 }

@@ -1,0 +1,4 @@
+//! Tests that compare results with BuildKit's, and tests of invalid Dockerfiles.
+
+mod golden;
+mod validation;

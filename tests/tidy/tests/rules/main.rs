@@ -1,0 +1,9 @@
+//! Checks of the project's layout, dependencies and documentation.
+
+mod docs;
+mod edges;
+mod failures;
+mod layers;
+mod shape;
+mod stored;
+mod words;
