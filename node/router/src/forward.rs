@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use crate::error_response::ErrorResponse;
 use crate::head::RequestHead;
-use crate::pool::{ConnectionPool, SendError, UpstreamConnection};
+use crate::pool::{ConnectionPool, LoginKey, Logins, SendError, UpstreamConnection};
 use crate::replica::InFlightRequest;
 use crate::response_body::{ResponseBody, UpstreamExchange};
 use crate::router::Router;
@@ -38,6 +38,7 @@ pub(crate) struct Forwarder<'a> {
     pub(crate) port: u16,
     pub(crate) head: &'a RequestHead,
     pub(crate) upload: &'a Upload,
+    pub(crate) logins: &'a Logins,
     pub(crate) desired: ReplicaPreference<'a>,
     pub(crate) tries: &'a mut Attempts,
 }
@@ -65,8 +66,11 @@ impl Forwarder<'_> {
                 None => Box::pin(self.wait_for_replica(begun, &mut held)).await.inspect(|_| now = Instant::now())?,
             };
             self.tries.record(&open.0);
-            let pool = open.0.pool(self.port, self.protocol());
-            let kept = if repeats + returns == 0 { pool.take(self.head.is_idempotent() && self.upload.is_replayable(), now) } else { None };
+            let private = self.logins.pool(self.login_key(), &open.0, &self.head.parts.headers);
+            // A login is valid only on its connection, so even a request that cannot be retried must use it.
+            let may_reuse = private.is_some() || (self.head.is_idempotent() && self.upload.is_replayable());
+            let pool = private.unwrap_or_else(|| open.0.pool(self.port, self.protocol()));
+            let kept = if repeats + returns == 0 { pool.take(may_reuse, now) } else { None };
             let sent = self.send(&pool, kept).await;
             let took = std::mem::replace(&mut now, Instant::now());
             self.record_outcome(&open, sent.as_ref().map(|(response, _)| response.status()), now - took, now);
@@ -95,9 +99,18 @@ impl Forwarder<'_> {
         self.entry.service.book.record_retry(&self.entry.way, replica);
     }
 
-    /// Chooses a replica from the latest routing table. If the chosen replica has just been
-    /// removed, this reloads the table, which then no longer lists that replica, and chooses again.
+    fn login_key(&self) -> LoginKey {
+        LoginKey { client: self.head.client, service: self.entry.service.view.id, port: self.port, protocol: self.protocol() }
+    }
+
+    /// Chooses the replica that the client has logged in to, or one from the latest routing table. If
+    /// the chosen replica has just been removed, this reloads the table, which then no longer lists
+    /// that replica, and chooses again.
     fn choose(&self, now: Instant) -> Option<InFlightRequest> {
+        let login = self.logins.find(self.login_key()).filter(|login| !self.desired.tried.contains(&login.replica.view.address));
+        if let Some(open) = login.and_then(|login| login.replica.begin()) {
+            return Some(open);
+        }
         loop {
             let table = self.router.table.load();
             if let Some(open) = table.services.get(&self.entry.service.view.id)?.choose(&self.desired, table.node, now)?.begin() {

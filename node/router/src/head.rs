@@ -4,7 +4,7 @@
 
 pub(crate) mod path;
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use cluster_types::{RoutingConfig, Scheme};
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
@@ -16,6 +16,8 @@ use crate::error_response::ErrorResponse;
 use crate::listener::Peer;
 
 pub(crate) const EVENT_STREAM_TYPE: &str = "text/event-stream";
+/// The address of a client that a trusted load balancer has described in a form that cannot be read.
+pub(crate) const UNKNOWN_CLIENT: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
 pub(crate) static REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 static X_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 static X_FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
@@ -86,9 +88,11 @@ impl RequestHead {
     /// `X-Forwarded-For` and `X-Real-IP` values.
     fn apply_forwarded_headers(&mut self, routing: &RoutingConfig) -> (HeaderValue, HeaderValue) {
         let mut way = self.client.to_string();
-        for before in header_tokens(&self.parts.headers, &X_FORWARDED_FOR).rev().map_while(|word| word.parse::<IpAddr>().ok()) {
-            if routing.trusts(self.client) {
-                (self.client, way) = (before.to_canonical(), format!("{before}, {way}"));
+        for entry in header_tokens(&self.parts.headers, &X_FORWARDED_FOR).rev() {
+            self.client = forwarded_address(entry).unwrap_or(UNKNOWN_CLIENT);
+            way = format!("{}, {way}", self.client);
+            if self.client == UNKNOWN_CLIENT || !routing.trusts(self.client) {
+                break;
             }
         }
         self.scheme =
@@ -208,6 +212,14 @@ impl RequestHead {
     pub(crate) fn accepts_event_stream(&self) -> bool {
         header_tokens(&self.parts.headers, &header::ACCEPT).any(|kind| kind.starts_with(EVENT_STREAM_TYPE))
     }
+}
+
+/// Parses an entry of `X-Forwarded-For`. Some load balancers add the port, or brackets around an
+/// IPv6 address.
+fn forwarded_address(entry: &str) -> Option<IpAddr> {
+    let bare = entry.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(entry);
+    let address = bare.parse().or_else(|_| entry.parse().map(|with_port: SocketAddr| with_port.ip()));
+    address.ok().map(|address: IpAddr| address.to_canonical())
 }
 
 fn new_request_id() -> HeaderValue {

@@ -35,7 +35,7 @@ pub(crate) use self::timeouts::ActiveRequest;
 use self::timeouts::{ActivityTracker, IdleReason, TrackedStream, first_bytes};
 use crate::error_response::ErrorResponse;
 use crate::head::{has_token, header_value};
-use crate::pool::STREAM_BUFFER_BYTES;
+use crate::pool::{Logins, STREAM_BUFFER_BYTES};
 use crate::response_body::ResponseBody;
 use crate::router::Router;
 use crate::{request, tls};
@@ -59,6 +59,7 @@ pub(crate) struct Peer {
     pub(crate) address: IpAddr,
     pub(crate) text: HeaderValue,
     pub(crate) scheme: Scheme,
+    pub(crate) logins: Logins,
 }
 
 /// The state shared by the requests of one connection.
@@ -100,7 +101,7 @@ pub(crate) async fn accept(router: Arc<Router>, listener: Arc<TcpListener>, sche
 async fn serve(router: Arc<Router>, stream: TcpStream, mut address: IpAddr, scheme: Scheme) {
     let greeted = Box::pin(timeout(router.limits.head, handshake(&router, stream, &mut address, scheme))).await;
     let Ok(Ok((stream, is_h2))) = greeted else { return };
-    let peer = Peer { address, text: header_value(&address.to_string()), scheme };
+    let peer = Peer { address, text: header_value(&address.to_string()), scheme, logins: Logins::default() };
     let guest = Arc::new(ClientConnection { router, peer, counts_as: stream.place.1, activity: Arc::clone(&stream.activity) });
     if is_h2 { Box::pin(guest.serve_http2(stream)).await } else { guest.serve_http1(stream).await }
 }

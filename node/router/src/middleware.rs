@@ -93,7 +93,9 @@ impl CompiledMiddleware {
             Self::Prefix(prefix) => head.edit_path(|path| Some(format!("{}{path}", prefix.trim_end_matches('/'))))?,
             Self::BasicAuth(users) => users.authenticate(&head.parts.headers).await.ok_or(ErrorResponse::UNAUTHORIZED)?,
             Self::ForwardAuth(target, names) => return forward_auth(visit, target, names).await,
-            Self::Addresses { list, get_in } if list.iter().any(|range| range.contains(&head.client)) != *get_in => {
+            Self::Addresses { list, get_in }
+                if head.client == head::UNKNOWN_CLIENT || list.iter().any(|range| range.contains(&head.client)) != *get_in =>
+            {
                 return Err(ErrorResponse::FORBIDDEN);
             }
             Self::RequestHeader(name, text) => set_header(&mut head.parts.headers, name, text),

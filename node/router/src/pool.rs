@@ -7,6 +7,7 @@
 
 mod abortable;
 mod connection;
+mod private;
 
 use std::collections::VecDeque;
 use std::io;
@@ -22,6 +23,7 @@ use tokio::sync::Notify;
 
 pub(crate) use self::abortable::AbortableConnections;
 pub(crate) use self::connection::{SendError, UpstreamConnection};
+pub(crate) use self::private::{LoginKey, Logins};
 use crate::refusal::PortHistory;
 use crate::{http1, tls};
 

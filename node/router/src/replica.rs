@@ -153,10 +153,15 @@ impl Replica {
     pub(crate) fn pool(&self, port: u16, protocol: AppProtocol) -> Arc<ConnectionPool> {
         let mut pools = self.pools.lock();
         pools.iter().find(|pool| (pool.address.port(), pool.protocol) == (port, protocol)).cloned().unwrap_or_else(|| {
-            let pool = ConnectionPool::new(SocketAddrV4::new(self.view.address, port), protocol, Arc::clone(&self.cords));
+            let pool = self.new_pool(port, protocol);
             pools.push(Arc::clone(&pool));
             pool
         })
+    }
+
+    /// Returns an empty pool that no other request can find.
+    pub(crate) fn new_pool(&self, port: u16, protocol: AppProtocol) -> Arc<ConnectionPool> {
+        ConnectionPool::new(SocketAddrV4::new(self.view.address, port), protocol, Arc::clone(&self.cords))
     }
 
     /// Closes connections that have been idle for at least `unused`.

@@ -18,6 +18,7 @@ use crate::head::{RequestHead, has_token, header_value};
 use crate::listener::Peer;
 use crate::middleware::redirect;
 use crate::path_guard;
+use crate::pool::Logins;
 use crate::response_body::ResponseBody;
 use crate::router::Router;
 use crate::service::ReplicaPreference;
@@ -32,6 +33,7 @@ const CANARY_COOKIE: &str = "cluster-canary";
 /// A request with its matched route.
 pub(crate) struct RequestContext<'a> {
     router: &'a Router,
+    logins: &'a Logins,
     entry: RouteEntry,
     pub(crate) head: RequestHead,
     pub(crate) upload: Upload,
@@ -74,7 +76,7 @@ pub(crate) async fn handle(router: &Router, peer: &Peer, mut request: Request<In
 impl<'a> RequestContext<'a> {
     /// Validates and routes a request. Returns a response as the error if the router answers the
     /// request itself.
-    fn begin(router: &'a Router, peer: &Peer, request: Request<Incoming>) -> Result<Self, Box<Response<ResponseBody>>> {
+    fn begin(router: &'a Router, peer: &'a Peer, request: Request<Incoming>) -> Result<Self, Box<Response<ResponseBody>>> {
         let ((parts, body), table) = (request.into_parts(), router.table.load());
         let mut head = RequestHead::parse(parts, !body.is_end_stream(), peer, &table.all.routing).map_err(ErrorResponse::response)?;
         if let Some(proof) = acme_challenge_response(&table, &head) {
@@ -102,7 +104,7 @@ impl<'a> RequestContext<'a> {
         if entry.way.route.label.is_some() {
             head.add_traefik_headers(&router.hostname);
         }
-        Ok(Self { router, entry, upload: Upload::new(body, &router.limits, &head), head })
+        Ok(Self { router, logins: &peer.logins, entry, upload: Upload::new(body, &router.limits, &head), head })
     }
 
     /// Returns whether the route was converted from Traefik labels.
@@ -128,7 +130,7 @@ impl<'a> RequestContext<'a> {
     }
 
     async fn forward(&self, tries: &mut Attempts) -> Response<ResponseBody> {
-        let Self { router, entry, head, upload } = self;
+        let Self { router, logins, entry, head, upload } = self;
         let (route, canary) = (&entry.way.route, entry.service.routes.canary);
         let sticky = route.sticky.as_ref().and_then(|name| head.cookie(name));
         let drawn = canary.and_then(|_| head.cookie(CANARY_COOKIE)?.parse().ok());
@@ -139,6 +141,7 @@ impl<'a> RequestContext<'a> {
             port: route.port,
             head,
             upload,
+            logins,
             desired: ReplicaPreference { sticky, lot, tried: Vec::new() },
             tries,
         };
@@ -166,6 +169,7 @@ impl<'a> RequestContext<'a> {
             port,
             head,
             upload: &Upload::default(),
+            logins: self.logins,
             desired: ReplicaPreference::default(),
             tries: &mut Attempts::default(),
         }

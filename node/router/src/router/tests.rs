@@ -4,6 +4,7 @@ mod clients;
 mod drain;
 mod exchanges;
 mod framing;
+mod identity;
 mod middleware;
 mod paths;
 mod replicas;
