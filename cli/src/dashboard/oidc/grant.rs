@@ -9,6 +9,9 @@ use serde_json::Value;
 
 use crate::dashboard::error::denied;
 
+const GOOGLE_ISSUER: &str = "accounts.google.com";
+const GMAIL_DOMAINS: [&str; 2] = ["gmail.com", "googlemail.com"];
+
 /// Gives a role to some people.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Grant(People, AccessLevel);
@@ -40,13 +43,34 @@ fn verified_email(claims: &Value) -> Option<&str> {
     claims["email"].as_str().filter(|_| claims["email_verified"] == true || claims["email_verified"] == "true")
 }
 
+/// Returns whether the provider vouches that the person still belongs to `domain`. A personal Google
+/// account keeps its verified address after the mailbox is gone, and only the claim `hd` tells it
+/// from an account that the organization manages.
+fn is_member(claims: &[Value], domain: &str) -> bool {
+    !is_google(claims) || hosted_domain(claims).is_some_and(|hosted| hosted.eq_ignore_ascii_case(domain))
+}
+
+/// Returns whether the provider vouches that the person still owns an address in `domain`.
+fn owns_mailbox(claims: &[Value], domain: &str) -> bool {
+    !is_google(claims) || hosted_domain(claims).is_some() || GMAIL_DOMAINS.iter().any(|gmail| gmail.eq_ignore_ascii_case(domain))
+}
+
+fn is_google(claims: &[Value]) -> bool {
+    claims.iter().filter_map(|claims| claims["iss"].as_str()).any(|issuer| issuer.trim_start_matches("https://") == GOOGLE_ISSUER)
+}
+
+fn hosted_domain(claims: &[Value]) -> Option<&str> {
+    claims.iter().find_map(|claims| claims["hd"].as_str())
+}
+
 /// Returns the name and the highest role of the person whom these sets of claims describe.
 pub(super) fn identify(grants: &[Grant], claims: &[Value]) -> Result<(String, AccessLevel), Failure> {
     let email = claims.iter().find_map(verified_email);
+    let own_domain = email.and_then(|email| email.rsplit_once('@')).map_or("", |(_, domain)| domain);
     let applies = |grant: &&Grant| match &grant.0 {
         People::Group(name) => claims.iter().filter_map(|claims| claims["groups"].as_array()).flatten().any(|group| group == name),
-        People::Email(address) => email.is_some_and(|email| email.eq_ignore_ascii_case(address)),
-        People::Domain(domain) => email.and_then(|email| email.rsplit_once('@')).is_some_and(|(_, own)| own.eq_ignore_ascii_case(domain)),
+        People::Email(address) => email.is_some_and(|email| email.eq_ignore_ascii_case(address)) && owns_mailbox(claims, own_domain),
+        People::Domain(domain) => own_domain.eq_ignore_ascii_case(domain) && is_member(claims, domain),
     };
     let name = email.or(claims.iter().find_map(|claims| claims["sub"].as_str())).unwrap_or_default();
     let role = grants.iter().filter(applies).map(|grant| grant.1).max();
@@ -60,6 +84,22 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_personal_google_account_with_an_address_of_the_organization_has_no_role() {
+        let grants = ["domain:a.test=read", "email:ci@a.test=deploy", "email:me@gmail.com=deploy"].map(|text| text.parse().unwrap());
+        for (email, hosted, expected) in [
+            ("bob@a.test", Some("a.test"), Some(AccessLevel::Read)),
+            ("bob+left@a.test", None, None),
+            ("bob@a.test", Some("other.test"), None),
+            ("ci@a.test", Some("a.test"), Some(AccessLevel::Deploy)),
+            ("ci@a.test", None, None),
+            ("me@gmail.com", None, Some(AccessLevel::Deploy)),
+        ] {
+            let claims = json!({ "iss": "https://accounts.google.com", "email": email, "email_verified": true, "hd": hosted });
+            assert_eq!(identify(&grants, &[claims]).ok().map(|(_, role)| role), expected, "{email} in {hosted:?}");
+        }
+    }
 
     #[test]
     fn only_groups_and_verified_addresses_give_a_role() {
