@@ -1,13 +1,17 @@
 //! Masks the secret values in plans and previews, which often end up in the logs of CI systems.
 //!
-//! The managers send a changed list as one text, which cannot be split reliably. The change of the
-//! environment is therefore computed again from the two specs.
+//! The managers send a changed list as one text, which cannot be split reliably. The changes of the
+//! environment and of the hooks are therefore computed again from the two specs.
 
 use cluster_api::pb;
-use cluster_types::ServiceSpec;
+use cluster_types::{Hook, ServiceSpec};
 
 const MASK: &str = "***";
 const ENV_FIELD: &str = "task.container.env";
+const POST_START_FIELD: &str = "task.container.compose.post_start";
+const HOOK_FIELDS: [&str; 2] = [POST_START_FIELD, "task.container.compose.pre_stop"];
+/// The parts of the names of the other fields in which users write secrets.
+const FREE_TEXT_FIELDS: [&str; 7] = ["args", "command", "health", "readiness", "labels", "logging", "mounts"];
 /// The parts of a name that mark its value as secret.
 const SECRET_PARTS: [&str; 7] = ["TOKEN", "PASS", "SECRET", "KEY", "CREDENTIAL", "PRIVATE", "WEBHOOK"];
 /// Like [`SECRET_PARTS`], but only as whole words, because they also occur in harmless names.
@@ -17,22 +21,50 @@ const MIN_SEARCHED_LENGTH: usize = 4;
 
 /// Masks the changes from `old` to `new`. `is_private` selects further variables by name.
 pub fn mask_fields(fields: &mut [pb::FieldChange], old: Option<&ServiceSpec>, new: &ServiceSpec, is_private: impl Fn(&str) -> bool) {
-    let (old, new) = (old.map_or(&[][..], |old| &old.task.container.env[..]), &new.task.container.env[..]);
-    let variables = old.iter().chain(new).filter_map(|variable| variable.split_once('='));
-    let mut secrets: Vec<&str> =
-        variables.filter(|(name, value)| is_secret_name(name) && value.len() >= MIN_SEARCHED_LENGTH).map(|(_, value)| value).collect();
-    secrets.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
+    let secrets = secret_values(old.into_iter().chain([new]));
+    let hide = |text: &String| mask_urls(&secrets.iter().fold(text.clone(), |text, secret| text.replace(secret, MASK)));
     for change in fields {
         if change.field == ENV_FIELD {
-            (change.before, change.after) = env_change(old, new, &is_private);
-        } else if ["args", "command", "health", "readiness", "labels", "logging", "mounts"].iter().any(|part| change.field.contains(part)) {
-            let hide = |text: &String| mask_urls(&secrets.iter().fold(text.clone(), |text, secret| text.replace(secret, MASK)));
+            let old = old.map_or(&[][..], |old| &old.task.container.env[..]);
+            (change.before, change.after) = env_change(old, &new.task.container.env, &is_private);
+            continue;
+        }
+        let is_hook = HOOK_FIELDS.contains(&change.field.as_str());
+        if is_hook {
+            let describe = |spec| describe_hooks(hooks(spec, &change.field), &is_private);
+            (change.before, change.after) = (old.and_then(describe), describe(new));
+        }
+        if is_hook || FREE_TEXT_FIELDS.iter().any(|part| change.field.contains(part)) {
             (change.before, change.after) = (change.before.as_ref().map(hide), change.after.as_ref().map(hide));
             if change.before == change.after {
                 change.after = change.after.take().map(|after| after + " (changed)");
             }
         }
     }
+}
+
+/// Returns the values of the variables with secret names, the longest first.
+fn secret_values<'s>(specs: impl Iterator<Item = &'s ServiceSpec>) -> Vec<&'s str> {
+    let of_hooks = |spec| HOOK_FIELDS.into_iter().flat_map(move |field| hooks(spec, field)).flat_map(|hook| &hook.env);
+    let variables = specs.flat_map(|spec| spec.task.container.env.iter().chain(of_hooks(spec))).filter_map(|it| it.split_once('='));
+    let mut secrets: Vec<&str> =
+        variables.filter(|(name, value)| is_secret_name(name) && value.len() >= MIN_SEARCHED_LENGTH).map(|(_, value)| value).collect();
+    secrets.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
+    secrets
+}
+
+fn hooks<'s>(spec: &'s ServiceSpec, field: &str) -> &'s [Hook] {
+    spec.compose().map_or(&[], |options| if field == POST_START_FIELD { &options.post_start } else { &options.pre_stop })
+}
+
+fn describe_hooks(hooks: &[Hook], is_private: &impl Fn(&str) -> bool) -> Option<String> {
+    let describe = |Hook { command, env, dir, user }: &Hook| {
+        let env: Vec<String> = env.iter().map(|variable| mask_variable(variable, is_private)).collect();
+        let (dir, user) = (dir.clone().unwrap_or_default(), user.clone().unwrap_or_default());
+        let parts = [("command", command.join(", ")), ("dir", dir), ("env", env.join(", ")), ("user", user)];
+        parts.iter().filter(|(_, text)| !text.is_empty()).map(|(key, text)| format!("{key}={text}")).collect::<Vec<_>>().join(" ")
+    };
+    (!hooks.is_empty()).then(|| hooks.iter().map(describe).collect::<Vec<_>>().join(", "))
 }
 
 /// Returns the variables that only the old list has, and those that only the new one has.
@@ -103,6 +135,24 @@ mod tests {
             ("DB=Server=db;Pwd=a", "DB=", "DB=*** -> DB="),
         ] {
             assert_eq!(masked(ENV_FIELD, &["SAME=1", old], &["SAME=1", new], [old, new]), expected);
+        }
+    }
+
+    #[test]
+    fn the_variables_and_the_commands_of_hooks_are_masked() {
+        let spec = |password: &str| {
+            let (command, env) = (vec![format!("load {password} pg://u:inline@db")], vec![format!("ADMIN_PASSWORD={password}")]);
+            let (mut spec, hooks) = (ServiceSpec::default(), vec![cluster_types::Hook { command, env, dir: None, user: None }]);
+            let options = spec.task.container.compose.get_or_insert_default();
+            (options.post_start, options.pre_stop) = (hooks.clone(), hooks);
+            spec
+        };
+        for hook in ["post_start", "pre_stop"] {
+            let field = format!("task.container.compose.{hook}");
+            let mut fields = [pb::FieldChange { field, before: Some("hunter2".to_owned()), after: Some("hunter3".to_owned()) }];
+            mask_fields(&mut fields, Some(&spec("hunter2")), &spec("hunter3"), |_| false);
+            let expected = "command=load *** pg://u:***@db env=ADMIN_PASSWORD=***";
+            assert_eq!((fields[0].before.as_deref(), &fields[0].after), (Some(expected), &Some(format!("{expected} (changed)"))));
         }
     }
 
