@@ -45,17 +45,35 @@ pub fn check_pattern(pattern: &str) -> Result<String, String> {
     compile(pattern).map(|_| pattern.to_owned())
 }
 
-fn compile(pattern: &str) -> Result<Regex, String> {
+/// Checks only the length and the syntax of a pattern, which takes far less time than compiling it.
+pub(crate) fn check_syntax(pattern: &str) -> Result<(), String> {
+    check_length(pattern)?;
+    match RegexBuilder::new(pattern).size_limit(0).build() {
+        Err(error @ regex::Error::Syntax(_)) => Err(describe(error)),
+        Ok(_) | Err(_) => Ok(()),
+    }
+}
+
+fn check_length(pattern: &str) -> Result<(), String> {
     if pattern.len() > MAX_PATTERN_BYTES {
         return Err(format!("the pattern is {} bytes long, but the limit is {MAX_PATTERN_BYTES}", pattern.len()));
     }
-    RegexBuilder::new(pattern).size_limit(MAX_COMPILED_BYTES).build().map_err(|error| match error {
+    Ok(())
+}
+
+fn compile(pattern: &str) -> Result<Regex, String> {
+    check_length(pattern)?;
+    RegexBuilder::new(pattern).size_limit(MAX_COMPILED_BYTES).build().map_err(describe)
+}
+
+fn describe(error: regex::Error) -> String {
+    match error {
         regex::Error::Syntax(text) => {
             let reason = text.lines().last().unwrap_or_default().trim_start_matches("error: ");
             format!("the pattern is not a regular expression: {reason}; to match a character such as ( or [, put \\ before it")
         }
         _ => "the pattern is too complex; use smaller repetition counts".to_owned(),
-    })
+    }
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::bytes::parse_bytes;
-use crate::log_filter::check_pattern;
+use crate::log_filter::{MAX_PATTERN_BYTES, check_pattern, check_syntax};
 
 /// The label that holds an [`AlertPolicy`] as JSON.
 pub const POLICY_LABEL: &str = "cluster.alert-policy";
@@ -86,17 +86,27 @@ impl AlertPolicy {
     /// # Errors
     /// Returns the key of an invalid value, and what to write instead.
     pub fn check(&self) -> Result<(), (&'static str, String)> {
-        let check = |pattern: &String| {
-            if pattern.is_empty() { Err("an empty pattern would match every line".to_owned()) } else { check_pattern(pattern).map(drop) }
-        };
-        self.log_patterns.iter().chain(&self.log_pattern()).try_for_each(check).map_err(|reason| ("log_patterns", reason))?;
+        self.check_patterns().map_err(|reason| ("log_patterns", reason))?;
         self.thresholds().map(drop)
+    }
+
+    /// Compiling is slow, so the length is checked first, and only the joint pattern is compiled.
+    fn check_patterns(&self) -> Result<(), String> {
+        let Some(joint) = self.log_pattern() else { return Ok(()) };
+        if joint.len() > MAX_PATTERN_BYTES {
+            return Err(format!("the joined patterns are {} bytes long, but the limit is {MAX_PATTERN_BYTES}", joint.len()));
+        }
+        if self.log_patterns.iter().any(String::is_empty) {
+            return Err("an empty pattern would match every line".to_owned());
+        }
+        self.log_patterns.iter().try_for_each(|pattern| check_syntax(pattern))?;
+        check_pattern(&joint).map(drop)
     }
 
     /// Returns a regular expression that matches any of the log patterns, if there are any.
     #[must_use]
     pub fn log_pattern(&self) -> Option<String> {
-        self.log_patterns.iter().map(|pattern| format!("(?:{pattern})")).reduce(|all, pattern| format!("{all}|{pattern}"))
+        (!self.log_patterns.is_empty()).then(|| format!("(?:{})", self.log_patterns.join(")|(?:")))
     }
 }
 
@@ -120,6 +130,14 @@ fn usage(text: &str, absolute: Option<f64>) -> Option<UsageLimit> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// The invalid first pattern would be reported if any pattern were compiled first.
+    #[test]
+    fn the_joint_length_is_checked_before_any_pattern_is_compiled() {
+        let log_patterns = ["("].into_iter().chain([r"\w{40}"; 1_000]).map(str::to_owned).collect();
+        let (_, reason) = AlertPolicy { log_patterns, ..AlertPolicy::default() }.check().unwrap_err();
+        assert!(reason.ends_with("but the limit is 1024"), "{reason}");
+    }
 
     #[test]
     fn ambiguous_and_impossible_values_name_their_key() {
