@@ -99,6 +99,12 @@ async fn serve(config: DaemonConfig, key: Option<UnlockKey>) -> Result<ExitActio
     let listener = socket::listen(&config.socket).map_err(DaemonError::host("failed to open the socket"))?;
     let containers = containers::open(&config).await?;
     shutdown_unit::install(&config.data_dir);
+    // `cluster upgrade` replaces only the binary, so the host may lack this file.
+    if cluster_host::machine::is_in_service("self")
+        && let Err(error) = cluster_host::needrestart::install()
+    {
+        tracing::warn!(%error, "could not write {}; a library update may restart the daemon", cluster_host::needrestart::PATH);
+    }
     let host = Host::open(config.clone(), containers.engine(&config))?;
     // Serve the Docker API before waiting for the unlock key, so that `docker swarm unlock` works
     // too.

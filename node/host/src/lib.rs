@@ -7,6 +7,7 @@ pub mod error;
 pub mod files;
 mod generic_resources;
 pub mod machine;
+pub mod needrestart;
 pub mod pool;
 pub mod requirements;
 pub mod socket;

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use cluster_api::pb;
 use cluster_client::{Failure, call_without_timeout};
+use cluster_host::needrestart;
 use cluster_host::socket::GROUP;
 use futures::StreamExt as _;
 use nix::unistd::Group;
@@ -141,6 +142,9 @@ async fn start(begun: &mut UndoLog, tell: Reporter<'_>) -> Result<(), Failure> {
         fs::set_permissions(&fresh, Permissions::from_mode(0o644))?;
         begun.install_file(&fresh, units)?;
         tell(ReportLine::new(StepStatus::Ok, "unit", service::UNIT_PATH));
+    }
+    if needrestart::install()? {
+        begun.record(Change::RestartExemption);
     }
     let how = match (runs, is_new) {
         (Some(_), false) => return Ok(()),

@@ -27,6 +27,8 @@ pub(crate) enum Change {
     Packages(Vec<String>),
     /// The socket's group was created.
     Group,
+    /// The exemption from needrestart was written.
+    RestartExemption,
     /// The daemon was started.
     Started,
     /// The daemon is restarted with another binary. This is recorded before the file changes, so
@@ -90,6 +92,7 @@ impl Change {
                 service::run("apt-get", &words).await.map(drop)
             }
             Self::Group => service::run("groupdel", &[GROUP]).await.map(drop),
+            Self::RestartExemption => Ok(cluster_host::needrestart::remove()?),
             Self::Started => uninstall::halt().await,
             Self::Restarted => service::restart().await.map(drop),
             Self::Joined => {

@@ -49,6 +49,7 @@ pub async fn remove(force: bool, tell: Reporter<'_>) -> Result<(), Failure> {
     ] {
         remove_path(Path::new(path))?;
     }
+    cluster_host::needrestart::remove()?;
     if service::has_systemd() {
         service::run("systemctl", &["daemon-reload"]).await?;
     }

@@ -5,6 +5,7 @@ use cluster_lab::Lab;
 /// Lists the traces of `cluster` on a host: files, processes, interfaces, rules and cgroups. The
 /// patterns are narrow because other programs on the machine also have "cluster" in their names.
 const TRACES: &str = "ls -d /usr/bin/cluster /usr/bin/cluster.* /usr/bin/.cluster* /var/lib/cluster/* /run/cluster /var/log/cluster* 2>/dev/null; \
+    find /etc/needrestart 2>/dev/null; \
     pgrep -ax cluster; nft list tables; ls /sys/class/net; find /sys/fs/cgroup -name 'cluster*'; getent group cluster";
 
 fn traces(lab: &Lab, host: &str) -> String {
@@ -37,6 +38,10 @@ fn bare_hosts_are_set_up_and_uninstalled_with_one_command_each() {
     assert_eq!((added.code, added.out.lines().count()), (0, 2), "{added:?}");
     let nodes = cluster("node ls --filter node.label=disk=ssd --format '{{.Hostname}} {{.Status}}'").out;
     assert_eq!(nodes.lines().collect::<std::collections::BTreeSet<_>>(), ["h2 Ready", "h3 Ready"].into(), "{nodes}");
+    // needrestart evaluates the file as Perl, and leaves alone the units whose pattern has the value 0.
+    let exempt = r#"do "/etc/needrestart/conf.d/cluster.conf"; $rules = $nrconf{override_rc};
+        for $unit (@ARGV) { print "$unit\n" if grep { $unit =~ $_ && !$rules->{$_} } keys %$rules }"#;
+    assert_eq!(lab.shell("h2", &format!("perl -e '{exempt}' cluster.service mysql-cluster.service")).out, "cluster.service\n");
     let daemons = || ["h1", "h2", "h3"].map(|host| lab.shell(host, "pgrep -xf '.*cluster daemon'").out);
     let before = daemons();
     let again = cluster(&both);
