@@ -96,7 +96,7 @@ pub(crate) async fn move_manager(managers: &[String], credentials: &Credentials,
     moved.await.map(drop)
 }
 
-/// Removes this node from the cluster permanently.
+/// Removes this node from the cluster permanently, unless it has been removed already.
 ///
 /// # Errors
 /// As for [`call_any`].
@@ -104,5 +104,9 @@ pub(crate) async fn leave(managers: &[String], credentials: &Credentials, force:
     let left = call_any(managers, credentials, |channel| {
         async move { DispatcherClient::new(channel).leave(pb::LeaveClusterRequest { force }).await }.boxed()
     });
-    left.await.map(|_| ())
+    match left.await {
+        // An earlier attempt has succeeded without a response, or an operator has removed the node.
+        Err(error) if error.code == status::code::REMOVED => Ok(()),
+        left => left.map(drop),
+    }
 }

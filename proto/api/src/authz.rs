@@ -109,6 +109,8 @@ impl<S> Layer<S> for AuthzLayer {
     }
 }
 
+const LEAVE_METHOD: &str = "/cluster.v1.Dispatcher/Leave";
+
 /// A service that rejects unauthorized requests and passes on the others.
 #[derive(Clone)]
 pub struct AuthzService<S> {
@@ -149,9 +151,9 @@ where
                     self.inner.call(request.map(|body| Body::new(Limited::new(body, MAX_ANONYMOUS_REQUEST_BYTES).map_err(too_large))));
                 Box::pin(run_with_limits(call, guest))
             }
-            // A caller on the Unix socket has full access as long as the connection is open, so its
-            // calls need no periodic recheck.
-            Caller { node: None, token: None, .. } => {
+            // A caller on the Unix socket has full access as long as the connection is open. A node that
+            // leaves ends its own access, so a recheck could replace the response with a refusal.
+            Caller { node, token, .. } if (node.is_none() && token.is_none()) || request.uri().path() == LEAVE_METHOD => {
                 let call = self.inner.call(request.map(Body::new));
                 Box::pin(async move { Ok(call.await?.map(Body::new)) })
             }

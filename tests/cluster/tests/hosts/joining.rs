@@ -160,3 +160,12 @@ fn a_join_with_the_fake_runtime_reports_that_checks_were_skipped() {
     let (lab, token) = manager_and_joining_host(&["--runtime", "fake"]);
     assert_join_succeeds(&lab, &token, &["not checked: this daemon uses the fake runtime"]);
 }
+
+/// A node is in the same situation if the response to its own request to leave is lost.
+#[test]
+fn a_node_that_the_managers_have_already_removed_can_leave() {
+    let lab = Lab::cluster(&["m1"], &["w1"]);
+    lab.run_ok("m1", &["node", "rm", "--force", "w1"]);
+    lab.run_ok("w1", &["leave"]);
+    lab.join("m1", "worker", &["w1"]);
+}
