@@ -158,7 +158,10 @@ pub(crate) fn show(event: DeployEvent<'_>) {
         DeployEvent::NotRunAgain(name) => {
             format!("note: {name} has completed and does not run again; to repeat it: cluster restart {name}")
         }
-        DeployEvent::EditSkipped(path) => format!("warning: your change to {path} was not applied, because a container has changed it too"),
+        DeployEvent::EditSkipped(path) => format!(
+            "warning: your change to {path} was not applied, and neither was any other change to that mount, \
+             because it conflicts with what a container has written"
+        ),
         DeployEvent::Removed { noun, name } => format!("removed {noun} {name}"),
         DeployEvent::Kept { noun, name, users } => format!("kept {noun} {name}: it is used by {}", users.join(", ")),
         DeployEvent::PluginDataKept { volume, plugin } => format!("kept the data of volume {volume}, which the plugin {plugin} stores"),

@@ -1,5 +1,5 @@
-//! Merges an upload into a volume, file by file. A local edit is applied unless a container has
-//! changed the same file since the previous upload.
+//! Merges an upload into a volume. If any local change conflicts with what a container has written,
+//! none is applied, because the files of a database are valid only together.
 //!
 //! Each file is replaced atomically, and the manifest is saved last. A merge that was interrupted
 //! can therefore be repeated.
@@ -12,6 +12,7 @@ use cluster_archive::inventory::{self, Access, Content, Inventory, Item};
 use rustix::fs::{FlockOperation, flock};
 
 use super::DATA;
+use super::conflicts::{Uploads, has_visible_files};
 use super::manifest::Manifest;
 use super::source::Source;
 use super::tree::Tree;
@@ -70,7 +71,7 @@ pub(super) fn is_changed(directory: &Path, path: &Path) -> io::Result<bool> {
 }
 
 impl Merge<'_> {
-    /// Returns the paths within the upload whose edits were skipped.
+    /// Returns the paths within the upload whose changes conflict with those of a container.
     pub(super) fn run(&self) -> io::Result<Vec<PathBuf>> {
         private_dir(self.directory)?;
         // The launcher and imports take the same lock.
@@ -84,7 +85,10 @@ impl Merge<'_> {
         self.clear_staging()?;
         let skipped = skipped?;
         manifest.mounted.insert(self.path.clone());
-        manifest.set_applied(&self.user, self.digest);
+        // After a conflict, the next container tries again, so that the user can resolve it.
+        if skipped.is_empty() {
+            manifest.set_applied(&self.user, self.digest);
+        }
         tree.sync()?;
         manifest.save(self.directory)?;
         Ok(skipped.iter().filter_map(|path| Some(path.strip_prefix(&self.path).ok()?.to_owned())).collect())
@@ -119,9 +123,9 @@ impl Merge<'_> {
         let new = self.stage(source)?;
         tree.sync()?;
         let old = Some(manifest.take(&self.path)).filter(|_| exists).unwrap_or_default();
-        if self.is_placeholder(&old, &new)? {
+        if let Some(conflicts) = self.obstacle(manifest, &old, &new, exists)? {
             manifest.items.extend(old);
-            return Ok(Vec::new());
+            return Ok(conflicts);
         }
         self.remove_deleted(tree, manifest, &old, &new)?;
         let skipped = self.apply_changed(tree, &old, &new)?;
@@ -129,19 +133,19 @@ impl Merge<'_> {
         Ok(skipped)
     }
 
-    /// Returns whether the upload is an empty stand-in for a directory of live data, as in a fresh
-    /// checkout with only `.gitkeep`. Removing the files that were never rewritten would corrupt it.
-    fn is_placeholder(&self, old: &Inventory, new: &Inventory) -> io::Result<bool> {
-        let is_hidden = |path: &Path| path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."));
-        if new.iter().any(|(path, item)| item.content != Content::Directory && !is_hidden(path)) {
-            return Ok(false);
+    /// Returns the conflicts to report if the volume must stay as it is.
+    fn obstacle(&self, manifest: &Manifest, old: &Inventory, new: &Inventory, exists: bool) -> io::Result<Option<Vec<PathBuf>>> {
+        if !exists {
+            return Ok(None);
         }
-        for (path, item) in old.iter().filter(|(path, _)| !new.contains_key(*path)) {
-            if inventory::item(self.directory, path)?.is_some_and(|current| current.content != item.content) {
-                return Ok(true);
-            }
+        let uploads = Uploads { directory: self.directory, old, new };
+        let mut conflicts = uploads.conflicts()?;
+        if conflicts.is_empty() && manifest.mounted.contains(&self.path) {
+            conflicts = uploads.additions_to_data(&self.path)?;
         }
-        Ok(false)
+        // A fresh checkout has only an empty stand-in for a directory of data, which needs no warning.
+        let is_stand_in = has_visible_files(old) && !has_visible_files(new);
+        Ok((!conflicts.is_empty()).then(|| if is_stand_in { Vec::new() } else { conflicts }))
     }
 
     /// Removes what is no longer uploaded, unless a container has changed it or has it mounted.

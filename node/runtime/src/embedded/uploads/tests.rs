@@ -56,15 +56,58 @@ impl Volume {
 }
 
 #[test]
-fn edits_arrive_except_where_a_container_has_changed_the_file() {
+fn edits_arrive_beside_the_files_that_a_container_has_changed() {
     let volume = Volume::new();
-    volume.upload(&[("both", "1"), ("edited", "1"), ("erased", "1"), ("gone/a", "1"), ("kept", "1"), ("turns", "1"), ("written", "1")]);
-    write(&volume.data(), &[("both", "c"), ("kept", "c"), ("own", "c"), ("written", "c")]);
+    volume.upload(&[("edited", "1"), ("erased", "1"), ("gone/a", "1"), ("same", "1"), ("turns", "1"), ("written", "1")]);
+    write(&volume.data(), &[("own", "c"), ("same", "2"), ("written", "c")]);
     fs::remove_file(volume.data().join("erased")).unwrap();
-    let next = [("both", "2"), ("edited", "2"), ("erased", "1"), ("new/a", "2"), ("own", "2"), ("turns/a", "2"), ("written", "1")];
-    assert_eq!(volume.upload(&next), ["both", "own"].map(PathBuf::from));
-    assert_eq!(volume.files(), "both=c edited=2 kept=c new/a=2 own=c turns/a=2 written=c");
+    let next = [("edited", "2"), ("erased", "1"), ("new/a", "2"), ("same", "2"), ("turns/a", "2"), ("written", "1")];
+    assert!(volume.upload(&next).is_empty());
+    assert_eq!(volume.files(), "edited=2 new/a=2 own=c same=2 turns/a=2 written=c");
     assert!(!volume.data().join("gone").exists());
+}
+
+#[test]
+fn one_conflict_holds_back_the_whole_upload_until_it_is_resolved() {
+    let volume = Volume::new();
+    volume.upload(&[("both", "1"), ("edited", "1"), ("gone/a", "1"), ("kept", "1")]);
+    write(&volume.data(), &[("both", "c"), ("kept", "c"), ("own", "c")]);
+    let next = [("both", "2"), ("edited", "2"), ("new/a", "2"), ("own", "2")];
+    for _ in 0..2 {
+        assert_eq!(volume.upload(&next), ["both", "kept", "own"].map(PathBuf::from));
+        assert_eq!(volume.files(), "both=c edited=1 gone/a=1 kept=c own=c");
+    }
+    write(&volume.data(), &[("both", "2"), ("own", "2")]);
+    fs::remove_file(volume.data().join("kept")).unwrap();
+    assert!(volume.upload(&next).is_empty());
+    assert_eq!(volume.files(), "both=2 edited=2 new/a=2 own=2");
+}
+
+#[test]
+fn a_database_never_gets_the_journal_of_another() {
+    let cases: [(Files<'_>, Files<'_>, &str); 2] = [
+        (&[("app.db", "c")], &[("app.db", "1"), ("app.db-wal", "2")], "app.db=c"),
+        (&[("app.db-wal", "c")], &[("app.db", "2")], "app.db=1 app.db-wal=c"),
+    ];
+    for (written, next, expected) in cases {
+        let volume = Volume::new();
+        volume.upload(&[("app.db", "1")]);
+        write(&volume.data(), written);
+        assert_eq!((volume.upload(next).len(), volume.files().as_str()), (1, expected));
+    }
+}
+
+#[test]
+fn a_directory_that_started_empty_gets_no_upload_once_containers_have_filled_it() {
+    for first in [None, Some(local(&[])), Some(local(&[(".gitkeep", "")]))] {
+        for (written, conflicts) in [(&[("base/1", "c")][..], 1), (&[("mount-point", "")], 0)] {
+            let volume = Volume::new();
+            volume.merge("web", "data", first.as_ref().map(TempDir::path), None);
+            write(&volume.data(), written);
+            assert_eq!(volume.upload(&[("base/2", "2")]).len(), conflicts);
+            assert_eq!(volume.data().join("base/2").exists(), conflicts == 0);
+        }
+    }
 }
 
 #[test]
@@ -102,7 +145,7 @@ fn nested_uploads_can_arrive_in_any_order() {
 
 #[test]
 fn a_volume_without_a_manifest_is_compared_with_its_baseline_or_left_alone() {
-    let (first, next) = (local(&[("a", "1"), ("b", "1"), ("erased", "1")]), local(&[("a", "2"), ("b", "2"), ("erased", "1")]));
+    let (first, next) = (local(&[("a", "1"), ("b", "1"), ("erased", "1")]), local(&[("a", "2"), ("b", "1"), ("erased", "1")]));
     for (baseline, expected) in [(Some(first.path()), "a=2 b=c"), (None, "a=1 b=c")] {
         let volume = Volume::new();
         write(&volume.data(), &[("a", "1"), ("b", "c")]);
@@ -128,7 +171,8 @@ fn a_symlink_that_a_container_planted_is_not_followed() {
     volume.upload(&[("sub/a", "1")]);
     fs::remove_dir_all(volume.data().join("sub")).unwrap();
     symlink(outside.path(), volume.data().join("sub")).unwrap();
-    assert_eq!(volume.upload(&[("sub/a", "2"), ("sub/b", "2")]).len(), 2);
+    assert_eq!(volume.upload(&[("sub/a", "2"), ("sub/b", "2")]), [PathBuf::from("sub/a")]);
+    assert_eq!(volume.upload(&[("sub/a", "1"), ("sub/b", "2")]), [PathBuf::from("sub/b")]);
     assert_eq!((fs::read_to_string(outside.path().join("a")).unwrap().as_str(), fs::read_dir(outside.path()).unwrap().count()), ("1", 1));
 }
 
