@@ -112,7 +112,7 @@ impl Stack {
             Self::Rm(Rm { names }) => {
                 let mut each = BatchResults::default();
                 for name in names {
-                    each.record(down::remove(client, name, true).await);
+                    each.record(down::remove(client, &name, &[], true).await);
                 }
                 each.finish()
             }

@@ -32,7 +32,7 @@ pub use build::{StackBuildEvent, build_images};
 use health::Changed;
 pub(crate) use health::now;
 use prune::Leftover;
-pub use remove::{plan_removal, remove_stack, remove_volumes};
+pub use remove::{plan_removal, remove_stack, remove_volumes, volumes_to_remove};
 use rollback::DEPLOY_LABEL;
 pub use rollback::{StackRollback, plan_rollback};
 pub use select::{retain_services, with_dependencies};
@@ -45,7 +45,7 @@ pub enum DeployEvent<'a> {
     Warning(&'a str),
     /// The named service has completed and is unchanged, so it does not run again.
     NotRunAgain(&'a str),
-    /// The edit of this local path was not applied, because a container has changed the same file.
+    /// The edit of this local path conflicts with what a container has written, so its mount was left as it is.
     EditSkipped(&'a str),
     /// The named volume was kept, with its data, although its stack was removed.
     VolumeKept(&'a str),

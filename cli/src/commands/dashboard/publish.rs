@@ -143,7 +143,7 @@ fn compose_file(image: &str, route: &Route) -> Value {
 
 pub(super) async fn unpublish(client: &Client) -> Result<(), Failure> {
     revoke(client, sign_on_tokens(client).await?).await?;
-    down::remove(client, NAME.to_owned(), true).await
+    down::remove(client, NAME, &[], true).await
 }
 
 /// Returns the issuing tokens, and the tokens that they have created.

@@ -1,8 +1,9 @@
 //! `cluster down` and `cluster stack rm`: remove a stack with its networks, secrets and configs.
 
 use clap::Args;
-use cluster_client::deploy::{plan_removal, remove_stack, remove_volumes};
-use cluster_client::{Client, Exit, Failure};
+use cluster_api::pb;
+use cluster_client::deploy::{plan_removal, remove_stack, remove_volumes, volumes_to_remove};
+use cluster_client::{Client, Exit, Failure, Resource as _, VolumeView};
 
 use super::deploy::show;
 use super::files::ComposeFiles;
@@ -32,19 +33,23 @@ pub(crate) struct Down {
 impl Down {
     /// Removes the stack that the Compose files define.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
-        let name = self.files.load()?.project.name;
-        remove(client, name.clone(), self.yes).await?;
-        remove_volumes(client, &name, self.volumes, &show).await
+        let project = self.files.load()?.project;
+        let volumes = if self.volumes { volumes_to_remove(client, &project).await? } else { Vec::new() };
+        remove(client, &project.name, &volumes, self.yes).await?;
+        remove_volumes(client, &project.name, &volumes, &show).await
     }
 }
 
 /// Shows the plan, asks for confirmation on a terminal, removes the stack and waits until it is
-/// gone.
-pub(crate) async fn remove(client: &Client, name: String, yes: bool) -> Result<(), Failure> {
-    let planned = plan_removal(client, &name).await?;
-    print::status(render::plan(&name, &planned).trim_end());
+/// gone. The plan includes the `volumes` that the caller will delete.
+pub(crate) async fn remove(client: &Client, name: &str, volumes: &[VolumeView], yes: bool) -> Result<(), Failure> {
+    let mut planned = plan_removal(client, name).await?;
+    let deed = pb::stack_step::Deed::Remove.into();
+    let step = |view: &VolumeView| pb::StackStep { deed, noun: "volume".to_owned(), name: view.name().to_owned(), fields: Vec::new() };
+    planned.steps.extend(volumes.iter().map(step));
+    print::status(render::plan(name, &planned).trim_end());
     if !yes && !planned.steps.is_empty() && terminal::stdin_is_terminal() && !terminal::confirm(client, "Continue?")? {
         return Err(Failure::usage("removal canceled").exit(Exit::Error).note("Nothing was changed."));
     }
-    remove_stack(client, &name, &show).await
+    remove_stack(client, name, &show).await
 }

@@ -1,9 +1,11 @@
 //! Removes a stack with its networks, secrets and configs, and optionally its volumes.
 
 use cluster_api::pb;
+use cluster_compose::model::Project;
 use cluster_compose::stack::Stack;
-use cluster_types::stack_of;
-use cluster_types::volume::plugin;
+use cluster_types::compose::upload::is_upload_volume;
+use cluster_types::volume::{ANONYMOUS_LABEL, plugin};
+use cluster_types::{Named, stack_of};
 
 use super::prune::{leftovers, prune, retry_while_in_use};
 use super::stop_order::remove_dependents;
@@ -34,17 +36,47 @@ async fn deploy_empty_stack(client: &Client, name: &str, plan_only: bool) -> Res
     call_with_timeout(client.control().deploy_stack(request)).await
 }
 
-/// Removes the stack's volumes if `with_data` is true. Otherwise, reports each volume as kept.
-pub async fn remove_volumes(client: &Client, stack: &str, with_data: bool, observer: DeployObserver<'_>) -> Result<(), Failure> {
+/// Returns the volumes that removing a project with its volumes deletes. As with Compose, these are
+/// the volumes that the files declare or imply. External ones are kept, whoever created them, and so
+/// are those that another stack mounts.
+pub async fn volumes_to_remove(client: &Client, project: &Project) -> Result<Vec<VolumeView>, Failure> {
+    let services = client.all::<ServiceView>().await?;
+    let is_foreign = |name: &String| services.iter().any(|view| view.name() == name && one_off::stack_of(view) != Some(&project.name));
+    let mut volumes = volumes_of(client, &project.name).await?;
+    volumes.retain(|view| belongs_to(project, &view.named) && !view.services.iter().any(is_foreign));
+    Ok(volumes)
+}
+
+fn belongs_to(project: &Project, volume: &Named) -> bool {
+    let is_declared = |external| project.volumes.values().any(|it| it.external == external && may_stand_for(&it.name, &volume.name));
+    let is_implied = volume.labels.contains_key(ANONYMOUS_LABEL) || is_upload_volume(&volume.name);
+    !is_declared(true) && (is_implied || is_declared(false))
+}
+
+/// Returns whether a declared name, which may be a template, has the start and the end of `name`.
+fn may_stand_for(declared: &str, name: &str) -> bool {
+    match declared.split_once("{{").zip(declared.rsplit_once("}}")) {
+        Some(((start, _), (_, end))) => name.starts_with(start) && name.ends_with(end),
+        None => declared == name,
+    }
+}
+
+async fn volumes_of(client: &Client, stack: &str) -> Result<Vec<VolumeView>, Failure> {
     let mut volumes = client.all::<VolumeView>().await?;
     volumes.retain(|view| stack_of(&view.named.labels) == Some(stack));
-    for view in &volumes {
-        if with_data {
+    Ok(volumes)
+}
+
+/// Removes the `chosen` volumes of a stack, and reports its other volumes as kept.
+pub async fn remove_volumes(client: &Client, stack: &str, chosen: &[VolumeView], observer: DeployObserver<'_>) -> Result<(), Failure> {
+    for view in &volumes_of(client, stack).await? {
+        let is_chosen = chosen.iter().any(|other| other.named.id == view.named.id);
+        if is_chosen {
             retry_while_in_use(|| remove_volume(client, view)).await?;
         }
         observer(match plugin(&view.volume.options) {
             Some(plugin) => DeployEvent::PluginDataKept { volume: view.name(), plugin },
-            None if with_data => DeployEvent::Removed { noun: "volume", name: view.name() },
+            None if is_chosen => DeployEvent::Removed { noun: "volume", name: view.name() },
             None => DeployEvent::VolumeKept(view.name()),
         });
     }

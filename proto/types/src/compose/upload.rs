@@ -104,3 +104,9 @@ pub fn object_name(project: &str, path: &str, suffix: &str) -> String {
 pub fn shared_volume_name(project: &str, path: &str, is_file: bool) -> String {
     object_name(project, path, if is_file { ".file" } else { ".folder" })
 }
+
+/// Returns whether a volume has the kind of name that uploads get.
+#[must_use]
+pub fn is_upload_volume(name: &str) -> bool {
+    name.rsplit_once('.').is_some_and(|(_, kind)| ["file", "folder", "copy"].contains(&kind))
+}
