@@ -23,6 +23,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use cluster_api::pb::raft_server::RaftServer;
 use cluster_state::View;
+use futures::future::BoxFuture;
 use openraft::BasicNode;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -94,7 +95,14 @@ impl Raft {
     ///
     /// # Errors
     /// Fails if the directory cannot be used, belongs to another manager, or is corrupt.
-    pub async fn start(config: RaftConfig) -> Result<Self, StartError> {
+    #[inline(never)]
+    pub fn start(config: RaftConfig) -> BoxFuture<'static, Result<Self, StartError>> {
+        // The body of an async function is compiled in the crate that awaits it. The box keeps openraft
+        // in this crate, which is optimized for speed.
+        Box::pin(Self::open(config))
+    }
+
+    async fn open(config: RaftConfig) -> Result<Self, StartError> {
         let settings = Arc::new(config.timing.settings(&config.cluster_id)?);
         let opening = config.clone();
         let opened = tokio::task::spawn_blocking(move || Storage::open(&opening));

@@ -65,8 +65,7 @@ impl Command {
     /// # Errors
     /// Fails if the entry cannot be encoded, which does not happen with our types.
     pub fn encode(entry: &Entry) -> Result<Self, rmp_serde::encode::Error> {
-        let mut bytes = Vec::new();
-        codec::write(&mut bytes, entry)?;
+        let bytes = codec::encode_entry(entry)?;
         // The buffer is long-lived, so drop its excess capacity.
         Ok(Self(bytes.into_boxed_slice().into()))
     }
@@ -76,7 +75,7 @@ impl Command {
     /// # Errors
     /// Fails if another version wrote something that this version does not support.
     pub fn decode(&self) -> Result<Entry, rmp_serde::decode::Error> {
-        codec::read(&self.0)
+        codec::decode_entry(&self.0)
     }
 
     /// Returns the encoded size in bytes.

@@ -4,12 +4,19 @@
 //! the new field, and rejects data that does. The requirements for a new field are in
 //! `docs/decisions/0014`. Version 0.1.0 wrote log entries with positional fields, and those can
 //! still be read.
+//!
+//! The functions for entries and specs are not generic, so that their large serializers are compiled
+//! once, in this crate, instead of in every crate that calls them.
 
-use std::io::{self, Write};
+use std::io::Write;
 
+use cluster_types::{Entry, RoutingConfig, ServiceSpec};
 use rmp_serde::{Serializer, decode, encode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+
+/// Enough for most entries.
+const INITIAL_CAPACITY: usize = 1_024;
 
 /// Serializes a value.
 ///
@@ -28,24 +35,40 @@ pub fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, decode::Error> {
     rmp_serde::from_slice(bytes)
 }
 
-/// Returns the encoded size of a value in bytes.
-#[must_use]
-pub fn encoded_size(value: &impl Serialize) -> usize {
-    let mut counted = CountingWriter(0);
-    // A value that cannot be serialized exceeds every limit. This does not happen with our types.
-    write(&mut counted, value).map_or(usize::MAX, |()| counted.0)
+/// Encodes an entry.
+///
+/// # Errors
+/// As for [`write`].
+pub fn encode_entry(entry: &Entry) -> Result<Vec<u8>, encode::Error> {
+    let mut bytes = Vec::with_capacity(INITIAL_CAPACITY);
+    write(&mut bytes, entry).map(|()| bytes)
 }
 
-/// A writer that counts bytes and discards them.
-struct CountingWriter(usize);
+/// Decodes an entry.
+///
+/// # Errors
+/// As for [`read`].
+#[inline(never)]
+pub fn decode_entry(bytes: &[u8]) -> Result<Entry, decode::Error> {
+    read(bytes)
+}
 
-impl Write for CountingWriter {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0 += bytes.len();
-        Ok(bytes.len())
-    }
+/// Returns the encoded size of a spec in bytes.
+#[must_use]
+pub fn spec_size(spec: &ServiceSpec) -> usize {
+    encoded_size(spec)
+}
 
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
+/// Returns the encoded size of the route settings in bytes.
+#[must_use]
+pub fn routing_size(routing: &RoutingConfig) -> usize {
+    encoded_size(routing)
+}
+
+/// Returns the encoded size of a value in bytes. A writer that only counts would need a second copy
+/// of every serializer.
+pub(crate) fn encoded_size(value: &impl Serialize) -> usize {
+    let mut bytes = Vec::with_capacity(INITIAL_CAPACITY);
+    // A value that cannot be serialized exceeds every limit. This does not happen with our types.
+    write(&mut bytes, value).map_or(usize::MAX, |()| bytes.len())
 }

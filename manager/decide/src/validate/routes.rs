@@ -136,7 +136,7 @@ fn ensure(holds: bool, why_not: impl FnOnce() -> String) -> Result<(), String> {
 
 /// Validates the cluster-wide routing settings.
 pub(super) fn routing(problems: &mut Problems, routing: &RoutingConfig) {
-    if cluster_state::codec::encoded_size(routing) > MAX_ROUTES_BYTES {
+    if cluster_state::codec::routing_size(routing) > MAX_ROUTES_BYTES {
         return problems.add("", format!("the route settings exceed {MAX_ROUTES_BYTES} bytes in total"));
     }
     let sound = |name: &str, chain: &Chain| {

@@ -41,7 +41,7 @@ async fn nothing_acknowledged_is_lost_when_the_leader_is_killed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_whose_process_died_is_replaced_without_waiting_for_its_lease() {
     // With these timeouts, waiting for the lease would exceed the test's timeout.
-    let timing = Timing { election_min: 2 * group::WAIT_TIMEOUT, election_max: 3 * group::WAIT_TIMEOUT, ..Timing::default() };
+    let timing = Timing { election_min: 2 * support::WAIT_TIMEOUT, election_max: 3 * support::WAIT_TIMEOUT, ..Timing::default() };
     let mut group = Group::with(3, timing).await;
     for round in 0..3 {
         let old = group.leader().await.id;
@@ -180,7 +180,10 @@ async fn after_a_leadership_transfer_the_old_leader_redirects_to_the_new_one() {
     let next = group.managers.iter().find(|manager| manager.id != old.id).expect("a follower");
     let mut leadership = next.raft().leadership();
     old.raft().transfer_leader(next.id).await.expect("asked");
-    tokio::time::timeout(group::WAIT_TIMEOUT, leadership.wait_for(|seen| seen.is_self_and_ready)).await.expect("in time").expect("it runs");
+    tokio::time::timeout(support::WAIT_TIMEOUT, leadership.wait_for(|seen| seen.is_self_and_ready))
+        .await
+        .expect("in time")
+        .expect("it runs");
     let mut known = old.raft().leadership();
     known.wait_for(|seen| seen.leader == Some((next.id, next.address))).await.expect("it runs");
     assert_eq!(old.raft().propose(&node(1, 0)).await, Err(ProposeError::NotLeader { leader: Some(next.address) }));
