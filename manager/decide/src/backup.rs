@@ -24,6 +24,7 @@ pub use placement::choose_holders;
 pub use policy::{Policies, VolumePolicy, check_defaults, check_policy, is_eligible, parse_policy};
 pub(crate) use policy::{check_service_label, check_volume_label};
 pub use problems::{BackupProblem, Coverage, problems};
+pub(crate) use restore::set_aside;
 pub use restore::{BackupChoice, RestoredVolume, awaits_rename, commit_restore, lost_together, next_renames, scratch_volume};
 pub use restore_plan::{
     PlannedVolume, RestoreOptions, RestorePlan, SelectedBackup, TestPlan, dump_loader, is_on_lost_node, plan_restore, plan_test,

@@ -15,7 +15,6 @@ pub mod canary;
 pub mod certificates;
 pub mod constraint;
 pub mod cron;
-pub mod dashboard_access;
 pub mod dirty;
 mod draft;
 pub mod drain;
@@ -24,6 +23,7 @@ mod enforce;
 pub mod events;
 mod file_copies;
 pub mod images;
+pub mod influence;
 mod job;
 pub mod leases;
 pub mod liveness;
@@ -55,8 +55,9 @@ mod template;
 pub mod validate;
 pub mod versioned_files;
 pub mod view_acks;
-pub mod volume_access;
+pub mod volume_copies;
 pub mod volume_move;
+pub mod volume_users;
 pub mod what_if;
 
 #[cfg(test)]

@@ -33,36 +33,36 @@ pub(crate) struct TemplateContext<'a> {
     pub(crate) node: Option<&'a Node>,
 }
 
+/// The values of the fields that are not part of a spec or of a node.
+pub(crate) struct TaskFields<'a> {
+    pub(crate) service: &'a str,
+    pub(crate) task: &'a str,
+    /// The task's slot number, or its node ID for a global service.
+    pub(crate) slot: &'a str,
+}
+
+/// Evaluates the expression inside a pair of double braces, if it names a field. As in Docker, a
+/// missing label is an empty string.
+pub(crate) fn evaluate(inside: &str, spec: &ServiceSpec, node: Option<&Node>, fields: &TaskFields<'_>) -> Option<String> {
+    let Field { name, key } = Field::parse(inside)?;
+    let label = |labels: Option<&std::collections::BTreeMap<String, String>>| labels?.get(key).cloned();
+    Some(match (name, key) {
+        (".Service.ID", "") => fields.service.to_owned(),
+        (".Service.Name", "") => spec.name.clone(),
+        (".Service.Labels", _) => label(Some(&spec.labels)).unwrap_or_default(),
+        (".Node.ID", "") => node.map(|node| node.id.to_string()).unwrap_or_default(),
+        (".Node.Hostname", "") => node.map(|node| node.description.hostname.clone()).unwrap_or_default(),
+        (".Node.Labels", _) => label(node.map(|node| &node.spec.labels)).unwrap_or_default(),
+        (".Node.Platform.OS", "") => node.map(|node| node.description.platform.os.clone()).unwrap_or_default(),
+        (".Node.Platform.Architecture", "") => node.map(|node| node.description.platform.arch.clone()).unwrap_or_default(),
+        (".Task.ID", "") => fields.task.to_owned(),
+        (".Task.Name", "") => format!("{}.{}.{}", spec.name, fields.slot, fields.task),
+        (".Task.Slot", "") => fields.slot.to_owned(),
+        _ => return None,
+    })
+}
+
 impl TemplateContext<'_> {
-    /// Returns a field's value, or `None` if the field is unknown. As in Docker, a missing label is
-    /// an empty string.
-    fn field(&self, field: &Field<'_>) -> Option<String> {
-        let key = field.key;
-        let label = |labels: Option<&std::collections::BTreeMap<String, String>>| labels?.get(key).cloned();
-        Some(match (field.name, key) {
-            (".Service.ID", "") => self.service.to_string(),
-            (".Service.Name", "") => self.spec.name.clone(),
-            (".Service.Labels", _) => label(Some(&self.spec.labels)).unwrap_or_default(),
-            (".Node.ID", "") => self.node.map(|node| node.id.to_string()).unwrap_or_default(),
-            (".Node.Hostname", "") => self.node.map(|node| node.description.hostname.clone()).unwrap_or_default(),
-            (".Node.Labels", _) => label(self.node.map(|node| &node.spec.labels)).unwrap_or_default(),
-            (".Node.Platform.OS", "") => self.node.map(|node| node.description.platform.os.clone()).unwrap_or_default(),
-            (".Node.Platform.Architecture", "") => self.node.map(|node| node.description.platform.arch.clone()).unwrap_or_default(),
-            (".Task.ID", "") => self.task.id.to_string(),
-            (".Task.Name", "") => format!("{}.{}.{}", self.spec.name, self.slot_or_node(), self.task.id),
-            (".Task.Slot", "") => self.slot_or_node(),
-            _ => return None,
-        })
-    }
-
-    /// Returns the task's slot number, or its node ID for a global service.
-    fn slot_or_node(&self) -> String {
-        match (self.task.slot, self.node) {
-            (0, Some(node)) => node.id.to_string(),
-            (slot, _) => slot.to_string(),
-        }
-    }
-
     /// Expands the templates in a text.
     pub(crate) fn fill<'t>(&self, text: &'t str) -> Cow<'t, str> {
         replace(text, |inside| self.value(inside))
@@ -70,7 +70,12 @@ impl TemplateContext<'_> {
 
     /// Evaluates the expression inside a pair of double braces, if it names a field.
     pub(crate) fn value(&self, inside: &str) -> Option<String> {
-        self.field(&Field::parse(inside)?)
+        let slot = match (self.task.slot, self.node) {
+            (0, Some(node)) => node.id.to_string(),
+            (slot, _) => slot.to_string(),
+        };
+        let (service, task) = (self.service.to_string(), self.task.id.to_string());
+        evaluate(inside, self.spec, self.node, &TaskFields { service: &service, task: &task, slot: &slot })
     }
 
     /// Returns the task's container spec with all templates expanded.
@@ -120,14 +125,6 @@ pub(crate) fn has_field(text: &str) -> bool {
 /// Returns whether a text depends on the task's node.
 pub(crate) fn references_node(text: &str) -> bool {
     expressions(text).filter_map(Field::parse).any(|field| field.name.starts_with(".Node"))
-}
-
-/// Returns whether a text could expand to `known`, judging by its prefix and suffix.
-pub(crate) fn may_expand_to(text: &str, known: &str) -> bool {
-    match (text.split_once("{{"), text.rsplit_once("}}")) {
-        (Some((begin, _)), Some((_, end))) if has_field(text) => known.starts_with(begin) && known.ends_with(end),
-        _ => known == text,
-    }
 }
 
 /// Expands a text with placeholder values.

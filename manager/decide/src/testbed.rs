@@ -65,6 +65,14 @@ pub(crate) fn spec(name: &str, replicas: u64) -> ServiceSpec {
     spec
 }
 
+/// Returns the spec of a service with one replica that mounts a volume at `/data`.
+pub(crate) fn with_volume(name: &str, volume: &str) -> ServiceSpec {
+    let (mut spec, volume) = (spec(name, 1), cluster_types::VolumeMount { name: volume.to_owned(), ..Default::default() });
+    let kind = cluster_types::MountKind::Volume(volume);
+    spec.task.container.mounts.push(cluster_types::Mount { kind, target: "/data".to_owned(), read_only: false });
+    spec
+}
+
 pub(crate) fn network_id(number: u128) -> NetworkId {
     NetworkId::from_bits(2_000_000 + number)
 }

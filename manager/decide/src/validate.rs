@@ -39,7 +39,6 @@ use cluster_types::{FileKind, Named, NamedContent, NetworkSpec, NodeSpec, Servic
 pub use self::references::service_in_cluster;
 pub(crate) use self::routes::{check_route as route, host as route_host};
 use self::syntax::Quoted;
-pub use self::volumes::may_use_volume;
 
 /// One validation error.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -60,7 +59,7 @@ impl fmt::Display for Problem {
 #[must_use]
 pub fn service(spec: &ServiceSpec) -> Vec<Problem> {
     let mut problems = Problems::default();
-    let bytes = cluster_state::codec::encoded_size(spec);
+    let bytes = cluster_state::codec::spec_size(spec);
     if bytes > limits::MAX_SPEC_BYTES {
         problems.add("", format!("the encoded spec is {bytes} bytes: the limit is {} bytes", limits::MAX_SPEC_BYTES));
     }

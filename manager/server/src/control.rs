@@ -12,6 +12,7 @@ mod alerting;
 mod backup;
 mod backup_process;
 mod backups;
+mod blocking;
 mod caller;
 mod certificate;
 mod cluster;
@@ -145,11 +146,11 @@ impl Control for ControlService {
     }
 
     async fn steer_update(&self, request: Request<pb::SteerUpdateRequest>) -> Result<Response<pb::SteerUpdateResponse>, Status> {
-        change!(self, service::steer, request, "SteerUpdate")
+        change_by!(self, service::steer, request, "SteerUpdate")
     }
 
     async fn remove_service(&self, request: Request<pb::RemoveServiceRequest>) -> Result<Response<pb::RemoveServiceResponse>, Status> {
-        change!(self, service::remove, request, "RemoveService")
+        change_by!(self, service::remove, request, "RemoveService")
     }
 
     async fn list_services(&self, request: Request<pb::ListServicesRequest>) -> Result<Response<pb::ListServicesResponse>, Status> {
@@ -265,7 +266,7 @@ impl Control for ControlService {
     }
 
     async fn remove_volume(&self, request: Request<pb::RemoveVolumeRequest>) -> Result<Response<pb::RemoveNamedResponse>, Status> {
-        audited!(self, request, "RemoveVolume", key, _by, volume::remove(self, key, request.into_inner()))
+        audited!(self, request, "RemoveVolume", key, by, volume::remove(self, key, &by, request.into_inner()))
     }
 
     async fn list_volumes(&self, request: Request<pb::ListNamedRequest>) -> Result<Response<pb::ListNamedResponse>, Status> {
@@ -278,11 +279,11 @@ impl Control for ControlService {
         let by = Requester::of(&self.core, &request)?;
         let request = request.into_inner();
         tracing::info!(target: "audit", method = "MoveVolumes", caller = %by, volumes = ?request.references, node = request.node, "control");
-        Ok(Response::new(acting_as(by.name(), migration::open(self, request)).await?))
+        Ok(Response::new(acting_as(by.name(), migration::open(self, &by, request)).await?))
     }
 
     async fn update_volume(&self, request: Request<pb::UpdateVolumeRequest>) -> Result<Response<pb::UpdateVolumeResponse>, Status> {
-        change!(self, backups::requests::update_volume, request, "UpdateVolume")
+        change_by!(self, backups::requests::update_volume, request, "UpdateVolume")
     }
 
     type SetBackupTargetStream = backups::ProgressStream;
@@ -332,7 +333,7 @@ impl Control for ControlService {
 
     async fn restore_volume(&self, request: Request<pb::RestoreVolumeRequest>) -> Result<Response<Self::RestoreVolumeStream>, Status> {
         let by = self.audit("RestoreVolume", &request, request.get_ref().backup.as_ref().map_or("", |backup| &backup.volume))?;
-        Ok(Response::new(acting_as(by.name(), backups::requests::restore(self, request.into_inner())).await?))
+        Ok(Response::new(acting_as(by.name(), backups::requests::restore(self, by, request.into_inner())).await?))
     }
 
     type ReadBackupFileStream = backups::ProgressStream;

@@ -17,7 +17,8 @@ impl Project {
 
     /// Writes a file of the project.
     pub fn write(&self, name: &str, text: &str) {
-        fs::create_dir_all(&self.0).and_then(|()| fs::write(self.0.join(name), text)).expect("a file of the project");
+        let path = self.0.join(name);
+        path.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(&path, text)).expect("a file of the project");
     }
 
     /// Runs `cluster` with these arguments in the project's directory.

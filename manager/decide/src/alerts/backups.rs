@@ -6,6 +6,7 @@ use cluster_types::backup::{Operation, Repository, Subject};
 use cluster_types::{NamedKind, NodeState, Timestamp};
 
 use super::condition::{Condition, minutes};
+use super::exits::without_output;
 use super::nodes::down_key;
 use crate::backup::Coverage;
 
@@ -38,7 +39,8 @@ fn of_repository(view: &View, stored: &Repository, now: Timestamp) -> Vec<Condit
             }
             _ => of_target(Rule::BackupFailed, summary),
         };
-        all.push(condition.details([failure.reason.clone()]));
+        let reason = without_output(&failure.reason);
+        all.push(condition.details([reason.to_owned()]).output(failure.reason[reason.len()..].trim_start_matches([':', ' '])));
     }
     all.extend(
         stored

@@ -2,6 +2,7 @@
 
 use cluster_state::View;
 use cluster_types::alert::Rule;
+use cluster_types::backup::COMMAND_FAILED;
 use cluster_types::bytes::format_bytes;
 use cluster_types::{JobStatus, Service, Task, TaskState, Timestamp};
 
@@ -88,10 +89,11 @@ pub(super) fn with_task(condition: Condition, view: &View, task: &Task) -> Condi
     condition.details([line]).output(output.map_or("", String::as_str))
 }
 
-/// Cuts a stored message before the output of a container or of a check, which may contain secrets.
+/// Cuts a stored message before the output of a container, a check or a command, which may contain secrets.
 pub(super) fn without_output(message: &str) -> &str {
     let message = message.split(" (last output: ").next().unwrap_or_default();
-    let check = ["unhealthy", " is not ready", " is starting", " hook"].iter().filter_map(|words| message.find(words)).min();
+    let check =
+        ["unhealthy", " is not ready", " is starting", " hook", COMMAND_FAILED].iter().filter_map(|words| message.find(words)).min();
     check.and_then(|start| message[start..].find(": ").map(|length| &message[..start + length])).unwrap_or(message)
 }
 

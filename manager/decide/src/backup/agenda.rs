@@ -12,7 +12,7 @@ use super::restore::lost_together;
 use super::schedule::Cadence;
 use super::{recovery, repositories, repositories_of, repository, targets};
 use crate::enforce::is_lost;
-use crate::validate::may_use_volume;
+use crate::volume_users::may_use_volume;
 
 /// The delay before the first backup of a new volume, in which its service can initialize it.
 const FIRST_BACKUP_DELAY: Duration = Duration::from_secs(60);
@@ -166,7 +166,7 @@ fn restore_time(view: &View, named: &Named, policy: &BackupPolicy, recovery: Opt
     let delay = if recovery.is_some() && (has_backup || may_have_backup) {
         Duration::ZERO
     } else {
-        let users = view.services().filter(|service| has_backup && may_use_volume(&service.spec, &named.name));
+        let users = view.services().filter(|service| has_backup && may_use_volume(view, &service.spec, &named.name));
         let delay = |policy| if let NodeLossPolicy::Restore { after } = policy { Some(after) } else { None };
         users.filter_map(|service| delay(service.spec.task.on_node_lost)).max()?
     };

@@ -9,8 +9,8 @@ use cluster_types::{Availability, FormatVersion, Named, NamedKind, Node, NodeId,
 
 use crate::constraint;
 use crate::schedule::failure_after_volume_move;
-use crate::validate::may_use_volume;
 use crate::volume_move::tasks_using;
+use crate::volume_users::may_use_volume;
 
 /// The number of hosts that store each repository of a `hosts` target.
 const COPIES: usize = 2;
@@ -62,7 +62,7 @@ fn objection(view: &View, now: Timestamp, volumes: &[Arc<Named>], node: &Node) -
         return Some(format!("{host} is still deleting a stale copy of the volume"));
     }
     let names: Vec<&str> = volumes.iter().map(|named| named.name.as_str()).collect();
-    let mut users = view.services().filter(|service| names.iter().any(|name| may_use_volume(&service.spec, name)));
+    let mut users = view.services().filter(|service| names.iter().any(|name| may_use_volume(view, &service.spec, name)));
     if let Some(user) = users.find(|service| !constraint::is_eligible(node, &service.spec.task.placement)) {
         return Some(format!("{host} does not satisfy the placement constraints of service {}", user.spec.name));
     }

@@ -9,11 +9,10 @@ use std::sync::Arc;
 use cluster_state::View;
 use cluster_types::backup::{BackupPolicy, INHERITED_POLICY_LABEL, POLICY_LABEL, REPLACED_LABEL, SCRATCH_LABEL, parse_max_pause};
 use cluster_types::compose::upload::COPY_LABEL;
-use cluster_types::{Named, NamedId, Service, ServiceId};
+use cluster_types::{Named, NamedId, Service, ServiceId, ServiceSpec};
 
 use super::schedule::Cadence;
-use crate::template;
-use crate::validate::may_use_volume;
+use crate::volume_users::{may_expand_to, may_use_volume};
 
 /// The most backups that one repository may keep. Their list is part of the replicated state.
 const MAX_KEPT_BACKUPS: u64 = 1_000;
@@ -63,7 +62,7 @@ impl<'v> Policies<'v> {
     #[must_use]
     pub fn labels_to_inherit(&self, volume: &Named) -> Option<Labels> {
         let wanted = self.of_service(&volume.name).and_then(|(_, policy)| serde_json::to_string(&without_commands(policy.clone())).ok());
-        let is_mounted = || self.view.services().any(|service| may_use_volume(&service.spec, &volume.name));
+        let is_mounted = || self.view.services().any(|service| may_use_volume(self.view, &service.spec, &volume.name));
         if volume.labels.get(INHERITED_POLICY_LABEL) == wanted.as_ref() || (wanted.is_none() && !is_mounted()) {
             return None;
         }
@@ -74,8 +73,17 @@ impl<'v> Policies<'v> {
     }
 
     pub(super) fn of_service(&self, name: &str) -> Option<(&'v Service, &BackupPolicy)> {
-        let applies = |service: &Service, mount: &str| template::may_expand_to(mount, name) && may_use_volume(&service.spec, name);
-        self.of_services.iter().find(|(service, mount, _)| applies(service, mount)).map(|(service, _, policy)| (*service, policy))
+        self.of_users(name).next()
+    }
+
+    /// Returns each service that has a policy for the volume `name`, the preferred one first.
+    pub(super) fn of_users(&self, name: &str) -> impl Iterator<Item = (&'v Service, &BackupPolicy)> {
+        let applies =
+            move |spec: &ServiceSpec, mount: &str| may_expand_to(self.view, spec, mount, name) && may_use_volume(self.view, spec, name);
+        self.of_services
+            .iter()
+            .filter(move |(service, mount, _)| applies(&service.spec, mount))
+            .map(|(service, _, policy)| (*service, policy))
     }
 }
 

@@ -109,15 +109,20 @@ pub fn commit_restore(view: &View, now: Timestamp, owner: RequestId, volumes: &[
         };
         changes.push(Change::Named(*id, NamedStep::Move(VolumeStep::Restored(owner, scratch.name.clone()))));
         let old_node = view.named(*id).and_then(|named| named.content.volume()?.node).filter(|node| view.node(*node).is_some());
-        if old_node.is_some() && !bug!(ReplacedDataForgotten) {
-            let kept_name = replaced_name(view, name, now, &kept);
-            let volume = Volume { node: old_node, pending: Some(PendingRename::SetAside(name.clone())), ..Volume::default() };
-            let labels = BTreeMap::from([(REPLACED_LABEL.to_owned(), name.clone())]);
-            changes.push(Change::Create(Object::Named(new_volume(ids.next_id(), kept_name.clone(), labels, volume))));
-            kept.insert(kept_name);
+        if let Some(old_node) = old_node.filter(|_| !bug!(ReplacedDataForgotten)) {
+            let replaced = set_aside(view, now, ids.next_id(), (name, old_node), &kept);
+            kept.insert(replaced.name.clone());
+            changes.push(Change::Create(Object::Named(replaced)));
         }
     }
     (changes, kept.into_iter().collect())
+}
+
+/// Returns a new volume that takes over the directory of the volume `name` on a node. Its name is
+/// not in `taken`.
+pub(crate) fn set_aside(view: &View, now: Timestamp, id: NamedId, (name, node): (&str, NodeId), taken: &BTreeSet<String>) -> Arc<Named> {
+    let volume = Volume { node: Some(node), pending: Some(PendingRename::SetAside(name.to_owned())), ..Volume::default() };
+    new_volume(id, replaced_name(view, name, now, taken), BTreeMap::from([(REPLACED_LABEL.to_owned(), name.to_owned())]), volume)
 }
 
 /// Returns an unused name that ends with the time, in UTC.

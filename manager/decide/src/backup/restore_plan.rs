@@ -13,8 +13,8 @@ use super::restore::{BackupChoice, choose_backup, lost_together};
 use super::trial::trial;
 use crate::enforce::is_lost;
 use crate::events::age;
-use crate::validate::may_use_volume;
 use crate::volume_move::tasks_using;
+use crate::volume_users::may_use_volume;
 
 /// A backup, and where it is stored.
 #[derive(Debug, Clone)]
@@ -172,8 +172,8 @@ pub struct TestPlan {
     pub backups: Vec<SelectedBackup>,
     /// The service to start, or the reason why none is started.
     pub service: Result<Arc<Service>, String>,
-    /// The command that must succeed in the service's container.
-    pub command: Option<Vec<String>>,
+    /// The command that must succeed in the service's container, or the reason why it is not run.
+    pub command: Option<Result<Vec<String>, String>>,
 }
 
 /// Plans a restore test. It runs on another node than the volume's if the service can run there.
@@ -183,15 +183,22 @@ pub struct TestPlan {
 pub fn plan_test(view: &View, now: Timestamp, selected: &SelectedBackup) -> Result<TestPlan, String> {
     let volume = selected.volume(view);
     let home = volume.and_then(|named| named.content.volume()?.node);
-    let policy = volume.map(|named| Policies::of(view).volume(named)).unwrap_or_default();
+    let policies = Policies::of(view);
+    let policy = volume.map(|named| policies.volume(named)).unwrap_or_default();
     let defaults = view.named(selected.target).and_then(|target| target.content.backup_target()).map(|target| target.defaults.clone());
     let settings = policy.settings.or(defaults.unwrap_or_default());
     let group: Vec<Arc<Named>> =
         volume.into_iter().flat_map(|named| captured_together(view, named)).filter_map(|id| view.named(id)).cloned().collect();
     let node = choose_node(view, now, &group, home, None).or_else(|_| choose_node(view, now, &[], home, None));
     let node = node.map_err(|reason| format!("no node can run the test: {reason}"))?;
-    let users = view.services().filter(|service| !service.spec.mode.is_job() && may_use_volume(&service.spec, selected.name()));
-    let user = users.min_by_key(|service| (policy.service != Some(service.id), &service.spec.name));
+    let users = view.services().filter(|service| !service.spec.mode.is_job() && may_use_volume(view, &service.spec, selected.name()));
+    // A command runs only in a copy of the service whose label holds it.
+    let command_of = |service: &Service| {
+        policies.of_users(selected.name()).find(|(owner, _)| owner.id == service.id).and_then(|(_, policy)| policy.verify_command.clone())
+    };
+    let user = users.min_by_key(|service| (policy.service != Some(service.id), command_of(service).is_none(), &service.spec.name));
+    let unused = settings.verify_command.as_ref().map(|_| Err("only a job has that command".to_owned()));
+    let command = user.and_then(|service| command_of(service)).map(Ok).or(unused);
     let service = match user.filter(|_| settings.verify_start != Some(false)) {
         Some(service) => trial(view, service, RequestId::from_bits(1), node, &[].into()).map(|_| Arc::clone(service)),
         None if user.is_some() => Err("`verify_start` is false".to_owned()),
@@ -203,5 +210,5 @@ pub fn plan_test(view: &View, now: Timestamp, selected: &SelectedBackup) -> Resu
     };
     let mut backups = vec![selected.clone()];
     backups.extend(others.filter_map(companion).filter(|other| other.backup.method != CaptureMethod::Dump));
-    Ok(TestPlan { node, backups, service, command: settings.verify_command })
+    Ok(TestPlan { node, backups, service, command })
 }

@@ -192,3 +192,45 @@ fn scaling_and_node_labels_change_the_state_but_liveness_does_not() {
     bed.set_node(1, NodeState::Down);
     assert!(!has_changed(&bed));
 }
+
+fn with_policy(name: &str, volume: &str, policy: &str) -> ServiceSpec {
+    let mut spec = crate::testbed::with_volume(name, volume);
+    spec.labels.insert(POLICY_LABEL.to_owned(), format!(r#"{{"{volume}": {policy}}}"#));
+    spec
+}
+
+#[test]
+fn a_cache_with_a_templated_name_turns_off_only_its_own_backups() {
+    let (mut bed, _) = cluster(|_| {});
+    bed.create(2, with_policy("cache", "{{.Service.Name}}-{{.Task.Slot}}", r#"{"enabled": false}"#));
+    bed.settle();
+    let is_due = |name: &str| due_in(&bed, &Job::BackUp(TARGET, Subject::Volume(name.to_owned()))).is_some();
+    assert_eq!(["data", "cache-1"].map(is_due), [true, false]);
+}
+
+#[test]
+fn a_test_command_runs_only_in_the_service_that_has_it() {
+    let (mut bed, db) = cluster(|_| {});
+    store(&mut bed, "a");
+    let mode = ServiceMode::ReplicatedJob { max_concurrent: 1, total: 1 };
+    bed.create(2, ServiceSpec { mode, ..with_policy("a-job", "data", r#"{"verify_command": ["of-job"]}"#) });
+    let command = |bed: &Testbed| format!("{:?}", plan_test(&bed.view(), bed.now, &newest(bed)).unwrap().command);
+    assert!(!command(&bed).contains("of-job"), "{}", command(&bed));
+    bed.update(db, |spec| spec.labels = with_policy("db", "data", r#"{"verify_command": ["of-db"]}"#).labels);
+    assert!(command(&bed).contains("of-db"), "{}", command(&bed));
+}
+
+#[test]
+fn an_alert_has_the_output_of_a_failed_command_only_in_its_output_field() {
+    for (operation, start) in [
+        (Operation::Backup, "h1: the dump failed: the command exited with code 1"),
+        (Operation::Verify, "`verify_command` failed: h1: the command exited with code 2"),
+        (Operation::Verify, "an isolated copy of service db failed: unhealthy"),
+    ] {
+        let (mut bed, _) = cluster(|_| {});
+        step(&mut bed, RepositoryStep::Failed(operation, format!("{start}: cannot connect: db://app:hunter2@db")));
+        let problems = crate::alerts::overview(&bed.view(), &crate::alerts::Readings::default(), bed.now);
+        let problem = problems.iter().find(|problem| problem.rule == alert::Rule::BackupFailed).unwrap();
+        assert_eq!((&problem.details[..], problem.output.as_str()), (&[start.to_owned()][..], "cannot connect: db://app:hunter2@db"));
+    }
+}

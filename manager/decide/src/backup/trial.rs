@@ -15,7 +15,7 @@ use cluster_types::{
 
 use super::restore::scratch_volume;
 use crate::enforce::is_lost;
-use crate::template;
+use crate::volume_users::may_expand_to;
 
 /// How long a trial may wait for its node to accept it.
 const SCHEDULING_TIMEOUT: Duration = Duration::from_secs(30);
@@ -57,7 +57,7 @@ pub fn trial(view: &View, service: &Service, owner: RequestId, node: NodeId, scr
         let MountKind::Volume(volume) = &mut mount.kind else { continue };
         let has_options =
             view.volumes_named(&volume.name).filter_map(|named| named.content.volume()).any(|known| !known.options.is_empty());
-        let name = match scratch.iter().find(|(real, _)| !has_options && template::may_expand_to(&volume.name, real)) {
+        let name = match scratch.iter().find(|(real, _)| !has_options && may_expand_to(view, &service.spec, &volume.name, real)) {
             Some((_, name)) => name.clone(),
             None => {
                 let empty = scratch_volume(owner, FIRST_EMPTY_VOLUME + empty_volumes.len() as u64, node);

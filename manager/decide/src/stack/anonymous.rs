@@ -16,7 +16,8 @@ use cluster_types::{
 };
 
 use super::{StackService, StackSpec, belongs_to};
-use crate::template::{TemplateContext, may_expand_to};
+use crate::template::TemplateContext;
+use crate::volume_users::may_expand_to;
 use crate::{constraint, validate};
 
 /// The maximum characters of the service name and of the path in a volume name. With the checksum
@@ -76,7 +77,7 @@ fn unused_name(view: &View, spec: &ServiceSpec, target: &str) -> (String, Option
     let (mut generation, mut previous) = (0, None);
     loop {
         let name = volume_name(spec, target, generation);
-        let Some(volume) = view.named_of(NamedKind::Volume, "").find(|volume| may_expand_to(&name, &volume.name)) else {
+        let Some(volume) = view.named_of(NamedKind::Volume, "").find(|volume| may_expand_to(view, spec, &name, &volume.name)) else {
             return (name, previous);
         };
         (generation, previous) = (generation + 1, Some(volume.name.clone()));

@@ -83,12 +83,6 @@ pub(super) fn names(problems: &mut Problems, spec: &ServiceSpec) {
     }
 }
 
-/// Returns whether any slot of a service could use the volume named `known`.
-#[must_use]
-pub fn may_use_volume(spec: &ServiceSpec, known: &str) -> bool {
-    spec.task.container.volumes().any(|volume| template::may_expand_to(&volume.name, known))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -122,12 +116,5 @@ mod tests {
         assert!(why("a", &[("size", "1")]).contains("is not an option"));
         assert_eq!(why("a", &[("cluster.driver", "rexray/dobs:0.11"), ("size", "1")]), "");
         assert!(why("a", &[("cluster.driver", "../docker")]).contains("is not a valid name of a volume plugin"));
-    }
-
-    #[test]
-    fn a_templated_volume_name_matches_the_volumes_of_all_slots() {
-        let spec = with("data-{{.Task.Slot}}-x", &[]);
-        assert!(may_use_volume(&spec, "data-3-x") && !may_use_volume(&spec, "data-3") && !may_use_volume(&spec, "other-3-x"));
-        assert!(may_use_volume(&with("data", &[]), "data") && !may_use_volume(&with("data", &[]), "data-1"));
     }
 }

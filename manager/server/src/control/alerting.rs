@@ -43,7 +43,7 @@ impl Alerting for ControlService {
     }
 
     async fn remove_silence(&self, request: Request<pb::RemoveNamedRequest>) -> Result<Response<pb::RemoveNamedResponse>, Status> {
-        change!(self, silence::remove, request, "RemoveSilence")
+        change_by!(self, silence::remove, request, "RemoveSilence")
     }
 
     async fn list_silences(&self, request: Request<pb::ListNamedRequest>) -> Result<Response<pb::ListNamedResponse>, Status> {

@@ -2,26 +2,22 @@
 //! authorization checks that depend on the content of a request.
 
 use std::fmt;
-use std::sync::Arc;
 
 use cluster_api::callers::CallerKind;
 use cluster_api::{ApiError, Caller, FieldError};
-use cluster_decide::dashboard_access::dashboard_access;
-use cluster_decide::volume_access::existing_volume_host_access;
+use cluster_decide::influence::{Protected, Target};
 use cluster_state::View;
-use cluster_types::privileges::service_host_access;
-use cluster_types::{Author, ServiceSpec, limits};
+use cluster_types::{Author, limits};
 use tonic::{Request, Status};
 
 use crate::core::Core;
 
 /// The authenticated caller of a request.
+#[derive(Clone)]
 pub(crate) struct Requester {
     caller: Caller,
     /// The name of the caller's access token, if it used one.
     token: Option<String>,
-    /// The state at the time of the request.
-    view: Arc<View>,
 }
 
 impl Requester {
@@ -29,7 +25,7 @@ impl Requester {
         let caller = Caller::from_request(request)?;
         let view = core.raft.view();
         let name = |token| view.named(token).map_or_else(|| "(removed)".to_owned(), |named| named.name.clone());
-        Ok(Self { caller, token: caller.token.map(name), view })
+        Ok(Self { caller, token: caller.token.map(name) })
     }
 
     /// Returns the author to record for the caller's change.
@@ -46,12 +42,14 @@ impl Requester {
         self.token.as_ref().map_or_else(|| "operator".to_owned(), |name| format!("token {name}"))
     }
 
-    /// Rejects a spec with host access if the caller has the deploy role, because host access would
-    /// give the caller operator privileges.
-    pub(crate) fn authorize_spec(&self, spec: &ServiceSpec) -> Result<(), ApiError> {
-        let what = service_host_access(spec).into_iter().next().or_else(|| existing_volume_host_access(&self.view, spec));
-        let what = what.or_else(|| dashboard_access(&self.view, spec));
-        self.authorize_host_access(what.map(|what| format!("service {} has host access through {what}", spec.name)))
+    /// Rejects a request if the caller has the deploy role and control over any of the request's
+    /// targets leads to host access, which would give the caller operator privileges.
+    pub(crate) fn authorize<'a>(&self, view: &View, targets: impl IntoIterator<Item = Target<'a>>) -> Result<(), ApiError> {
+        if self.caller.kind != CallerKind::Deployer {
+            return Ok(());
+        }
+        let protected = Protected::of(view);
+        self.authorize_host_access(targets.into_iter().find_map(|target| protected.host_access(target)))
     }
 
     /// Rejects a request that needs host access if the caller has the deploy role. `what` describes

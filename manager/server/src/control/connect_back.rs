@@ -12,6 +12,7 @@ use cluster_api::pb::errand::What;
 use cluster_api::pb::manager_message::Item;
 use cluster_api::{ApiError, ApiErrorKind, Caller, pb};
 use cluster_decide::autoscale::{self, START_TIMEOUT};
+use cluster_decide::influence::Target;
 use cluster_state::View;
 use cluster_types::{Availability, FormatVersion, Node, NodeState, Service, Task, TaskState};
 use tokio::time::Instant;
@@ -83,12 +84,12 @@ async fn ask_leader(control: &ControlService, caller: Caller, id: &str, errand: 
 /// Runs on the leader: resolves the caller's target and asks its node to connect back.
 pub(super) async fn request_connect_back(core: &Core, by: &Requester, request: pb::SummonRequest) -> Result<pb::SummonResponse, ApiError> {
     let mut errand = required("errand", request.errand)?;
-    let volume = volume::resolve_relay_target(core, &mut errand).await?;
+    let volume = volume::resolve_relay_target(core, by, &mut errand).await?;
     let view = core.read_current().await?;
     if let Some(service) = on_demand_service(&view, &errand)
         && let Some(wake) = autoscale::wake(&view, &service.spec.name)
     {
-        by.authorize_spec(&service.spec)?;
+        by.authorize(&view, [Target::Service(&service.spec)])?;
         core.reports.push_change(wake);
     }
     let (node, reached) = match errand.what {
@@ -171,7 +172,7 @@ fn build_target<'v>(view: &'v View, text: &str) -> Result<(&'v Node, pb::Reached
 /// Resolves a reference to the container of a running task, and its node.
 fn container_target<'v>(view: &'v View, by: &Requester, text: &str) -> Result<(&'v Node, pb::Reached), ApiError> {
     let task = running_task(view, text)?;
-    view.spec_of(task).map_or(Ok(()), |spec| by.authorize_spec(spec))?;
+    by.authorize(view, view.spec_of(task).map(|spec| Target::Service(spec)))?;
     let service = view.service(task.service).map(|service| service.spec.name.clone()).unwrap_or_default();
     let name = task.name(&service);
     let node =

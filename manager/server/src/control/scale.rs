@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use cluster_api::pb;
 use cluster_api::status::{ApiError, ApiErrorKind};
+use cluster_decide::influence::Target;
 use cluster_types::{Change, Object, Service, ServiceSpec, Version};
 
 use super::caller::Requester;
@@ -50,7 +51,7 @@ async fn scale_once(
     let (spec, warnings) = scaled_spec(&view, service, request.replicas)?;
     // As in an update, check the spec for host access only if more than the replica count changes.
     if (ServiceSpec { mode: service.spec.mode, ..spec.clone() }) != *service.spec {
-        by.authorize_spec(&spec)?;
+        by.authorize(&view, [Target::Service(&spec)])?;
     }
     let expect = if request.expect == 0 { service.meta.version } else { Version(request.expect) };
     let object = Object::Service(Arc::new(Service::new(service.id, spec, by.author(request.message.clone())?)));

@@ -6,11 +6,13 @@ use std::sync::Arc;
 use cluster_api::convert::FieldError;
 use cluster_api::pb;
 use cluster_api::status::{ApiError, ApiErrorKind, code};
+use cluster_decide::influence::Target;
 use cluster_decide::job_progress;
 use cluster_decide::revision;
 use cluster_decide::routes::labels;
 use cluster_decide::validate::{self, Problem};
 use cluster_state::View;
+use cluster_types::alert::POLICY_LABEL;
 use cluster_types::{
     Author, Change, Node, Object, ObjectKey, Revision, Service, ServiceCounts, ServiceId, ServiceSpec, ServiceState, ServiceStep, Task,
     Version,
@@ -19,7 +21,7 @@ use cluster_types::{
 use super::caller::Requester;
 use super::conflicts::Conflicts;
 use super::pin::{keep_platforms, pin};
-use super::{image_volumes, page, reference, required, versioned_file};
+use super::{blocking, image_volumes, page, reference, required, versioned_file};
 use crate::core::{Core, Freshness};
 use crate::metrics::ServiceMetrics;
 use crate::request::IdempotencyKey;
@@ -35,7 +37,7 @@ pub(super) async fn create(
     let mut spec = parse_spec(&view, request.spec)?;
     // A one-off container must find the uploaded files where its stack keeps them.
     cluster_decide::stack::locate_uploads(&view, &mut spec.task.container);
-    by.authorize_spec(&spec)?;
+    by.authorize(&view, [Target::Service(&spec)])?;
     let id: ServiceId = key.object_id();
     let mut warnings = Vec::new();
     if view.service(id).is_none() {
@@ -61,7 +63,7 @@ pub(super) async fn update(
     keep_platforms(&mut spec, Some(service));
     let mut warnings = prepare_spec(&view, &mut spec, Some(service))?;
     if (ServiceSpec { mode: service.spec.mode, ..spec.clone() }) != *service.spec {
-        [&*service.spec, &spec].into_iter().try_for_each(|spec| by.authorize_spec(spec))?;
+        by.authorize(&view, [&*service.spec, &spec].map(Target::Service))?;
     }
     warnings.extend(pin(core, &mut spec, Some(service), request.resolve).await);
     warnings.extend(image_volumes::apply(core, &mut spec, Some(service)).await);
@@ -87,7 +89,7 @@ pub(super) async fn roll_back(
     let id = service.id;
     if view.request(key.request()).is_none() {
         let to = find_revision(&view, service, request.to)?;
-        [Some(&service.spec), view.spec(id, to)].into_iter().flatten().try_for_each(|spec| by.authorize_spec(spec))?;
+        by.authorize(&view, [Some(&service.spec), view.spec(id, to)].into_iter().flatten().map(|spec| Target::Service(spec)))?;
         let step = ServiceStep::RollBack { from: service.spec_version, to, author: by.author(request.message)? };
         let view = core.propose(key, vec![Change::Service(id, step)]).await?;
         return Ok(pb::RollBackServiceResponse { service: Some(current_message(&view, id)?) });
@@ -108,10 +110,16 @@ fn find_revision(view: &View, service: &Service, number: u64) -> Result<Version,
 }
 
 /// Pauses, resumes or promotes the update in progress.
-pub(super) async fn steer(core: &Core, key: IdempotencyKey, request: pb::SteerUpdateRequest) -> Result<pb::SteerUpdateResponse, ApiError> {
+pub(super) async fn steer(
+    core: &Core,
+    key: IdempotencyKey,
+    by: &Requester,
+    request: pb::SteerUpdateRequest,
+) -> Result<pb::SteerUpdateResponse, ApiError> {
     let steer = pb::Steer::try_from(request.steer).map_err(|_| FieldError::new("steer", "is not a known value"))?.into();
     let view = core.read_current().await?;
     let service = reference::service(&view, &request.reference)?;
+    by.authorize(&view, [Target::Service(&service.spec)])?;
     let id = service.id;
     let view = core.propose(key, vec![Change::Service(id, ServiceStep::Steer(service.spec_version, steer))]).await?;
     Ok(pb::SteerUpdateResponse { service: Some(current_message(&view, id)?) })
@@ -121,11 +129,12 @@ pub(super) async fn steer(core: &Core, key: IdempotencyKey, request: pb::SteerUp
 pub(super) async fn remove(
     core: &Core,
     key: IdempotencyKey,
+    by: &Requester,
     request: pb::RemoveServiceRequest,
 ) -> Result<pb::RemoveServiceResponse, ApiError> {
     let view = core.read_current().await?;
     let id = match reference::service(&view, &request.reference) {
-        Ok(service) => service.id,
+        Ok(service) => by.authorize(&view, [Target::Service(&service.spec)]).map(|()| service.id)?,
         Err(error) if error.kind == ApiErrorKind::NotFound && view.request(key.request()).is_some() => {
             return Ok(pb::RemoveServiceResponse { id: request.reference });
         }
@@ -226,8 +235,11 @@ pub(super) fn check_spec(view: &View, spec: &mut ServiceSpec, of: Option<&Servic
     if spec.compose().is_none() {
         spec.task.container.compose = of.and_then(|service| service.spec.task.container.compose.clone());
     }
-    let notes = labels::apply(view, spec);
-    let mut problems = of.map_or_else(|| validate::service(spec), |service| validate::update(&service.spec, spec));
+    let has_traefik_labels = spec.labels.keys().chain(spec.task.container.labels.keys()).any(|key| key.starts_with("traefik."));
+    let notes = if has_traefik_labels { blocking::run(|| labels::apply(view, spec)) } else { labels::apply(view, spec) };
+    let check = || of.map_or_else(|| validate::service(spec), |service| validate::update(&service.spec, spec));
+    let may_have_patterns = !spec.routes.is_empty() || spec.labels.contains_key(POLICY_LABEL);
+    let mut problems = if may_have_patterns { blocking::run(check) } else { check() };
     problems.extend(validate::service_in_cluster(view, spec, of.map(|service| service.id)));
     reject_problems(problems)?;
     if of.is_none() {

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cluster_api::status::{ApiError, ApiErrorKind, code};
 use cluster_api::{FieldError, pb};
 use cluster_decide::images;
+use cluster_decide::influence::Target;
 use cluster_decide::stack::{self, Baseline, Plan, PlanStep, StackService, StackSpec, StepAction};
 use cluster_decide::validate::Problem;
 use cluster_state::View;
@@ -14,7 +15,7 @@ use cluster_types::{FileKind, ImageRef, NamedAttachment, NetworkSpec, STACK_LABE
 
 use super::caller::Requester;
 use super::pin::pin_stack;
-use super::{image_volumes, named, network, preview, service};
+use super::{blocking, image_volumes, named, network, preview, service};
 use crate::core::Core;
 use crate::request::IdempotencyKey;
 
@@ -43,11 +44,11 @@ pub(super) async fn deploy(
     let decide = |view: &View, desired: &StackSpec| {
         check_unchanged(view, &request.name, &seen)?;
         authorize(by, view, desired)?;
-        stack::plan(view, desired, &author, key.request().bits()).map_err(validation_error)
+        blocking::run(|| stack::plan(view, desired, &author, key.request().bits())).map_err(validation_error)
     };
     let (view, written) = stack::with_versioned_files(&view, &planned_files(&request)?, key.request().bits()).map_err(validation_error)?;
     let mut desired = parse_request(&view, &request)?;
-    let mut warnings = desired.apply_labels(&view);
+    let mut warnings = blocking::run(|| desired.apply_labels(&view));
     // Validate first, so that an invalid request causes no registry lookups.
     decide(&view, &desired)?;
     let unbuilt = unbuilt_images(&view, &request, &desired);
@@ -96,10 +97,12 @@ fn is_applied(view: &View, key: IdempotencyKey) -> bool {
     attempts.any(|outcomes| outcomes.iter().all(Result::is_ok))
 }
 
-/// Checks that the caller is authorized for both the existing and the requested service specs.
+/// Checks that the caller is authorized for the requested services, and for those that the deploy
+/// replaces or removes.
 fn authorize(by: &Requester, view: &View, desired: &StackSpec) -> Result<(), ApiError> {
-    let old = desired.services.iter().filter_map(|service| existing_service(view, desired, service)).map(|service| &*service.spec);
-    desired.services.iter().map(|service| &service.spec).chain(old).try_for_each(|spec| by.authorize_spec(spec))
+    let is_listed = |service: &Service| desired.services.iter().any(|listed| listed.spec.name == service.spec.name);
+    let old = view.services().filter(|service| stack::belongs_to(service, &desired.name) && (!desired.keeps_others || is_listed(service)));
+    by.authorize(view, desired.services.iter().map(|service| &service.spec).chain(old.map(|service| &*service.spec)).map(Target::Service))
 }
 
 /// Returns the existing service that has the same name as `service`, if it belongs to the stack.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use cluster_api::status::{ApiError, ApiErrorKind, code};
 use cluster_api::{FieldError, pb};
+use cluster_decide::influence::Target;
 use cluster_decide::validate;
 use cluster_state::View;
 use cluster_types::{
@@ -55,7 +56,7 @@ pub(super) async fn write(
     validate_data(kind, values.is_template, &request.data)?;
     // A service may execute a file that is mounted into it, so the caller must be authorized for
     // every service that uses this file.
-    services_using(&view, named.id).try_for_each(|service| by.authorize_spec(&service.spec))?;
+    by.authorize(&view, services_using(&view, named.id).map(|service| Target::Service(&service.spec)))?;
     let newest = values.newest().map(|value| (value.number, value.data.bytes())).unwrap_or_default();
     let is_new = newest.1 != request.data;
     let number = newest.0 + u64::from(is_new);

@@ -11,7 +11,8 @@ use cluster_api::pb;
 use cluster_api::pb::errand::What;
 use cluster_api::status::{ApiError, ApiErrorKind, code};
 use cluster_decide::backup::{Policies, awaits_rename, targets};
-use cluster_decide::validate::may_use_volume;
+use cluster_decide::influence::Target;
+use cluster_decide::volume_users::may_use_volume;
 use cluster_state::View;
 use cluster_types::backup::{BackupPolicy, DEFAULT_MAX_PAUSE, SCRATCH_LABEL};
 use cluster_types::privileges::volume_host_access;
@@ -36,6 +37,7 @@ pub(super) async fn create(
     let node = if request.node.is_empty() { None } else { Some(reference::node(&view, &request.node)?.id) };
     let volume = Volume { node, each_node: false, options: request.options.into_iter().collect(), ..Volume::default() };
     by.authorize_host_access(volume_host_access(&request.name, &volume.options))?;
+    by.authorize(&view, [Target::Volume(&request.name)])?;
     let (id, labels, author) = (key.object_id(), request.labels.into_iter().collect(), by.author(String::new())?);
     let made = Named { meta: Meta::default(), id, name: request.name, labels, author, content: NamedContent::Volume(volume) };
     named::validate_new(&view, &made)?;
@@ -49,12 +51,14 @@ pub(super) async fn create(
 pub(super) async fn remove(
     control: &ControlService,
     key: IdempotencyKey,
+    by: &Requester,
     request: pb::RemoveVolumeRequest,
 ) -> Result<pb::RemoveNamedResponse, ApiError> {
     let _no_move_begins = control.moves.removals.read().await;
     let view = control.core.read_current().await?;
     let (mut reference, mut is_deleted) = (request.reference, false);
     if let Ok(named) = reference::volume(&view, &reference) {
+        by.authorize(&view, [Target::Volume(&named.name)])?;
         if let Some(task) = view.volume_user(named.id) {
             return Err(in_use_error(&view, named, task));
         }
@@ -90,7 +94,7 @@ fn nodes_with_data<'v>(view: &'v View, named: &Named) -> impl Iterator<Item = &'
 /// Resolves the volume of an export or import request, and rewrites the request with the volume's
 /// name and node. For an import, assigns the volume to a node if it has none yet. Returns a
 /// description of the volume for messages.
-pub(super) async fn resolve_relay_target(core: &Core, errand: &mut pb::Errand) -> Result<String, ApiError> {
+pub(super) async fn resolve_relay_target(core: &Core, by: &Requester, errand: &mut pb::Errand) -> Result<String, ApiError> {
     let (name, comes) = match &mut errand.what {
         Some(What::ExportVolume(wanted)) => (&mut wanted.name, false),
         Some(What::ImportVolume(wanted)) => (&mut wanted.name, true),
@@ -99,6 +103,7 @@ pub(super) async fn resolve_relay_target(core: &Core, errand: &mut pb::Errand) -
     let view = core.read_current().await?;
     let named = reference::volume(&view, &errand.reference)?;
     let NamedContent::Volume(volume) = &named.content else { return Err(ApiError::not_found("volume", &errand.reference)) };
+    by.authorize(&view, comes.then_some(Target::Volume(&named.name)))?;
     name.clone_from(&named.name);
     if !volume.options.is_empty() {
         let why = format!("volume `{}` has driver options, so the cluster does not manage its data", named.name);
@@ -207,7 +212,7 @@ fn volume_message(view: &View, policies: &Policies<'_>, named: &Named) -> pb::Na
         let name = |task: &Arc<Task>| view.service(task.service).map(|service| task.name(&service.spec.name));
         told.users = view.tasks().filter(uses).filter_map(name).collect();
         told.users.sort();
-        let names = view.services().filter(|service| may_use_volume(&service.spec, &named.name));
+        let names = view.services().filter(|service| may_use_volume(view, &service.spec, &named.name));
         told.services = names.map(|service| service.spec.name.clone()).collect();
         backups::list::describe_volume(view, policies, named, told);
     }

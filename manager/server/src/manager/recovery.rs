@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use cluster_api::ApiError;
 use cluster_decide::backup::repositories;
+use cluster_decide::volume_copies::Keeper;
 use cluster_raft::RecoveredState;
 use cluster_state::{State, View};
 use cluster_types::backup::{BackupTarget, Bucket, Recovery, Repository};
@@ -74,6 +75,7 @@ pub fn recover(
     changes.extend(view.nodes().filter(|node| node.id != survivor.node && node.role() == Role::Manager).flat_map(|node| demote(node)));
     changes.extend(make_sole_manager(&view, survivor, RaftMember { raft_id, address: survivor.address }));
     changes.extend(source.map(|source| begin_restore(&view, source)).transpose()?.into_iter().flatten());
+    changes.extend(Keeper::new(&view, now, rand::random()).after_recovery());
     let entry = Entry { request: RequestId::from_bits(rand::random()), at: now.max(view.time()), mode: EntryMode::Atomic, changes };
     let applied = state.apply(raft_id, &entry);
     applied.outcomes.into_iter().collect::<Result<(), _>>().map_err(ApiError::from)?;

@@ -127,6 +127,8 @@ async fn a_volume_that_was_moved_concurrently_is_copied_from_its_current_node() 
     report_volumes(&third.1, &[]).await;
     let takes = |what: &What| matches!(what, What::ImportVolume(_));
     drop((accept_request(&bed, third, takes).await, given_up));
+    // The source confirms that it still has the data.
+    report_volumes(&first.1, &["db"]).await;
     let (deletes, _heard) = accept_request(&bed, third, |what| matches!(what, What::RemoveVolume(_))).await;
 
     let mut late = move_to(&bed, "w3").await;
@@ -147,11 +149,27 @@ async fn a_volume_that_was_moved_concurrently_is_copied_from_its_current_node() 
     while !early.message().await.unwrap().unwrap().is_done {}
 
     deletes.send(pb::FromNode { item: Some(Said::Exited(0)), takes: 0 }).await.unwrap();
+    // Both the cleanup after the early move and the late move ask for the data.
+    report_volumes(&second.1, &["db"]).await;
     report_volumes(&second.1, &["db"]).await;
     report_volumes(&third.1, &[]).await;
     let _takes = accept_request(&bed, third, takes).await;
     next_request_id(&second.1, |what| matches!(what, What::ExportVolume(_))).await;
     assert!(late.message().await.unwrap().is_some());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_is_kept_as_a_volume_if_the_volumes_own_node_lacks_the_data() {
+    let bed = TestBed::new().await;
+    let hosts = hosts(&bed, ["w1", "w2"]).await;
+    let given_up = move_to(&bed, "w2").await;
+    report_volumes(&hosts[0].1, &["db"]).await;
+    report_volumes(&hosts[1].1, &[]).await;
+    drop((accept_request(&bed, &hosts[1], |what| matches!(what, What::ImportVolume(_))).await, given_up));
+    report_volumes(&hosts[0].1, &[]).await;
+    report_volumes(&hosts[1].1, &["db"]).await;
+    let request = next_connect_back_request(&hosts[1].1).await.errand.unwrap().what;
+    assert!(matches!(&request, Some(What::RenameVolume(rename)) if rename.to.starts_with("db-replaced-")), "{request:?}");
 }
 
 /// After a leader change or a daemon restart, a node has no session for a moment.

@@ -3,6 +3,7 @@
 use std::io;
 
 use cluster_runtime::{Exec, Execution, Runtime as _};
+use cluster_types::backup::COMMAND_FAILED;
 use futures::StreamExt as _;
 use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader};
 use tokio::net::UnixStream;
@@ -79,7 +80,7 @@ async fn exec(host: &BackupHost, stream: &mut Stream, task: &str, command: Vec<S
     let (transferred, errors, code) = tokio::join!(transfer, tail(errors), ended);
     match code.map_err(|error| error.to_string())? {
         0 => transferred.map_err(|error| error.to_string()),
-        code => Err(format!("the command exited with code {code}{}{errors}", if errors.is_empty() { "" } else { ": " })),
+        code => Err(format!("{COMMAND_FAILED} {code}{}{errors}", if errors.is_empty() { "" } else { ": " })),
     }
 }
 

@@ -22,6 +22,11 @@ pub struct VolumeMove {
     pub is_restore: bool,
 }
 
+impl VolumeMove {
+    /// The id that a recovery gives to the moves in its state, which may have ended either way since.
+    pub const RECOVERED: RequestId = RequestId::from_bits(0);
+}
+
 /// A rename that a committed restore still requires. The leader repeats it until it has succeeded,
 /// which for a lost node is when that node returns.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -10,7 +10,7 @@ use cluster_types::alert::Silence;
 use cluster_types::{NamedContent, NamedId, NamedKind, limits};
 
 use crate::control::caller::Requester;
-use crate::control::named;
+use crate::control::{named, reference};
 use crate::core::{Core, Freshness};
 use crate::request::IdempotencyKey;
 
@@ -51,7 +51,26 @@ fn check_target(view: &View, by: &Requester, target: &str) -> Result<(), ApiErro
     Ok(())
 }
 
-pub(super) async fn remove(core: &Core, key: IdempotencyKey, request: pb::RemoveNamedRequest) -> Result<pb::RemoveNamedResponse, ApiError> {
+/// Removes a silence that the caller could have created. The target of the caller's own silence may
+/// be gone.
+pub(super) async fn remove(
+    core: &Core,
+    key: IdempotencyKey,
+    by: &Requester,
+    request: pb::RemoveNamedRequest,
+) -> Result<pb::RemoveNamedResponse, ApiError> {
+    let view = core.read_current().await?;
+    if let Ok(named) = reference::named(&view, NamedKind::Silence, &request.reference)
+        && let NamedContent::Silence(silence) = &named.content
+        && !by.is_operator()
+    {
+        match check_target(&view, by, silence.target.as_deref().unwrap_or_default()) {
+            Err(error) if error.kind == ApiErrorKind::NotFound && named.author.by == by.name() => {}
+            checked => checked.map_err(|_| {
+                ApiError::denied("ending the silence of anything other than a service or a stack requires the operator role")
+            })?,
+        }
+    }
     named::remove(core, key, NamedKind::Silence, request).await
 }
 

@@ -10,6 +10,7 @@ use cluster_decide::backup::{
     BackupChoice, RestoreOptions, SelectedBackup, parse_policy, plan_capture, plan_restore, recovery, repositories_of, select_backup,
     targets,
 };
+use cluster_decide::influence::Target;
 use cluster_decide::validate;
 use cluster_state::View;
 use cluster_types::backup::{POLICY_LABEL, Subject};
@@ -18,6 +19,7 @@ use cluster_types::{Change, Named, NamedContent, NamedId, NamedKind, NodeId, Obj
 use super::repository::{self, Location};
 use super::run::{self, ProgressStream, Run};
 use super::{capture, cluster_data, failed, restore, verify};
+use crate::control::caller::Requester;
 use crate::control::{ControlService, named, reference, required};
 use crate::core::Core;
 use crate::request::IdempotencyKey;
@@ -55,7 +57,11 @@ pub(crate) async fn verify(control: &ControlService, request: pb::VerifyBackupRe
     run::stream(control, async move |run| verify::verify(&run, &selector.select(&run).await?).await)
 }
 
-pub(crate) async fn restore(control: &ControlService, request: pb::RestoreVolumeRequest) -> Result<ProgressStream, ApiError> {
+pub(crate) async fn restore(
+    control: &ControlService,
+    by: Requester,
+    request: pb::RestoreVolumeRequest,
+) -> Result<ProgressStream, ApiError> {
     let view = control.core.read_current().await?;
     let selector = Selector::parse(&view, request.backup)?;
     let node = (!request.node.is_empty()).then(|| reference::node(&view, &request.node)).transpose()?.map(|node| node.id);
@@ -66,6 +72,7 @@ pub(crate) async fn restore(control: &ControlService, request: pb::RestoreVolume
         wait_for_nodes(&run, selector.volume.filter(|_| options.new_name.is_none()), node).await;
         let selected = selector.select(&run).await?;
         let plan = plan_restore(&run.view(), run.control.core.clock.now(), &selected, &options).map_err(failed)?;
+        by.authorize(&run.view(), plan.volumes.iter().map(|volume| Target::Volume(&volume.name)))?;
         for warning in plan.warnings.clone() {
             run.warn(warning).await;
         }
@@ -92,10 +99,12 @@ pub(crate) async fn read_file(control: &ControlService, request: pb::ReadBackupF
 pub(crate) async fn update_volume(
     core: &Core,
     key: IdempotencyKey,
+    by: &Requester,
     request: pb::UpdateVolumeRequest,
 ) -> Result<pb::UpdateVolumeResponse, ApiError> {
     let view = core.read_current().await?;
     let known = reference::volume(&view, &request.reference)?;
+    by.authorize(&view, [Target::Volume(&known.name)])?;
     let mut labels = known.labels.clone();
     let old = labels.remove(POLICY_LABEL).filter(|_| !request.reset_backup).and_then(|text| parse_policy(&text).ok());
     let policy = parse_policy(if request.backup.is_empty() { "{}" } else { &request.backup }).map_err(failed)?.or(old.unwrap_or_default());

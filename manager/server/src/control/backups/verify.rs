@@ -40,9 +40,13 @@ async fn exercise(run: &Run, plan: &TestPlan, filled: &[scratch::Scratch]) -> Re
         trial.settle().await.map_err(advice)?;
         proved = format!("{} started and kept running", service.spec.name);
     }
-    if let Some(command) = &plan.command {
-        trial.execute(command.clone(), &[]).await.map_err(|error| failed(format!("`verify_command` failed: {}", error.message)))?;
-        proved.push_str(", and `verify_command` succeeded");
+    match &plan.command {
+        Some(Ok(command)) => {
+            trial.execute(command.clone(), &[]).await.map_err(|error| failed(format!("`verify_command` failed: {}", error.message)))?;
+            proved.push_str(", and `verify_command` succeeded");
+        }
+        Some(Err(reason)) => proved = format!("{proved}, but `verify_command` was not run, because {reason}"),
+        None => {}
     }
     Ok(proved)
 }

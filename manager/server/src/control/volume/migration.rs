@@ -19,6 +19,7 @@ use std::time::Duration;
 use cluster_api::pb::errand::What;
 use cluster_api::{ApiError, pb};
 use cluster_decide::backup::DataVersion;
+use cluster_decide::influence::Target;
 use cluster_decide::volume_move::find_blocker;
 use cluster_state::View;
 use cluster_types::bytes::format_bytes;
@@ -33,6 +34,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
 use self::precopy::Precopy;
+use super::super::caller::Requester;
 use super::super::{ControlService, connect_back, reference};
 use crate::core::{Core, LeaderTerm};
 use crate::relay;
@@ -96,9 +98,11 @@ impl Drop for MoveGuard {
 }
 
 /// Starts a move. The stream reports the reason if the move is not possible.
-pub(crate) async fn open(control: &ControlService, request: pb::MoveVolumesRequest) -> Result<ProgressStream, Status> {
+pub(crate) async fn open(control: &ControlService, by: &Requester, request: pb::MoveVolumesRequest) -> Result<ProgressStream, Status> {
     let term = control.core.term().ok_or_else(|| control.core.not_leader_error())?;
-    let (volumes, to) = resolve(&*control.core.read_current().await?, &request)?;
+    let view = control.core.read_current().await?;
+    let (volumes, to) = resolve(&view, &request)?;
+    by.authorize(&view, volumes.iter().map(|named| Target::Volume(&named.name)))?;
     let nodes: Vec<NodeId> = volumes.iter().filter_map(|named| volume_node(named)).chain([to.id]).collect();
     let ((tell, told), control) = (mpsc::channel(PROGRESS_BUFFER), control.clone());
     tokio::spawn(crate::authors::inherited(async move {

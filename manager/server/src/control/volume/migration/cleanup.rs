@@ -1,13 +1,17 @@
 //! Cleans up after volume moves: rolls back moves that have no waiting client, and deletes stale
-//! copies. This runs on the leader and is driven entirely by the state.
+//! copies as `cluster_decide::volume_copies` allows. This runs on the leader and is driven by the state.
 
 use std::time::Duration;
 
+use cluster_api::pb;
 use cluster_api::pb::errand::What;
+use cluster_decide::volume_copies::{Keeper, Presence, may_delete};
 use cluster_raft::StateUpdate;
-use cluster_types::{Change, NamedContent, NamedKind, NamedStep, NodeState, Object, VolumeStep};
+use cluster_types::{Change, Named, NamedContent, NamedKind, NamedStep, NodeId, NodeState, Object, VolumeMove, VolumeStep};
 
 use super::super::super::{ControlService, connect_back};
+use crate::request::IdempotencyKey;
+use crate::usage;
 
 /// The delay before retrying while cleanup work remains.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
@@ -40,26 +44,70 @@ async fn clean_up_once(control: &ControlService) -> bool {
     let mut is_tidy = true;
     for named in view.named_of(NamedKind::Volume, "") {
         let NamedContent::Volume(volume) = &named.content else { continue };
-        let step = |step| vec![Change::Named(named.id, NamedStep::Move(step))];
         if let Some(moving) = &volume.moving {
-            if !control.moves.is_awaited(moving.id) {
-                tracing::info!(volume = named.name, "rolling back a volume move that no client is waiting for");
-                // The next pass sees whether this succeeded.
-                let _ = control.core.propose_each(step(VolumeStep::Stay(moving.id))).await;
-            }
+            // The next pass sees whether this succeeded.
+            end_if_abandoned(control, named, volume.node, moving).await;
             is_tidy = false;
             continue;
         }
-        for id in &volume.remains {
-            let gone = match view.node(*id) {
-                None => true,
-                Some(node) if node.status.state == NodeState::Ready => {
-                    connect_back::run(control, node, What::RemoveVolume(named.name.clone())).await.is_ok()
-                }
-                Some(_) => false,
-            };
-            is_tidy &= gone && control.core.propose_each(step(VolumeStep::Clear(*id))).await.is_ok();
+        for node in &volume.remains {
+            is_tidy &= clear_copy(control, named, volume.node, *node).await.is_some();
         }
     }
     is_tidy
+}
+
+/// Rolls back a move that no client is waiting for. A move from before a recovery may have been
+/// completed, so its nodes are asked first.
+async fn end_if_abandoned(control: &ControlService, named: &Named, from: Option<NodeId>, moving: &VolumeMove) -> Option<()> {
+    if let Some(from) = from.filter(|_| moving.id == VolumeMove::RECOVERED) {
+        let (source, target) = (presence(control, from, named).await?, presence(control, moving.to, named).await?);
+        tracing::info!(volume = named.name, ?source, ?target, "ending a volume move from before the recovery");
+        return propose_kept(control, |keeper| keeper.end_recovered_move(named, (from, source), (moving.to, target))).await;
+    }
+    if control.moves.is_awaited(moving.id) {
+        return None;
+    }
+    tracing::info!(volume = named.name, "rolling back a volume move that no client is waiting for");
+    propose_step(control, named, VolumeStep::Stay(moving.id)).await
+}
+
+/// Deletes the stale copy on a node, or keeps it if the volume's own node cannot confirm its data.
+async fn clear_copy(control: &ControlService, named: &Named, home: Option<NodeId>, node: NodeId) -> Option<()> {
+    let view = control.core.raft.view();
+    let Some(holder) = view.node(node) else { return propose_step(control, named, VolumeStep::Clear(node)).await };
+    if holder.status.state != NodeState::Ready {
+        return None;
+    }
+    let own = presence(control, home?, named).await?;
+    let copy = if own == Presence::Present { Presence::Unknown } else { presence(control, node, named).await? };
+    if !may_delete(own, copy) {
+        tracing::warn!(
+            volume = named.name,
+            node = holder.description.hostname,
+            "keeping a copy, because the volume's node may lack the data"
+        );
+        return propose_kept(control, |keeper| keeper.keep(named, node)).await;
+    }
+    connect_back::run(control, holder, What::RemoveVolume(named.name.clone())).await.ok()?;
+    propose_step(control, named, VolumeStep::Clear(node)).await
+}
+
+/// Asks a node whether it has a volume's directory. Returns `None` if the node may still respond.
+async fn presence(control: &ControlService, node: NodeId, named: &Named) -> Option<Presence> {
+    if control.core.raft.view().node(node).is_none_or(|node| node.status.state == NodeState::Down) {
+        return Some(Presence::Unknown);
+    }
+    let wanted = pb::UsageWanted { volumes: vec![named.name.clone()], ..Default::default() };
+    let response = usage::responses(&control.core, [(node, wanted)].into()).await.pop()?;
+    Some(if response.volumes.is_empty() { Presence::Absent } else { Presence::Present })
+}
+
+async fn propose_kept(control: &ControlService, plan: impl FnOnce(&mut Keeper<'_>) -> Vec<Change>) -> Option<()> {
+    let changes = plan(&mut Keeper::new(&control.core.raft.view(), control.core.clock.now(), rand::random()));
+    control.core.propose(IdempotencyKey::random(), changes).await.ok().map(drop)
+}
+
+async fn propose_step(control: &ControlService, named: &Named, step: VolumeStep) -> Option<()> {
+    control.core.propose_each(vec![Change::Named(named.id, NamedStep::Move(step))]).await.ok().map(drop)
 }

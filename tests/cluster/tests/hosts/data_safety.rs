@@ -1,0 +1,70 @@
+//! Sequences of commands that must not destroy a volume's data.
+
+use cluster_lab::{Lab, Project};
+
+const DATABASE: &str = "services:\n  db: {image: web, init: true, volumes: [data:/data, cache:/cache, ./files:/files]}\n";
+
+fn volume_names(lab: &Lab) -> Vec<String> {
+    lab.list("m1", &["volume", "ls"]).iter().map(|volume| volume["Name"].as_str().unwrap_or_default().to_owned()).collect()
+}
+
+#[test]
+fn a_recovery_from_a_state_in_the_middle_of_a_move_finds_the_moved_data() {
+    let mut lab = Lab::cluster(&["m1"], &["w1", "w2"]);
+    lab.run_ok("m1", &["volume", "create", "--node", "w1", "data"]);
+    // The container ignores its stop signal until the test lets it exit, which holds the move.
+    let script = "trap 'until [ -e /data/go ]; do sleep 0.1; done; exit' TERM; sleep 9999 & wait";
+    let flags = ["--name", "db", "--mount", "source=data,target=/data", "--stop-grace-period", "5m"];
+    lab.run_ok("m1", &[&["service", "create"], &flags[..], &["web", "sh", "-c", script]].concat());
+    lab.run_ok("m1", &["exec", "db", "sh", "-c", "echo before >/data/rows"]);
+    let moving = lab.spawn("m1", &["volume", "move", "--to", "w2", "data"]);
+    lab.until("the move is in the state", || lab.list("m1", &["service", "ps", "db", "--filter", "desired-state=shutdown"]).pop());
+    let backup = lab.directory().join("state").display().to_string();
+    lab.run_ok("m1", &["backup", &backup]);
+    lab.shell("w1", "touch /var/lib/cluster/volumes/data/data/go");
+    assert!(moving.wait_with_output().unwrap().status.success());
+    lab.until_running("m1", "db", 1);
+    lab.run_ok("m1", &["exec", "db", "sh", "-c", "echo after >>/data/rows"]);
+    lab.until("the old copy is deleted", || (!lab.disk("w1").join("volumes/data").exists()).then_some(()));
+
+    lab.power_off("m1");
+    lab.replace_disk("m1");
+    lab.power_on("m1");
+    lab.run_ok("m1", &["recover", "--yes", "--from", &backup]);
+    lab.until("a new task runs", || lab.running("m1", "db").pop());
+    let rows = lab.until("the task accepts commands", || Some(lab.try_run("m1", &["exec", "db", "ls", "/data"])).filter(|ls| ls.code == 0));
+    assert_eq!(rows.out, "go\nrows\n");
+    assert_eq!(lab.run_ok("m1", &["exec", "db", "cat", "/data/rows"]).out, "before\nafter\n");
+    assert_eq!(volume_names(&lab), ["data"]);
+}
+
+#[test]
+fn a_deploy_adds_no_local_file_to_a_database_that_containers_have_created() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    let project = Project::new(&lab, "app");
+    project.write("compose.yaml", &format!("{DATABASE}volumes: {{data: , cache: }}\n"));
+    project.run_ok(&lab, "m1", "deploy --yes");
+    project.run_ok(&lab, "m1", "exec app-db sh -c 'echo orders >/files/app.db'");
+    for name in ["files/app.db", "files/app.db-wal", "files/app.db-shm"] {
+        project.write(name, "local\n");
+    }
+    let deployed = project.run_ok(&lab, "m1", "deploy --yes");
+    assert!(deployed.err.contains("your change to files/app.db was not applied"), "{deployed:?}");
+    assert_eq!(project.run_ok(&lab, "m1", "exec app-db sh -c 'ls /files; cat /files/*'").out, "app.db\norders\n");
+}
+
+#[test]
+fn down_names_the_volumes_that_it_deletes_and_keeps_external_ones() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    let project = Project::new(&lab, "app");
+    project.write("compose.yaml", &format!("{DATABASE}volumes: {{data: , cache: }}\n"));
+    project.run_ok(&lab, "m1", "deploy --yes");
+    project.run_ok(&lab, "m1", "exec app-db sh -c 'echo orders >/data/rows'");
+    project.write("compose.yaml", &format!("{DATABASE}volumes: {{data: {{external: true, name: app_data}}, cache: }}\n"));
+    let removed = project.run_ok(&lab, "m1", "down --volumes --yes").err;
+    assert_eq!(volume_names(&lab), ["app_data"], "{removed}");
+    assert_eq!(lab.shell("m1", "cat /var/lib/cluster/volumes/app_data/data/rows").out, "orders\n");
+    let planned: Vec<&str> = removed.lines().filter_map(|line| line.strip_prefix("  - volume ")).collect();
+    assert_eq!(planned, ["app_cache", "app_files.folder"], "{removed}");
+    assert!(removed.contains("kept volume app_data"), "{removed}");
+}
