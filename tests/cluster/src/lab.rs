@@ -49,7 +49,11 @@ impl Lab {
         let dir = tempfile::Builder::new().prefix("cluster-lab-").tempdir_in("/tmp").expect("a directory");
         let image = dir.path().join("web.tar");
         let lab = Self { image, hosts: hosts.iter().map(ToString::to_string).collect(), daemons: Vec::new(), dir };
-        run(Command::new(root().join("deploy/images/web")).arg(&lab.image));
+        // `tests/run` builds the image once for all tests.
+        match std::env::var_os("CLUSTER_LAB_IMAGE") {
+            Some(built) => drop(fs::copy(built, &lab.image).expect("a copy of the image")),
+            None => drop(run(Command::new(root().join("deploy/images/web")).arg(&lab.image))),
+        }
         run(lab.script("up").args(hosts));
         lab
     }

@@ -48,21 +48,27 @@ pub fn sources() -> Vec<Source> {
 /// Returns all files with one of the extensions, except those in `target` and `.git`.
 #[must_use]
 pub fn files(extensions: &[&str]) -> Vec<Source> {
+    let has_extension = |path: &String| path.rsplit_once('.').is_some_and(|(_, extension)| extensions.contains(&extension));
+    let read = |path: String| Some(Source { text: fs::read_to_string(root().join(&path)).ok()?, path });
+    paths().into_iter().filter(has_extension).filter_map(read).collect()
+}
+
+/// Returns the sorted paths of all files relative to the root, except those in `target` and `.git`.
+#[must_use]
+pub fn paths() -> Vec<String> {
     let mut found = Vec::new();
-    walk(&root(), &root(), extensions, &mut found);
-    found.sort_by(|one, other| one.path.cmp(&other.path));
+    walk(&root(), &root(), &mut found);
+    found.sort();
     found
 }
 
-fn walk(root: &Path, dir: &Path, extensions: &[&str], found: &mut Vec<Source>) {
+fn walk(root: &Path, dir: &Path, found: &mut Vec<String>) {
     for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
         let path = entry.path();
-        let name = entry.file_name().to_string_lossy().into_owned();
-        if path.is_dir() && !["target", ".git", "node_modules"].contains(&name.as_str()) {
-            walk(root, &path, extensions, found);
-        } else if path.extension().and_then(|extension| extension.to_str()).is_some_and(|extension| extensions.contains(&extension)) {
-            let relative = path.strip_prefix(root).unwrap_or(&path).to_string_lossy().into_owned();
-            found.extend(fs::read_to_string(&path).ok().map(|text| Source { path: relative, text }));
+        if !path.is_dir() {
+            found.push(path.strip_prefix(root).unwrap_or(&path).to_string_lossy().into_owned());
+        } else if !["target", ".git", "node_modules"].iter().any(|skipped| entry.file_name() == *skipped) {
+            walk(root, &path, found);
         }
     }
 }

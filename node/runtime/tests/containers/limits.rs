@@ -65,12 +65,13 @@ async fn any_user_can_listen_on_port_80_and_open_ping_sockets() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[expect(clippy::print_stderr, reason = "`tests/run` reports the test as skipped")]
 async fn granted_resources_appear_in_the_environment_and_their_devices_are_usable() {
     let host = Host::new().await;
     // Use a device that containers do not get by default. Opening it has no side effects and fails
     // unless it is granted.
     let device = ["/dev/loop-control", "/dev/fuse", "/dev/net/tun"].into_iter().find(|path| std::path::Path::new(path).exists());
-    let Some(device) = device else { return };
+    let Some(device) = device else { return eprintln!("skipped: this machine has no loop, FUSE or TUN device") };
     let script = format!("env | grep RESOURCE | sort; [ -c {device} ] && (: < {device}) && echo opened");
     let mut config = host.config_of(&script, |_| {});
     config.generic = [("gpu".to_owned(), vec![device.to_owned()]), ("slot".to_owned(), vec!["1".to_owned(), "2".to_owned()])].into();

@@ -6,4 +6,5 @@ mod failures;
 mod layers;
 mod shape;
 mod stored;
+mod tiers;
 mod words;

@@ -14,7 +14,7 @@ fn on_worker(lab: &Lab, script: &str) -> String {
 }
 
 #[test]
-#[expect(clippy::print_stderr, reason = "the test runner has no way to report a skipped test")]
+#[expect(clippy::print_stderr, reason = "`tests/run` reports the test as skipped")]
 fn a_snapshot_holds_unsynced_writes_and_an_unreadable_file_fails_the_backup() {
     let mut lab = Lab::boot(&["m1", "w1"]);
     if lab.shell("w1", "grep -qw btrfs /proc/filesystems && test -e /dev/loop-control").code != 0 {

@@ -1,0 +1,117 @@
+# The phases of the tiers `gate` and `full`. Test concurrency is configured in .config/nextest.toml.
+# shellcheck shell=bash disable=SC2154
+
+setup() {
+  deploy/packages nft:nftables ip:iproute2 busybox:busybox-static nginx:nginx-light docker-registry:docker-registry curl:curl \
+    runc:runc crun:crun wrk:wrk sshd:openssh-server ssh:openssh-client pebble:pebble openssl:openssl dockerd:docker.io \
+    iptables:iptables ps:procps jq:jq socat:socat script:bsdutils tcpdump:tcpdump conntrack:conntrack getfattr:attr \
+    mkfs.btrfs:btrfs-progs dnsmasq:dnsmasq-base ufw:ufw firewalld:firewalld dbus-daemon:dbus-daemon shellcheck:shellcheck \
+    /usr/x86_64-linux-gnu/include/asm/unistd.h:linux-libc-dev-amd64-cross \
+    /usr/aarch64-linux-gnu/include/asm/unistd.h:linux-libc-dev-arm64-cross \
+    /usr/arm-linux-gnueabihf/include/asm/unistd.h:linux-libc-dev-armhf-cross
+  deploy/plugin nextest 0.9.148
+}
+
+lints() {
+  say "Formatting, lints, the build, and the licenses and sources of dependencies"
+  cargo fmt --all --check
+  tests/shellcheck
+  tests/ruff
+  tests/typescript
+  cargo build --quiet --workspace --all-targets
+  # The client-only binary. With the same packages selected, only the CLI is compiled again.
+  cargo build --quiet --workspace --no-default-features --bin cluster --example commit
+  "$target/debug/cluster" --version | grep -F '(client only)'
+  deploy/plugin deny 0.20.2
+  cargo deny --log-level error check --hide-inclusion-graph bans licenses sources
+}
+
+# Builds the tests and lists their binaries. The test phases use this list instead of calling cargo,
+# which would block on the target directory's lock while the simulators compile.
+build() {
+  # Every build selects the whole workspace, because another selection has other features and shares nothing.
+  cargo build --quiet --workspace --all-targets
+  cargo metadata --quiet --format-version 1 >"$work/cargo.json"
+  cargo nextest list --cargo-quiet --workspace --lib --bins --tests --list-type binaries-only --message-format json >"$work/binaries.json"
+}
+
+run_tests() { # a profile of nextest, its arguments
+  local status=0 report=target/nextest/$1/junit.xml
+  rm -f "$report"
+  CLUSTER_BIN=$target/debug/cluster cargo nextest run --cargo-metadata "$work/cargo.json" --binaries-metadata "$work/binaries.json" \
+    --profile "$@" 2>&1 | tee -a "$log" || status=$?
+  [ ! -e "$report" ] || record_skipped_tests "$report"
+  return $status
+}
+
+crates() {
+  say "Unit, property and conformance tests"
+  run_tests default -E 'not binary(hosts)'
+}
+
+# The simulators use virtual time, so they can run in the background on the CPU time that the other
+# phases leave unused. They need an optimized build of their own, for which Clippy is not needed.
+start_sims() {
+  env -u RUSTC_WORKSPACE_WRAPPER setsid chrt --idle 0 sh -c '
+    # With automatic process grouping, the priority of a session outweighs that of its processes.
+    [ ! -w /proc/self/autogroup ] || echo 19 >/proc/self/autogroup
+    exec cargo nextest run --cargo-quiet --workspace --config tests/optimised.toml --profile sims \
+      --features cluster-sim/bugs,cluster-sim-raft/bugs --test seeds' >"$work/sims" 2>&1 </dev/null &
+  background_pid=$!
+}
+
+sims() {
+  say "Simulations: many seeds, and planted bugs"
+  local status=0
+  wait "$background_pid" || status=$?
+  background_pid=''
+  tee -a "$log" <"$work/sims"
+  return $status
+}
+
+kernel() {
+  say "The runtime and the builder on Debian 12's kernel with cgroup v2"
+  local paths binaries
+  paths=$(jq -r '."rust-binaries"[] | select(."package-id" | test("/node/(runtime|build)#")) | ."binary-path"' "$work/binaries.json")
+  mapfile -t binaries <<<"$paths"
+  tests/servers/kernel "$target/debug/cluster-shim" "${binaries[@]}" 2>&1 | tee -a "$log"
+}
+
+# Prints a nextest filter for the multi-host tests of the gate.
+feature_filter() {
+  awk '!/^#/ && NF { printf "%stest(=%s)", separator, $2; separator = " | " }' tests/tiers/features.txt
+}
+
+run_hosts() { # a filter
+  if ! docker compose version >/dev/null 2>&1; then
+    local -x DOCKER_CONFIG=$target/tools/compose
+    tests/compose-plugin "$DOCKER_CONFIG"
+  fi
+  tests/backups/tools >/dev/null
+  tests/typescript --install
+  local -x CLUSTER_LAB_IMAGE=$work/web.tar
+  deploy/images/web "$CLUSTER_LAB_IMAGE"
+  run_tests hosts -E "binary(hosts) & ($1)"
+}
+
+features() {
+  say "Each feature with real daemons and containers on several hosts"
+  run_hosts "$(feature_filter)"
+}
+
+hosts() {
+  say "The other tests on several hosts"
+  if selected features; then run_hosts "not ($(feature_filter))"; else run_hosts 'all()'; fi
+}
+
+mixed() {
+  say "An upgrade from the last release and a downgrade, under traffic"
+  local previous
+  previous=${CLUSTER_PREVIOUS_BIN:-$(tests/last-release)}
+  tests/mixed "$previous" "$target/debug/cluster"
+}
+
+applications() {
+  say "Real applications through a redeploy, crashes and power losses"
+  CLUSTER_BIN=$target/debug/cluster tests/applications/run
+}
