@@ -1,5 +1,5 @@
 # The tier `long`, which runs the programs that tests/tiers/programs.txt assigns to it.
-# shellcheck shell=bash disable=SC2154
+# shellcheck shell=bash disable=SC2154,SC2034
 
 # Prints `NAME PROGRAM ARGUMENTS` for each run whose name is NAME or starts with `NAME/`.
 long_runs() { # a name, or nothing for all
