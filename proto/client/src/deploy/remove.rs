@@ -41,7 +41,8 @@ async fn deploy_empty_stack(client: &Client, name: &str, plan_only: bool) -> Res
 /// are those that another stack mounts.
 pub async fn volumes_to_remove(client: &Client, project: &Project) -> Result<Vec<VolumeView>, Failure> {
     let services = client.all::<ServiceView>().await?;
-    let is_foreign = |name: &String| services.iter().any(|view| view.name() == name && one_off::stack_of(view) != Some(&project.name));
+    let is_own = |view: &ServiceView| stack_of(&view.service.spec.labels).or_else(|| one_off::stack_of(view)) == Some(&project.name);
+    let is_foreign = |name: &String| services.iter().any(|view| view.name() == name && !is_own(view));
     let mut volumes = volumes_of(client, &project.name).await?;
     volumes.retain(|view| belongs_to(project, &view.named) && !view.services.iter().any(is_foreign));
     Ok(volumes)
