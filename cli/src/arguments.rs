@@ -8,9 +8,9 @@ use cluster_client::{Failure, Host};
 
 use crate::commands::{
     alerts, attach, backup, backup_target, certificate, commit, completions, config, context, cp, dashboard, doctor, events, exec, host,
-    image, init, join, join_token, leave, login, logout, logs, network, node, notify, port_forward, ps, rebalance, recover, registry,
-    restart, rollout, route, run, secret, service, stack, stats, status, system, token, top, uninstall, unlock, unlock_key, update,
-    upgrade, volume, what_if, why,
+    image, init, join, join_token, leave, login, logout, logs, man_pages, network, node, notify, port_forward, ps, rebalance, recover,
+    registry, restart, rollout, route, run, secret, service, stack, stats, status, system, token, top, uninstall, unlock, unlock_key,
+    update, upgrade, volume, what_if, why,
 };
 use crate::project::with_full_names;
 use crate::target::{TargetSelection, env_var};
@@ -223,6 +223,9 @@ pub(crate) enum Command {
     Context(context::Context),
     /// Generate a shell completion script
     Completions(completions::Completions),
+    /// Write the man pages to a directory
+    #[command(hide = true)]
+    ManPages(man_pages::ManPages),
     /// Proxy standard input and output to the daemon's socket
     #[command(hide = true)]
     Dial,

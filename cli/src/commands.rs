@@ -28,6 +28,7 @@ pub(crate) mod leave;
 pub(crate) mod login;
 pub(crate) mod logout;
 pub(crate) mod logs;
+pub(crate) mod man_pages;
 pub(crate) mod network;
 pub(crate) mod node;
 pub(crate) mod notify;

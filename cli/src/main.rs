@@ -13,6 +13,7 @@ mod help;
 mod live;
 mod print;
 mod project;
+mod release;
 mod render;
 mod setup;
 mod short_file;
@@ -75,6 +76,7 @@ fn run(arguments: Arguments, parsed: (clap::Command, clap::ArgMatches)) -> Resul
             command.run(|| target(selection))?;
         }
         Command::Completions(completions) => completions.run()?,
+        Command::ManPages(pages) => pages.run()?,
         Command::Context(context) => context.run(&selection, identity.as_deref())?,
         Command::Config(config) if config.prints_compose_file() => config.print()?,
         Command::Dashboard(dashboard) => runtime()?.block_on(dashboard.run(|| target(selection)))?,
@@ -157,6 +159,7 @@ async fn run_with_client(command: Command, client: &Client) -> Result<(), Failur
         Command::System(system) => system.run(client).await,
         Command::Host(_)
         | Command::Completions(_)
+        | Command::ManPages(_)
         | Command::Context(_)
         | Command::Dashboard(_)
         | Command::Dial

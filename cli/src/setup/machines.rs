@@ -10,7 +10,7 @@ use futures::future::join_all;
 
 use super::session::SetupSession;
 use crate::print;
-use crate::upgrade::{Binaries, or_own};
+use crate::upgrade::BinarySources;
 use cluster_client::setup::{HostState, SetupRequest, SetupRole};
 
 /// The flags of commands that set up hosts over ssh.
@@ -19,9 +19,9 @@ pub(crate) struct SshFlags {
     /// Private key for ssh [default: from your ssh configuration]
     #[arg(short = 'i', value_name = "FILE")]
     key: Option<PathBuf>,
-    /// Binary, .deb or .tar.gz of this version to install on hosts of its architecture; repeat for
-    /// each architecture [default: this binary]
-    #[arg(long = "binary", value_name = "FILE")]
+    /// URL of this version's release, or a binary, .deb or .tar.gz for each architecture, to install
+    /// on the hosts [default: this binary, or the release that install.sh installed it from]
+    #[arg(long = "binary", value_name = "URL|FILE")]
     binaries: Vec<PathBuf>,
 }
 
@@ -49,7 +49,7 @@ impl Machines {
     /// failed are then retried one at a time, so that ssh can prompt for a password or host key
     /// confirmation.
     pub(crate) async fn connect(wanted: &[Destination], access: &SshFlags) -> Result<Self, Failure> {
-        let (key, program) = (access.key.as_deref(), or_own(Binaries::read(&access.binaries)?)?);
+        let (key, program) = (access.key.as_deref(), BinarySources::for_setup(&access.binaries).await?);
         let mut links = join_all(wanted.iter().map(|to| SetupSession::open(to, key, false, &program))).await;
         for (link, to) in links.iter_mut().zip(wanted).filter(|(link, _)| link.is_err()) {
             if std::io::stdin().is_terminal() {

@@ -9,7 +9,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, Buf
 use tokio::process::{Child, ChildStderr, ChildStdin, ChildStdout};
 use tokio::task::JoinHandle;
 
-use crate::upgrade::Binaries;
+use crate::upgrade::BinarySources;
 use cluster_client::setup::{BINARY_PATH, HostState, ReportLine, STAGED_BINARY_PATH, SetupRequest, SetupResponse, SshOrigin};
 
 /// The prefix of the bootstrap script's first line. Earlier output, such as a login banner, is
@@ -35,7 +35,7 @@ struct RemoteHostInfo {
 impl SetupSession {
     /// Connects to a host and starts this binary on it. Unless `asks` is set, ssh may not prompt
     /// for a password or for host key confirmation.
-    pub(super) async fn open(to: &Destination, key: Option<&Path>, asks: bool, builds: &Binaries) -> Result<Self, Failure> {
+    pub(super) async fn open(to: &Destination, key: Option<&Path>, asks: bool, builds: &BinarySources) -> Result<Self, Failure> {
         let mut command = to.ssh();
         if let Some(key) = key {
             command.arg("-i").arg(key);
@@ -55,16 +55,15 @@ impl SetupSession {
 
     /// Starts the binary on the host. Uploads it first, unless an identical binary is already
     /// installed there.
-    async fn upload_and_start(&mut self, builds: &Binaries) -> Result<(), Failure> {
+    async fn upload_and_start(&mut self, builds: &BinarySources) -> Result<(), Failure> {
         let machine = self.greeting().await?;
-        let Some(build) = machine.platform.strip_prefix("Linux ").and_then(|architecture| builds.find(architecture)) else {
-            let what = format!(
-                "{} runs {}, but the available binaries are for Linux on {}",
-                self.to.host,
-                machine.platform,
-                builds.architectures()
-            );
-            return Err(Failure::new("E0210", what).fix("pass a binary, .deb or .tar.gz for that architecture: --binary FILE"));
+        let Some(architecture) = machine.platform.strip_prefix("Linux ") else {
+            return Err(Failure::new("E0210", format!("{} runs {}", self.to.host, machine.platform)).fix("use a host that runs Linux"));
+        };
+        let Some(build) = builds.find(architecture).await? else {
+            let available = builds.loaded().await.architectures();
+            let what = format!("{} runs {}, but the available binaries are for Linux on {available}", self.to.host, machine.platform);
+            return Err(Failure::new("E0210", what).fix("pass a release, or a file for that architecture: --binary URL|FILE"));
         };
         if !machine.is_root {
             let failure =

@@ -35,6 +35,8 @@ pub async fn remove(force: bool, tell: Reporter<'_>) -> Result<(), Failure> {
     }
     if Path::new(DPKG_FILE_LIST).exists() {
         service::run("dpkg", &["--purge", "cluster"]).await?;
+    } else if service::run("rpm", &["--query", "--quiet", "cluster"]).await.is_ok() {
+        service::run("rpm", &["--erase", "cluster"]).await?;
     }
     let kept = clear_dir_except(&config.data_dir, VOLUMES_DIR)?;
     for path in [

@@ -69,5 +69,6 @@ const _: fn(&Client, &mut cluster_compose::stack::Stack, deploy::DeployPlan<'_>,
         is_send(deployment.wait(None, &|_| ()));
         is_send(deployment.detach(&|_| ()));
         is_send(update::scale(client, "", 0, "", None));
-        is_send(upgrade::upgrade(client, &[], &upgrade::Binaries::default(), &|_| ()));
+        is_send(upgrade::select_nodes(client, &[]));
+        is_send(upgrade::upgrade(client, Vec::new(), &upgrade::Binaries::default(), &|_| ()));
     };

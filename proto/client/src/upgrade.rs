@@ -43,14 +43,19 @@ pub enum UpgradeEvent<'a> {
 /// Receives the events of an upgrade.
 pub type UpgradeObserver<'a> = &'a (dyn Fn(UpgradeEvent<'_>) + Sync);
 
-/// Upgrades the given nodes, or all nodes if none is given, and returns the number of nodes. Stops
-/// at the first node that does not become healthy.
-pub async fn upgrade(client: &Client, references: &[String], binaries: &Binaries, observer: UpgradeObserver<'_>) -> Result<usize, Failure> {
+/// Returns the given nodes, or all nodes if none is given, in the order in which they are upgraded.
+pub async fn select_nodes(client: &Client, references: &[String]) -> Result<Vec<NodeView>, Failure> {
     let mut nodes = if references.is_empty() { client.all().await? } else { Vec::new() };
     for reference in references {
         nodes.push(client.one::<NodeView>(reference).await?);
     }
     nodes.sort_by_key(upgrade_order);
+    Ok(nodes)
+}
+
+/// Upgrades the nodes in order, and returns their number. Stops at the first node that does not become
+/// healthy.
+pub async fn upgrade(client: &Client, nodes: Vec<NodeView>, binaries: &Binaries, observer: UpgradeObserver<'_>) -> Result<usize, Failure> {
     let chosen = choose_binaries(&nodes, binaries)?;
     let count = nodes.len();
     for (done, (node, binary)) in nodes.into_iter().zip(chosen).enumerate() {

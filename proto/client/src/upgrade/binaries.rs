@@ -6,7 +6,7 @@ use super::Binary;
 use crate::{Exit, Failure};
 
 /// A set of binaries, at most one per architecture.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Clone)]
 pub struct Binaries(Vec<Binary>);
 
 impl Binaries {

@@ -33,8 +33,13 @@ impl Binary {
     /// Loads the binary from an executable, a .deb or a .tar.gz.
     pub fn read(path: &Path) -> Result<Self, Failure> {
         let bytes = std::fs::read(path).map_err(|error| unreadable_file(path, &error))?;
-        let program = extract_binary(&bytes).ok().flatten().ok_or_else(|| {
-            let failure = Failure::new("E0211", format!("{} does not contain a `cluster` binary", path.display())).exit(Exit::Usage);
+        Self::unpack(&path.display().to_string(), &bytes)
+    }
+
+    /// Loads the binary from the contents of such a file. `name` is used in errors.
+    pub fn unpack(name: &str, contents: &[u8]) -> Result<Self, Failure> {
+        let program = extract_binary(contents).ok().flatten().ok_or_else(|| {
+            let failure = Failure::new("E0211", format!("{name} does not contain a `cluster` binary")).exit(Exit::Usage);
             failure.fix("pass the binary itself, or a .deb or .tar.gz built by deploy/package").note("Nothing was changed.")
         })?;
         let processor = ELF_ARCHITECTURES
@@ -51,9 +56,7 @@ fn unreadable_file(path: &Path, error: &std::io::Error) -> Failure {
     let is_version = name.trim_start_matches('v').starts_with(|c: char| c.is_ascii_digit()) && !name.contains('/');
     let failure = Failure::new("E0211", format!("{name}: {error}")).exit(Exit::Usage).note("Nothing was changed.");
     if is_version {
-        return failure
-            .cause("downloading a release by version number is not supported yet")
-            .fix("download that version yourself and pass its file: the binary, a .deb or a .tar.gz");
+        return failure.cause("a version number does not say where its release is").fix("pass the URL of that release");
     }
     failure
 }
