@@ -82,3 +82,15 @@ fn binary() -> &'static Path {
         profile.join("cluster")
     })
 }
+
+/// Runs a bash script in a directory, with `$DEPLOY` set to this repository's `deploy` directory.
+///
+/// # Panics
+/// Panics if bash cannot be started.
+#[must_use]
+#[expect(clippy::expect_used, reason = "a test that cannot run its script has failed")]
+pub fn bash(directory: &Path, script: &str) -> CommandOutput {
+    let mut command = Command::new("bash");
+    command.args(["-ec", script]).current_dir(directory).stdin(Stdio::null());
+    command.env("DEPLOY", Path::new(env!("CARGO_MANIFEST_DIR")).join("../../deploy")).output().expect("bash starts").into()
+}

@@ -58,6 +58,7 @@ mod preferences;
 mod pruning;
 mod readiness;
 mod recovery;
+mod release;
 mod restart;
 mod roles;
 mod rollout;
