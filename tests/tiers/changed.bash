@@ -32,6 +32,7 @@ changed_lints() {
     if command -v shellcheck >/dev/null; then tests/shellcheck; else skip "ShellCheck is not installed"; fi
     tests/ruff
   fi
+  if grep -q '^\.github/' "$work/changed"; then tests/actionlint; fi
   if grep -q '^cli/dashboard/' "$work/changed"; then tests/typescript; fi
 }
 

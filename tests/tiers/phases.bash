@@ -6,6 +6,7 @@ setup() {
     runc:runc crun:crun wrk:wrk sshd:openssh-server ssh:openssh-client pebble:pebble openssl:openssl dockerd:docker.io \
     iptables:iptables ps:procps jq:jq socat:socat script:bsdutils tcpdump:tcpdump conntrack:conntrack getfattr:attr \
     mkfs.btrfs:btrfs-progs dnsmasq:dnsmasq-base ufw:ufw firewalld:firewalld dbus-daemon:dbus-daemon shellcheck:shellcheck \
+    rpmbuild:rpm \
     /usr/x86_64-linux-gnu/include/asm/unistd.h:linux-libc-dev-amd64-cross \
     /usr/aarch64-linux-gnu/include/asm/unistd.h:linux-libc-dev-arm64-cross \
     /usr/arm-linux-gnueabihf/include/asm/unistd.h:linux-libc-dev-armhf-cross
@@ -17,13 +18,20 @@ lints() {
   cargo fmt --all --check
   tests/shellcheck
   tests/ruff
+  tests/actionlint
   tests/typescript
   cargo build --quiet --workspace --all-targets
-  # The client-only binary. With the same packages selected, only the CLI is compiled again.
-  cargo build --quiet --workspace --no-default-features --bin cluster --example commit
-  "$target/debug/cluster" --version | grep -F '(client only)'
+  build_client
   deploy/plugin deny 0.20.2
   cargo deny --log-level error check --hide-inclusion-graph bans licenses sources
+}
+
+# Builds the client-only binary as `cluster-client`. With the same packages selected, only the CLI is
+# compiled again.
+build_client() {
+  cargo build --quiet --workspace --no-default-features --bin cluster --example commit
+  "$target/debug/cluster" --version | grep -F '(client only)'
+  ln -f "$target/debug/cluster" "$target/debug/cluster-client"
 }
 
 # Builds the tests and lists their binaries. The test phases use this list instead of calling cargo,
