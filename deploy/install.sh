@@ -125,6 +125,7 @@ install_client() {
   case $prefix in /*) ;; *) prefix=$PWD/$prefix ;; esac
   refuse_full_binary "$prefix/bin/cluster"
   fetch "cluster-client-[0-9.]+-${platform}[.]tar[.]gz" "client for $platform"
+  tar -tzf "$file" >/dev/null || fail "$name is damaged, although it matches its checksum" "report this to the publisher"
   for directory in bin share/cluster share/man/man1; do
     make_directory "$prefix/$directory"
     [ -w "$prefix/$directory" ] || fail "cannot write to $prefix/$directory" "run this script with sudo, or pass another --prefix"
@@ -132,7 +133,8 @@ install_client() {
   # The files are unpacked on the destination's file system, so the last steps only rename them.
   { staged=$(mktemp -d "$prefix/bin/.cluster.XXXXXX") && tar -xzof "$file" -C "$staged" --strip-components=1 &&
     echo "$url" >"$staged/release-url"; } || fail "cannot unpack $name in $prefix" "free some space there, or pass another --prefix"
-  version=$("$staged/cluster" --version) || fail "the binary does not run on this machine" "on Linux, use a distribution with glibc 2.34 or later"
+  version=$("$staged/cluster" --version | grep '^cluster ') ||
+    fail "the binary does not run on this machine" "on Linux, use a distribution with glibc 2.34 or later"
   { mv -f "$staged"/man/*.1 "$prefix/share/man/man1/" && mv -f "$staged/release-url" "$prefix/share/cluster/" &&
     mv -f "$staged/cluster" "$prefix/bin/cluster"; } || fail "cannot move the files into $prefix" "free some space there, and try again"
   created=''

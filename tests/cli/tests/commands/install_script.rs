@@ -89,6 +89,7 @@ fn a_bad_download_leaves_the_installed_client_unchanged() {
     assert_eq!(machine.install("").code, 0);
     machine.assert_refused(&format!("truncate -s -1 {TARBALL};"), "does not match its checksum");
     machine.assert_refused(&format!("cp site/*3-aarch64.tar.gz {TARBALL};"), "does not match its checksum");
+    machine.assert_refused(&format!("truncate -s 99 {TARBALL}; (cd site; sha256sum *.gz >SHA256SUMS);"), "is damaged");
     machine.assert_refused(&format!("rm {TARBALL};"), "cannot download");
     machine.assert_refused("echo '<html>Sign in</html>' >site/SHA256SUMS;", "does not list exactly one client for x86_64");
     machine.assert_refused("rm site/SHA256SUMS;", "cannot download");
@@ -100,7 +101,7 @@ fn an_unsuitable_machine_is_left_unchanged() {
     machine.assert_refused("MACHINE=riscv64", "no binary for the architecture riscv64");
     machine.assert_refused("SYSTEM=FreeBSD", "no binary for FreeBSD");
     machine.assert_refused("SYSTEM=Darwin", "does not list exactly one client for macos-x86_64");
-    let broken = format!("mkdir -p a/man; cp /bin/false a/cluster; tar -czf {TARBALL} a; (cd site; sha256sum *.gz >SHA256SUMS);");
+    let broken = format!("mkdir -p a/man; install /dev/null a/cluster; tar -czf {TARBALL} a; (cd site; sha256sum *.gz >SHA256SUMS);");
     machine.assert_refused(&broken, "the binary does not run on this machine");
     machine.shell("mkdir -p home/local/bin; printf '#!/bin/sh\necho cluster 1.0.0\n' >home/local/bin/cluster; chmod +x home/local/bin/*");
     machine.assert_refused("", "is not a client-only binary");
