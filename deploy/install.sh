@@ -133,8 +133,8 @@ install_client() {
   # The files are unpacked on the destination's file system, so the last steps only rename them.
   { staged=$(mktemp -d "$prefix/bin/.cluster.XXXXXX") && tar -xzof "$file" -C "$staged" --strip-components=1 &&
     echo "$url" >"$staged/release-url"; } || fail "cannot unpack $name in $prefix" "free some space there, or pass another --prefix"
-  version=$("$staged/cluster" --version | grep '^cluster ') ||
-    fail "the binary does not run on this machine" "on Linux, use a distribution with glibc 2.34 or later"
+  version=$("$staged/cluster" --version) || version=''
+  [ -n "$version" ] || fail "the binary does not run on this machine" "on Linux, use a distribution with glibc 2.34 or later"
   { mv -f "$staged"/man/*.1 "$prefix/share/man/man1/" && mv -f "$staged/release-url" "$prefix/share/cluster/" &&
     mv -f "$staged/cluster" "$prefix/bin/cluster"; } || fail "cannot move the files into $prefix" "free some space there, and try again"
   created=''
