@@ -1,6 +1,7 @@
 //! Finds the local changes that conflict with what containers have written to a volume.
 
 use std::ffi::OsString;
+use std::fs::Metadata;
 use std::io;
 use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
 use std::path::{Path, PathBuf};
@@ -34,7 +35,9 @@ impl Uploads<'_> {
     /// Returns the new files if the mount at `root` started without any and containers have filled
     /// it. Such a directory holds data, which a local directory of the same name is unrelated to.
     pub(super) fn additions_to_data(&self, root: &Path) -> io::Result<Vec<PathBuf>> {
-        if has_visible_files(self.old) || !has_visible_files(self.new) || !self.has_written_files(root)? {
+        // Mount points are empty, so they do not count.
+        let has_content = |metadata: &Metadata| !metadata.is_dir() && metadata.len() > 0;
+        if has_visible_files(self.old) || !has_visible_files(self.new) || !self.has_written(root, has_content)? {
             return Ok(Vec::new());
         }
         let is_file = |path: &&Path| content(self.new, path).is_some_and(|content| *content != Content::Directory);
@@ -57,6 +60,10 @@ impl Uploads<'_> {
         if current.as_ref() != content(self.old, path) {
             return Ok(true);
         }
+        if current == Some(Content::Directory) && self.new.contains_key(path) {
+            // A file can replace a directory only if containers have put nothing into it.
+            return self.has_written(path, |_| true);
+        }
         for other in files_of_same_database(path) {
             let current = inventory::item(self.directory, &other)?.map(|item| item.content);
             if ![self.old, self.new].iter().any(|upload| content(upload, &other) == current.as_ref()) {
@@ -66,9 +73,9 @@ impl Uploads<'_> {
         Ok(false)
     }
 
-    /// Returns whether there is a file with content below `root` that no upload has put there. Mount
-    /// points are empty, so they do not count. No file is read, because they may be large.
-    fn has_written_files(&self, root: &Path) -> io::Result<bool> {
+    /// Returns whether there is a matching entry below `root` that no upload has put there. No file is
+    /// read, because they may be large.
+    fn has_written(&self, root: &Path, matches: impl Fn(&Metadata) -> bool) -> io::Result<bool> {
         let mut pending = vec![root.to_owned()];
         while let Some(path) = pending.pop() {
             let metadata = match self.directory.join(&path).symlink_metadata() {
@@ -76,12 +83,13 @@ impl Uploads<'_> {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(true),
                 metadata => metadata?,
             };
+            if matches(&metadata) && !self.old.contains_key(&path) {
+                return Ok(true);
+            }
             if metadata.is_dir() {
                 for entry in self.directory.join(&path).read_dir()? {
                     pending.push(path.join(entry?.file_name()));
                 }
-            } else if metadata.len() > 0 && !self.old.contains_key(&path) {
-                return Ok(true);
             }
         }
         Ok(false)

@@ -68,6 +68,17 @@ fn edits_arrive_beside_the_files_that_a_container_has_changed() {
 }
 
 #[test]
+fn a_file_in_place_of_a_directory_that_a_container_uses_is_a_conflict_until_it_is_removed() {
+    let volume = Volume::new();
+    volume.upload(&[("edited", "1"), ("sub/a", "1")]);
+    write(&volume.data(), &[("sub/own", "c")]);
+    assert_eq!(volume.upload(&[("edited", "2"), ("sub", "2")]), [Path::new("sub")]);
+    assert_eq!(volume.files(), "edited=1 sub/a=1 sub/own=c");
+    assert!(volume.upload(&[("edited", "3")]).is_empty());
+    assert_eq!(volume.files(), "edited=3 sub/own=c");
+}
+
+#[test]
 fn one_conflict_holds_back_the_whole_upload_until_it_is_resolved() {
     let volume = Volume::new();
     volume.upload(&[("both", "1"), ("edited", "1"), ("gone/a", "1"), ("kept", "1")]);
