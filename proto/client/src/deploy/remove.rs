@@ -37,7 +37,7 @@ async fn deploy_empty_stack(client: &Client, name: &str, plan_only: bool) -> Res
 }
 
 /// Returns the volumes that removing a project with its volumes deletes. As with Compose, these are
-/// the volumes that the files declare or imply. External ones are kept, whoever created them, and so
+/// the volumes that the files declare or imply. External ones are always kept, and so
 /// are those that another stack mounts.
 pub async fn volumes_to_remove(client: &Client, project: &Project) -> Result<Vec<VolumeView>, Failure> {
     let services = client.all::<ServiceView>().await?;
