@@ -5,6 +5,7 @@
 //! `place` option, which selects the manager that handles the method, or if that option does not
 //! suit the method (see `check_rpc_target`).
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::path::PathBuf;
 
@@ -57,6 +58,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let out = PathBuf::from(std::env::var("OUT_DIR")?);
     std::fs::write(out.join("callers.rs"), callers(&compiler.descriptor_pool())?)?;
     std::fs::write(out.join("places.rs"), rpc_targets(&compiler.descriptor_pool())?)?;
+    std::fs::write(out.join("messages.rs"), wire_messages(&compiler.descriptor_pool()))?;
     // Use `Bytes`, so that relayed data is not copied at each hop and network views are not copied
     // for each node.
     let shared =
@@ -67,7 +69,25 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .fold(tonic_prost_build::configure(), tonic_prost_build::Builder::bytes);
     let config = config.skip_debug(REDACTED_MESSAGES.map(|message| format!(".cluster.v1.{message}")));
     config.codec_path("crate::codec::SmallBufferCodec").emit_rerun_if_changed(false).compile_fds(compiler.file_descriptor_set())?;
+    let stubs = out.join("cluster.v1.rs");
+    std::fs::write(&stubs, share_unary_calls(&std::fs::read_to_string(&stubs)?))?;
     Ok(())
+}
+
+/// Makes the generated unary stubs use `src/unary.rs`. tonic has no option for this.
+fn share_unary_calls(stubs: &str) -> String {
+    stubs.replace("self.inner.unary(req, path, codec)", "crate::unary::call(&mut self.inner, req, path, codec)").replace(
+        "grpc.unary(method, req)",
+        "crate::unary::serve(&mut grpc, method, req, (max_decoding_message_size, max_encoding_message_size))",
+    )
+}
+
+/// Generates the implementations of `WireMessage` for all requests and responses, as Rust source.
+fn wire_messages(pool: &DescriptorPool) -> String {
+    let methods = pool.services().flat_map(|service| service.methods().collect::<Vec<_>>());
+    let messages = methods.flat_map(|method| [method.input(), method.output()]);
+    let paths: BTreeSet<String> = messages.map(|message| format!("crate::pb::{}", message.name())).collect();
+    format!("wire_messages!({});\n", Vec::from_iter(paths).join(", "))
 }
 
 /// Generates the table from method path to allowed callers, as Rust source.

@@ -19,6 +19,8 @@ struct PutRequest {
     value: String,
 }
 
+cluster_api::wire_messages!(PutRequest);
+
 /// Repeatedly overwrites one key.
 pub(crate) struct EtcdWriter {
     client: Grpc<Channel>,

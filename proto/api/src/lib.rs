@@ -27,6 +27,7 @@ mod redact;
 pub mod rpc_routing;
 pub mod status;
 pub mod tls;
+mod unary;
 
 pub use caller::Caller;
 pub use convert::FieldError;
