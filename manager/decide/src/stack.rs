@@ -47,10 +47,20 @@ pub struct StackSpec {
     pub services: Vec<StackService>,
     /// Whether to keep the stack's existing services that are not listed.
     pub keeps_others: bool,
+    /// The names of the services to keep even if `keeps_others` is false.
+    pub kept_services: Vec<String>,
     /// If set, enables pruning and lists the secrets and configs to keep. The stack's other secrets
     /// and configs, and its networks that are not in `networks`, are removed once nothing needs
     /// them. If `None`, nothing is pruned.
     pub prune_except: Option<Vec<(FileKind, String)>>,
+}
+
+impl StackSpec {
+    /// Returns whether a deploy keeps an existing service of the stack that is not listed.
+    #[must_use]
+    pub fn keeps(&self, service: &Service) -> bool {
+        self.keeps_others || self.kept_services.contains(&service.spec.name)
+    }
 }
 
 /// A service of a stack.
@@ -119,7 +129,7 @@ pub fn plan(view: &View, desired: &StackSpec, author: &Author, seed: u128) -> Re
     // Remove services first, because new services may need their ports and names.
     for service in view.services().filter(|service| belongs_to(service, &desired.name)) {
         let wanted = desired.services.iter().find(|wanted| wanted.spec.name == service.spec.name);
-        if wanted.map_or(!desired.keeps_others, |wanted| is_recreated(&service.spec, &wanted.spec)) {
+        if wanted.map_or(!desired.keeps(service), |wanted| is_recreated(&service.spec, &wanted.spec)) {
             let remove = Change::Remove { key: ObjectKey::Service(service.id), expect: None };
             draft.push(remove, service.spec.name.clone(), StepAction::Remove);
         }

@@ -128,6 +128,7 @@ impl<'a> DeployPlan<'a> {
         let mut plan = Self { client, stack, options, files, response: pb::DeployStackResponse::default(), deployed };
         let request = pb::DeployStackRequest { plan_only: true, values, ..plan.request() };
         plan.response = call_with_timeout(client.control().deploy_stack(request)).await?;
+        old_managers::check_inactive_services(stack, &plan.response)?;
         if !plan.response.knows_compose_options {
             plan.response.warnings.push(old_managers::check(stack)?);
         }
@@ -238,7 +239,7 @@ impl Deployment<'_> {
 
     /// Reports the edits of local files that did not arrive. Call this after [`Deployment::wait`].
     pub async fn report_skipped_edits(&self, observer: DeployObserver<'_>) -> Result<(), Failure> {
-        let services = self.stack.services.iter().map(|service| &service.spec).filter(|spec| self.replaced.contains(&spec.name));
+        let services = self.stack.services.iter().map(|service| &service.spec);
         uploads::skipped_edits(self.client, services).await?.iter().for_each(|path| observer(DeployEvent::EditSkipped(path)));
         Ok(())
     }
@@ -264,6 +265,7 @@ fn request(stack: &Stack, options: PlanOptions) -> pb::DeployStackRequest {
         networks: stack.networks.iter().map(Into::into).collect(),
         services: stack.services.iter().map(service).collect(),
         keep_others: !options.prune,
+        keep_services: stack.inactive_services.clone(),
         prune: options.prune.then(|| pb::StackPrune { keep: stack.values.iter().map(file_name).collect() }),
         resolve: Some(options.resolve.into()),
         request_id: request_id(),

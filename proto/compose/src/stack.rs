@@ -32,7 +32,7 @@ use cluster_types::{FileKind, NamedAttachment, NetworkSpec, ServiceSpec, TaskSpe
 
 use crate::diagnostic::{Diagnostic, Diagnostics};
 use crate::load::LoadedProject;
-use crate::model::{Build, Service};
+use crate::model::{Build, Project, Service};
 pub use build::{NamedContext, is_git_url};
 
 /// A project converted to cluster objects.
@@ -44,6 +44,8 @@ pub struct Stack {
     pub networks: Vec<NetworkSpec>,
     /// The services.
     pub services: Vec<StackService>,
+    /// The names of the services that are left out because none of their profiles is active.
+    pub inactive_services: Vec<String>,
     /// The secrets and configs to write.
     pub values: Vec<StackFile>,
     /// The absolute paths of the local files and directories that travel as images, by image name.
@@ -147,6 +149,12 @@ pub trait LocalFiles {
     fn read_tree(&self, path: &str) -> Result<Option<LocalTree>, String>;
 }
 
+/// Returns the names in the cluster of the services that have no active profile.
+#[must_use]
+pub fn inactive_services(project: &Project) -> Vec<String> {
+    project.disabled.keys().map(|key| service_name(&project.name, key)).collect()
+}
+
 /// Converts a project to a stack.
 ///
 /// # Errors
@@ -154,7 +162,7 @@ pub trait LocalFiles {
 /// Returns every setting that the cluster does not support, with its source location.
 pub fn stack(loaded: &LoadedProject, files: &dyn LocalFiles) -> Result<Stack, Diagnostics> {
     let paths = &local_paths::read(&loaded.project, &loaded.directory, files);
-    let stack = Stack { name: loaded.project.name.clone(), ..Stack::default() };
+    let stack = Stack { name: loaded.project.name.clone(), inactive_services: inactive_services(&loaded.project), ..Stack::default() };
     let mut maker = Converter { loaded, files, paths, stack, problems: Vec::new() };
     maker.networks();
     maker.secrets_and_configs();

@@ -160,7 +160,7 @@ pub(crate) fn show(event: DeployEvent<'_>) {
         }
         DeployEvent::EditSkipped(path) => format!(
             "warning: your change to {path} was not applied, and neither was any other change to that mount, \
-             because it conflicts with what a container has written"
+             because it conflicts with what a container has written; make both sides equal, and restart the service"
         ),
         DeployEvent::Removed { noun, name } => format!("removed {noun} {name}"),
         DeployEvent::Kept { noun, name, users } => format!("kept {noun} {name}: it is used by {}", users.join(", ")),

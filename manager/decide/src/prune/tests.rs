@@ -37,6 +37,7 @@ fn shop(image: &str, network: &str, secret: Option<FileMount>) -> StackSpec {
         networks: vec![NetworkSpec { name: network.to_owned(), labels: labels("shop"), ..NetworkSpec::default() }],
         services: vec![StackService { spec, networks: vec![attachment], ..StackService::default() }],
         keeps_others: false,
+        kept_services: Vec::new(),
         prune_except,
     }
 }

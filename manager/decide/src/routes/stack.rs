@@ -14,7 +14,7 @@ impl StackSpec {
     /// does not support yet. Returns warnings.
     pub fn apply_labels(&mut self, view: &View) -> Vec<String> {
         let is_deployed = |name: &str| self.services.iter().any(|new| new.spec.name == name);
-        let stays = view.services().filter(|old| !is_deployed(&old.spec.name) && (self.keeps_others || !belongs_to(old, &self.name)));
+        let stays = view.services().filter(|old| !is_deployed(&old.spec.name) && (self.keeps(old) || !belongs_to(old, &self.name)));
         let others: Vec<&ServiceSpec> = stays.map(|old| &*old.spec).collect();
         let mut specs: Vec<&mut ServiceSpec> = self.services.iter_mut().map(|service| &mut service.spec).collect();
         let mut warnings = labels::apply_all(view, &mut specs, &others, true);

@@ -101,7 +101,8 @@ fn is_applied(view: &View, key: IdempotencyKey) -> bool {
 /// replaces or removes.
 fn authorize(by: &Requester, view: &View, desired: &StackSpec) -> Result<(), ApiError> {
     let is_listed = |service: &Service| desired.services.iter().any(|listed| listed.spec.name == service.spec.name);
-    let old = view.services().filter(|service| stack::belongs_to(service, &desired.name) && (!desired.keeps_others || is_listed(service)));
+    let old =
+        view.services().filter(|service| stack::belongs_to(service, &desired.name) && (!desired.keeps(service) || is_listed(service)));
     by.authorize(view, desired.services.iter().map(|service| &service.spec).chain(old.map(|service| &*service.spec)).map(Target::Service))
 }
 
@@ -180,6 +181,7 @@ fn parse_request(view: &View, request: &pb::DeployStackRequest) -> Result<StackS
         networks: request.networks.iter().map(network).collect::<Result<_, _>>()?,
         services: request.services.iter().map(service).collect::<Result<_, _>>()?,
         keeps_others: request.keep_others,
+        kept_services: request.keep_services.clone(),
         prune_except: request.prune.as_ref().map(|prune| parse_files("prune.keep.kind", &prune.keep)).transpose()?,
     })
 }

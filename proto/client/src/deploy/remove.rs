@@ -2,7 +2,7 @@
 
 use cluster_api::pb;
 use cluster_compose::model::Project;
-use cluster_compose::stack::Stack;
+use cluster_compose::stack::{Stack, inactive_services};
 use cluster_types::compose::upload::is_upload_volume;
 use cluster_types::volume::{ANONYMOUS_LABEL, plugin};
 use cluster_types::{Named, stack_of};
@@ -38,11 +38,12 @@ async fn deploy_empty_stack(client: &Client, name: &str, plan_only: bool) -> Res
 
 /// Returns the volumes that removing a project with its volumes deletes. As with Compose, these are
 /// the volumes that the files declare or imply. External ones are always kept, and so
-/// are those that another stack mounts.
+/// are those that another stack or a service of an inactive profile mounts.
 pub async fn volumes_to_remove(client: &Client, project: &Project) -> Result<Vec<VolumeView>, Failure> {
     let services = client.all::<ServiceView>().await?;
     let is_own = |view: &ServiceView| stack_of(&view.service.spec.labels).or_else(|| one_off::stack_of(view)) == Some(&project.name);
-    let is_foreign = |name: &String| services.iter().any(|view| view.name() == name && !is_own(view));
+    let inactive = inactive_services(project);
+    let is_foreign = |name: &String| inactive.contains(name) || services.iter().any(|view| view.name() == name && !is_own(view));
     let mut volumes = volumes_of(client, &project.name).await?;
     volumes.retain(|view| belongs_to(project, &view.named) && !view.services.iter().any(is_foreign));
     Ok(volumes)

@@ -94,6 +94,29 @@ fn a_deploy_of_named_services_changes_nothing_else() {
 }
 
 #[test]
+fn a_deploy_prunes_removed_services_but_not_those_of_inactive_profiles() {
+    let shop = Shop::new(SHOP);
+    shop.ok("deploy --profile tools");
+    shop.write("compose.yaml", &SHOP.replace("  worker.v2", "  #").replace(":1", ":2"));
+    shop.ok("deploy");
+    assert_eq!(shop.images(), "debug:1 db:2 web:2");
+    shop.ok("up --remove-orphans");
+    assert_eq!(shop.images(), "debug:1 db:2 web:2");
+}
+
+#[test]
+fn down_deletes_the_volumes_of_a_profile_only_if_it_is_active() {
+    let shop = Shop::new(&SHOP.replace("profiles:", "volumes: [/scratch], profiles:"));
+    shop.ok("deploy --profile tools");
+    let volumes = shop.lines("volume ls -q");
+    assert!(!volumes.is_empty());
+    shop.ok("down --volumes");
+    assert_eq!(shop.lines("volume ls -q"), volumes);
+    shop.ok("down --volumes --profile tools");
+    assert_eq!(shop.lines("volume ls -q"), "");
+}
+
+#[test]
 fn a_rollback_undoes_exactly_the_last_deploy() {
     let shop = Shop::new(SHOP);
     shop.ok("deploy");

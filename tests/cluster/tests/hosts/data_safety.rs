@@ -48,8 +48,10 @@ fn a_deploy_adds_no_local_file_to_a_database_that_containers_have_created() {
     for name in ["files/app.db", "files/app.db-wal", "files/app.db-shm"] {
         project.write(name, "local\n");
     }
-    let deployed = project.run_ok(&lab, "m1", "deploy --yes");
-    assert!(deployed.err.contains("your change to files/app.db was not applied"), "{deployed:?}");
+    for _ in 0..2 {
+        let deployed = project.run_ok(&lab, "m1", "deploy --yes");
+        assert!(deployed.err.contains("your change to files/app.db was not applied"), "{deployed:?}");
+    }
     assert_eq!(project.run_ok(&lab, "m1", "exec app-db sh -c 'ls /files; cat /files/*'").out, "app.db\norders\n");
 }
 

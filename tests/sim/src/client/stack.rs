@@ -37,7 +37,14 @@ pub(super) fn random_deploy(view: &View, chance: &mut SeededRng) -> Operation {
     let services = services.into_iter().map(|service| random(service, view, chance)).collect();
     let keeps_others = chance.percent(20);
     let prune_except = (!keeps_others).then(Vec::new);
-    Operation::Deploy(Box::new(StackWish { name: STACK.to_owned(), networks, services, keeps_others, prune_except }))
+    Operation::Deploy(Box::new(StackWish {
+        name: STACK.to_owned(),
+        networks,
+        services,
+        keeps_others,
+        prune_except,
+        ..StackWish::default()
+    }))
 }
 
 fn random(service: &str, view: &View, chance: &mut SeededRng) -> StackService {

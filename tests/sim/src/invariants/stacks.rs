@@ -47,7 +47,7 @@ fn check_deployed(desired: &StackSpec, view: &View) -> CheckResult {
         }
     }
     let is_wanted = |name: &str| desired.services.iter().any(|wanted| wanted.spec.name == name);
-    let mut services = view.services().filter(|service| !desired.keeps_others && belongs_to(service, &desired.name));
+    let mut services = view.services().filter(|service| !desired.keeps(service) && belongs_to(service, &desired.name));
     match services.find(|service| !is_wanted(&service.spec.name)) {
         Some(other) => Err(format!("stack {} was deployed without {}, which still exists", desired.name, other.spec.name)),
         None => Ok(()),
