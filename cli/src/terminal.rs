@@ -111,7 +111,7 @@ pub(crate) fn send_signals(to: &RelaySender) -> std::io::Result<()> {
     ];
     for (name, kind) in kinds {
         let (mut signals, to) = (signal(kind)?, to.clone());
-        tokio::spawn(async move { while signals.recv().await.is_some() && to.send(Say::Signal(name.to_owned())).await {} });
+        cluster_async::spawn(async move { while signals.recv().await.is_some() && to.send(Say::Signal(name.to_owned())).await {} });
     }
     Ok(())
 }

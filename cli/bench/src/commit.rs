@@ -49,7 +49,7 @@ impl Commit {
         }
         let meter = Meter::start();
         let end = Instant::now() + self.time;
-        let writing: Vec<_> = writers.into_iter().map(|writer| tokio::spawn(writer.write_until(end))).collect();
+        let writing: Vec<_> = writers.into_iter().map(|writer| cluster_async::spawn(writer.write_until(end))).collect();
         let mut outcomes = Vec::new();
         for writer in writing {
             outcomes.push(writer.await.map_err(super::bench_failure)?);

@@ -39,7 +39,7 @@ impl Attach {
                 .fix("add --no-stdin to attach to the output only"));
         }
         if tty {
-            tokio::spawn(terminal::redraw(call.sender()));
+            cluster_async::spawn(terminal::redraw(call.sender()));
         } else if self.sig_proxy {
             terminal::send_signals(&call.sender())?;
         }

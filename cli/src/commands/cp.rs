@@ -11,9 +11,9 @@ use clap::Args;
 use cluster_api::pb;
 use cluster_api::pb::errand::What;
 use cluster_archive::{CopySource, pack, unpack};
+use cluster_async::spawn_blocking;
 use cluster_client::{Client, Failure, MAX_CHUNK_BYTES, RelayMessage, RelayStream};
 use tokio::sync::mpsc;
-use tokio::task::spawn_blocking;
 
 use crate::project::Project;
 use crate::{print, terminal};

@@ -84,7 +84,7 @@ impl Exec {
         }
         let mut call = RelayStream::open(client, &self.reference, wanted).await?;
         if self.tty {
-            tokio::spawn(terminal::send_sizes(call.sender()));
+            cluster_async::spawn(terminal::send_sizes(call.sender()));
         }
         if !self.interactive {
             call.sender().close_input().await;

@@ -70,7 +70,7 @@ async fn serve(client: &Client, reference: &str, listener: TcpListener, port: u1
     loop {
         let (connection, _) = listener.accept().await?;
         let (client, reference) = (client.clone(), reference.to_owned());
-        tokio::spawn(async move {
+        cluster_async::spawn(async move {
             let forward = async {
                 RelayStream::open(&client, &reference, What::Connect(pb::Connect { port: port.into() })).await?.proxy(connection).await
             };

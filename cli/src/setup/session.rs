@@ -47,7 +47,8 @@ impl SetupSession {
         let mut ssh = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true).spawn()?;
         let missing = || Failure::new("E0902", "cannot open a pipe to ssh");
         let said = BufReader::new(ssh.stdout.take().ok_or_else(missing)?).lines();
-        let (hears, errors) = (ssh.stdin.take().ok_or_else(missing)?, tokio::spawn(stderr_tail(ssh.stderr.take().ok_or_else(missing)?)));
+        let (hears, errors) =
+            (ssh.stdin.take().ok_or_else(missing)?, cluster_async::spawn(stderr_tail(ssh.stderr.take().ok_or_else(missing)?)));
         let mut link = Self { ssh, hears, said, errors, to: to.clone() };
         link.upload_and_start(builds).await?;
         Ok(link)

@@ -66,7 +66,7 @@ impl Grant {
             }
             StorageOperation::StoragePut => {
                 let (file, data) = (file()?, request.data.clone());
-                let checked = tokio::task::spawn_blocking(move || file.matches(&data).then_some(file)).await.ok().flatten();
+                let checked = cluster_async::spawn_blocking(move || file.matches(&data).then_some(file)).await.ok().flatten();
                 self.store.put(&checked.ok_or("the content of a file does not match its name")?, request.data).await?;
             }
             StorageOperation::StorageDelete | StorageOperation::StorageDestroy => {

@@ -46,7 +46,7 @@ impl DirectoryStore {
         work: impl FnOnce(&Self) -> io::Result<T> + Send + 'static,
     ) -> Result<T, String> {
         let store = self.clone();
-        let done = tokio::task::spawn_blocking(move || work(&store)).await.map_err(io::Error::other).flatten();
+        let done = cluster_async::spawn_blocking(move || work(&store)).await.map_err(io::Error::other).flatten();
         done.map_err(|error| format!("cannot {verb} the backups in {}: {error}", self.root.display()))
     }
 

@@ -33,6 +33,6 @@ impl Platform for Tokio {
         T: Send + 'static,
         W: FnOnce() -> io::Result<T> + Send + 'static,
     {
-        tokio::task::spawn_blocking(work).await.map_err(io::Error::other)?
+        cluster_async::spawn_blocking(work).await.map_err(io::Error::other)?
     }
 }

@@ -22,6 +22,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use cluster_api::pb::raft_server::RaftServer;
+use cluster_async::compile_once;
 use cluster_state::View;
 use futures::future::BoxFuture;
 use openraft::BasicNode;
@@ -80,6 +81,7 @@ impl Raft {
     ///
     /// # Errors
     /// Fails if the directory cannot be used, belongs to another manager, or is corrupt.
+    #[compile_once]
     pub async fn bootstrap(config: RaftConfig) -> Result<Self, StartError> {
         let (id, address) = (config.raft_id, config.address);
         let raft = Self::start(config).await?;
@@ -105,7 +107,7 @@ impl Raft {
     async fn open(config: RaftConfig) -> Result<Self, StartError> {
         let settings = Arc::new(config.timing.settings(&config.cluster_id)?);
         let opening = config.clone();
-        let opened = tokio::task::spawn_blocking(move || Storage::open(&opening));
+        let opened = cluster_async::spawn_blocking(move || Storage::open(&opening));
         let Storage { log, publisher, snapshots, machine } = opened.await.map_err(|error| StartError::Stopped(error.to_string()))??;
         let first = Mutex::new(Some(publisher.subscribe()));
         let (sender, leadership) = watch::channel(Leadership::default());
@@ -118,12 +120,12 @@ impl Raft {
         let (read_index, confirm_reads) = read_index::batched(raft.clone());
         let (writes, submit_writes) = write_queue::batched(raft.clone());
         let tasks = vec![
-            tokio::spawn(submit_writes),
-            tokio::spawn(confirm_reads),
-            tokio::spawn(leadership::track(raft.clone(), sender)),
-            tokio::spawn(tick_control::run(raft.clone(), config.timing)),
-            tokio::spawn(maintenance::run(raft.clone(), log.clone(), snapshots.clone(), config.raft_id)),
-            tokio::spawn(leader_watch::run(vigil.clone(), raft.clone(), leadership.clone(), peers)),
+            cluster_async::spawn(submit_writes),
+            cluster_async::spawn(confirm_reads),
+            cluster_async::spawn(leadership::track(raft.clone(), sender)),
+            cluster_async::spawn(tick_control::run(raft.clone(), config.timing)),
+            cluster_async::spawn(maintenance::run(raft.clone(), log.clone(), snapshots.clone(), config.raft_id)),
+            cluster_async::spawn(leader_watch::run(vigil.clone(), raft.clone(), leadership.clone(), peers)),
         ];
         Ok(Self { inner: Arc::new(Inner { raft, log, publisher, first, snapshots, config, leadership, vigil, read_index, writes, tasks }) })
     }
@@ -160,6 +162,7 @@ impl Raft {
     }
 
     /// Stops Raft and closes the log. All acknowledged data is on disk.
+    #[compile_once]
     pub async fn shutdown(&self) {
         // Cancel waits for disk space first. openraft waits for its last writes, which would
         // otherwise block indefinitely on a full disk.
@@ -170,7 +173,7 @@ impl Raft {
         self.inner.tasks.iter().for_each(JoinHandle::abort);
         let log = self.inner.log.clone();
         // Join the writer thread, so that the directory is unlocked afterward.
-        let _ = tokio::task::spawn_blocking(move || log.stop()).await;
+        let _ = cluster_async::spawn_blocking(move || log.stop()).await;
     }
 }
 

@@ -74,7 +74,7 @@ impl Command {
     ///
     /// # Errors
     /// Fails if another version wrote something that this version does not support.
-    pub fn decode(&self) -> Result<Entry, rmp_serde::decode::Error> {
+    pub fn decode(&self) -> Result<Entry, cluster_msgpack::Error> {
         codec::decode_entry(&self.0)
     }
 

@@ -62,7 +62,7 @@ impl Dispatcher for DispatcherService {
         tracing::info!(%node, address = peer.address, "session opened");
         let (outbox, messages) = mpsc::channel(OUTBOX_CAPACITY);
         let session = Session::new(Arc::clone(&self.core), term, handle, outbox, peer, &hello);
-        tokio::spawn(session.run(hello.description, inbox));
+        cluster_async::spawn(session.run(hello.description, inbox));
         Ok(Response::new(ReceiverStream::new(messages).boxed()))
     }
 

@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use cluster_api::ApiError;
 use cluster_api::pb::history_client::HistoryClient;
+use cluster_async::spawn_blocking;
 use cluster_history::{History, SAMPLE_INTERVAL_MS};
 use cluster_types::NodeState;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use tokio::sync::mpsc;
-use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
@@ -55,7 +55,7 @@ pub(crate) fn read_in_background<T: Send + 'static>(
 ) -> Result<BoxStream<'static, Result<T, Status>>, ApiError> {
     let history = core.history.clone().ok_or_else(|| ApiError::precondition("this manager stores no history"))?;
     let ((sender, items), runtime) = (mpsc::channel(4), tokio::runtime::Handle::current());
-    tokio::spawn(async move {
+    cluster_async::spawn(async move {
         let errors = sender.clone();
         let send = move |item| runtime.block_on(sender.send_timeout(Ok(item), SEND_TIMEOUT)).map_err(|_| io::ErrorKind::TimedOut.into());
         let error = match access(&history, move |history| read(history, &send)).await {

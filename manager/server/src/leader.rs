@@ -14,6 +14,7 @@ mod stall;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use cluster_async::boxed;
 use cluster_decide::prefetch::PrefetchPlan;
 use cluster_raft::StateUpdate;
 use cluster_state::View;
@@ -154,22 +155,22 @@ fn spawn_leader_tasks(control: &ControlService, term: &LeaderTerm, search: Durat
     let (ticker, ticking) = (Arc::clone(core), Arc::clone(&listening));
     let overload = Arc::new(OverloadDetector::default());
     let (prober, probes, since) = (Arc::clone(core), Arc::clone(&overload), term.since);
-    parts.spawn(async move { decide::run(&decider, &decide::LivenessSignals { listening, overload, search }).await });
-    parts.spawn(async move { probes.probe(&prober, since).await });
-    parts.spawn(async move { ticking.tick(ticker.clock.as_ref()).await });
-    parts.spawn(async move { route_entries(&router).await });
-    parts.spawn(async move { looker.looks.run(&looker.raft).await });
-    parts.spawn(async move { reporter.reports.run(|changes| reporter.propose_each(changes)).await });
-    parts.spawn(async move { membership::reconcile_members(&members).await });
-    parts.spawn(async move { tidier.clean_up_volumes().await });
-    parts.spawn(async move { archiver.run_backups().await });
-    parts.spawn(async move { acme::run(&orderer).await });
-    parts.spawn(async move { canary_analysis::run(&judge).await });
-    parts.spawn(async move { sampling::run(&sampler).await });
-    parts.spawn(async move { alerting::run(&alerter).await });
-    parts.spawn(async move { crate::ca::rotation::run(&rotator).await });
-    parts.spawn(async move { autoscaling::run(&scaler).await });
-    parts.spawn(async move { log_patterns::run(&searcher).await });
+    parts.spawn(boxed(async move { decide::run(&decider, &decide::LivenessSignals { listening, overload, search }).await }));
+    parts.spawn(boxed(async move { probes.probe(&prober, since).await }));
+    parts.spawn(boxed(async move { ticking.tick(ticker.clock.as_ref()).await }));
+    parts.spawn(boxed(async move { route_entries(&router).await }));
+    parts.spawn(boxed(async move { looker.looks.run(&looker.raft).await }));
+    parts.spawn(boxed(async move { reporter.reports.run(|changes| reporter.propose_each(changes)).await }));
+    parts.spawn(boxed(async move { membership::reconcile_members(&members).await }));
+    parts.spawn(boxed(async move { tidier.clean_up_volumes().await }));
+    parts.spawn(boxed(async move { archiver.run_backups().await }));
+    parts.spawn(boxed(async move { acme::run(&orderer).await }));
+    parts.spawn(boxed(async move { canary_analysis::run(&judge).await }));
+    parts.spawn(boxed(async move { sampling::run(&sampler).await }));
+    parts.spawn(boxed(async move { alerting::run(&alerter).await }));
+    parts.spawn(boxed(async move { crate::ca::rotation::run(&rotator).await }));
+    parts.spawn(boxed(async move { autoscaling::run(&scaler).await }));
+    parts.spawn(boxed(async move { log_patterns::run(&searcher).await }));
     parts
 }
 

@@ -13,6 +13,7 @@ use cluster_api::pb::control_server::ControlServer;
 use cluster_api::pb::dispatcher_server::DispatcherServer;
 use cluster_api::pb::history_server::HistoryServer;
 use cluster_api::pb::images_server::ImagesServer;
+use cluster_async::compile_once;
 use cluster_raft::Raft;
 use cluster_types::limits::MAX_MESSAGE_BYTES;
 use tokio::task::JoinHandle;
@@ -56,7 +57,7 @@ impl Manager {
         let (logs, relay) = (Arc::default(), Arc::default());
         let (chronicle, asking) = EventHistory::new();
         let (writer, recent) = (Arc::clone(&core), Arc::clone(&chronicle));
-        let writing = tokio::spawn(async move {
+        let writing = cluster_async::spawn(async move {
             tokio::join!(recent.run(&writer.raft, &writer.authors, asking), history::maintain(&writer, &recent));
         });
         let control = ControlService {
@@ -69,9 +70,9 @@ impl Manager {
         };
         let dispatcher = DispatcherService { core: Arc::clone(&core), logs, relay };
         let stop = CancellationToken::new();
-        let leading = tokio::spawn(leader::run(control.clone(), stop.clone()));
+        let leading = cluster_async::spawn(leader::run(control.clone(), stop.clone()));
         let watcher = Arc::clone(&core);
-        let watching = tokio::spawn(async move {
+        let watching = cluster_async::spawn(async move {
             tokio::join!(watcher.run_recovery_check(), watchdog::run(&watcher));
         });
         Self { core, control, dispatcher, probes, stop, leading, watching, writing }
@@ -126,6 +127,7 @@ impl Manager {
     }
 
     /// Stops the leader tasks and waits for them to exit. Raft keeps running until it is shut down.
+    #[compile_once]
     pub async fn stop(mut self) {
         self.stop.cancel();
         if let Err(error) = (&mut self.leading).await {

@@ -103,7 +103,7 @@ where
     if visit.node.to_string() != reached.node {
         return Err(Status::permission_denied("a different node connected than the one that was requested"));
     }
-    tokio::spawn(forward_to_node(asked, visit.hears));
+    cluster_async::spawn(forward_to_node(asked, visit.hears));
     let first = pb::FromNode { item: Some(Said::Reached(reached)), takes: visit.takes };
     Ok(futures::stream::once(async { Ok(first) }).chain(visit.said).boxed())
 }

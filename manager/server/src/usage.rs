@@ -39,7 +39,7 @@ pub(crate) fn router_queries(view: &View, services: Vec<String>) -> BTreeMap<Nod
 pub(crate) fn query(core: &Arc<Core>, wanted: BTreeMap<NodeId, pb::UsageWanted>) -> Result<UsageStream, Status> {
     let asked = core.questions.register(wanted.keys().copied())?;
     let (tell, told) = mpsc::channel(RESPONSE_BUFFER);
-    tokio::spawn(collect_responses(Arc::clone(core), wanted, asked, tell));
+    cluster_async::spawn(collect_responses(Arc::clone(core), wanted, asked, tell));
     Ok(ReceiverStream::new(told).boxed())
 }
 

@@ -148,7 +148,7 @@ async fn compute_round(
     view: Arc<View>,
     noted: PendingRound,
 ) -> Result<Arc<ViewRound>, tokio::task::JoinError> {
-    tokio::task::spawn_blocking(move || Arc::new(advance(last, view, &noted))).await
+    cluster_async::spawn_blocking(move || Arc::new(advance(last, view, &noted))).await
 }
 
 /// Derives a round from the previous one, or builds it from scratch if there is none.

@@ -11,7 +11,7 @@
 use std::io::Write;
 
 use cluster_types::{Entry, RoutingConfig, ServiceSpec};
-use rmp_serde::{Serializer, decode, encode};
+use rmp_serde::{Serializer, encode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -31,8 +31,8 @@ pub fn write(out: &mut impl Write, value: &impl Serialize) -> Result<(), encode:
 /// # Errors
 /// Fails if the data is corrupt, or if a later version wrote something that this version does not
 /// support.
-pub fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, decode::Error> {
-    rmp_serde::from_slice(bytes)
+pub fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, cluster_msgpack::Error> {
+    cluster_msgpack::from_slice(bytes)
 }
 
 /// Encodes an entry.
@@ -49,7 +49,7 @@ pub fn encode_entry(entry: &Entry) -> Result<Vec<u8>, encode::Error> {
 /// # Errors
 /// As for [`read`].
 #[inline(never)]
-pub fn decode_entry(bytes: &[u8]) -> Result<Entry, decode::Error> {
+pub fn decode_entry(bytes: &[u8]) -> Result<Entry, cluster_msgpack::Error> {
     read(bytes)
 }
 

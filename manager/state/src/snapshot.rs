@@ -44,7 +44,7 @@ pub enum DecodeError {
     },
     /// The checksum matches, but the body cannot be deserialized.
     #[error("failed to decode the snapshot: {0}; it may have been written by another version of cluster")]
-    Content(#[from] rmp_serde::decode::Error),
+    Content(#[from] cluster_msgpack::Error),
     /// The decoded state violates an invariant.
     #[error("the snapshot is inconsistent: {0}")]
     Inconsistent(String),

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use cluster_async::compile_once;
 use cluster_runtime::Runtime;
 use cluster_task::Fence;
 use cluster_types::{IdStream, NodeDescription, NodeId, StandaloneUsage};
@@ -158,6 +159,7 @@ impl Agent {
     ///
     /// # Errors
     /// Fails if the task store can be neither read nor recreated.
+    #[compile_once]
     pub async fn start(config: AgentConfig, runtime: Arc<dyn Runtime>) -> Result<Self, TaskStoreError> {
         let ledger = open_task_store(config.data_dir.clone()).await?;
         let contents = ledger.contents();
@@ -276,6 +278,7 @@ impl Agent {
 
     /// Like [`Agent::shutdown`], but first notifies the managers that the agent is restarting, so
     /// that they do not reschedule its tasks.
+    #[compile_once]
     pub async fn shutdown_for_restart(&self) {
         self.farewell.cancel();
         // The session loop exits once it has notified the managers, and its exit stops the other
@@ -288,6 +291,7 @@ impl Agent {
 
     /// Removes this node's tasks from load balancing before the host shuts down. The tasks keep
     /// running. Gives up after a timeout if no manager is reachable.
+    #[compile_once]
     pub async fn withdraw(&self) {
         let recorded = async {
             let (count, counted) = tokio::sync::oneshot::channel();
@@ -306,6 +310,7 @@ impl Agent {
     }
 
     /// Stops the session and the worker and waits for both. Containers keep running.
+    #[compile_once]
     pub async fn shutdown(&self) {
         self.stop.cancel();
         self.tasks.wait().await;
@@ -331,7 +336,7 @@ fn spawn(tasks: &TaskTracker, stop: &CancellationToken, work: impl Future<Output
 async fn open_task_store(directory: Option<PathBuf>) -> Result<TaskStore, TaskStoreError> {
     let Some(directory) = directory else { return Ok(TaskStore::in_memory()) };
     let path = directory.clone();
-    let opened = tokio::task::spawn_blocking(move || TaskStore::open(&directory)).await;
+    let opened = cluster_async::spawn_blocking(move || TaskStore::open(&directory)).await;
     let opened = opened.unwrap_or_else(|error| Err(TaskStoreError::Io { path, what: "opened", source: std::io::Error::other(error) }))?;
     if let Some(aside) = opened.damaged {
         tracing::error!(path = %aside.display(), "the task store was corrupt and has been moved aside; containers keep running, and the managers will resend the assignments");

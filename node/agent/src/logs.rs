@@ -68,7 +68,7 @@ impl LogPublisher {
         let (channel, sources) = (self.channel.clone(), self.sources.clone());
         self.open
             .entry(wanted.subscription.clone())
-            .or_insert_with(|| AbortOnDropHandle::new(tokio::spawn(publish(channel, sources, wanted))));
+            .or_insert_with(|| AbortOnDropHandle::new(cluster_async::spawn(publish(channel, sources, wanted))));
     }
 
     /// Ends a subscription whose client has disconnected.

@@ -33,7 +33,7 @@ impl ImagePrefetcher {
         delivery.apply(&mut wanted);
         self.keepers.retain(|service, _| wanted.get(service) == self.wanted.get(service));
         for (service, image) in &wanted {
-            let keep = || AbortOnDropHandle::new(tokio::spawn(prefetch_and_hold(Arc::clone(&self.runtime), Arc::clone(image))));
+            let keep = || AbortOnDropHandle::new(cluster_async::spawn(prefetch_and_hold(Arc::clone(&self.runtime), Arc::clone(image))));
             self.keepers.entry(*service).or_insert_with(keep);
         }
         self.wanted = wanted;

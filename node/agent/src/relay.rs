@@ -83,7 +83,7 @@ impl RelayHandler {
     /// Handles a connect-back request from the leader in a background task.
     pub(crate) fn spawn(&self, summons: pb::Summons) {
         let errands = self.clone();
-        tokio::spawn(async move {
+        cluster_async::spawn(async move {
             let (id, manager) = (summons.id.clone(), summons.manager.clone());
             if let Some(Err(status)) = errands.stop.run_until_cancelled(errands.serve(summons)).await {
                 tracing::info!(%id, %manager, code = %status.code(), message = status.message(), "relay request failed");

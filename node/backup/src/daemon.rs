@@ -64,7 +64,7 @@ impl BackupHost {
         command.arg0("cluster").arg(PROCESS_COMMAND).env("MALLOC_ARENA_MAX", "2").stdin(to_leader).stdout(to_daemon).kill_on_drop(true);
         let (mut child, host) = (command.spawn()?, self.clone());
         let setup = Setup { volumes: self.runtime.volume_directories(), repositories: self.repositories.clone(), id };
-        tokio::spawn(async move {
+        cluster_async::spawn(async move {
             // Dropping the requests ends a command that the process has started.
             let serve = requests::serve(&host, &setup, daemon).then(|_| std::future::pending());
             let status = tokio::select! { status = child.wait() => status, never = serve => never };
@@ -106,7 +106,7 @@ fn socket_pair() -> io::Result<(UnixStream, Stdio)> {
 }
 
 fn remove_in_background(directories: Vec<PathBuf>) {
-    drop(tokio::task::spawn_blocking(move || {
+    drop(cluster_async::spawn_blocking(move || {
         for directory in directories {
             capture::delete_snapshot(&directory);
             if let Some(error) = cluster_runtime::remove_tree(&directory).err().filter(|error| error.kind() != io::ErrorKind::NotFound) {

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use cluster_async::compile_once;
 use cluster_dockerfile::{Ownership, Sharing};
 use cluster_image::{DiskUsage, DiskUsageItem};
 use cluster_runtime::{RuntimeError, disk, remove_tree};
@@ -81,6 +82,7 @@ impl Builder {
     ///
     /// # Errors
     /// Fails on an I/O error.
+    #[compile_once]
     pub async fn cache_mounts(&self) -> Result<DiskUsage, BuildError> {
         let directories = self.images.cache_mounts();
         let count = move || {
@@ -99,6 +101,7 @@ impl Builder {
     ///
     /// # Errors
     /// Fails on an I/O error.
+    #[compile_once]
     pub async fn clear_cache_mounts(&self) -> Result<u64, BuildError> {
         let directories = self.images.cache_mounts();
         let clear = move || {
@@ -124,7 +127,7 @@ fn list_caches(directories: &Path) -> io::Result<Vec<PathBuf>> {
 }
 
 async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> Result<T, BuildError> {
-    let done = tokio::task::spawn_blocking(work).await.unwrap_or_else(|error| Err(io::Error::other(error)));
+    let done = cluster_async::spawn_blocking(work).await.unwrap_or_else(|error| Err(io::Error::other(error)));
     done.map_err(|error| RuntimeError::Failed(format!("cannot read or delete the build cache mounts: {error}")).into())
 }
 

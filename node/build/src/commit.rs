@@ -1,6 +1,7 @@
 //! Creates an image from a container (`docker commit`) by adding its writable layer to its image's
 //! layers. Mounted data and the mount points created for it are excluded.
 
+use cluster_async::compile_once;
 use cluster_dockerfile::{ImageConfig, apply_changes};
 use cluster_image::{BuiltImage, HistoryEntry, Image};
 use cluster_runtime::record::Record;
@@ -30,6 +31,7 @@ impl Builder {
     ///
     /// # Errors
     /// Fails if a task's container is not running, a change is invalid, or an I/O error occurs.
+    #[compile_once]
     pub async fn commit(&self, runtime: &EmbeddedRuntime, task: TaskId, order: CommitRequest) -> Result<Image, BuildError> {
         let record = runtime.record(task)?;
         let _hold = self.images.lease(&record.image_id)?;
@@ -50,7 +52,7 @@ impl Builder {
             copied.and_then(|()| stubs.clear(&into)).map_err(|error| error.to_string())
         };
         let failed = |reason: String| RuntimeError::Failed(format!("cannot read the container's writable layer: {reason}"));
-        tokio::task::spawn_blocking(copied).await.map_err(|error| failed(error.to_string()))?.map_err(failed)?;
+        cluster_async::spawn_blocking(copied).await.map_err(|error| failed(error.to_string()))?.map_err(failed)?;
 
         let created = jiff::Timestamp::now().to_string();
         let layer = self.images.add_layer(layer, below.layers, None, created.clone()).await?;

@@ -31,6 +31,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use cluster_async::compile_once;
 use cluster_dockerfile::Options;
 use cluster_image::{Image, ImageStore};
 use cluster_network::HostNetwork;
@@ -112,6 +113,7 @@ impl Builder {
     ///
     /// # Errors
     /// Fails if cgroups are unavailable.
+    #[compile_once]
     pub async fn kill_orphaned_builds(&self) -> Result<(), RuntimeError> {
         kill_orphans(&run::tag(&self.tag)).await
     }
@@ -121,6 +123,7 @@ impl Builder {
     ///
     /// # Errors
     /// Fails if the Dockerfile is invalid, a step fails, or an operation on the host fails.
+    #[compile_once]
     pub async fn build(&self, order: &BuildRequest, say: mpsc::Sender<ProgressEvent>) -> Result<Image, BuildError> {
         let (builder, order) = (self.clone(), order.clone());
         let built = isolation::on_own_thread(async move { build::build(&builder, &order, say).await }).await;

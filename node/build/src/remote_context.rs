@@ -7,6 +7,7 @@ use std::io::{self, Read};
 use std::path::PathBuf;
 
 use cluster_archive::{self as archive, Listing};
+use cluster_async::compile_once;
 use cluster_dockerfile::{Ownership, Sharing};
 use cluster_runtime::RuntimeError;
 
@@ -24,6 +25,7 @@ impl Builder {
     ///
     /// # Errors
     /// Fails on an I/O error.
+    #[compile_once]
     pub async fn remote_context(&self, whence: &str) -> Result<RemoteContext, BuildError> {
         let id = format!("files of {whence}");
         let borrowed = CacheMounts(self.images.cache_mounts(), CacheScope::Context).acquire(&id, Sharing::Private).await;

@@ -336,5 +336,5 @@ impl Build<'_> {
 
 /// Runs `work` on a blocking thread.
 async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, String> {
-    tokio::task::spawn_blocking(work).await.map_err(|error| format!("the step was aborted: {error}"))
+    cluster_async::spawn_blocking(work).await.map_err(|error| format!("the step was aborted: {error}"))
 }

@@ -2,6 +2,7 @@
 //! this after it has stopped the daemon.
 
 use crate::containers;
+use cluster_async::compile_once;
 use cluster_host::config::DaemonConfig;
 use cluster_host::error::DaemonError;
 use cluster_host::files;
@@ -11,6 +12,7 @@ use cluster_membership::leave;
 ///
 /// # Errors
 /// A daemon is still running, or the runtime or the network cannot be opened.
+#[compile_once]
 pub async fn clean_up_host(config: &DaemonConfig) -> Result<(), DaemonError> {
     let _lock = files::lock(config)?;
     let containers = containers::open(config).await?;

@@ -63,7 +63,7 @@ impl Containers {
 /// # Errors
 /// The host does not meet a requirement, or a kernel, disk or `nft` operation fails.
 pub(crate) async fn open(config: &DaemonConfig) -> Result<Containers, DaemonError> {
-    tokio::spawn(release_memory());
+    cluster_async::spawn(release_memory());
     match config.runtime {
         RuntimeKind::Fake => {
             let runtime = Arc::new(FakeRuntime::without_history());
@@ -104,7 +104,7 @@ async fn embedded(config: &DaemonConfig) -> Result<Containers, DaemonError> {
     let plain = StandaloneConfig { dir, runtime: runtime.clone(), network: network.clone(), images: images.clone(), host_subnets };
     let plain = Some(StandaloneEngine::open(plain).await.map_err(DaemonError::host("failed to load the standalone containers"))?);
     // Start this only after all containers are loaded, so that their images count as in use.
-    tokio::spawn(reclaim_space(images.clone()));
+    cluster_async::spawn(reclaim_space(images.clone()));
     let data_path = Arc::new(HostDataPath::start(network.clone(), Routers::discover(config.socket.with_extension("routers")).await));
     let builder = Builder { images: images.clone(), shim: ShimCommand::default(), tag, turns: BuildConcurrency::default() };
     builder.kill_orphaned_builds().await.map_err(DaemonError::host("failed to stop orphaned builds"))?;

@@ -115,8 +115,8 @@ async fn serve(config: DaemonConfig, key: Option<UnlockKey>) -> Result<ExitActio
     let membership = resume(host, &containers).await?;
     let _leases = containers.plain.clone().map(|plain| leases::start(&membership, plain));
     let _metrics = serve_metrics(&membership, &containers).await?;
-    let renewal_task = tokio::spawn(renewal::run(Arc::clone(&membership)));
-    let follower = tokio::spawn(readdress::watch_address(Arc::clone(&membership)));
+    let renewal_task = cluster_async::spawn(renewal::run(Arc::clone(&membership)));
+    let follower = cluster_async::spawn(readdress::watch_address(Arc::clone(&membership)));
     let routes = membership.host.control.routes(Local::routes(Arc::clone(&membership), containers.clone()));
     notify_ready();
     let stop = CancellationToken::new();
@@ -158,7 +158,7 @@ async fn resume(host: Host, containers: &Containers) -> Result<Arc<Membership>, 
     let membership = Arc::new(Membership::resume(host, move || publisher.iter().for_each(NodeRegistry::publish_local_images)).await?);
     if let Some((registry, network)) = registry.zip(containers.network.clone()) {
         registry.start(network);
-        tokio::spawn(update_registry(Arc::clone(&membership), registry));
+        cluster_async::spawn(update_registry(Arc::clone(&membership), registry));
     }
     Ok(membership)
 }

@@ -41,11 +41,11 @@ impl HostDataPath {
         let (told, report) = watch::channel(NodeNetwork::default());
         let routers = Arc::new(routers);
         let (found, failures) = watch::channel(None);
-        let checking = AbortOnDropHandle::new(tokio::spawn(network.clone().watch_health(found)));
+        let checking = AbortOnDropHandle::new(cluster_async::spawn(network.clone().watch_health(found)));
         // The router's error must come last, because `Node::network_fault` relies on that order.
         let others = [names.last_error(), failures, routers.last_error()];
-        let reporting = AbortOnDropHandle::new(tokio::spawn(merge_reports(network.report(), others, told)));
-        let following = AbortOnDropHandle::new(tokio::spawn(sync_router(network.clone(), Arc::clone(&routers))));
+        let reporting = AbortOnDropHandle::new(cluster_async::spawn(merge_reports(network.report(), others, told)));
+        let following = AbortOnDropHandle::new(cluster_async::spawn(sync_router(network.clone(), Arc::clone(&routers))));
         Self { network, report, routers, _following: following, _checking: checking, _names: names, _reporting: reporting }
     }
 }
@@ -62,7 +62,7 @@ impl DataPath for HostDataPath {
             routers.apply(|| network.balancing_view()).await;
             applied
         };
-        let applied = tokio::spawn(apply).await;
+        let applied = cluster_async::spawn(apply).await;
         applied.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
     }
 

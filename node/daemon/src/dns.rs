@@ -24,7 +24,7 @@ impl DnsService {
     /// Starts the DNS server. `network` identifies the container that sent each query.
     pub(crate) fn start(network: HostNetwork) -> Self {
         let (said, trouble) = watch::channel(None);
-        Self { trouble, _monitor: AbortOnDropHandle::new(tokio::spawn(run(network, said))) }
+        Self { trouble, _monitor: AbortOnDropHandle::new(cluster_async::spawn(run(network, said))) }
     }
 
     /// Subscribes to the error that keeps the server from listening. The value is `None` while it

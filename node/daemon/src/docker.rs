@@ -27,5 +27,5 @@ pub(crate) async fn open(config: &DaemonConfig, containers: &Containers) -> Resu
     let engine = Arc::new(
         Engine::new(client, containers.plain.clone(), commit).with_builder(containers.images.as_ref().map(|images| images.builder.clone())),
     );
-    Ok(AbortOnDropHandle::new(tokio::spawn(listeners::open(config, engine, listener).await?)))
+    Ok(AbortOnDropHandle::new(cluster_async::spawn(listeners::open(config, engine, listener).await?)))
 }

@@ -73,7 +73,7 @@ impl pb::local_server::Local for Local {
         let (membership, request) = (Arc::clone(&self.membership), request.into_inner());
         // Use a separate task, so that a client disconnect does not leave the node partially
         // joined.
-        tokio::spawn(async move {
+        cluster_async::spawn(async move {
             let outcome = membership.join(&request, |check| drop(tell.try_send(Ok(check)))).await;
             let _ = tell.send(outcome.map_err(Status::from)).await;
         });
@@ -82,7 +82,7 @@ impl pb::local_server::Local for Local {
 
     async fn leave(&self, request: Request<pb::LeaveRequest>) -> Result<Response<pb::LeaveResponse>, Status> {
         let (membership, force) = (Arc::clone(&self.membership), request.into_inner().force);
-        let left = tokio::spawn(async move { membership.leave(force).await });
+        let left = cluster_async::spawn(async move { membership.leave(force).await });
         left.await.map_err(|error| Status::internal(error.to_string()))??;
         Ok(Response::new(pb::LeaveResponse {}))
     }
@@ -96,7 +96,7 @@ impl pb::local_server::Local for Local {
         }
         let (membership, backup) = (Arc::clone(&self.membership), Some(backup).filter(|backup| !backup.is_empty()));
         // Use a separate task, so that a client disconnect does not interrupt the recovery.
-        let recovered = tokio::spawn(async move { membership.recover(first, backup).await });
+        let recovered = cluster_async::spawn(async move { membership.recover(first, backup).await });
         Ok(Response::new(recovered.await.map_err(|error| Status::internal(error.to_string()))??))
     }
 

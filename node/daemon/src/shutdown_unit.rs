@@ -8,6 +8,7 @@ use std::path::Path;
 use std::process::Stdio;
 use std::{fs, io};
 
+use cluster_async::compile_once;
 use tokio::process::Command;
 
 use crate::containers;
@@ -37,7 +38,7 @@ pub(crate) fn install(data_dir: &Path) {
         return;
     }
     let data_dir = data_dir.to_owned();
-    tokio::spawn(async move {
+    cluster_async::spawn(async move {
         if let Err(error) = start(&data_dir).await {
             tracing::warn!(%error, "could not start {UNIT}; containers get no stop signal if the host shuts down while the daemon is stopped");
         }
@@ -78,6 +79,7 @@ pub(crate) fn mark_stopped() {
 ///
 /// # Errors
 /// A daemon is still running, or the runtime cannot be opened.
+#[compile_once]
 pub async fn stop_containers(config: &DaemonConfig) -> Result<(), DaemonError> {
     if Path::new(STOPPED_MARKER).exists() || !config.data_dir.exists() || !machine::is_shutting_down().await {
         return Ok(());

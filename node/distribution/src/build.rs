@@ -94,7 +94,7 @@ pub(crate) fn start(
         ..BuildRequest::default()
     };
     let (tell, told) = mpsc::channel(CHANNEL_CAPACITY);
-    tokio::spawn(async move {
+    cluster_async::spawn(async move {
         if let Some(accepted) = accepted {
             let _ = tell.send(Ok(accepted)).await;
         }
@@ -125,7 +125,7 @@ async fn run_build(
     let workshop = builder.images.build_dir().map_err(|error| Status::from(images::to_api_error(&error)))?;
     let built = run_build_in(workshop.path(), builder, order, (place, incoming), tell).await;
     // Deleting a large context takes too long for an async worker.
-    tokio::task::spawn_blocking(move || drop(workshop));
+    cluster_async::spawn_blocking(move || drop(workshop));
     built
 }
 
@@ -185,7 +185,7 @@ impl ContextSource {
             let is_it = !mark.is_empty() && archive::directory_fingerprint(&directory).is_ok_and(|here| here == mark);
             is_it.then(|| std::fs::create_dir(&into).and_then(|()| cluster_build::view(&directory, &ignored, &into)).ok())?
         };
-        tokio::task::spawn_blocking(look).await.ok()?
+        cluster_async::spawn_blocking(look).await.ok()?
     }
 }
 
@@ -225,7 +225,7 @@ async fn receive_context(mut incoming: BuildRequests, into: PathBuf, sent: Optio
         Some(sent) => sent.update(&listing, pieces),
         None => std::fs::create_dir(&into).and_then(|()| archive::unpack_volume(pieces, &into)).map(|()| into),
     };
-    let (unpacked, ()) = tokio::join!(tokio::task::spawn_blocking(unpack), feeding);
+    let (unpacked, ()) = tokio::join!(cluster_async::spawn_blocking(unpack), feeding);
     unpacked.map_err(|error| refuse(error.to_string()))?.map_err(|error| refuse(error.to_string()))
 }
 

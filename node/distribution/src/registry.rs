@@ -68,10 +68,10 @@ impl NodeRegistry {
 
     /// Starts the listeners and the garbage collector, which run until the daemon exits.
     pub fn start(self: &Arc<Self>, network: cluster_network::HostNetwork) {
-        tokio::spawn(listeners::serve_overlay(Arc::clone(self), network));
-        tokio::spawn(listeners::serve_loopback(Arc::clone(self)));
-        tokio::spawn(listeners::serve_remote(Arc::clone(self)));
-        tokio::spawn(gc::run(Arc::clone(&self.link), Arc::clone(&self.copies)));
+        cluster_async::spawn(listeners::serve_overlay(Arc::clone(self), network));
+        cluster_async::spawn(listeners::serve_loopback(Arc::clone(self)));
+        cluster_async::spawn(listeners::serve_remote(Arc::clone(self)));
+        cluster_async::spawn(gc::run(Arc::clone(&self.link), Arc::clone(&self.copies)));
     }
 }
 

@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 
 use cluster_api::{ApiError, ApiErrorKind, FieldError, pb};
+use cluster_async::compile_once;
 use cluster_build::Builder;
 use cluster_image::{Image, ImageError};
 use cluster_types::ImageRef;
@@ -32,6 +33,7 @@ pub struct ImageService {
 
 impl ImageService {
     /// Imports an archive, and publishes its images in the cluster.
+    #[compile_once]
     pub async fn import_image(
         &self,
         request: Request<Streaming<pb::ImportImageRequest>>,
@@ -48,6 +50,7 @@ impl ImageService {
     }
 
     /// Builds an image, and streams the progress.
+    #[compile_once]
     pub async fn build_image(
         &self,
         request: Request<Streaming<pb::BuildImageRequest>>,
@@ -58,6 +61,7 @@ impl ImageService {
     }
 
     /// Pulls an image to this host, and streams the progress.
+    #[compile_once]
     pub async fn pull_image(
         &self,
         request: Request<pb::PullImageRequest>,
@@ -68,7 +72,7 @@ impl ImageService {
         })?;
         let credentials = images::parse_credentials(&request.credentials);
         let (tell, told) = mpsc::channel(CHANNEL_CAPACITY);
-        tokio::spawn(async move {
+        cluster_async::spawn(async move {
             let (progress, downloads) = (tell.clone(), Mutex::new(Downloads::default()));
             let pulled = images.pull(&reference, credentials, move |step| {
                 let (done, total) = downloads.lock().unwrap_or_else(PoisonError::into_inner).record(step);
@@ -85,6 +89,7 @@ impl ImageService {
     }
 
     /// Gives an image another name.
+    #[compile_once]
     pub async fn tag_image(&self, request: Request<pb::TagImageRequest>) -> Result<Response<pb::TagImageResponse>, Status> {
         let pb::TagImageRequest { reference, name } = request.into_inner();
         let name = parse_reference("name", &name)?;
@@ -95,6 +100,7 @@ impl ImageService {
     }
 
     /// Pushes an image to the registry in its name.
+    #[compile_once]
     pub async fn push_image(&self, request: Request<pb::PushImageRequest>) -> Result<Response<pb::PushImageResponse>, Status> {
         let pb::PushImageRequest { reference, credentials } = request.into_inner();
         let to = parse_reference("reference", &reference)?;
@@ -103,6 +109,7 @@ impl ImageService {
     }
 
     /// Pushes an image, and streams the progress.
+    #[compile_once]
     pub async fn stream_push_image(
         &self,
         request: Request<pb::PushImageRequest>,
@@ -110,7 +117,7 @@ impl ImageService {
         let pb::PushImageRequest { reference, credentials } = request.into_inner();
         let (to, registry) = (parse_reference("reference", &reference)?, Arc::clone(&self.registry));
         let (send, receive) = mpsc::channel(images::PUSH_PROGRESS_CAPACITY);
-        tokio::spawn(async move {
+        cluster_async::spawn(async move {
             let progress = send.clone();
             let report = move |step| drop(progress.try_send(Ok(images::push_progress(step))));
             tokio::select! {
@@ -124,6 +131,7 @@ impl ImageService {
     }
 
     /// Streams an archive of images.
+    #[compile_once]
     pub async fn save_images(
         &self,
         request: Request<pb::SaveImagesRequest>,
@@ -137,7 +145,7 @@ impl ImageService {
             holds.push(hold);
         }
         let (tell, told) = mpsc::channel(CHANNEL_CAPACITY);
-        tokio::spawn(async move {
+        cluster_async::spawn(async move {
             if let Err(status) = registry.save(&found, &tell).await {
                 let _ = tell.send(Err(status)).await;
             }
@@ -147,6 +155,7 @@ impl ImageService {
     }
 
     /// Returns an image's configuration and layers.
+    #[compile_once]
     pub async fn inspect_image(&self, request: Request<pb::InspectImageRequest>) -> Result<Response<pb::InspectImageResponse>, Status> {
         let (image, _hold) = self.registry.ensure_current(&request.get_ref().reference).await?;
         let (config, layers) = self.builder.images.configuration(&image.digest).map_err(to_status)?;
@@ -154,6 +163,7 @@ impl ImageService {
     }
 
     /// Lists the images of this host and of the cluster.
+    #[compile_once]
     pub async fn list_images(&self, _: Request<pb::ListImagesRequest>) -> Result<Response<pb::ListImagesResponse>, Status> {
         let images = self.builder.images.list().iter().map(images::image_to_proto).collect();
         let (kept, trouble) = match self.registry.cluster_images().await {
@@ -164,6 +174,7 @@ impl ImageService {
     }
 
     /// Removes an image from this host and from the cluster.
+    #[compile_once]
     pub async fn remove_image(&self, request: Request<pb::RemoveImageRequest>) -> Result<Response<pb::RemoveImageResponse>, Status> {
         let reference = &request.get_ref().reference;
         let removed = match self.builder.images.remove(reference).await {
@@ -184,6 +195,7 @@ impl ImageService {
     }
 
     /// Removes unused images and cache mounts.
+    #[compile_once]
     pub async fn prune_images(&self, request: Request<pb::PruneImagesRequest>) -> Result<Response<pb::PruneImagesResponse>, Status> {
         let removed = self.builder.images.prune(request.get_ref().all).await.map_err(to_status)?;
         let freed = removed.freed + self.builder.clear_cache_mounts().await.map_err(build::to_status)?;

@@ -75,7 +75,7 @@ fn spawn_connection(
         return Ok(());
     };
     let hung_up = hangups.watch(&stream)?;
-    tokio::spawn(serve_connection(Arc::clone(engine), stream, seat, hung_up));
+    cluster_async::spawn(serve_connection(Arc::clone(engine), stream, seat, hung_up));
     Ok(())
 }
 
@@ -165,7 +165,7 @@ async fn dispatch(engine: Arc<Engine>, request: Request<DrainOnDrop>, access: Ac
         return answer.await;
     }
     // Run the handler in its own task, so that a client disconnect cannot leave a change half done.
-    tokio::spawn(answer).await.map_err(ApiError::internal)?
+    cluster_async::spawn(answer).await.map_err(ApiError::internal)?
 }
 
 #[cfg(test)]

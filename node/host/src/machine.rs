@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 use std::{fs, io};
 
+use cluster_async::compile_once;
 use cluster_types::{FormatVersion, GenericPools, NodeDescription, Platform, Reservation};
 use tokio::process::Command;
 
@@ -44,6 +45,7 @@ pub fn boot_id() -> String {
 
 /// Returns whether systemd reports that the host is shutting down or rebooting. Always false
 /// without systemd.
+#[compile_once]
 pub async fn is_shutting_down() -> bool {
     let asked = Command::new("systemctl").arg("is-system-running").kill_on_drop(true).output();
     tokio::time::timeout(SYSTEMCTL_TIMEOUT, asked)

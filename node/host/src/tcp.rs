@@ -3,6 +3,7 @@
 use std::io;
 use std::net::SocketAddr;
 
+use cluster_async::compile_once;
 use nix::sys::socket::{setsockopt, sockopt};
 use tokio::net::TcpListener;
 
@@ -14,6 +15,7 @@ const MAX_SEGMENT_BYTES: u32 = 1_220;
 ///
 /// # Errors
 /// The address is not available.
+#[compile_once]
 pub async fn listen_for_nodes(address: SocketAddr) -> io::Result<TcpListener> {
     let listener = TcpListener::bind(address).await?;
     if !address.ip().is_loopback() {

@@ -22,6 +22,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
+use cluster_async::compile_once;
 use cluster_oci::Digest;
 use cluster_types::ImageRef;
 
@@ -196,6 +197,7 @@ impl ImageStore {
     ///
     /// # Errors
     /// See [`ImageStore::pull`].
+    #[compile_once]
     pub async fn ensure(&self, reference: &str) -> Result<(Image, Lease), ImageError> {
         if let Ok(found) = self.lease_image(reference) {
             return Ok(found);
@@ -217,6 +219,7 @@ impl ImageStore {
     ///
     /// # Errors
     /// Fails if the registry lookup fails.
+    #[compile_once]
     pub async fn resolve_tag(&self, image: &ImageRef) -> Result<String, ImageError> {
         let imported =
             self.inner.state().index.find(&image.to_string()).ok().filter(|found| !found.fetched).map(|found| found.id.to_string());
@@ -269,6 +272,7 @@ impl ImageStore {
     /// # Errors
     /// Returns [`ImageError::InUse`] while containers use the image, [`ImageError::Missing`] or
     /// [`ImageError::Ambiguous`].
+    #[compile_once]
     pub async fn remove(&self, reference: &str) -> Result<Removed, ImageError> {
         let inner = Arc::clone(&self.inner);
         let reference = reference.to_owned();
@@ -279,6 +283,7 @@ impl ImageStore {
     ///
     /// # Errors
     /// Fails on a disk error.
+    #[compile_once]
     pub async fn untag(&self, name: &ImageRef) -> Result<Removed, ImageError> {
         let (inner, name) = (Arc::clone(&self.inner), name.to_string());
         blocking(move || reclaim::untag(&inner, name)).await
@@ -299,6 +304,7 @@ impl ImageStore {
     ///
     /// # Errors
     /// Fails on a disk error.
+    #[compile_once]
     pub async fn prune(&self, all: bool) -> Result<Removed, ImageError> {
         let inner = Arc::clone(&self.inner);
         blocking(move || reclaim::prune(&inner, all)).await
@@ -309,6 +315,7 @@ impl ImageStore {
     ///
     /// # Errors
     /// Fails on a disk error.
+    #[compile_once]
     pub async fn free_space(&self) -> Result<Removed, ImageError> {
         let inner = Arc::clone(&self.inner);
         blocking(move || inner.free_space(0)).await
@@ -400,7 +407,7 @@ fn release(counts: &mut BTreeMap<Digest, usize>, digest: &Digest) {
 
 /// Runs blocking disk I/O outside the async worker threads.
 pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T, ImageError> + Send + 'static) -> Result<T, ImageError> {
-    let joined = tokio::task::spawn_blocking(work).await;
+    let joined = cluster_async::spawn_blocking(work).await;
     joined.unwrap_or_else(|error| Err(ImageError::io("an image store operation was aborted", std::io::Error::other(error))))
 }
 

@@ -3,6 +3,7 @@
 
 use std::io::Write as _;
 
+use cluster_async::compile_once;
 use cluster_client::Failure;
 use cluster_host::address;
 use tokio::io::{AsyncBufReadExt as _, BufReader, stdin};
@@ -11,6 +12,9 @@ use crate::undo_log::UndoLog;
 use crate::{Reporter, check, install, service, uninstall};
 use cluster_client::setup::{HostState, RemoteFailure, SetupRequest, SetupResponse, SetupRole, SshOrigin};
 
+/// Returns the message of a failure and its causes.
+type Describe = fn(&Failure) -> (String, Vec<String>);
+
 /// Serves setup requests from stdin until the client disconnects, then rolls back any unconfirmed
 /// changes.
 ///
@@ -18,7 +22,8 @@ use cluster_client::setup::{HostState, RemoteFailure, SetupRequest, SetupRespons
 ///
 /// # Errors
 /// Fails if a change could not be rolled back.
-pub async fn serve(describe: fn(&Failure) -> (String, Vec<String>)) -> Result<(), Failure> {
+#[compile_once]
+pub async fn serve(describe: Describe) -> Result<(), Failure> {
     let mut asks = BufReader::new(stdin()).lines();
     let mut begun = UndoLog::default();
     let line = |line| send(&SetupResponse::Line(line));

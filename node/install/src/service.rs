@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
 use std::time::{Duration, Instant};
 
+use cluster_async::compile_once;
 use cluster_client::{Client, Failure, Host, Target};
 use cluster_host::config::{DaemonConfig, Settings};
 use nix::sys::signal::{Signal, kill};
@@ -122,6 +123,7 @@ pub(crate) async fn stop() -> Result<(), Failure> {
 
 /// Stops the containers when the host shuts down while its daemon is not running. The configuration
 /// file is ignored, because an error in that file may be why the daemon is not running.
+#[compile_once]
 pub async fn stop_containers(data_dir: PathBuf) -> Result<(), Failure> {
     let settings = Settings { data_dir: Some(data_dir), ..Settings::default() };
     let config = settings.into_config().map_err(|error| Failure::new("E0203", error.to_string()))?;

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use cluster_api::pb;
 use cluster_api::status::code;
+use cluster_async::compile_once;
 use cluster_client::{Client, Exit, Failure, call_with_timeout, call_without_timeout, request_id};
 use cluster_host::socket::GROUP;
 use nix::unistd::Group;
@@ -67,6 +68,7 @@ pub async fn remove(force: bool, tell: Reporter<'_>) -> Result<(), Failure> {
 }
 
 /// Stops the daemon and removes its containers, interfaces, rules and cgroups. Its files are kept.
+#[compile_once]
 pub async fn halt() -> Result<(), Failure> {
     service::stop().await?;
     if service::has_systemd() {

@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 use aws_lc_rs::digest::{Context, SHA256};
 use clap::Args;
 use cluster_api::pb;
+use cluster_async::compile_once;
 use cluster_client::{Failure, Host, call_with_timeout};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -57,6 +58,7 @@ pub struct UpgradeSupervisor {
 
 impl UpgradeSupervisor {
     /// Runs the step that the flags select.
+    #[compile_once]
     pub async fn run(self) -> Result<(), Failure> {
         match &self.take {
             _ if self.watch => self.switch_binary().await,

@@ -139,7 +139,7 @@ async fn wait_for_unlock(keyring: &Keyring, listener: UnixListener) -> Result<Un
     let server = Server::builder().layer(AuthzLayer::new(Arc::new(|_, _: Option<&Identity>| CallerStatus::Removed))).add_routes(routes);
     let stop = CancellationToken::new();
     let serving = server.serve_with_incoming_shutdown(socket::connections(listener), stop.clone().cancelled_owned());
-    let serving = AbortOnDropHandle::new(tokio::spawn(serving));
+    let serving = AbortOnDropHandle::new(cluster_async::spawn(serving));
     let freed = heard.wait_for(Option::is_some).await.ok().and_then(|freed| *freed);
     // Limit the wait for the server to stop, because the client may keep its connection open after
     // the response.

@@ -18,7 +18,7 @@ struct ManagerLeaseClient(Weak<Membership>);
 
 /// Maintains the leases of the standalone containers until the returned handle is dropped.
 pub fn start(membership: &Arc<Membership>, plain: Arc<StandaloneEngine>) -> AbortOnDropHandle<()> {
-    AbortOnDropHandle::new(tokio::spawn(plain.maintain_leases(Arc::new(ManagerLeaseClient(Arc::downgrade(membership))))))
+    AbortOnDropHandle::new(cluster_async::spawn(plain.maintain_leases(Arc::new(ManagerLeaseClient(Arc::downgrade(membership))))))
 }
 
 impl ManagerLeaseClient {

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use cluster_async::compile_once;
 use cluster_types::{SyncUpdate, Version};
 
 use crate::host::Host;
@@ -42,6 +43,7 @@ pub(crate) async fn remove_cluster_state(host: &Host) {
 }
 
 /// Removes all containers of the runtime, and their archived logs. Failures are logged.
+#[compile_once]
 pub async fn remove_containers(runtime: &dyn Runtime) {
     for task in runtime.list().await.unwrap_or_default() {
         if let Err(error) = runtime.remove(task).await {
@@ -55,6 +57,7 @@ pub async fn remove_containers(runtime: &dyn Runtime) {
 
 /// Applies an empty network view, which removes the overlay, the published ports, the routes to
 /// other nodes and the router.
+#[compile_once]
 pub async fn reset_data_path(data_path: &dyn DataPath) {
     data_path.update_certificates(&SyncUpdate { full: true, ..SyncUpdate::default() });
     if let Err(error) = data_path.apply(&Arc::default(), Version::default()).await {

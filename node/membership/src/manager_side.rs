@@ -60,7 +60,7 @@ impl ManagerListener {
         let (gate, stop) = (ServiceSwitch::closed(not_ready), CancellationToken::new());
         let routes = gate.routes(Routes::default());
         let (connections, stopped) = (incoming::tls(listener, tls), stop.clone());
-        let server = tokio::spawn(async move {
+        let server = cluster_async::spawn(async move {
             if let Err(error) = incoming::serve_tls(routes, connections, Box::pin(stopped.cancelled_owned())).await {
                 tracing::error!(%error, "the manager's listener failed");
             }
@@ -103,7 +103,7 @@ impl ManagerSide {
         let history_dir = Some(host.history_dir());
         let settings =
             ManagerConfig { certificate_lifetime, search, prober, history_dir, tags: host.engine.tags.clone(), ..ManagerConfig::default() };
-        let sealing = tokio::spawn(host.encrypted_storage().run(raft.clone()));
+        let sealing = cluster_async::spawn(host.encrypted_storage().run(raft.clone()));
         let manager = Manager::start(settings, raft, credentials.clone());
         port.gate.open(with_authorization(manager.serve(), &manager));
         host.control.open(with_authorization(manager.control(), &manager));

@@ -336,7 +336,7 @@ async fn start_agent(host: &Host, identity: &StoredIdentity, credentials: &Crede
     config.boot_id = machine::boot_id();
     let agent = Agent::start(config, Arc::clone(&host.engine.runtime)).await.map_err(DaemonError::host("failed to start the agent"))?;
     if let Some(network) = &host.engine.network {
-        tokio::spawn(disconnected::watch_session(agent.watch(), network.clone()));
+        cluster_async::spawn(disconnected::watch_session(agent.watch(), network.clone()));
     }
     Ok(agent)
 }

@@ -4,6 +4,7 @@
 //! at the same time.
 
 use cluster_api::pb;
+use cluster_async::compile_once;
 use cluster_host::DaemonError;
 use tokio::sync::{Mutex, watch};
 
@@ -54,11 +55,13 @@ impl Membership {
 
     /// Returns the running node, or `None` if the host is not in a cluster. Waits while the
     /// membership is changing.
+    #[compile_once]
     pub async fn node(&self) -> Option<NodeHandle> {
         self.member.lock().await.as_ref().map(NodeHandle::new)
     }
 
     /// Fills in the fields of `status` that describe the membership.
+    #[compile_once]
     pub async fn describe(&self, status: &mut pb::StatusResponse) {
         if let Some(member) = self.member.lock().await.as_ref() {
             crate::status::describe(member, status);
@@ -69,6 +72,7 @@ impl Membership {
     ///
     /// # Errors
     /// The host is already in a cluster, or its address, port or disk cannot be used.
+    #[compile_once]
     pub async fn init(&self, request: pb::InitRequest) -> Result<pb::InitResponse, DaemonError> {
         let mut slot = self.member.lock().await;
         if slot.is_some() {
@@ -107,6 +111,7 @@ impl Membership {
     ///
     /// # Errors
     /// The host is not in a cluster or, without `force`, the managers do not agree.
+    #[compile_once]
     pub async fn leave(&self, force: bool) -> Result<(), DaemonError> {
         let mut slot = self.member.lock().await;
         let member = slot.take().ok_or(DaemonError::NotMember)?;
@@ -122,6 +127,7 @@ impl Membership {
     ///
     /// # Errors
     /// There is no state to recover from, the other managers still have a quorum, or the disk fails.
+    #[compile_once]
     pub async fn recover(&self, first: pb::RecoverRequest, backup: Option<Vec<u8>>) -> Result<pb::RecoverResponse, DaemonError> {
         let mut slot = self.member.lock().await;
         let recovered = recover::recover(&self.host, &mut slot, recover::RecoveryRequest { first, backup }).await;
@@ -131,6 +137,7 @@ impl Membership {
 
     /// Waits until the agent or Raft has stopped unexpectedly, and returns the reason. The daemon
     /// then exits, and its next start restores the node from disk.
+    #[compile_once]
     pub async fn failure(&self) -> String {
         let mut changed = self.changes();
         loop {
@@ -149,6 +156,7 @@ impl Membership {
     }
 
     /// Stops the node for a restart of the daemon. Its containers keep running.
+    #[compile_once]
     pub async fn stop(&self) {
         let member = self.member.lock().await.take();
         if let Some(member) = member {

@@ -2,6 +2,7 @@
 //! changing anything. `cluster node add` and `cluster init HOST` run them on the target host.
 
 use cluster_api::pb;
+use cluster_async::compile_once;
 pub use cluster_network::firewall::{PortCommands, port_commands};
 use tokio::net::TcpListener;
 
@@ -15,6 +16,7 @@ use cluster_host::{address, pool, requirements};
 ///
 /// # Errors
 /// The first requirement that is not met.
+#[compile_once]
 pub async fn host() -> Result<(), DaemonError> {
     requirements::check().await
 }
@@ -31,6 +33,7 @@ pub fn runtime() -> Result<(), DaemonError> {
 ///
 /// # Errors
 /// The port cannot be bound.
+#[compile_once]
 pub async fn port(config: &DaemonConfig) -> Result<String, DaemonError> {
     let taken = |error| DaemonError::Host { step: "the manager port is not available", reason: format!("{}/tcp: {error}", config.listen) };
     TcpListener::bind(config.listen).await.map_err(taken)?;
@@ -41,6 +44,7 @@ pub async fn port(config: &DaemonConfig) -> Result<String, DaemonError> {
 ///
 /// # Errors
 /// The first check that fails.
+#[compile_once]
 pub async fn join(
     config: &DaemonConfig,
     request: &pb::JoinRequest,
@@ -53,6 +57,7 @@ pub async fn join(
 ///
 /// # Errors
 /// The first check that fails.
+#[compile_once]
 pub async fn init(
     config: &DaemonConfig,
     request: &pb::InitRequest,

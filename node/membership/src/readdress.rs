@@ -9,6 +9,7 @@ use crate::host::Host;
 use crate::identity_store::StoredIdentity;
 use crate::member::Member;
 use crate::membership::Membership;
+use cluster_async::compile_once;
 use cluster_host::address;
 use cluster_host::error::DaemonError;
 
@@ -16,6 +17,7 @@ use cluster_host::error::DaemonError;
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Checks the address periodically until the daemon exits.
+#[compile_once]
 pub async fn watch_address(membership: Arc<Membership>) {
     loop {
         match check(&membership.host, &mut *membership.member.lock().await).await {

@@ -75,8 +75,9 @@ pub(crate) async fn recover(host: &Host, slot: &mut Option<Member>, asked: Recov
         backup,
         source,
     };
-    let founded =
-        tokio::task::spawn_blocking(move || founding.write_state()).await.map_err(DaemonError::host("failed to create the new Raft group"));
+    let founded = cluster_async::spawn_blocking(move || founding.write_state())
+        .await
+        .map_err(DaemonError::host("failed to create the new Raft group"));
     match founded.and_then(|founded| founded) {
         Ok(identity) => *slot = Some(Member::start(host, identity).await?),
         Err(error) => {

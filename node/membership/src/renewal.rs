@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_api::Identity;
+use cluster_async::compile_once;
 
 use crate::membership::Membership;
 
@@ -34,6 +35,7 @@ pub(crate) fn renewal_delay(identity: &Identity, now: i64, share: f64) -> Durati
 
 /// Renews the certificate before it expires, and immediately when the managers report a role
 /// change.
+#[compile_once]
 pub async fn run(membership: Arc<Membership>) {
     let mut changed = membership.changes();
     let mut failures = 0;

@@ -66,7 +66,7 @@ pub async fn open(address: SocketAddr, sources: Sources) -> Result<AbortOnDropHa
         reason: format!("cannot listen on {address}: {error}; choose another --metrics-addr"),
     })?;
     let monitor = Arc::new(Exporter { sources, part: Mutex::default(), page: Mutex::default() });
-    Ok(AbortOnDropHandle::new(tokio::spawn(server::serve(listener, monitor))))
+    Ok(AbortOnDropHandle::new(cluster_async::spawn(server::serve(listener, monitor))))
 }
 
 impl Exporter {

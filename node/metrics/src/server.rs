@@ -33,7 +33,7 @@ pub(crate) async fn serve(listener: TcpListener, monitor: Arc<Exporter>) {
     loop {
         let (stream, _, admission) = listener.accept().await;
         let monitor = Arc::clone(&monitor);
-        tokio::spawn(async move {
+        cluster_async::spawn(async move {
             // Ignore errors from slow or disconnected clients, which cannot receive a response.
             let _ = timeout(CONNECTION_TIMEOUT, handle_connection(stream, &monitor)).await;
             drop(admission);

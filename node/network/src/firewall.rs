@@ -20,6 +20,7 @@ mod ruleset;
 
 use std::collections::BTreeSet;
 
+use cluster_async::compile_once;
 use cluster_types::Protocol;
 
 use crate::NetworkError;
@@ -45,6 +46,7 @@ pub struct PortCommands {
 ///
 /// # Errors
 /// Fails if the rules cannot be listed, for example without root privileges.
+#[compile_once]
 pub async fn port_commands(ports: &[(u16, Protocol)]) -> Result<Vec<PortCommands>, NetworkError> {
     Ok(Snapshot::read().await?.port_commands(ports))
 }

@@ -31,6 +31,7 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU32};
 use std::sync::{Arc, Mutex as StdMutex, PoisonError, RwLock};
 
+use cluster_async::compile_once;
 use cluster_types::{NetworkId, NodeNetwork, PublishedPort, ServiceNetworkView, TaskAddress, TaskId, Version, ViewItem, ViewItems};
 use tokio::sync::{Mutex, Notify, watch};
 
@@ -182,6 +183,7 @@ impl HostNetwork {
     /// # Errors
     /// Fails if a kernel operation fails. The remaining operations are still applied, and the drift
     /// check retries.
+    #[compile_once]
     pub async fn apply(&self, items: &Arc<ViewItems>, version: Version) -> Result<(), NetworkError> {
         let mut state = self.shared.state.lock().await;
         if state.closed {
@@ -265,6 +267,7 @@ impl HostNetwork {
     }
 
     /// Removes all interfaces, rules, routes and namespaces of this daemon.
+    #[compile_once]
     pub async fn close(&self) {
         let mut state = self.shared.state.lock().await;
         state.closed = true;
@@ -323,7 +326,7 @@ impl HostNetwork {
             return;
         }
         let connections = Arc::clone(&self.shared.connections);
-        match tokio::task::spawn_blocking(move || conntrack::flush(&connections, &addresses, which)).await {
+        match cluster_async::spawn_blocking(move || conntrack::flush(&connections, &addresses, which)).await {
             Ok(Ok(count)) => tracing::debug!(count, "deleted conntrack entries of stopped containers"),
             Ok(Err(error)) => tracing::debug!(%error, "failed to delete conntrack entries of stopped containers"),
             Err(error) => tracing::debug!(%error, "failed to delete conntrack entries of stopped containers"),

@@ -20,6 +20,7 @@ pub use interface::{Interface, interface, overlay_interface};
 pub use port_owner::{BoundPort, bind_port};
 
 use crate::NetworkError;
+use cluster_async::compile_once;
 use receiver::Receiver;
 use sender::Sender;
 
@@ -68,6 +69,7 @@ impl ProbeExchange {
     ///
     /// # Errors
     /// Fails if the process may not open raw sockets or the address does not belong to this host.
+    #[compile_once]
     pub async fn open(way: ProbePath, mtu: u32) -> Result<Self, NetworkError> {
         Ok(Self { receiver: Receiver::open(way)?, sender: Sender::open(way, mtu).await? })
     }
@@ -82,7 +84,7 @@ impl ProbeExchange {
         // The first round is sent before listening, because the other host's probes may already
         // have arrived, which would end the wait immediately.
         let trouble = sender.send().await;
-        tokio::spawn(async move {
+        cluster_async::spawn(async move {
             sender.resend().await;
             drop(kept);
         });

@@ -5,6 +5,7 @@
 use std::io::ErrorKind;
 use std::process::{Command, Stdio};
 
+use cluster_async::compile_once;
 use netlink_packet_route::RouteNetlinkMessage::NewLink;
 use netlink_packet_route::link::LinkMessage;
 use rtnetlink::{LinkVeth, LinkVxlan};
@@ -39,6 +40,7 @@ const FEATURE_TEST_RULES: &str = "table ip cluster_needs {
 ///
 /// # Errors
 /// Returns the first requirement that the host does not meet.
+#[compile_once]
 pub async fn check() -> Result<(), MissingRequirement> {
     if matches!(Command::new("nft").arg("--version").stdout(Stdio::null()).status(), Err(error) if error.kind() == ErrorKind::NotFound) {
         return Err(MissingRequirement { what: "the program `nft`".to_owned(), fix: distribution::fixes().nftables });

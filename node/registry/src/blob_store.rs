@@ -111,7 +111,7 @@ impl BlobStore {
         E: std::fmt::Display + Send + 'static,
     {
         let (blob_store, wanted) = (Arc::clone(self), digest.clone());
-        let mut receiving = tokio::spawn(async move { blob_store.receive(&wanted, size, stream, now).await });
+        let mut receiving = cluster_async::spawn(async move { blob_store.receive(&wanted, size, stream, now).await });
         loop {
             let begun = self.arrivals.begun.notified();
             if self.read(digest).await?.is_some() {
@@ -299,6 +299,6 @@ async fn run_blocking<T: Send + 'static>(
     what: &'static str,
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> Result<T, BlobStoreError> {
-    let done = tokio::task::spawn_blocking(work).await;
+    let done = cluster_async::spawn_blocking(work).await;
     done.unwrap_or_else(|error| Err(io::Error::other(error))).map_err(BlobStoreError::io(what))
 }

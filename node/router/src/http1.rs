@@ -102,7 +102,7 @@ impl Connection {
                 let _ = output.shutdown().await;
             }
         };
-        tokio::spawn(async move {
+        cluster_async::spawn(async move {
             let mut upload = std::pin::pin!(upload);
             tokio::select! {
                 () = &mut upload => {}

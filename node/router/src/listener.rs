@@ -92,7 +92,7 @@ impl ClientStream for tokio_rustls::server::TlsStream<TcpStream> {
 pub(crate) async fn accept(router: Arc<Router>, listener: Arc<TcpListener>, scheme: Scheme) {
     while let Some(accepted) = router.retired.run_until_cancelled(listener.accept()).await {
         match accepted {
-            Ok((stream, from)) => drop(tokio::spawn(serve(Arc::clone(&router), stream, from.ip().to_canonical(), scheme))),
+            Ok((stream, from)) => drop(cluster_async::spawn(serve(Arc::clone(&router), stream, from.ip().to_canonical(), scheme))),
             Err(_) => tokio::time::sleep(ACCEPT_RETRY_DELAY).await,
         }
     }

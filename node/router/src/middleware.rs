@@ -197,7 +197,7 @@ async fn forward_auth(
     }
     // Read the response body in the background, because the connection cannot be reused until the
     // body has been read.
-    tokio::spawn(tokio::time::timeout(std::time::Duration::from_secs(1), Limited::new(said.into_body(), 64 << 10).collect()));
+    cluster_async::spawn(tokio::time::timeout(std::time::Duration::from_secs(1), Limited::new(said.into_body(), 64 << 10).collect()));
     Ok(None)
 }
 

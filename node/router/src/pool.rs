@@ -82,7 +82,7 @@ impl ConnectionPool {
         let on_close = Arc::clone(&signal).into();
         let pool = Arc::new(Self { address, protocol, cords, free: Mutex::default(), history: Mutex::default(), on_close });
         let watched = Arc::downgrade(&pool);
-        tokio::spawn(async move {
+        cluster_async::spawn(async move {
             while watched.upgrade().inspect(|pool| pool.remove_closed()).is_some() {
                 signal.0.notified().await;
             }

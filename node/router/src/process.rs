@@ -9,6 +9,7 @@ use std::os::fd::AsFd as _;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster_async::spawn_blocking;
 use cluster_types::Scheme;
 use parking_lot::Mutex;
 use tokio::io::AsyncReadExt as _;
@@ -16,7 +17,6 @@ use tokio::net::{TcpListener, UnixListener, UnixStream};
 use tokio::runtime::Builder;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Notify;
-use tokio::task::spawn_blocking;
 
 use crate::control_socket::{ControlRequest, HelloResponse, receive, send};
 use crate::limits::Limits;
@@ -63,7 +63,7 @@ pub fn main(trim: fn()) -> io::Result<()> {
 impl RouterProcess {
     async fn run(self: Arc<Self>, socket: std::os::unix::net::UnixListener, trim: fn()) -> io::Result<()> {
         let (socket, mut hangups) = (UnixListener::from_std(socket)?, signal(SignalKind::hangup())?);
-        tokio::spawn(Arc::clone(&self.router).allow_sleep());
+        cluster_async::spawn(Arc::clone(&self.router).allow_sleep());
         let mut end = std::pin::pin!(async {
             self.router.retired.run_until_cancelled(self.router.sweep(trim)).await;
             tokio::time::timeout(RETIRED_DRAIN_TIMEOUT, self.router.wait_until_drained()).await
@@ -73,7 +73,7 @@ impl RouterProcess {
                 _ = &mut end => return Ok(()),
                 _ = hangups.recv() => self.wants_successor.notify_one(),
                 called = socket.accept() => match called {
-                    Ok((line, _)) => drop(tokio::spawn(Arc::clone(&self).handle_control_request(line))),
+                    Ok((line, _)) => drop(cluster_async::spawn(Arc::clone(&self).handle_control_request(line))),
                     Err(_) => tokio::time::sleep(listener::ACCEPT_RETRY_DELAY).await,
                 },
             }
@@ -105,7 +105,7 @@ impl RouterProcess {
             ControlRequest::Listen(scheme) => {
                 let listener = Arc::new(TcpListener::from_std(sockets.into_iter().next().ok_or(io::ErrorKind::InvalidInput)?.into())?);
                 self.ports.lock().insert(scheme, Arc::clone(&listener));
-                tokio::spawn(listener::accept(router, listener, scheme));
+                cluster_async::spawn(listener::accept(router, listener, scheme));
             }
             ControlRequest::Retire => {
                 self.ports.lock().clear();

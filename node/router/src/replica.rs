@@ -174,7 +174,7 @@ impl Replica {
         self.is_gone.store(true, Ordering::SeqCst);
         self.notice.send_replace(Some((Instant::now(), limit)));
         self.close_idle(Duration::ZERO);
-        tokio::spawn(Arc::clone(self).probe_while_draining());
+        cluster_async::spawn(Arc::clone(self).probe_while_draining());
     }
 
     /// Marks the replica as active because it is in the latest view, cancelling its drain if one

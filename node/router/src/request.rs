@@ -57,7 +57,7 @@ pub(crate) async fn handle(router: &Router, peer: &Peer, mut request: Request<In
         if let Some((client, (replica, open))) = client.zip(response.body_mut().take_upgraded()) {
             note.record_response(response.status().as_u16());
             let is_websocket = has_token(response.headers(), &header::UPGRADE, "websocket");
-            tokio::spawn(tunnel::run(client, replica, is_websocket, open, note));
+            cluster_async::spawn(tunnel::run(client, replica, is_websocket, open, note));
             return response;
         }
         response = ErrorResponse::NO_UPSTREAM_RESPONSE.response();

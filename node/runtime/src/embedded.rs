@@ -45,6 +45,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use async_trait::async_trait;
+use cluster_async::compile_once;
 use cluster_types::{CheckKind, ObservedContainer, Payload, TaskId};
 use rustix::fs::{IFlags, ioctl_getflags, ioctl_setflags};
 use tokio::net::TcpStream;
@@ -97,6 +98,7 @@ impl EmbeddedRuntime {
     ///
     /// # Errors
     /// Fails if the process is not root, cgroups are unavailable, or the state cannot be used.
+    #[compile_once]
     pub async fn open(config: EmbeddedConfig) -> Result<Self, RuntimeError> {
         if !rustix::process::geteuid().is_root() {
             return Err(RuntimeError::Failed("running containers requires root: run the daemon as root".to_owned()));
@@ -121,7 +123,7 @@ impl EmbeddedRuntime {
         };
         let runtime = Self { shared: Arc::new(shared) };
         adopt::adopt(&runtime.shared).await?;
-        tokio::spawn(log_archive::maintain(Arc::downgrade(&runtime.shared)));
+        cluster_async::spawn(log_archive::maintain(Arc::downgrade(&runtime.shared)));
         Ok(runtime)
     }
 
@@ -286,7 +288,9 @@ impl Runtime for EmbeddedRuntime {
 
     async fn rename_volume(&self, from: &str, to: &str, is_replaced: bool) -> Result<(), RuntimeError> {
         let (shared, from, to) = (Arc::clone(&self.shared), from.to_owned(), to.to_owned());
-        tokio::task::spawn_blocking(move || volumes::rename(&shared, &from, &to, is_replaced)).await.map_err(failed("rename the volume"))?
+        cluster_async::spawn_blocking(move || volumes::rename(&shared, &from, &to, is_replaced))
+            .await
+            .map_err(failed("rename the volume"))?
     }
 
     async fn export_volume(&self, name: &str) -> Result<Execution, RuntimeError> {

@@ -22,6 +22,7 @@ use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use cluster_async::compile_once;
 use cluster_image::{Image, ImageStore};
 use cluster_network::HostNetwork;
 use cluster_runtime::EmbeddedRuntime;
@@ -98,6 +99,7 @@ impl Index {
 
 impl StandaloneEngine {
     /// Returns all containers on the host, including those of tasks, newest first.
+    #[compile_once]
     pub async fn list(&self) -> Vec<Arc<Container>> {
         let mut all = self.tasks().await;
         all.extend(self.containers());
@@ -115,6 +117,7 @@ impl StandaloneEngine {
     ///
     /// # Errors
     /// Fails if no container matches or the prefix is ambiguous.
+    #[compile_once]
     pub async fn find(&self, reference: &str) -> Result<Arc<Container>, StandaloneError> {
         if let Some(found) = self.find_exact(reference) {
             return Ok(found);

@@ -39,7 +39,7 @@ impl JsonStore {
     /// Atomically replaces an object. With `is_lasting`, the change is synced to disk.
     pub(crate) async fn save(&self, key: &str, thing: &impl Serialize, is_lasting: bool) -> Result<(), StandaloneError> {
         let (file, bytes) = (self.file(key), serde_json::to_vec(thing));
-        let saved = tokio::task::spawn_blocking(move || replace(&file, &bytes?, is_lasting)).await;
+        let saved = cluster_async::spawn_blocking(move || replace(&file, &bytes?, is_lasting)).await;
         saved.unwrap_or_else(|error| Err(io::Error::other(error))).map_err(|error| failed(&self.file(key), &error))
     }
 

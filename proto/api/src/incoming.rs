@@ -164,7 +164,7 @@ impl Connected for SocketConnection {
 #[must_use]
 pub fn tls(listener: TcpListener, config: Arc<ServerConfig>) -> ReceiverStream<io::Result<TlsConnection>> {
     let (ready, incoming) = mpsc::channel(ACCEPT_QUEUE_LENGTH);
-    tokio::spawn(async move {
+    cluster_async::spawn(async move {
         let acceptor = TlsAcceptor::from(config);
         let mut listener = Listener::new("manager", listener, LIMITS);
         let strangers = ConnectionLimiter::new(MAX_ANONYMOUS_CONNECTIONS.0, MAX_ANONYMOUS_CONNECTIONS.1);
@@ -175,7 +175,7 @@ pub fn tls(listener: TcpListener, config: Arc<ServerConfig>) -> ReceiverStream<i
                 accepted = listener.accept() => accepted,
             };
             let (acceptor, ready, strangers) = (acceptor.clone(), ready.clone(), Arc::clone(&strangers));
-            tokio::spawn(async move {
+            cluster_async::spawn(async move {
                 match admission.handshake(handshake(acceptor, stream, address, &strangers)).await {
                     Ok(connection) => drop(ready.send(Ok(connection)).await),
                     Err(error) => tracing::debug!(%address, %error, "TLS handshake failed"),

@@ -87,7 +87,7 @@ async fn run(
             kept.get_or_insert_with(Vec::new).extend(message.kept);
         } else if message.event() == pb::BuildEvent::Files {
             let (directory, ignored, sender, kept) = (directory.clone(), ignored.clone(), sender.take(), kept.take());
-            sending = sender.map(|to| tokio::task::spawn_blocking(move || context::send(&directory, &ignored, kept.as_deref(), &to)));
+            sending = sender.map(|to| cluster_async::spawn_blocking(move || context::send(&directory, &ignored, kept.as_deref(), &to)));
         } else if let Some(image) = message.image {
             return Ok(image);
         } else {

@@ -19,6 +19,7 @@ use cluster_api::pb::lock_client::LockClient;
 use cluster_api::rpc_routing::STALE_HEADER;
 use cluster_api::status::{code, is_unknown_method};
 use cluster_api::{ApiError, FieldError, pb};
+use cluster_async::compile_once;
 use cluster_types::{IdStream, RequestId, TaskId, TaskState};
 use tokio::io::duplex;
 use tonic::{Response, Status};
@@ -42,16 +43,20 @@ pub struct Client {
     host: Host,
     name: Option<String>,
     /// Receives warnings that the user should see before the output.
-    warn: fn(&str),
+    warn: Warn,
     /// Whether responses are only displayed, so that stale ones are acceptable.
     shows: bool,
     /// Whether a stale response was accepted.
     old: Arc<AtomicBool>,
 }
 
+/// Shows a warning to the user.
+type Warn = fn(&str);
+
 impl Client {
     /// Connects to `target`.
-    pub async fn open(target: &Target, warn: fn(&str)) -> Result<Self, Failure> {
+    #[compile_once]
+    pub async fn open(target: &Target, warn: Warn) -> Result<Self, Failure> {
         let (host, name) = (target.host.clone(), target.name.clone());
         Ok(Self { connection: connect(target).await?, host, name, warn, shows: false, old: Arc::default() })
     }
@@ -150,7 +155,7 @@ impl Client {
     pub async fn daemon_of(&self, node: &str) -> Result<LocalClient<Connection>, Failure> {
         let call = RelayStream::open(self, node, What::Talk(pb::Talk {})).await?;
         let (ours, theirs) = duplex(MAX_CHUNK_BYTES);
-        tokio::spawn(call.proxy(theirs));
+        cluster_async::spawn(call.proxy(theirs));
         Ok(LocalClient::new(connect_over_stream(ours).await?))
     }
 
@@ -217,6 +222,7 @@ impl Client {
     }
 
     /// Lists the tasks that match `request`, following pagination.
+    #[compile_once]
     pub async fn tasks(&self, request: pb::ListTasksRequest) -> Result<Vec<TaskView>, Failure> {
         collect_pages(|page_token| {
             let request = pb::ListTasksRequest { page_token, ..request.clone() };
@@ -229,6 +235,7 @@ impl Client {
     }
 
     /// Lists all tasks of a service.
+    #[compile_once]
     pub async fn tasks_of(&self, service: &ServiceView) -> Result<Vec<TaskView>, Failure> {
         self.tasks(pb::ListTasksRequest { service: service.service.id.to_string(), ..Default::default() }).await
     }

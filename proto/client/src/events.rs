@@ -3,6 +3,7 @@
 
 use cluster_api::pb;
 use cluster_api::pb::events_request::Since;
+use cluster_async::compile_once;
 use serde_json::{Map, Value, json};
 use tonic::Streaming;
 
@@ -22,6 +23,7 @@ impl Events {
     ///
     /// # Errors
     /// Fails if the cluster is unreachable or rejects the request.
+    #[compile_once]
     pub async fn open(client: &Client, request: pb::EventsRequest) -> Result<Self, Failure> {
         let stream = client.read(client.control().events(request.clone())).await?;
         Ok(Self { client: client.clone(), rest: request, stream })

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use cluster_api::pb;
 use cluster_api::pb::logs_response::Item;
+use cluster_async::compile_once;
 use cluster_types::{LogFilter, Timestamp};
 use tokio::time::Instant;
 use tonic::{Code, Status, Streaming};
@@ -27,6 +28,7 @@ pub struct LogReader {
 
 impl LogReader {
     /// Opens a stream at the time `now`.
+    #[compile_once]
     pub async fn open(client: &Client, mut request: pb::LogsRequest, now: Timestamp) -> Result<Self, Failure> {
         let filter = LogFilter::new(None, request.until_ms, &request.pattern).map_err(Failure::usage)?;
         if request.since_ms.zip(request.until_ms).is_some_and(|(since, until)| since > until) {

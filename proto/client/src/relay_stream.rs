@@ -9,6 +9,7 @@ use cluster_api::pb::answer::What as Answer;
 use cluster_api::pb::errand::What;
 use cluster_api::pb::from_node::Item as Said;
 use cluster_api::pb::to_node::Item as Say;
+use cluster_async::compile_once;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, split};
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
@@ -67,6 +68,7 @@ pub enum RelayMessage {
 impl RelayStream {
     /// Opens a stream to the container of a task, or of one task of a service. Retries during a
     /// leader change, which is safe because nothing starts before the first response.
+    #[compile_once]
     pub async fn open(client: &Client, reference: &str, what: What) -> Result<Self, Failure> {
         let begun = Instant::now();
         loop {
@@ -164,7 +166,7 @@ impl RelayStream {
     pub async fn proxy(mut self, connection: impl AsyncRead + AsyncWrite + Send + 'static) -> Result<(), Failure> {
         let (mut requests, mut answers) = split(connection);
         let say = self.sender();
-        let asks = tokio::spawn(async move {
+        let asks = cluster_async::spawn(async move {
             let mut chunk = BytesMut::with_capacity(MAX_CHUNK_BYTES);
             while let Ok(1..) = requests.read_buf(&mut chunk).await {
                 if !say.send_input(chunk.split().freeze()).await {

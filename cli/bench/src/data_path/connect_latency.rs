@@ -61,7 +61,7 @@ async fn serve(netns: &Path) -> Result<(), NetworkError> {
         Ok(listener)
     });
     let listener = tokio::net::TcpListener::from_std(listener.await?).map_err(NetworkError::file(step))?;
-    tokio::spawn(async move { while listener.accept().await.is_ok() {} });
+    cluster_async::spawn(async move { while listener.accept().await.is_ok() {} });
     Ok(())
 }
 

@@ -36,7 +36,7 @@ pub(super) async fn measure(bench: &StartBench, name: &str, program: &Path) -> R
     let workers = bundles.iter().enumerate().map(|(worker, bundle)| {
         let share = bench.containers / bench.parallel + u32::from((worker as u64) < u64::from(bench.containers % bench.parallel));
         let command = command(program, &dir.join("state"), bundle, worker, share);
-        async { tokio::task::spawn_blocking(move || run(command)).await.map_err(|error| error.to_string())? }
+        async { cluster_async::spawn_blocking(move || run(command)).await.map_err(|error| error.to_string())? }
     });
     let outcome = try_join_all(workers).await;
     let (wall, cpu) = (begun.elapsed(), host_cpu_time().saturating_sub(cpu));

@@ -49,7 +49,7 @@ pub(super) async fn attach(client: &Client, task: &str, spec: &ServiceSpec, inte
     let _raw = if container.tty { terminal::RawMode::enable() } else { None };
     if container.tty {
         sender.send(Item::Size(terminal::size())).await;
-        tokio::spawn(terminal::send_sizes(sender.clone()));
+        cluster_async::spawn(terminal::send_sizes(sender.clone()));
     }
     if container.interactive {
         drop(terminal::send_input(sender.clone(), None));

@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use cluster_api::pb;
 use cluster_api::pb::errand::What;
+use cluster_async::spawn_blocking;
 use cluster_client::{Client, Exit, Failure, MAX_CHUNK_BYTES, RelayMessage, RelayStream, VolumeView, call_with_timeout, request_id};
 use flate2::read::MultiGzDecoder;
-use tokio::task::spawn_blocking;
 
 use super::qualified_name;
 use super::rm::remove;

@@ -244,7 +244,7 @@ impl PeerClient {
         let (sender, receiver) = tokio::sync::mpsc::channel(2);
         let file = snapshot.snapshot;
         let deadline = SNAPSHOT_BASE_TIMEOUT + Duration::from_secs(file.length() / MIN_SNAPSHOT_BYTES_PER_SEC);
-        let reader = tokio::task::spawn_blocking(move || read_chunks(head, &file, &sender));
+        let reader = cluster_async::spawn_blocking(move || read_chunks(head, &file, &sender));
         let answer = tokio::time::timeout(deadline, client.snapshot(ReceiverStream::new(receiver))).await;
         match answer {
             Ok(Ok(answer)) => decode_payload(answer.get_ref()).map_err(|status| self.rpc_error(&status).into()),

@@ -19,7 +19,7 @@ const CHUNK_BYTES: usize = MAX_MESSAGE_BYTES / 2;
 pub(super) async fn take(core: &Arc<Core>) -> Result<(BoxStream<'static, Result<pb::BackupResponse, Status>>, Freshness), ApiError> {
     let (view, freshness) = core.read().await;
     require_cluster(&view)?;
-    let encoded = tokio::task::spawn_blocking(move || view.fork().encode()).await;
+    let encoded = cluster_async::spawn_blocking(move || view.fork().encode()).await;
     let bytes = encoded.map_err(|error| ApiError::internal(error.to_string()))?;
     let pieces: Vec<_> = bytes.chunks(CHUNK_BYTES).map(|piece| Ok(pb::BackupResponse { piece: piece.to_vec() })).collect();
     Ok((futures::stream::iter(pieces).boxed(), freshness))

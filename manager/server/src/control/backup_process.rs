@@ -31,7 +31,7 @@ pub(super) async fn start(control: &ControlService, node: NodeId, job: pb::Backu
     let connection = connect_back::connect(control, found, What::BackupProcess(pb::StartBackupProcess {})).await;
     let connection = connection.map_err(|error| ApiError::precondition(format!("{host} cannot be reached: {}", error.message)))?;
     let ((ours, theirs), core) = (tokio::io::duplex(BUFFER_BYTES), Arc::clone(&control.core));
-    tokio::spawn(async move {
+    cluster_async::spawn(async move {
         let (input, mut output) = tokio::io::split(ours);
         let outcome = tokio::select! {
             outcome = relay::pump(connection, input, &mut output) => outcome,

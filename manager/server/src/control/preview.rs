@@ -33,7 +33,8 @@ pub(super) async fn preview(core: &Core, request: pb::PreviewServiceRequest) -> 
     let now = core.clock.now();
     // Run the preview on a blocking thread. It makes several passes, which for a large service
     // would block an executor thread for too long.
-    let computed = tokio::task::spawn_blocking(move || Preview::of(&view, now, &desired).map(|preview| preview_response(&view, &preview)));
+    let computed =
+        cluster_async::spawn_blocking(move || Preview::of(&view, now, &desired).map(|preview| preview_response(&view, &preview)));
     let answer = computed.await.map_err(|error| ApiError::internal(format!("the preview was aborted: {error}")))?;
     Ok((answer?, freshness))
 }

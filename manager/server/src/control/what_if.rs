@@ -21,7 +21,7 @@ pub(super) async fn what_if(core: &Core, request: pb::WhatIfRequest) -> Result<(
     let turn = PREDICTING.acquire().await;
     let (view, freshness) = core.read().await;
     let (scenario, now) = (scenario(&view, &request)?, core.clock.now());
-    let computed = tokio::task::spawn_blocking(move || {
+    let computed = cluster_async::spawn_blocking(move || {
         let _turn = turn;
         predict(&view, now, &scenario).map(|prediction| response(&view, &scenario, prediction))
     });

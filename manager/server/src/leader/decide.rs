@@ -135,7 +135,7 @@ fn pass(core: &Core, signs: &LivenessSignals, dirty: Dirty) -> impl Future<Outpu
     let now = core.clock.now();
     let presence = presence(core, &view, signs, now);
     let seed = rand::random();
-    let passing = tokio::task::spawn_blocking(move || cluster_decide::pass(&view, now, seed, &dirty, &presence));
+    let passing = cluster_async::spawn_blocking(move || cluster_decide::pass(&view, now, seed, &dirty, &presence));
     async move { passing.await.inspect_err(|error| tracing::error!(%error, "a pass failed")).ok() }
 }
 

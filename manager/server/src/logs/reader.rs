@@ -77,7 +77,7 @@ impl LogBroker {
         let unknown = Mutex::new(archives.iter().filter(|name| view.service_by_name(name).is_none()).cloned().collect());
         let subscription = Arc::new(Subscription { id, lines, nodes: Mutex::default(), of_service, routed, archives, unknown, filter });
         self.add(&subscription)?;
-        tokio::spawn(LogReader { core: Arc::clone(core), broker: Arc::clone(self), term, subscription, wanted }.run());
+        cluster_async::spawn(LogReader { core: Arc::clone(core), broker: Arc::clone(self), term, subscription, wanted }.run());
         Ok(ReceiverStream::new(received).boxed())
     }
 }

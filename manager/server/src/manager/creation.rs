@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_api::{ApiError, Credentials, FieldError};
+use cluster_async::compile_once;
 use cluster_raft::{ProposeError, Raft};
 use cluster_types::overlay::OverlayConfig;
 use cluster_types::{
@@ -102,6 +103,7 @@ impl NewCluster {
     /// # Errors
     /// Fails if the entry is not committed in time, if the log already has a cluster, or if the
     /// pool is too small for the default network.
+    #[compile_once]
     pub async fn initialize(&self, raft: &Raft, clock: &dyn Clock) -> Result<(), ApiError> {
         let entry = self.first_entry(clock.now())?;
         let mut proposed = raft.propose(&entry).await;

@@ -30,7 +30,7 @@ pub(super) async fn relay_streams(
     let Execution { input, output, errors, control, ended } = execution.map_err(|error| error.to_string())?;
     let (input, _fed) = spawn_input_writer(input, caller);
     let caller = caller.clone();
-    let mut attended = AbortOnDropHandle::new(tokio::spawn(async move {
+    let mut attended = AbortOnDropHandle::new(cluster_async::spawn(async move {
         let streams = async { tokio::join!(forward_output(output, Say::Output, &caller), forward_output(errors, Say::Errors, &caller)) };
         // All output is sent before the exit code.
         tokio::join!(streams, ended).1

@@ -24,7 +24,7 @@ pub(super) fn spawn_input_writer(
     caller: &RelaySender,
 ) -> (DuplexStream, AbortOnDropHandle<()>) {
     let (ours, theirs) = duplex(INPUT_WINDOW_BYTES as usize);
-    (ours, AbortOnDropHandle::new(tokio::spawn(write_to_process(theirs, process, caller.clone()))))
+    (ours, AbortOnDropHandle::new(cluster_async::spawn(write_to_process(theirs, process, caller.clone()))))
 }
 
 async fn write_to_process(mut waiting: DuplexStream, mut process: impl AsyncWrite + Unpin, caller: RelaySender) {

@@ -109,7 +109,7 @@ pub(super) fn parse(bytes: &[u8]) -> Option<(Vec<Record>, usize)> {
     let mut rest = bytes.strip_prefix(MAGIC.as_slice())?;
     let mut records = Vec::new();
     while let Some((body, after)) = split_record(rest) {
-        records.push(rmp_serde::from_slice(body).ok()?);
+        records.push(cluster_msgpack::from_slice(body).ok()?);
         rest = after;
     }
     let intact_later = (1..rest.len()).any(|offset| split_record(&rest[offset..]).is_some());

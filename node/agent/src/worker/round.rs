@@ -73,7 +73,7 @@ impl Worker {
         let Some(ledger) = self.ledger.clone().filter(|_| !records.is_empty()) else { return true };
         let durable = self.unsaved_matters || round.actions.iter().any(|(_, action)| action.needs_memory_saved());
         let written = Arc::clone(&records);
-        let write = tokio::task::spawn_blocking(move || {
+        let write = cluster_async::spawn_blocking(move || {
             ledger.lock().unwrap_or_else(PoisonError::into_inner).append(&written, durable).map_err(|error| error.to_string())
         });
         let Err(error) = write.await.unwrap_or_else(|panic| Err(panic.to_string())) else {

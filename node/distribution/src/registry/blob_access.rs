@@ -27,7 +27,7 @@ impl cluster_backup::BlobAccess for NodeRegistry {
 
     async fn adopt(&self, digest: &str, path: &Path) -> Result<(), String> {
         let (store, digest, path) = (Arc::clone(&self.copies.blob_store), parse(digest)?, path.to_owned());
-        let adopted = tokio::task::spawn_blocking(move || store.adopt(&path, &digest, now())).await;
+        let adopted = cluster_async::spawn_blocking(move || store.adopt(&path, &digest, now())).await;
         adopted.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
     }
 }

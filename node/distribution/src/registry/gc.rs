@@ -43,7 +43,7 @@ async fn reconcile(link: &ManagerConnections, copies: &Arc<Replicator>) -> Resul
         }
     }
     let blob_store = Arc::clone(&copies.blob_store);
-    let collecting = tokio::task::spawn_blocking(move || blob_store.collect_garbage(|digest| !gone.contains(digest), now()));
+    let collecting = cluster_async::spawn_blocking(move || blob_store.collect_garbage(|digest| !gone.contains(digest), now()));
     let missing = review.missing.into_iter().filter_map(|blob| Some((blob.digest.parse::<Digest>().ok()?, blob.size)));
     for (digest, size) in missing {
         if !copies.copy(&digest, size).await? {

@@ -62,7 +62,7 @@ impl NodeRegistry {
     /// cluster.
     pub fn publish_local_images(self: &Arc<Self>) {
         let registry = Arc::clone(self);
-        tokio::spawn(async move {
+        cluster_async::spawn(async move {
             let mut places = registry.link.watch();
             if places.wait_for(Option::is_some).await.is_err() {
                 return;
@@ -144,7 +144,7 @@ pub(super) fn internal(error: impl ToString) -> ApiError {
 /// Streams a local blob, which is written on a blocking thread.
 fn stream_blob(part: LocalBlob) -> impl Stream<Item = io::Result<Bytes>> + Send {
     let (send, receive) = mpsc::channel(CHANNEL_CAPACITY);
-    tokio::task::spawn_blocking(move || {
+    cluster_async::spawn_blocking(move || {
         let mut writer = io::BufWriter::with_capacity(CHUNK_BYTES, ChunkWriter(send.clone()));
         if let Err(error) = part.write(&mut writer).and_then(|()| writer.flush()) {
             // The receiver may already have been dropped.

@@ -82,7 +82,7 @@ pub(super) async fn export(engine: &Arc<Engine>, call: Call) -> ApiResult {
             io::BufWriter::with_capacity(CHUNK, writer),
         )
     };
-    let end = tokio::task::spawn_blocking(pack).map(|packed| packed?.map(|()| Default::default()));
+    let end = cluster_async::spawn_blocking(pack).map(|packed| packed?.map(|()| Default::default()));
     plain.emit(&container, "export", &[]);
     reply::stream(TAR, ReaderStream::with_capacity(reader, CHUNK).chain(end.into_stream()))
 }
@@ -92,7 +92,7 @@ pub(super) async fn changes(engine: &Arc<Engine>, call: Call) -> ApiResult {
     let (record, written) =
         (plain.runtime().record(container.task).map_err(ApiError::internal)?, plain.runtime().upper_dir(container.task));
     let changes =
-        tokio::task::spawn_blocking(move || cluster_runtime::changes::changes(&record, &written)).await.map_err(ApiError::internal)?;
+        cluster_async::spawn_blocking(move || cluster_runtime::changes::changes(&record, &written)).await.map_err(ApiError::internal)?;
     let change = |(path, kind): (PathBuf, _)| json!({ "Path": path.to_string_lossy(), "Kind": kind as u8 });
     reply::json(&changes.map_err(ApiError::internal)?.into_iter().map(change).collect())
 }

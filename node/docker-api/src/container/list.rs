@@ -151,7 +151,7 @@ pub(super) async fn sizes(plain: &StandaloneEngine, container: &Container) -> Va
 
 async fn writable_layer_size(plain: &StandaloneEngine, container: &Container) -> u64 {
     let directory = plain.runtime().upper_dir(container.task);
-    tokio::task::spawn_blocking(move || cluster_runtime::disk::size(&directory, Instant::now() + SIZE_SCAN_TIMEOUT).bytes)
+    cluster_async::spawn_blocking(move || cluster_runtime::disk::size(&directory, Instant::now() + SIZE_SCAN_TIMEOUT).bytes)
         .await
         .unwrap_or_default()
 }

@@ -35,7 +35,7 @@ const MAX_CONCURRENT_STREAMS: u32 = 1024;
 /// this host.
 pub(super) async fn grpc(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
     let (upgrade, control) = (upgrade(&mut call)?, Arc::new(Control::new(Arc::clone(engine))));
-    tokio::spawn(call.gone.run_until_cancelled_owned(async move {
+    cluster_async::spawn(call.gone.run_until_cancelled_owned(async move {
         let service = hyper::service::service_fn(|request| Arc::clone(&control).handle(request));
         if let Ok(connection) = upgrade.await {
             drop(
@@ -51,7 +51,7 @@ pub(super) async fn grpc(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
 
 pub(super) async fn session(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
     let (names, upgrade, engine) = (session::SessionHeaders::parse(&call.headers)?, upgrade(&mut call)?, Arc::clone(engine));
-    tokio::spawn(async move {
+    cluster_async::spawn(async move {
         if let Ok(connection) = upgrade.await {
             engine.state::<Sessions>().register(names, connection, call.gone).await;
         }

@@ -36,7 +36,7 @@ pub(super) async fn read_blocking<T: Send + 'static>(
     work: impl FnOnce(BlockingReader) -> io::Result<T> + Send + 'static,
 ) -> Result<T, ApiError> {
     let upload = BlockingReader(StreamReader::new(pieces), Handle::current());
-    let done = tokio::task::spawn_blocking(move || work(upload)).await.map_err(ApiError::internal)?;
+    let done = cluster_async::spawn_blocking(move || work(upload)).await.map_err(ApiError::internal)?;
     done.map_err(|error| ApiError::bad_request(format!("failed to unpack the uploaded files: {error}")))
 }
 

@@ -73,7 +73,7 @@ pub(super) async fn serve(engine: Arc<Engine>, listener: TcpListener, clients: C
         };
         known.refresh(&port.welcome);
         if let (Some((stream, from, admission)), Some(acceptor)) = (accepted, &known.acceptor) {
-            tokio::spawn(Arc::clone(&port).handle_connection(acceptor.clone(), stream, from, admission));
+            cluster_async::spawn(Arc::clone(&port).handle_connection(acceptor.clone(), stream, from, admission));
         }
     }
 }

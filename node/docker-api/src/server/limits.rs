@@ -77,7 +77,7 @@ impl ConnectionPermit {
         };
         // Holding the permit during the cooldown also keeps the reader's semaphore alive, so the
         // reader cannot skip the cooldown by reconnecting.
-        tokio::spawn(sleep(begun.elapsed() * COOLDOWN_FACTOR).map(|()| drop(turn)));
+        cluster_async::spawn(sleep(begun.elapsed() * COOLDOWN_FACTOR).map(|()| drop(turn)));
         made
     }
 }

@@ -62,7 +62,7 @@ pub(super) async fn snapshot(engine: &Engine) -> Result<Arc<Snapshot>, ApiError>
     let cache = engine.state::<ResponseCache>();
     let readers = cache.0.get_or_init(|| {
         let (readers, waiting) = mpsc::channel(MAX_BATCH_READERS);
-        tokio::spawn(serve(engine.client.clone(), waiting));
+        cluster_async::spawn(serve(engine.client.clone(), waiting));
         readers
     });
     let (reader, told) = oneshot::channel();

@@ -92,7 +92,7 @@ impl EventHub {
         let (sender, follower) = broadcast::channel(CHANNEL_CAPACITY);
         *shared = Some(sender.downgrade());
         let client = client.clone();
-        tokio::spawn(async move {
+        cluster_async::spawn(async move {
             tokio::select! {
                 () = sender.closed() => {}
                 _ = forward_events(&client, opened, now_ms, &sender) => {}

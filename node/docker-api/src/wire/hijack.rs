@@ -46,10 +46,10 @@ where
     let Some(upgrade) = call.upgrade() else {
         let (output, sent) = tokio::io::duplex(CHUNK_BYTES);
         let line = HijackedConnection { input: Box::new(StreamReader::new(call.body())), output: Box::new(output), wanted };
-        tokio::spawn(gone.run_until_cancelled_owned(work(line)));
+        cluster_async::spawn(gone.run_until_cancelled_owned(work(line)));
         return reply::stream(frame::media_type(true, Version::CURRENT), ReaderStream::with_capacity(sent, CHUNK_BYTES));
     };
-    tokio::spawn(gone.run_until_cancelled_owned(async move {
+    cluster_async::spawn(gone.run_until_cancelled_owned(async move {
         let Ok(connection) = upgrade.await else { return };
         let (input, output) = tokio::io::split(TokioIo::new(connection));
         work(HijackedConnection { input: Box::new(input), output: Box::new(output), wanted }).await;

@@ -4,6 +4,7 @@
 use std::process::Stdio;
 use std::time::Duration;
 
+use cluster_async::compile_once;
 use cluster_types::DEFAULT_REGISTRY;
 use serde::Deserialize;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
@@ -30,6 +31,7 @@ struct Output {
 ///
 /// # Errors
 /// Fails if the helper is missing, exits with an error, times out or prints invalid output.
+#[compile_once]
 pub async fn helper_credentials(name: &str, registry: &str) -> Result<Credentials, String> {
     let program = format!("docker-credential-{name}");
     let outcome =

@@ -39,7 +39,7 @@ pub(super) async fn blob(
     // The writer only has access to the temporary file, so it cannot affect the store after this
     // download is canceled.
     let (file, expected) = (inner.disk.temp_file()?, content.clone());
-    let writer = tokio::spawn(blocking(move || write(file, &expected, queue)));
+    let writer = cluster_async::spawn(blocking(move || write(file, &expected, queue)));
     let (mut received, mut reported) = (0, 0);
     report(PullProgress::Downloading { digest: digest.clone(), received, total: content.size });
     while let Some(chunk) = reader.next().await? {

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use cluster_async::compile_once;
 use cluster_oci::Digest;
 use cluster_types::ImageRef;
 use futures::Stream;
@@ -89,6 +90,7 @@ impl ImageStore {
     ///
     /// # Errors
     /// Fails if the image is missing, or on a disk error.
+    #[compile_once]
     pub async fn tag(&self, reference: &str, name: &ImageRef) -> Result<Image, ImageError> {
         let (inner, reference, name) = (Arc::clone(&self.inner), reference.to_owned(), name.to_string());
         blocking(move || inner.tag(&reference, name)).await
@@ -99,6 +101,7 @@ impl ImageStore {
     ///
     /// # Errors
     /// Fails if the registry is unreachable or rejects the image.
+    #[compile_once]
     pub async fn push(
         &self,
         image: &ImageRef,

@@ -3,6 +3,7 @@
 
 use std::path::PathBuf;
 
+use cluster_async::compile_once;
 use cluster_oci::Digest;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
@@ -110,6 +111,7 @@ impl ImageStore {
     ///
     /// # Errors
     /// Fails if the image has too many layers, or on a disk error.
+    #[compile_once]
     pub async fn add_built(&self, built: BuiltImage) -> Result<Image, ImageError> {
         let inner = std::sync::Arc::clone(&self.inner);
         blocking(move || inner.add_built(&built)).await

@@ -9,6 +9,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError};
 
+use cluster_async::compile_once;
 use cluster_oci::Digest;
 use serde::{Deserialize, Serialize};
 
@@ -112,6 +113,7 @@ impl ImageStore {
     ///
     /// # Errors
     /// Fails on a disk error.
+    #[compile_once]
     pub async fn add_layer(&self, written: PathBuf, below: Vec<Layer>, latest: Option<i64>, created: String) -> Result<Layer, ImageError> {
         let store = self.clone();
         blocking(move || store.add_layer_blocking(&written, &below, latest, created)).await
@@ -173,6 +175,7 @@ impl ImageStore {
     ///
     /// # Errors
     /// Fails on a disk error. Unsaved entries are then lost when the process exits.
+    #[compile_once]
     pub async fn flush_build_cache(&self) -> Result<(), ImageError> {
         let inner = Arc::clone(&self.inner);
         blocking(move || reclaim::change(&inner, |_| Ok(Removed::default())).map(drop)).await

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use cluster_async::compile_once;
 use cluster_oci::Digest;
 use cluster_types::{ImageRef, Platform};
 use futures::stream::{self, BoxStream, StreamExt as _};
@@ -24,6 +25,7 @@ impl ImageStore {
     ///
     /// # Errors
     /// Fails if the registry does not return the manifest.
+    #[compile_once]
     pub async fn fetch_manifest(&self, image: &ImageRef) -> Result<Vec<u8>, ImageError> {
         pull::fetch_manifest(&self.inner, image).await
     }
@@ -32,6 +34,7 @@ impl ImageStore {
     ///
     /// # Errors
     /// Fails if neither the cluster nor the image's registry returns them.
+    #[compile_once]
     pub async fn resolve_remote(&self, image: &ImageRef, credentials: Option<Credentials>) -> Result<ResolvedImage, ImageError> {
         pull::resolve_image(&self.inner, image, credentials).await
     }
@@ -41,6 +44,7 @@ impl ImageStore {
     ///
     /// # Errors
     /// Fails if the registry does not return the content.
+    #[compile_once]
     pub async fn fetch_content(
         &self,
         image: ImageRef,
@@ -60,6 +64,7 @@ impl ImageStore {
     ///
     /// # Errors
     /// Fails if the image cannot be found on this host, in the cluster or in its registry.
+    #[compile_once]
     pub async fn platforms(&self, image: &ImageRef) -> Result<Vec<Platform>, ImageError> {
         let here = image.digest.as_deref().and_then(|digest| self.resolve(digest)).filter(|found| found.index != image.digest);
         if let Some(found) = here {
@@ -79,6 +84,7 @@ impl ImageStore {
     ///
     /// # Errors
     /// Fails if the registry is unreachable or rejects the credentials.
+    #[compile_once]
     pub async fn check_login(&self, registry: &str, credentials: Credentials) -> Result<(), ImageError> {
         pull::check_login(&self.inner, registry, credentials, false).await.map(drop)
     }
@@ -89,6 +95,7 @@ impl ImageStore {
     ///
     /// # Errors
     /// Fails if the registry is unreachable or rejects the credentials.
+    #[compile_once]
     pub async fn log_in(&self, registry: &str, credentials: Credentials) -> Result<Option<String>, ImageError> {
         pull::check_login(&self.inner, registry, credentials, true).await
     }

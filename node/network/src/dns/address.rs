@@ -2,6 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
+use cluster_async::compile_once;
 use netlink_packet_route::address::AddressScope;
 use rtnetlink::Error;
 
@@ -15,10 +16,11 @@ use crate::naming::LOOPBACK_INDEX;
 ///
 /// # Errors
 /// Fails if the kernel rejects the request.
+#[compile_once]
 pub async fn ensure_address(address: Ipv4Addr) -> Result<(), NetworkError> {
     let (connection, handle, _) =
         rtnetlink::new_connection().map_err(NetworkError::kernel("opening a netlink socket for the DNS server"))?;
-    let connection = tokio::spawn(connection);
+    let connection = cluster_async::spawn(connection);
     let mut request = handle.address().add(LOOPBACK_INDEX, IpAddr::V4(address), 32);
     request.message_mut().header.scope = AddressScope::Host;
     let added = request.execute().await;

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use cluster_async::compile_once;
 use cluster_types::{Subnet, ViewKey};
 use tokio::time::Instant;
 
@@ -27,6 +28,7 @@ impl HostNetwork {
     /// # Errors
     /// Fails if a port is in use, if a kernel operation fails, or if an address is still in use or
     /// a network is still unknown after a few seconds.
+    #[compile_once]
     pub async fn attach(
         &self,
         task: TaskId,
@@ -68,6 +70,7 @@ impl HostNetwork {
     ///
     /// # Errors
     /// Fails if the rules cannot be written. The namespace is removed regardless.
+    #[compile_once]
     pub async fn detach(&self, task: TaskId) -> Result<(), NetworkError> {
         let mut state = self.shared.state.lock().await;
         let addresses = state.attached.get(&task).map(|record| record.attachment.addresses.clone()).unwrap_or_default();
@@ -81,6 +84,7 @@ impl HostNetwork {
 
     /// Changes the addresses of a running container. Connections that use an unchanged address are
     /// preserved.
+    #[compile_once]
     pub async fn readdress(&self, task: TaskId, addresses: &[TaskAddress]) -> Result<(), NetworkError> {
         let mut state = self.shared.state.lock().await;
         let old = state.attached.get(&task).cloned().ok_or(NetworkError::NotAttached)?;
@@ -103,7 +107,7 @@ impl HostNetwork {
     /// Deletions run one at a time, so addresses released in the meantime are batched.
     fn spawn_conntrack_flush(&self) {
         let network = self.clone();
-        tokio::spawn(async move {
+        cluster_async::spawn(async move {
             let _turn = network.shared.forgetting.lock().await;
             if network.releasing_addresses().is_empty() {
                 return;

@@ -1,6 +1,7 @@
 //! The host-local network of builds that may not use the host's network. It is added when the first
 //! such build needs it. Its addresses are link-local, so they overlap no cluster network.
 
+use cluster_async::compile_once;
 use cluster_types::{NetworkView, Subnet, ViewKey};
 
 use super::*;
@@ -18,6 +19,7 @@ impl HostNetwork {
     ///
     /// # Errors
     /// Fails if the network cannot be added or has no free address.
+    #[compile_once]
     pub async fn build_address(&self) -> Result<TaskAddress, NetworkError> {
         self.update_local(with_network).await?;
         let mut state = self.shared.state.lock().await;
@@ -36,6 +38,7 @@ impl HostNetwork {
     ///
     /// # Errors
     /// Fails in the same cases as [`HostNetwork::apply`].
+    #[compile_once]
     pub async fn remove_build_network(&self) -> Result<(), NetworkError> {
         let state = self.shared.state.lock().await;
         let is_build = |record: &AttachmentRecord| record.attachment.addresses.iter().any(|has| has.network == NETWORK);

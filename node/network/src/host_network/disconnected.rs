@@ -23,7 +23,7 @@ impl HostNetwork {
         let mut answered = BTreeSet::new();
         if !asked.is_empty() {
             let hosts = asked.clone();
-            match tokio::task::spawn_blocking(move || ping::reachable_hosts(&hosts)).await {
+            match cluster_async::spawn_blocking(move || ping::reachable_hosts(&hosts)).await {
                 Ok(Ok(hosts)) => answered = hosts,
                 error => return tracing::debug!(?error, "failed to ping the other nodes"),
             }

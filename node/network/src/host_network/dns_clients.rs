@@ -7,6 +7,7 @@
 
 use std::net::SocketAddr;
 
+use cluster_async::compile_once;
 use cluster_types::ViewKey;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -45,6 +46,7 @@ impl HostNetwork {
 
     /// Waits until the view lists `address` as the single replica of `service`, so that a container
     /// finds its own name from its start. Returns at once if the service has several replicas.
+    #[compile_once]
     pub async fn wait_for_name(&self, service: cluster_types::ServiceId, address: &TaskAddress) {
         let is_listed = |view: &Arc<ViewItems>| {
             let parts = view.get(&ViewKey::Service(service)).map_or(&[][..], |item| service_networks(item));
@@ -60,7 +62,7 @@ impl HostNetwork {
         let change = update(self.resolved_replicas().entry(task).or_default(), answer)?;
         let commit = self.clone().commit_resolved_replicas(task);
         if change == ResolvedChange::Added {
-            tokio::spawn(commit);
+            cluster_async::spawn(commit);
             return None;
         }
         Some(commit.boxed())

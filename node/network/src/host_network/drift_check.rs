@@ -55,7 +55,7 @@ impl HostNetwork {
     pub(super) fn spawn_drift_check(&self, news: NetlinkMonitor) {
         let mut lookout = ChangeDetector { news, looked: None, underlay: None, overlay: None, attached: 0 };
         let weak: Weak<HostNetworkInner> = Arc::downgrade(&self.shared);
-        tokio::spawn(async move {
+        cluster_async::spawn(async move {
             let mut ticks = tokio::time::interval(DRIFT_CHECK_INTERVAL);
             ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
             loop {

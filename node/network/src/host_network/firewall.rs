@@ -56,7 +56,7 @@ impl HostNetwork {
     /// Watches the firewalls until the network is closed or dropped.
     pub(super) fn watch_firewalls(&self) {
         let weak = Arc::downgrade(&self.shared);
-        tokio::spawn(async move {
+        cluster_async::spawn(async move {
             while let Some(network) = weak.upgrade().map(|shared| Self { shared }) {
                 if network.shared.state.lock().await.closed {
                     return;
@@ -79,7 +79,7 @@ impl HostNetwork {
                     network.remove_sandboxes(&mut *network.shared.checker.lock().await).await;
                 }
             };
-            let _ = tokio::time::timeout(SYNC_WAIT_TIMEOUT, tokio::spawn(follow)).await;
+            let _ = tokio::time::timeout(SYNC_WAIT_TIMEOUT, cluster_async::spawn(follow)).await;
         }
     }
 

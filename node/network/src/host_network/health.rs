@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use cluster_async::compile_once;
 use cluster_types::{LocalNodeView, Protocol};
 use rand::seq::SliceRandom as _;
 
@@ -44,6 +45,7 @@ struct Sandboxes {
 
 impl HostNetwork {
     /// Checks the data path forever, and publishes the failures that persist.
+    #[compile_once]
     pub async fn watch_health(self, failures: watch::Sender<Option<String>>) {
         let mut streaks = FailureStreaks::default();
         loop {
@@ -60,6 +62,7 @@ impl HostNetwork {
 
     /// Checks the configuration, the firewalls and the data path now. `tcp_ports` are the TCP ports
     /// that the cluster needs on this host.
+    #[compile_once]
     pub async fn diagnose(&self, tcp_ports: &[u16]) -> Vec<Check> {
         let Some(own) = self.membership() else { return Vec::new() };
         let overlay_port = (own.overlay_port(), Protocol::Udp);

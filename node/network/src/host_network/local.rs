@@ -2,6 +2,7 @@
 //! items, but they do not come from a manager and other hosts never see them. If one overlaps the
 //! cluster's addresses, the cluster takes precedence.
 
+use cluster_async::compile_once;
 use cluster_types::{LocalNodeView, NetworkPool, NodeId, Subnet, ViewKey};
 
 use super::*;
@@ -15,6 +16,7 @@ impl HostNetwork {
     ///
     /// # Errors
     /// Fails in the same cases as [`HostNetwork::apply`].
+    #[compile_once]
     pub async fn apply_local(&self, items: ViewItems) -> Result<(), NetworkError> {
         self.update_local(|old| builds::keep_network(old, items)).await
     }
@@ -42,6 +44,7 @@ impl HostNetwork {
     }
 
     /// Returns the cluster's subnets that this host knows about.
+    #[compile_once]
     pub async fn cluster_subnets(&self) -> Vec<Subnet> {
         subnets(&self.shared.state.lock().await.told)
     }

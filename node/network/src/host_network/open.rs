@@ -4,6 +4,8 @@
 use std::fs::File;
 use std::path::Path;
 
+use cluster_async::compile_once;
+
 use super::*;
 use crate::namespace;
 use crate::netlink_monitor::NetlinkMonitor;
@@ -14,6 +16,7 @@ impl HostNetwork {
     ///
     /// # Errors
     /// Fails if the kernel, `nft` or the state directory cannot be used.
+    #[compile_once]
     pub async fn open(config: NetworkConfig) -> Result<Self, NetworkError> {
         let ledger = AttachmentStore::open(config.dir.join("attachments"))?;
         std::fs::create_dir_all(config.dir.join("netns")).map_err(NetworkError::file("creating the network namespaces directory"))?;

@@ -68,7 +68,7 @@ impl HostNetwork {
         work: impl FnOnce(&RouteSocket, &str) -> Result<(), NetworkError> + Send + 'static,
     ) -> Result<(), NetworkError> {
         let (shared, link) = (Arc::clone(&self.shared), self.veth_name(index));
-        tokio::task::spawn_blocking(move || work(&shared.links, &link))
+        cluster_async::spawn_blocking(move || work(&shared.links, &link))
             .await
             .map_err(NetworkError::kernel("configuring a container's interface"))?
     }
@@ -91,7 +91,7 @@ impl HostNetwork {
     pub(super) fn refill(&self, state: &mut State) {
         state.refills += 1;
         let (shared, turn) = (Arc::downgrade(&self.shared), state.refills);
-        tokio::spawn(async move {
+        cluster_async::spawn(async move {
             tokio::time::sleep(REFILL_DELAY).await;
             while let Some(network) = shared.upgrade().map(|shared| Self { shared }) {
                 let mut state = network.shared.state.lock().await;

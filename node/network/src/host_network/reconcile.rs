@@ -1,6 +1,7 @@
 //! Reconciles the kernel with the view. It reserves ports, adds interfaces and routes, changes the
 //! rules in one transaction, and finally removes obsolete entries.
 
+use cluster_async::compile_once;
 use cluster_types::ViewKey;
 
 use super::*;
@@ -140,6 +141,7 @@ impl HostNetwork {
     }
 
     /// Returns the size of the complete nftables document in bytes.
+    #[compile_once]
     pub async fn document_bytes(&self) -> usize {
         self.shared.state.lock().await.rules.rules().document().len()
     }

@@ -61,7 +61,7 @@ impl HostNetwork {
             // generation known to be correct, so that the drift check still detects them.
             Ok(TableFingerprint::written(known, netfilter.generation()?))
         };
-        tokio::task::spawn_blocking(write).await.map_err(NetworkError::kernel("updating the nftables rules"))?
+        cluster_async::spawn_blocking(write).await.map_err(NetworkError::kernel("updating the nftables rules"))?
     }
 
     /// Rewrites the rules if they may have changed. Returns whether they had drifted.

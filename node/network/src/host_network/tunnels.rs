@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use cluster_async::compile_once;
+
 use super::*;
 use crate::tunnel::{Host, PeerPath};
 
@@ -9,6 +11,7 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
 impl HostNetwork {
     /// Returns the current paths to the other nodes, if the overlay is encrypted.
+    #[compile_once]
     pub async fn paths(&self) -> Vec<PeerPath> {
         let state = self.shared.state.lock().await;
         state.tunnels.paths(&state.told)
@@ -44,7 +47,7 @@ impl HostNetwork {
     /// Probes the peers in the background until the network is closed or dropped.
     pub(super) fn spawn_tunnel_probes(&self) {
         let weak = Arc::downgrade(&self.shared);
-        tokio::spawn(async move {
+        cluster_async::spawn(async move {
             while let Some(network) = weak.upgrade().map(|shared| Self { shared }) {
                 if !network.probe_tunnels().await {
                     return;

@@ -3,6 +3,8 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
+use cluster_async::compile_once;
+
 use crate::NetworkError;
 use crate::fabric::kernel;
 use crate::naming::KernelNames;
@@ -23,6 +25,7 @@ pub struct Interface {
 ///
 /// # Errors
 /// Fails if the interfaces cannot be listed.
+#[compile_once]
 pub async fn interface(address: Ipv4Addr) -> Result<Option<Interface>, NetworkError> {
     Ok(overlay_interface(address, None).await?.filter(|interface| interface.address == address))
 }
@@ -33,10 +36,11 @@ pub async fn interface(address: Ipv4Addr) -> Result<Option<Interface>, NetworkEr
 ///
 /// # Errors
 /// Fails if the interfaces cannot be listed.
+#[compile_once]
 pub async fn overlay_interface(advertised: Ipv4Addr, peer: Option<Ipv4Addr>) -> Result<Option<Interface>, NetworkError> {
     let (connection, handle, _) =
         rtnetlink::new_connection().map_err(NetworkError::kernel("opening a netlink socket for connectivity probes"))?;
-    let connection = tokio::spawn(connection);
+    let connection = cluster_async::spawn(connection);
     let find = async {
         // We do not need the daemon's VXLAN device here, so we pass an empty tag, which matches no
         // device.

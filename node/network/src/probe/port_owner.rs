@@ -4,6 +4,7 @@
 use std::fs;
 use std::net::{Ipv4Addr, UdpSocket};
 
+use cluster_async::compile_once;
 use futures::TryStreamExt as _;
 use netlink_packet_route::link::{InfoData, InfoVxlan, LinkAttribute, LinkInfo, LinkMessage};
 
@@ -17,6 +18,7 @@ pub struct BoundPort {
 ///
 /// # Errors
 /// Returns a message that names the port's owner or gives the bind error.
+#[compile_once]
 pub async fn bind_port(port: u16) -> Result<BoundPort, String> {
     match UdpSocket::bind((Ipv4Addr::UNSPECIFIED, port)) {
         Ok(socket) => Ok(BoundPort { _socket: socket }),
@@ -62,7 +64,7 @@ fn owning_process(socket: u64) -> Option<String> {
 /// Returns the names of the VXLAN devices that use a port.
 async fn vxlan_devices(port: u16) -> Vec<String> {
     let Ok((connection, handle, _)) = rtnetlink::new_connection() else { return Vec::new() };
-    let connection = tokio::spawn(connection);
+    let connection = cluster_async::spawn(connection);
     let links: Vec<LinkMessage> = handle.link().get().execute().try_collect().await.unwrap_or_default();
     connection.abort();
     links.iter().filter(|link| vxlan_port(link) == Some(port)).filter_map(name).collect()

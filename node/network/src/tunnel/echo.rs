@@ -41,7 +41,7 @@ impl EchoSocket {
         let _ = set_socket_recv_buffer_size_force(&socket, RECEIVE_BUFFER_BYTES);
         let (socket, id, opened) = (Arc::new(UdpSocket::from_std(socket.into())?), rand::random(), Instant::now());
         let (sender, replies) = mpsc::channel(MAX_QUEUED_REPLIES);
-        tokio::spawn(receive(Arc::clone(&socket), id, opened, sender));
+        cluster_async::spawn(receive(Arc::clone(&socket), id, opened, sender));
         Ok(Self { socket, id, opened, replies })
     }
 

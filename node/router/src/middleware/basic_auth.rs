@@ -50,7 +50,7 @@ impl BasicAuthUsers {
         // For an unknown username, check the password against another user's hash, so that the
         // response time does not reveal which users exist.
         let (hash, password) = (user.or(self.0.values().next())?.0.clone(), password.to_owned());
-        let is_right = is_in() || tokio::task::spawn_blocking(move || (verify(password.as_bytes(), &hash), turn).0).await.ok()?;
+        let is_right = is_in() || cluster_async::spawn_blocking(move || (verify(password.as_bytes(), &hash), turn).0).await.ok()?;
         user.filter(|_| is_right).map(|(_, known)| *known.lock() = Some(sum))
     }
 }

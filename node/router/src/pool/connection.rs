@@ -41,7 +41,7 @@ impl UpstreamConnection {
         let handshake =
             http2::Builder::new(TokioExecutor::new()).initial_stream_window_size(STREAM_BUFFER_BYTES).handshake(TokioIo::new(stream));
         let (sender, driver) = handshake.await.map_err(io::Error::other)?;
-        tokio::spawn(async move {
+        cluster_async::spawn(async move {
             // Any error is also returned to the request that uses the connection.
             let _ = driver.await;
             on_close.wake();

@@ -77,7 +77,7 @@ impl RouterHandle {
     pub(super) fn watch(&self, wake: &Arc<Notify>) {
         let (socket, wake, [is_stale, has_ended]) =
             (self.socket.clone(), Arc::clone(wake), [&self.is_stale, &self.has_ended].map(Arc::clone));
-        tokio::spawn(async move {
+        cluster_async::spawn(async move {
             while call_without_timeout::<()>(&socket, &ControlRequest::Watch, &[]).await.is_ok() {
                 is_stale.store(true, Ordering::Relaxed);
                 wake.notify_one();
@@ -151,7 +151,7 @@ impl RouterHandle {
             if error.kind() != io::ErrorKind::ConnectionRefused {
                 let _ = kill_process(pid, Signal::KILL);
             }
-            tokio::spawn(async move {
+            cluster_async::spawn(async move {
                 tokio::time::sleep(Duration::from_secs(1)).await;
                 // Reap the process. This fails harmlessly for a router started by a previous
                 // daemon, which is not a child of this process.

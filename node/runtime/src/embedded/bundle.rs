@@ -3,6 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use cluster_async::compile_once;
+
 use super::{EmbeddedRuntime, prepare};
 use crate::record::{ContainerDir, private_dir};
 use crate::spec::{self, Accounts};
@@ -21,6 +23,7 @@ impl EmbeddedRuntime {
     ///
     /// # Errors
     /// The image or the spec is invalid, or the directory cannot be written.
+    #[compile_once]
     pub async fn write_bundle(&self, config: &ContainerConfig, name: &str, dir: &Path) -> Result<Vec<PathBuf>, RuntimeError> {
         let failed = |error: &dyn std::error::Error| RuntimeError::Failed(format!("cannot write the bundle {}: {error}", dir.display()));
         let (image, _) = self.shared.config.images.ensure(&config.spec.container.image).await?;

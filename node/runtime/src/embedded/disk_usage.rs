@@ -5,6 +5,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
+use cluster_async::compile_once;
 use cluster_image::{DiskUsage, DiskUsageItem};
 use cluster_types::ContainerPhase;
 
@@ -21,6 +22,7 @@ impl EmbeddedRuntime {
     ///
     /// # Errors
     /// Fails on an I/O error.
+    #[compile_once]
     pub async fn disk_usage(&self) -> Result<(DiskUsage, DiskUsage), RuntimeError> {
         let (containers, used) = self.containers();
         let volumes = self.shared.config.volumes_dir.clone();
@@ -43,7 +45,7 @@ impl EmbeddedRuntime {
             let of = |things: Vec<_>| DiskUsage::from_items(things.into_iter().map(sized).collect());
             Ok::<_, std::io::Error>((of(containers), of(found)))
         };
-        let counted = tokio::task::spawn_blocking(count).await.unwrap_or_else(|error| Err(std::io::Error::other(error)));
+        let counted = cluster_async::spawn_blocking(count).await.unwrap_or_else(|error| Err(std::io::Error::other(error)));
         counted.map_err(failed("measure disk usage"))
     }
 

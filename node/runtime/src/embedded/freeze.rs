@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster_async::compile_once;
 use cluster_types::{ContainerPhase, TaskId};
 use tokio::sync::OwnedMutexGuard;
 
@@ -58,6 +59,7 @@ impl EmbeddedRuntime {
     ///
     /// # Errors
     /// Fails if a task's container is not running, or if its processes cannot be frozen.
+    #[compile_once]
     pub async fn freeze(&self, task: TaskId, goes_on: bool) -> Result<FrozenContainer, RuntimeError> {
         let container = self.shared.find(task)?;
         let runs = container.phase() == ContainerPhase::Running;

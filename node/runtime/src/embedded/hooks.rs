@@ -23,7 +23,7 @@ pub(super) fn post_start(shared: &Arc<Shared>, container: &Arc<Container>) {
         return;
     }
     let (shared, container) = (Arc::clone(shared), Arc::clone(container));
-    tokio::spawn(async move {
+    cluster_async::spawn(async move {
         let config = &container.record.config;
         let hooks = config.spec.container.compose.as_ref().map_or(&[][..], |options| &options.post_start);
         match run_all(&shared, &container, hooks).await {
@@ -70,7 +70,7 @@ async fn run_all(shared: &Shared, container: &Container, hooks: &[Hook]) -> Resu
 async fn wait(Execution { input, output, errors, ended, .. }: Execution) -> Result<(), String> {
     drop(input);
     // The readers outlive the hook, so that a process that it left running can still write.
-    let readers = [errors, output].map(|stream| tokio::spawn(tail(stream)));
+    let readers = [errors, output].map(|stream| cluster_async::spawn(tail(stream)));
     let code = ended.await.map_err(|error| error.to_string())?;
     if code == 0 {
         return Ok(());

@@ -37,7 +37,7 @@ pub(super) async fn volumes(shared: &Shared, container: &Container) -> Result<()
             )));
         }
         tracing::info!(volume = volume.name, "moving the previous container's data into the volume");
-        let moved = tokio::task::spawn_blocking(move || take_over(&data, &directory)).await.unwrap_or_else(|error| Err(error.into()));
+        let moved = cluster_async::spawn_blocking(move || take_over(&data, &directory)).await.unwrap_or_else(|error| Err(error.into()));
         moved.map_err(failed("move the previous container's data into the volume"))?;
     }
     Ok(())

@@ -25,7 +25,7 @@ const LISTEN: &str = "0A";
 pub(super) fn watch(shared: &Arc<Shared>, container: &Arc<Container>) {
     let Some(options) = container.record.config.spec.container.compose.as_ref().filter(|it| !it.traffic_ports.is_empty()) else { return };
     let (ports, shared, container) = (options.traffic_ports.clone(), Arc::downgrade(shared), Arc::downgrade(container));
-    tokio::spawn(async move {
+    cluster_async::spawn(async move {
         let mut interval = INTERVALS.0;
         while let Some(pid) = container.upgrade().and_then(|container| container.observed().container.pid) {
             if !open_ports(pid).await.is_disjoint(&ports) {
@@ -45,7 +45,7 @@ pub(super) fn count_ports(shared: &Arc<Shared>, container: &Arc<Container>) {
         return;
     }
     let (shared, container, start) = (Arc::downgrade(shared), Arc::clone(container), Instant::now());
-    tokio::spawn(async move {
+    cluster_async::spawn(async move {
         let mut sockets = Default::default();
         for round in 0_u64.. {
             tokio::time::sleep((start.elapsed() / 50).clamp(COUNT_INTERVALS.0, COUNT_INTERVALS.1)).await;
@@ -72,7 +72,7 @@ fn socket_counts(pid: u32) -> [Option<u32>; 2] {
 
 async fn open_ports(pid: u32) -> BTreeSet<u16> {
     let tables = ["tcp", "tcp6"].into_iter().filter_map(move |table| File::open(format!("/proc/{pid}/net/{table}")).ok());
-    tokio::task::spawn_blocking(|| tables.flat_map(|table| reachable_ports(BufReader::new(table))).collect()).await.unwrap_or_default()
+    cluster_async::spawn_blocking(|| tables.flat_map(|table| reachable_ports(BufReader::new(table))).collect()).await.unwrap_or_default()
 }
 
 /// Returns the ports of the listening sockets in a socket table, except those on loopback addresses.

@@ -6,9 +6,9 @@ use std::path::PathBuf;
 use std::sync::Weak;
 use std::time::{Duration, Instant, SystemTime};
 
+use cluster_async::spawn_blocking;
 use futures::StreamExt as _;
 use tokio::sync::{mpsc, oneshot};
-use tokio::task::spawn_blocking;
 
 use super::container::Container;
 use super::{Shared, failed};

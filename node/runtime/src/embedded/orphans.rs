@@ -3,6 +3,8 @@
 
 use std::collections::BTreeSet;
 
+use cluster_async::compile_once;
+
 use super::failed;
 use super::remove::remove_group;
 use crate::RuntimeError;
@@ -13,6 +15,7 @@ use crate::cgroup::{Layout, scope};
 ///
 /// # Errors
 /// Fails if cgroups are unavailable.
+#[compile_once]
 pub async fn kill_orphans(front: &str) -> Result<(), RuntimeError> {
     let layout = Layout::detect().map_err(failed("read /sys/fs/cgroup"))?;
     let front = format!("cluster-{front}");

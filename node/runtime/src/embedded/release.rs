@@ -31,7 +31,7 @@ pub(super) async fn exited(shared: &Shared, container: &Arc<Container>, exit: &E
 async fn release(shared: &Shared, task: TaskId) {
     let Some(network) = shared.config.network.clone() else { return };
     // Spawn a task so that the detach continues after a timeout.
-    let detached = tokio::spawn(async move { network.detach(task).await });
+    let detached = cluster_async::spawn(async move { network.detach(task).await });
     match timeout(DETACH_TIMEOUT, detached).await {
         Ok(Ok(Ok(()))) => {}
         Ok(Ok(Err(error))) => tracing::warn!(%error, %task, "failed to detach an exited container from the network"),

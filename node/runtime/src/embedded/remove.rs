@@ -23,7 +23,7 @@ pub(super) async fn remove(shared: &Arc<Shared>, task: TaskId) -> Result<(), Run
     log_archive::keep(shared, &container).await;
     discard(shared, task).await?;
     let waiting = Arc::clone(shared);
-    tokio::task::spawn_blocking(move || unregister(&waiting, task)).await.map_err(failed("unregister the container"))?;
+    cluster_async::spawn_blocking(move || unregister(&waiting, task)).await.map_err(failed("unregister the container"))?;
     shared.notify(task);
     Ok(())
 }
@@ -35,7 +35,7 @@ pub(super) async fn remove_group(layout: &Layout, group: &str) -> io::Result<()>
     // monitors of all exiting containers contend for.
     let remove = async || {
         let (layout, group) = (layout.clone(), group.to_owned());
-        tokio::task::spawn_blocking(move || layout.remove(&group)).await?
+        cluster_async::spawn_blocking(move || layout.remove(&group)).await?
     };
     for _ in 0..200 {
         if remove().await.is_ok() {
@@ -80,7 +80,7 @@ pub(super) async fn kill_and_wait(shared: &Shared, container: &Container) -> Res
 pub(super) async fn discard(shared: &Shared, task: TaskId) -> Result<(), RuntimeError> {
     detach(shared, task).await?;
     let directory = shared.container_dir(task).0;
-    match tokio::task::spawn_blocking(move || crate::remove_tree(&directory)).await.map_err(failed("remove the container's files"))? {
+    match cluster_async::spawn_blocking(move || crate::remove_tree(&directory)).await.map_err(failed("remove the container's files"))? {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(failed("remove the container's files")(error)),
         Ok(()) | Err(_) => Ok(()),
     }

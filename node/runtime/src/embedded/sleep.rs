@@ -68,7 +68,7 @@ impl Drop for Awake {
 pub(super) fn watch(shared: &Arc<Shared>, container: &Arc<Container>) {
     let Some(idle_time) = container.record.config.spec.container.sleep_after().filter(|_| !container.is_standalone()) else { return };
     let (shared, container) = (Arc::downgrade(shared), Arc::clone(container));
-    tokio::spawn(async move {
+    cluster_async::spawn(async move {
         let retry = async {
             while let Err(error) = run(&shared, &container, idle_time).await {
                 tracing::warn!(%error, name = container.record.config.name, "the container cannot sleep, and stays awake");

@@ -79,7 +79,7 @@ impl Spawner {
         let attempt = async || {
             let _one = JOINING.lock().await;
             let pid = self.pid()?;
-            if scope::has_process(pid) { Ok(()) } else { tokio::task::spawn_blocking(move || scope::join(pid)).await? }
+            if scope::has_process(pid) { Ok(()) } else { cluster_async::spawn_blocking(move || scope::join(pid)).await? }
         };
         for _ in 0..SCOPE_RETRIES {
             if attempt().await.is_ok() {
@@ -122,7 +122,7 @@ impl Spawner {
     ) -> io::Result<impl Future<Output = io::Result<Option<Reply>>> + Send + use<>> {
         if self.asked.fetch_add(1, Ordering::Relaxed) == HUGE_PAGES_AFTER_REQUESTS {
             let program = Arc::clone(&self.program);
-            tokio::task::spawn_blocking(move || {
+            cluster_async::spawn_blocking(move || {
                 huge_pages::collapse(&program)
                     .inspect_err(|error| tracing::debug!(%error, "huge pages are unavailable for the shim binary"))
             });

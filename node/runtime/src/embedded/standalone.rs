@@ -6,6 +6,7 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::path::Path;
 
+use cluster_async::compile_once;
 use cluster_types::{ContainerPhase, Limits, ObservedContainer, TaskId};
 
 use super::streams::Streams;
@@ -21,6 +22,7 @@ impl EmbeddedRuntime {
     ///
     /// # Errors
     /// Fails if the container is running, or for the same reasons as [`crate::Runtime::prepare`].
+    #[compile_once]
     pub async fn prepare_again(&self, config: &ContainerConfig) -> Result<(), RuntimeError> {
         let _one = self.shared.lock(config.task).await;
         let Ok(old) = self.shared.find(config.task) else { return prepare::prepare(&self.shared, config).await };
@@ -44,6 +46,7 @@ impl EmbeddedRuntime {
     ///
     /// # Errors
     /// See [`crate::Runtime::start`].
+    #[compile_once]
     pub async fn start_attached(&self, task: TaskId, once: bool) -> Result<Execution, RuntimeError> {
         let _one = self.shared.lock(task).await;
         let container = self.shared.find(task)?;
@@ -53,6 +56,7 @@ impl EmbeddedRuntime {
     }
 
     /// Waits until a container is not running and returns its status.
+    #[compile_once]
     pub async fn wait_for_exit(&self, task: TaskId) -> ObservedContainer {
         let Ok(container) = self.shared.find(task) else { return ObservedContainer::default() };
         if container.phase() == ContainerPhase::Running {

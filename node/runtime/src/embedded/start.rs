@@ -92,7 +92,7 @@ const PENDING_START_TIMEOUT: Duration = Duration::from_secs(10);
 /// during the start.
 pub(super) async fn wait_for_pending_start(directory: &ContainerDir) {
     let Ok(file) = std::fs::File::open(directory.lock()) else { return };
-    let locked = tokio::task::spawn_blocking(move || flock(&file, FlockOperation::LockShared));
+    let locked = cluster_async::spawn_blocking(move || flock(&file, FlockOperation::LockShared));
     if timeout(PENDING_START_TIMEOUT, locked).await.is_err() {
         tracing::warn!(directory = %directory.0.display(), "timed out waiting for a container to finish starting");
     }

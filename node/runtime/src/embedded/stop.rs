@@ -29,7 +29,7 @@ pub(super) fn stop(shared: &Arc<Shared>, task: TaskId) -> Result<(), RuntimeErro
         started.init.signal(signal);
     }
     let shared = shared.clone();
-    tokio::spawn(async move {
+    cluster_async::spawn(async move {
         if has_hooks {
             super::hooks::pre_stop(&shared, &container).await;
             started.init.signal(signal);

@@ -71,7 +71,7 @@ pub(super) async fn merge_all(container: &Arc<Container>, values: &[Payload]) ->
         container.set_skipped_edits(skipped.iter().take(MAX_REPORTED_EDITS).map(|path| path.display().to_string()).collect());
         Ok(())
     };
-    tokio::task::spawn_blocking(merge).await.unwrap_or_else(|error| Err(error.to_string()))
+    cluster_async::spawn_blocking(merge).await.unwrap_or_else(|error| Err(error.to_string()))
 }
 
 fn merge_one(record: &Record, target: &str, upload: &Upload, directory: &Path, values: &[Payload]) -> std::io::Result<Vec<PathBuf>> {
@@ -113,7 +113,7 @@ fn unchanged_copies(container: &Container) -> Vec<String> {
 pub(super) async fn check_copies(container: &Container) {
     for name in unchanged_copies(container) {
         let directory = container.record.volumes.join(&name);
-        match tokio::task::spawn_blocking(move || merge::is_changed(&directory, &Path::new(DATA).join(FILE_NAME))).await {
+        match cluster_async::spawn_blocking(move || merge::is_changed(&directory, &Path::new(DATA).join(FILE_NAME))).await {
             Ok(Ok(true)) => container.add_changed_volume(&name),
             Ok(Err(error)) => tracing::warn!(%error, volume = name, "cannot compare a file with its upload"),
             Ok(Ok(false)) | Err(_) => {}
@@ -127,7 +127,7 @@ pub(super) fn watch_copies(shared: &Arc<Shared>, container: &Arc<Container>) {
         return;
     }
     let (shared, container) = (Arc::downgrade(shared), Arc::clone(container));
-    tokio::spawn(async move {
+    cluster_async::spawn(async move {
         let mut seen = Vec::new();
         while container.phase() == ContainerPhase::Running {
             let (names, Some(shared)) = (unchanged_copies(&container), shared.upgrade()) else { return };

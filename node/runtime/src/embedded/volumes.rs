@@ -46,7 +46,7 @@ pub(super) async fn sizes(shared: &Arc<Shared>, names: &[String]) -> BTreeMap<St
         };
         names.into_iter().filter_map(size).collect()
     };
-    tokio::task::spawn_blocking(count).await.unwrap_or_default()
+    cluster_async::spawn_blocking(count).await.unwrap_or_default()
 }
 
 /// Removes a volume. Its name is free when this returns, and the data is deleted in the background.
@@ -94,7 +94,7 @@ pub(super) fn remove_leftovers(dir: &Path) -> io::Result<()> {
 }
 
 fn delete_in_background(directories: Vec<PathBuf>) {
-    drop(tokio::task::spawn_blocking(move || {
+    drop(cluster_async::spawn_blocking(move || {
         for directory in directories {
             if let Err(error) = crate::remove_tree(&directory) {
                 tracing::warn!(%error, directory = %directory.display(), "failed to delete the data of a removed volume");

@@ -30,7 +30,7 @@ pub(super) fn start_log_forwarding(container: &Container) {
         attributes: attributes::of(logging, &record.config.spec.container, &record.image.env),
     };
     let sending = LogForwarder { dir: directory.0.clone(), end_mark: directory.exit(), logging: logging.clone(), source };
-    tokio::spawn(sending.run());
+    cluster_async::spawn(sending.run());
 }
 
 /// Logs, once, the cgroup settings that the monitor could not apply.
@@ -53,7 +53,7 @@ pub(super) fn spawn(shared: &Arc<Shared>, container: &Arc<Container>) {
     hooks::post_start(shared, container);
     // Hold a weak reference: the runtime may be dropped while containers keep running.
     let (shared, container) = (Arc::downgrade(shared), container.clone());
-    tokio::spawn(async move {
+    cluster_async::spawn(async move {
         while let Some(started) = container.started() {
             if let Err(error) = wait_for_process_exit(started.monitor).await {
                 tracing::warn!(%error, task = %container.record.config.task, "cannot watch the container monitor");

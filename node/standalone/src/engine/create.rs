@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use cluster_async::compile_once;
 use cluster_types::{NetworkMode, TaskId};
 
 use super::entry::Entry;
@@ -16,6 +17,7 @@ impl StandaloneEngine {
     ///
     /// # Errors
     /// Fails if the name is in use, the image does not exist, or an I/O error occurs.
+    #[compile_once]
     pub async fn create(&self, mut desired: StandaloneSpec) -> Result<Arc<Container>, StandaloneError> {
         let task = TaskId::from_bits(rand::random());
         let id = container_id(task);
@@ -57,6 +59,7 @@ impl StandaloneEngine {
     ///
     /// # Errors
     /// Fails if the name is invalid or in use.
+    #[compile_once]
     pub async fn rename(&self, container: &Container, name: &str) -> Result<(), StandaloneError> {
         let entry = self.entry(container)?;
         let _turn = entry.lock_operations().await?;

@@ -9,6 +9,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster_async::compile_once;
 use cluster_types::{NetworkView, Subnet, TaskAddress, ViewItem, ViewItems};
 use tokio::time::timeout;
 
@@ -29,6 +30,7 @@ impl StandaloneEngine {
     }
 
     /// Maintains leases and DNS names through `lender` until the future is dropped.
+    #[compile_once]
     pub async fn maintain_leases(self: Arc<Self>, lender: Arc<dyn BlockLeaseClient>) {
         self.lender.send_replace(Some(Arc::clone(&lender)));
         tokio::join!(self.maintain_blocks(&*lender), self.sync_names(&*lender));

@@ -1,5 +1,7 @@
 //! Resolves and removes a container's legacy links.
 
+use cluster_async::compile_once;
+
 use super::StandaloneEngine;
 use crate::{BRIDGE, Container, StandaloneError, link};
 
@@ -19,6 +21,7 @@ impl StandaloneEngine {
     ///
     /// # Errors
     /// Fails if the container has no link with that alias.
+    #[compile_once]
     pub async fn remove_link(&self, container: &Container, alias: &str) -> Result<(), StandaloneError> {
         let entry = self.entry(container)?;
         let _turn = entry.lock_operations().await?;

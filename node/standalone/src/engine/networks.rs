@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
+use cluster_async::compile_once;
 use cluster_types::{NetworkId, NetworkMode, NetworkView, Subnet, TaskAddress, ViewItem, ViewKey};
 
 use super::entry::Entry;
@@ -50,6 +51,7 @@ impl StandaloneEngine {
     ///
     /// # Errors
     /// Fails if its name is in use or its subnet overlaps another.
+    #[compile_once]
     pub async fn add_network(&self, network: Network) -> Result<Network, StandaloneError> {
         let _one = self.networking.lock().await;
         let all = self.networks();
@@ -80,6 +82,7 @@ impl StandaloneEngine {
     ///
     /// # Errors
     /// Fails if a running container is connected to it.
+    #[compile_once]
     pub async fn remove_network(&self, network: &Network) -> Result<(), StandaloneError> {
         if network.name == BRIDGE {
             return Err(StandaloneError::Forbidden(format!("{BRIDGE} is a pre-defined network and cannot be removed")));
@@ -107,6 +110,7 @@ impl StandaloneEngine {
     /// # Errors
     /// Fails if it is already connected, shares another network namespace, or requests an address
     /// that is in use.
+    #[compile_once]
     pub async fn connect(&self, container: &Container, endpoint: Endpoint) -> Result<(), StandaloneError> {
         let entry = self.entry(container)?;
         let _turn = entry.lock_operations().await?;
@@ -133,6 +137,7 @@ impl StandaloneEngine {
     ///
     /// # Errors
     /// Fails if the container is not connected to it.
+    #[compile_once]
     pub async fn disconnect(&self, container: &Container, name: &str) -> Result<(), StandaloneError> {
         let entry = self.entry(container)?;
         let _turn = entry.lock_operations().await?;

@@ -3,6 +3,7 @@
 
 use std::sync::{Arc, Mutex};
 
+use cluster_async::compile_once;
 use cluster_runtime::Runtime as _;
 use cluster_types::ContainerPhase;
 
@@ -16,6 +17,7 @@ impl StandaloneEngine {
     ///
     /// # Errors
     /// Fails if the state directory cannot be used.
+    #[compile_once]
     pub async fn open(config: StandaloneConfig) -> Result<Arc<Self>, StandaloneError> {
         let shelf = |name: &str| JsonStore::open(config.dir.join(name));
         let (containers, networks, volumes) = (shelf("containers")?, shelf("networks")?, shelf("volumes")?);
@@ -45,9 +47,9 @@ impl StandaloneEngine {
         plain.clean_up().await;
         let entries: Vec<_> = plain.index().containers.values().cloned().collect();
         for entry in entries {
-            tokio::spawn(Arc::clone(&plain).resume(entry));
+            cluster_async::spawn(Arc::clone(&plain).resume(entry));
         }
-        tokio::spawn(super::task_events::follow(Arc::downgrade(&plain)));
+        cluster_async::spawn(super::task_events::follow(Arc::downgrade(&plain)));
         Ok(plain)
     }
 

@@ -1,5 +1,6 @@
 //! Removes containers, including their files, logs and names.
 
+use cluster_async::compile_once;
 use cluster_runtime::Runtime as _;
 
 use super::StandaloneEngine;
@@ -12,6 +13,7 @@ impl StandaloneEngine {
     ///
     /// # Errors
     /// Fails if the container is running without `force`, or on an I/O error.
+    #[compile_once]
     pub async fn remove(&self, container: &Container, force: bool, volumes: bool) -> Result<(), StandaloneError> {
         if force && container.is_task && container.state.phase.is_up() {
             return self.kill_and_wait(container).await;
@@ -33,6 +35,7 @@ impl StandaloneEngine {
     }
 
     /// Removes all standalone containers but keeps their volumes.
+    #[compile_once]
     pub async fn remove_all(&self) {
         for container in self.containers() {
             if let Err(error) = self.remove(&container, true, false).await {

@@ -46,7 +46,7 @@ impl StandaloneEngine {
                 let now = entry.current();
                 self.emit_endpoint_events(&now, "connect");
                 self.emit(&now, "start", &[]);
-                tokio::spawn(Arc::clone(self).supervise(Arc::clone(entry)));
+                cluster_async::spawn(Arc::clone(self).supervise(Arc::clone(entry)));
             }
             Err(error) => self.handle_start_failure(entry, error).await,
         }

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster_async::compile_once;
 use cluster_runtime::EmbeddedRuntime;
 use tokio::time::timeout;
 
@@ -29,6 +30,7 @@ impl StandaloneEngine {
     ///
     /// # Errors
     /// Fails if the container does not exit even after SIGKILL.
+    #[compile_once]
     pub async fn stop(&self, container: &Container, how: StopOptions) -> Result<bool, StandaloneError> {
         let Some(before) = self.send_signal(container, how.signal.unwrap_or_else(|| stop_signal(container)), true).await? else {
             return Ok(false);
@@ -56,6 +58,7 @@ impl StandaloneEngine {
     ///
     /// # Errors
     /// Fails if the container is not running.
+    #[compile_once]
     pub async fn kill(&self, container: &Container, signal: Option<i32>) -> Result<(), StandaloneError> {
         let signal = signal.unwrap_or(SIGKILL);
         let sent = self.send_signal(container, signal, signal == SIGKILL || signal == stop_signal(container)).await?;
@@ -114,6 +117,7 @@ impl StandaloneEngine {
     ///
     /// # Errors
     /// Fails if the container is not running.
+    #[compile_once]
     pub async fn pause(&self, container: &Container) -> Result<(), StandaloneError> {
         let entry = self.entry(container)?;
         let mut turn = entry.lock_operations().await?;
@@ -131,6 +135,7 @@ impl StandaloneEngine {
     ///
     /// # Errors
     /// Fails if the container is not paused.
+    #[compile_once]
     pub async fn unpause(&self, container: &Container) -> Result<(), StandaloneError> {
         let entry = self.entry(container)?;
         let mut turn = entry.lock_operations().await?;

@@ -2,6 +2,7 @@
 //! copying files.
 
 use cluster_archive::CopyOperation;
+use cluster_async::compile_once;
 use cluster_runtime::{Control, Execution, Runtime as _, TerminalSize};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -29,6 +30,7 @@ impl StandaloneEngine {
     ///
     /// # Errors
     /// Fails if the container is paused or restarting.
+    #[compile_once]
     pub async fn attach(&self, container: &Container) -> Result<PendingAttach, StandaloneError> {
         let running = async || self.runtime().attach(container.task).map(|execution| std::future::ready(execution.ok()).boxed()).await;
         if container.is_task {
@@ -52,6 +54,7 @@ impl StandaloneEngine {
     ///
     /// # Errors
     /// Fails if the container is not running.
+    #[compile_once]
     pub async fn resize(&self, container: &Container, size: TerminalSize) -> Result<(), StandaloneError> {
         container.ensure_running()?;
         (self.runtime().attach(container.task).await?.control)(Control::Size(size));
@@ -78,6 +81,7 @@ impl StandaloneEngine {
     ///
     /// # Errors
     /// Fails if the container is paused, or belongs to a task and has exited.
+    #[compile_once]
     pub async fn copy(&self, container: &Container, copy: CopyOperation) -> Result<Execution, StandaloneError> {
         if container.is_task {
             return Ok(self.runtime().copy(container.task, copy).await?);

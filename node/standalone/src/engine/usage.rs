@@ -15,7 +15,7 @@ impl StandaloneEngine {
         let mut changes = Box::pin(self.journal.changes());
         let (sender, receiver) = watch::channel(self.usage().bounded());
         let engine = Arc::downgrade(self);
-        tokio::spawn(async move {
+        cluster_async::spawn(async move {
             let mut was_complete = true;
             while changes.next().await.is_some() && !sender.is_closed() {
                 let Some(usage) = engine.upgrade().map(|engine| engine.usage()) else { return };

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
+use cluster_async::compile_once;
 use cluster_runtime::Runtime as _;
 use cluster_types::{Mount, MountKind};
 
@@ -50,6 +51,7 @@ impl StandaloneEngine {
     ///
     /// # Errors
     /// Fails if the name or an option is invalid, or on an I/O error.
+    #[compile_once]
     pub async fn create_volume(&self, volume: Volume) -> Result<Volume, StandaloneError> {
         let _one = self.storing.lock().await;
         self.add_volume(volume).await
@@ -80,6 +82,7 @@ impl StandaloneEngine {
     ///
     /// # Errors
     /// Fails if a container uses the volume or it belongs to a service.
+    #[compile_once]
     pub async fn remove_volume(&self, name: &str) -> Result<(), StandaloneError> {
         let _one = self.storing.lock().await;
         let refused = |why: String| StandaloneError::Conflict(format!("remove {name}: {why}"));

@@ -4,6 +4,7 @@ use cluster_api::pb;
 use cluster_api::pb::builder_client::BuilderClient;
 use cluster_api::pb::errand::What;
 use cluster_api::pb::local_client::LocalClient;
+use cluster_async::compile_once;
 use cluster_types::{FormatVersion, ImageRef, Node, NodeState};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
@@ -34,6 +35,7 @@ pub(super) enum BuildService {
 impl<'a> ImageBuilder<'a> {
     /// Connects to the client's own daemon or, if the client uses an access token, to a node that
     /// can build.
+    #[compile_once]
     pub async fn connect(client: &'a Client) -> Result<Self, Failure> {
         if let Ok(daemon) = client.local() {
             return Ok(Self { client, service: BuildService::Daemon(daemon), node: None });
@@ -46,6 +48,7 @@ impl<'a> ImageBuilder<'a> {
     }
 
     /// Connects to a node, given by hostname or ID.
+    #[compile_once]
     pub async fn connect_to(client: &'a Client, node: &str) -> Result<Self, Failure> {
         Self::through_relay(client, client.one::<NodeView>(node).await?.node).await
     }
@@ -104,7 +107,7 @@ async fn sandboxed_builder(client: &Client, node: &str) -> Result<BuilderClient<
         _ => failure,
     })?;
     let (ours, theirs) = tokio::io::duplex(MAX_CHUNK_BYTES);
-    tokio::spawn(stream.proxy(theirs));
+    cluster_async::spawn(stream.proxy(theirs));
     Ok(BuilderClient::new(connect_over_stream(ours).await?))
 }
 

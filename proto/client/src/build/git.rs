@@ -4,6 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use cluster_async::compile_once;
 use cluster_compose::stack::is_git_url;
 use cluster_dockerfile::{abbreviate, redact_credentials};
 use tempfile::TempDir;
@@ -20,12 +21,13 @@ pub struct ContextDirectory {
 
 impl ContextDirectory {
     /// Opens a local directory, or checks out a repository given as `URL#REFERENCE:DIRECTORY`.
+    #[compile_once]
     pub async fn open(location: &Path) -> Result<Self, Failure> {
         let Some(url) = location.to_str().filter(|url| is_git_url(url) && !location.exists()).map(str::to_owned) else {
             return Ok(Self { path: location.to_owned(), checkout: None });
         };
         let name = redact_credentials(&url);
-        let result = tokio::task::spawn_blocking(move || check_out(&url)).await.unwrap_or_else(|error| Err(error.to_string()));
+        let result = cluster_async::spawn_blocking(move || check_out(&url)).await.unwrap_or_else(|error| Err(error.to_string()));
         result.map_err(|reason| Failure::usage(format!("cannot check out the build context {name}: {}", abbreviate(&reason))))
     }
 

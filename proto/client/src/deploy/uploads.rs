@@ -43,7 +43,7 @@ pub async fn upload_images(client: &Client, stack: &mut Stack, on_start: impl Fn
 
 async fn store(client: &Client, path: PathBuf, name: &str) -> Result<pb::Image, Failure> {
     let shown = path.display().to_string();
-    let context = tokio::task::spawn_blocking(move || pack(&path)).await.unwrap_or_else(|error| Err(error.into())).map_err(|error| {
+    let context = cluster_async::spawn_blocking(move || pack(&path)).await.unwrap_or_else(|error| Err(error.into())).map_err(|error| {
         Failure::usage(format!("cannot archive {shown}: {error}")).fix("if the temporary directory is full, select another with TMPDIR")
     })?;
     let order =

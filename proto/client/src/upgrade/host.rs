@@ -119,7 +119,7 @@ impl<'a> HostUpgrade<'a> {
         let mut call = RelayStream::open(self.client, &self.node.node.id.to_string(), what).await?;
         let speaker = call.sender();
         let program = build.map(|build| build.program.clone()).unwrap_or_default();
-        let sending = tokio::spawn(async move {
+        let sending = cluster_async::spawn(async move {
             for start in (0..program.len()).step_by(MAX_CHUNK_BYTES) {
                 if !speaker.send_input(program.slice(start..program.len().min(start + MAX_CHUNK_BYTES))).await {
                     return;

@@ -9,7 +9,9 @@ use std::process::Command;
 /// Each crate, with the crates of the project that it may depend on.
 const ALLOWED: &[(&str, &[&str])] = &[
     ("cluster-types", &[]),
+    ("cluster-async", &[]),
     ("cluster-listener", &[]),
+    ("cluster-msgpack", &[]),
     ("cluster-oci", &[]),
     ("cluster-trust", &[]),
     ("cluster-api", &["cluster-types", "cluster-listener"]),
@@ -196,10 +198,21 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("cluster-sim-raft", &["cluster-seeds", "cluster-decide", "cluster-types", "cluster-state", "cluster-raft"]),
 ];
 
+/// The crates that know nothing about the product, and that any crate may use like a library.
+const LIBRARIES: [&str; 2] = ["cluster-async", "cluster-msgpack"];
+
 /// The crates that must not reach a clock, a disk, the network or a runtime, even through a library.
-const PURE: [&str; 7] =
-    ["cluster-types", "cluster-oci", "cluster-state", "cluster-decide", "cluster-task", "cluster-compose", "cluster-dockerfile"];
-const IMPURE_LIBRARIES: [&str; 9] = ["tokio", "tonic", "openraft", "rand", "rustix", "nix", "libc", "tracing", "futures"];
+const PURE: [&str; 8] = [
+    "cluster-types",
+    "cluster-msgpack",
+    "cluster-oci",
+    "cluster-state",
+    "cluster-decide",
+    "cluster-task",
+    "cluster-compose",
+    "cluster-dockerfile",
+];
+const IMPURE_LIBRARIES: [&str; 10] = ["cluster-async", "tokio", "tonic", "openraft", "rand", "rustix", "nix", "libc", "tracing", "futures"];
 
 /// Returns the dependencies of each crate, without build and development dependencies.
 fn dependencies() -> BTreeMap<String, BTreeSet<String>> {
@@ -225,7 +238,7 @@ fn crates_depend_only_on_the_allowed_crates() {
     for (name, found) in &dependencies {
         let allowed = known.get(name.as_str()).unwrap_or_else(|| panic!("{name} is a new crate: add it to edges.rs"));
         for dependency in found.iter().filter(|dependency| dependencies.contains_key(*dependency)) {
-            assert!(allowed.contains(&dependency.as_str()), "{name} must not depend on {dependency}");
+            assert!(allowed.iter().chain(&LIBRARIES).any(|other| other == dependency), "{name} must not depend on {dependency}");
         }
     }
 }

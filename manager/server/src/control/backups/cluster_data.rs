@@ -43,7 +43,7 @@ async fn store(run: &Run, writer: &mut Writer) -> Result<(), ApiError> {
     let (view, location) = (run.control.core.read_current().await?, writer.location.clone());
     let (source, input) = if location.subject == Subject::State {
         let state = Arc::clone(&view);
-        let encoded = tokio::task::spawn_blocking(move || state.fork().encode()).await;
+        let encoded = cluster_async::spawn_blocking(move || state.fork().encode()).await;
         (Source::Input(STATE_FILE.to_owned()), encoded.map_err(|error| ApiError::internal(error.to_string()))?.into())
     } else {
         (

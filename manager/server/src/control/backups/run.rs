@@ -44,7 +44,7 @@ where
     let term = control.core.term().ok_or_else(|| control.core.not_leader_error())?;
     let (client, messages) = mpsc::channel(PROGRESS_BUFFER);
     let work = work(Run { client: Some(client.clone()), ..Run::new(control) });
-    tokio::spawn(crate::authors::inherited(async move {
+    cluster_async::spawn(crate::authors::inherited(async move {
         let outcome = tokio::select! {
             outcome = work => outcome,
             () = client.closed() => return,

@@ -105,7 +105,7 @@ pub(crate) async fn open(control: &ControlService, by: &Requester, request: pb::
     by.authorize(&view, volumes.iter().map(|named| Target::Volume(&named.name)))?;
     let nodes: Vec<NodeId> = volumes.iter().filter_map(|named| volume_node(named)).chain([to.id]).collect();
     let ((tell, told), control) = (mpsc::channel(PROGRESS_BUFFER), control.clone());
-    tokio::spawn(crate::authors::inherited(async move {
+    cluster_async::spawn(crate::authors::inherited(async move {
         control.core.wait_for_reconnects(&nodes).await;
         match check(&control.core, &request) {
             Ok((volumes, to)) => run(MoveJob { control, volumes, to, tell, began: AtomicBool::new(false) }, term).await,

@@ -67,7 +67,7 @@ impl BuildPlan {
 /// Runs `work` on a blocking thread, because parsing and evaluating a large Dockerfile would stall
 /// an async worker.
 pub(super) async fn off_worker<T: Send + 'static>(work: impl FnOnce() -> Result<T, ApiError> + Send + 'static) -> Result<T, ApiError> {
-    tokio::task::spawn_blocking(work).await.map_err(ApiError::internal)?
+    cluster_async::spawn_blocking(work).await.map_err(ApiError::internal)?
 }
 
 /// Pulls the images that a build uses.

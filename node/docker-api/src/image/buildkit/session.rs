@@ -68,7 +68,7 @@ pub(super) fn tunnel_session(engine: Arc<Engine>, names: SessionHeaders, incomin
     let ((ours, theirs), gone) = (tokio::io::duplex(BUFFER_BYTES), CancellationToken::new());
     let (outgoing, mut inwards) = tokio::io::split(theirs);
     let (over, ends) = (gone.clone(), gone.drop_guard());
-    tokio::spawn(async move { engine.state::<Sessions>().register(names, TokioIo::new(ours), over).await });
+    cluster_async::spawn(async move { engine.state::<Sessions>().register(names, TokioIo::new(ours), over).await });
     let passing = async move {
         let _ends = ends;
         let mut incoming = StreamReader::new(incoming.map_ok(|Data { data }| Bytes::from(data)).map_err(io::Error::other));

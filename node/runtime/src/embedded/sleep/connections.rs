@@ -82,7 +82,7 @@ fn syn_filter(is_local: bool) -> [SockFilter; 19] {
 /// is still open.
 pub(super) async fn only_listens(pid: i32) -> io::Result<bool> {
     let read = move |table| std::fs::read_to_string(format!("/proc/{pid}/net/{table}"));
-    tokio::task::spawn_blocking(move || Ok(is_idle(&(read("tcp")? + &read("tcp6").unwrap_or_default())))).await?
+    cluster_async::spawn_blocking(move || Ok(is_idle(&(read("tcp")? + &read("tcp6").unwrap_or_default())))).await?
 }
 
 fn is_idle(table: &str) -> bool {

@@ -48,7 +48,7 @@ pub fn export_directory(directory: PathBuf) -> Result<Execution, RuntimeError> {
 
 fn stream_archive(pack: impl FnOnce(BufWriter<File>) -> io::Result<()> + Send + 'static) -> Result<Execution, RuntimeError> {
     let Streams { input, output, errors, control, theirs: [_, out, _] } = Streams::pipes().map_err(failed("create a pipe"))?;
-    let packing = tokio::task::spawn_blocking(move || pack(BufWriter::with_capacity(WRITE_BUFFER_BYTES, File::from(out))));
+    let packing = cluster_async::spawn_blocking(move || pack(BufWriter::with_capacity(WRITE_BUFFER_BYTES, File::from(out))));
     let ended = Box::pin(async move {
         let packed = packing.await.map_err(failed("read the volume"))?;
         packed.map(|()| 0).map_err(failed("read the volume"))
@@ -75,7 +75,7 @@ pub(crate) async fn import(shared: &Arc<Shared>, name: &str, tar: Box<dyn Read +
     let shared = Arc::clone(shared);
     let name = name.to_owned();
     let work = move || Import { shared: &shared, name: &name, replace, dropped: wanted }.run(tar);
-    tokio::task::spawn_blocking(work).await.map_err(failed("write the volume"))?
+    cluster_async::spawn_blocking(work).await.map_err(failed("write the volume"))?
 }
 
 struct Import<'a> {

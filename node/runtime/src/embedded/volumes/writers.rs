@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use cluster_async::compile_once;
 use cluster_types::{ContainerPhase, Mount, MountKind, TaskId};
 use tokio::sync::OwnedMutexGuard;
 
@@ -48,6 +49,7 @@ impl EmbeddedRuntime {
     ///
     /// # Errors
     /// The host cannot freeze containers.
+    #[compile_once]
     pub async fn volume_writers(&self, volumes: Vec<String>, delays_probes: bool) -> Result<VolumeWriters, RuntimeError> {
         let containers = self.running_writers(&volumes);
         let mut no_checks = Vec::new();
