@@ -1,6 +1,6 @@
 # What the monitoring scripts add to deploy/hosts.bash. They source this from the project's directory.
 # shellcheck shell=bash disable=SC2034,SC2154
-profile=release
+profile=dist
 # shellcheck source=/dev/null
 . deploy/hosts.bash
 

@@ -2,7 +2,7 @@
 //! managers, syncs per 1,000 commits, and how long writes stall when the leader is killed.
 //! Everything runs in this process, over loopback and on real disks (`TMPDIR`).
 //!
-//! `cargo run --release -p cluster-raft --example commit`
+//! `cargo run --profile dist -p cluster-raft --example commit`
 //!
 //! With `--quick`, the run is only long enough to test the benchmark itself.
 
