@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use clap::{Args, CommandFactory as _};
+use clap::{Args, Command, CommandFactory as _};
 use cluster_client::Failure;
 
 use crate::arguments::Arguments;
@@ -17,8 +17,16 @@ pub(crate) struct ManPages {
 impl ManPages {
     /// Writes the pages.
     pub(crate) fn run(self) -> Result<(), Failure> {
-        clap_mangen::generate_to(Arguments::command(), &self.directory).map_err(|error| {
+        let mut command = Arguments::command().disable_help_subcommand(true);
+        command.build();
+        clap_mangen::generate_to(with_usage(command), &self.directory).map_err(|error| {
             Failure::new("E0902", format!("cannot write to {}: {error}", self.directory.display())).fix("pass a writable directory")
         })
     }
+}
+
+/// Gives each page the synopsis of `--help`. The default one omits the values of options.
+fn with_usage(mut command: Command) -> Command {
+    let usage = command.render_usage().to_string();
+    command.override_usage(usage.trim_start_matches("Usage: ").to_owned()).mut_subcommands(with_usage)
 }

@@ -2,7 +2,7 @@
 
 use cluster_api::pb;
 use cluster_compose::model::Project;
-use cluster_compose::stack::{Stack, inactive_services};
+use cluster_compose::stack::{Stack, inactive_services, service_name};
 use cluster_types::compose::upload::is_upload_volume;
 use cluster_types::volume::{ANONYMOUS_LABEL, plugin};
 use cluster_types::{Named, stack_of};
@@ -45,7 +45,8 @@ pub async fn volumes_to_remove(client: &Client, project: &Project) -> Result<Vec
     let inactive = inactive_services(project);
     let is_foreign = |name: &String| inactive.contains(name) || services.iter().any(|view| view.name() == name && !is_own(view));
     let mut volumes = volumes_of(client, &project.name).await?;
-    volumes.retain(|view| belongs_to(project, &view.named) && !view.services.iter().any(is_foreign));
+    volumes
+        .retain(|view| belongs_to(project, &view.named) && !may_be_inactive(project, &view.named) && !view.services.iter().any(is_foreign));
     Ok(volumes)
 }
 
@@ -53,6 +54,21 @@ fn belongs_to(project: &Project, volume: &Named) -> bool {
     let is_declared = |external| project.volumes.values().any(|it| it.external == external && may_stand_for(&it.name, &volume.name));
     let is_implied = volume.labels.contains_key(ANONYMOUS_LABEL) || is_upload_volume(&volume.name);
     !is_declared(true) && (is_implied || is_declared(false))
+}
+
+/// Returns whether a service of an inactive profile may mount a volume. That service need not be
+/// deployed. One local directory can contain another, so any of its writable uploads protects them all.
+fn may_be_inactive(project: &Project, volume: &Named) -> bool {
+    if volume.labels.contains_key(ANONYMOUS_LABEL) {
+        // The name starts with that of the service, which is shortened if it is long.
+        let owner = volume.name.split('_').next().unwrap_or_default();
+        let is_active = project.services.keys().any(|key| service_name(&project.name, key) == owner);
+        return !is_active && inactive_services(project).iter().any(|service| service.starts_with(owner));
+    }
+    project.disabled.values().flat_map(|service| &service.volumes).any(|mount| match project.volumes.get(&mount.source) {
+        Some(declared) => may_stand_for(&declared.name, &volume.name),
+        None => mount.is_relative && !mount.read_only && is_upload_volume(&volume.name),
+    })
 }
 
 /// Returns whether a declared name, which may be a template, has the start and the end of `name`.

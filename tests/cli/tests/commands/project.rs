@@ -106,12 +106,17 @@ fn a_deploy_prunes_removed_services_but_not_those_of_inactive_profiles() {
 
 #[test]
 fn down_deletes_the_volumes_of_a_profile_only_if_it_is_active() {
-    let shop = Shop::new(&SHOP.replace("profiles:", "volumes: [/scratch], profiles:"));
+    let file = SHOP.replace("profiles:", "volumes: [/scratch, 'both:/both', './local:/local'], profiles:");
+    let file = file.replace("'db:1'", "'db:1', volumes: ['both:/both', 'rows:/rows']");
+    let shop = Shop::new(&format!("{file}volumes: {{both: , rows: }}\n"));
+    std::fs::create_dir(shop.directory.path().join("local")).unwrap();
     shop.ok("deploy --profile tools");
     let volumes = shop.lines("volume ls -q");
-    assert!(!volumes.is_empty());
-    shop.ok("down --volumes");
-    assert_eq!(shop.lines("volume ls -q"), volumes);
+    assert_eq!(volumes.split(' ').count(), 4, "{volumes}");
+    for _ in 0..2 {
+        shop.ok("down --volumes");
+        assert_eq!(shop.lines("volume ls -q"), volumes.replace(" shop_rows", ""));
+    }
     shop.ok("down --volumes --profile tools");
     assert_eq!(shop.lines("volume ls -q"), "");
 }

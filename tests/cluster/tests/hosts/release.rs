@@ -44,6 +44,7 @@ fn a_client_from_a_release_sets_up_and_upgrades_hosts() {
     assert_a_full_disk_changes_nothing(&lab, &url);
     succeed(&format!("curl -fsSL {url}/install.sh | sh -s -- --prefix local {url}"));
     succeed("cluster --version | grep -F '(client only)' && grep -q replicas local/share/man/man1/cluster-service-create.1");
+    succeed("grep -A1 SYNOPSIS local/share/man/man1/cluster-service-create.1 | grep -F '[OPTIONS]'");
 
     // An altered file and a release of another version reach no host.
     succeed("cd site && mkdir altered other && cp SHA256SUMS altered && for file in cluster-[0-9]*.tar.gz; do echo x >altered/$file; done");

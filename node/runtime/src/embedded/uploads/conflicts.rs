@@ -33,7 +33,8 @@ impl Uploads<'_> {
     }
 
     /// Returns the new files if the mount at `root` started without any and containers have filled
-    /// it. Such a directory holds data, which a local directory of the same name is unrelated to.
+    /// it. Such a directory holds data, which a local directory of the same name is unrelated to. Files
+    /// that are already equal on both sides are left out.
     pub(super) fn additions_to_data(&self, root: &Path) -> io::Result<Vec<PathBuf>> {
         // Mount points are empty, so they do not count.
         let has_content = |metadata: &Metadata| !metadata.is_dir() && metadata.len() > 0;
@@ -41,7 +42,13 @@ impl Uploads<'_> {
             return Ok(Vec::new());
         }
         let is_file = |path: &&Path| content(self.new, path).is_some_and(|content| *content != Content::Directory);
-        Ok(self.changed().into_iter().filter(is_file).map(Path::to_owned).collect())
+        let mut additions = Vec::new();
+        for path in self.changed().into_iter().filter(is_file) {
+            if inventory::item(self.directory, path)?.map(|item| item.content).as_ref() != content(self.new, path) {
+                additions.push(path.to_owned());
+            }
+        }
+        Ok(additions)
     }
 
     /// Returns the paths that were added, edited or deleted locally, in order.

@@ -122,6 +122,18 @@ fn a_directory_that_started_empty_gets_no_upload_once_containers_have_filled_it(
 }
 
 #[test]
+fn equal_files_end_a_conflict_in_a_directory_that_started_empty() {
+    let volume = Volume::new();
+    volume.upload(&[]);
+    write(&volume.data(), &[("own", "c")]);
+    assert_eq!(volume.upload(&[("seed", "1")]), [Path::new("seed")]);
+    write(&volume.data(), &[("seed", "1")]);
+    assert!(volume.upload(&[("seed", "1")]).is_empty());
+    assert!(volume.upload(&[("seed", "2")]).is_empty());
+    assert_eq!(volume.files(), "own=c seed=2");
+}
+
+#[test]
 fn a_mode_that_a_container_chose_survives_an_edit_and_a_local_mode_arrives() {
     let (volume, files) = (Volume::new(), local(&[("chosen", "1"), ("local", "1")]));
     volume.merge("web", "data", Some(files.path()), None);
