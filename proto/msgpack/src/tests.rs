@@ -40,7 +40,12 @@ fn value() -> impl Strategy<Value = Value> {
         any::<(i128, bool, char)>().prop_map(|(number, flag, letter)| Value::Tuple(Pair(number, Empty), (), flag, letter)),
         any::<(u8, u16, u32, u64)>().prop_map(|(a, b, c, d)| Value::Unsigned(a, b, c, d)),
         any::<(i8, i16, i32, i64)>().prop_map(|(a, b, c, d)| Value::Signed(a, b, c, d)),
-        (".{0,300}", any::<(_, _, _)>()).prop_map(|(text, (address, time, bytes))| Value::Struct { text, address, time, bytes }),
+        (".{0,300}", any::<(Option<IpAddr>, Duration, Vec<u8>)>()).prop_map(|(text, (address, time, bytes))| Value::Struct {
+            text,
+            address,
+            time,
+            bytes
+        }),
     ];
     leaf.prop_recursive(3, 40, 20, |inner| {
         let list = vec(proptest::option::of(inner.clone()), 0..20).prop_map(Value::List);
