@@ -22,7 +22,7 @@ pub(crate) enum Token<'de> {
 }
 
 impl Token<'_> {
-    /// Returns the error for finding this token in the place of something else.
+    /// Returns a type error that names this token and the expected type.
     #[cold]
     pub(crate) fn mismatch(self, expected: &dyn Expected) -> Error {
         let found = match self {
