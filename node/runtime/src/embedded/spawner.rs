@@ -27,6 +27,11 @@ const HUGE_PAGES_AFTER_REQUESTS: u64 = 20;
 const SCOPE_RETRIES: usize = 20;
 const SCOPE_RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
+/// How often a request is sent before it counts as lost. A killed spawner can lose it twice: the kernel
+/// may close the reply pipe of a request that it has read before its socket, which then accepts the
+/// request again.
+const CALL_ATTEMPTS: usize = 3;
+
 /// A handle to the spawner process, which starts container monitors on request.
 pub(super) struct Spawner {
     /// The shim binary, in a sealed memfd.
@@ -100,17 +105,14 @@ impl Spawner {
 
     /// Sends a request and waits for the reply. Returns `None` if the shim died without replying.
     pub(super) async fn call(&self, request: &Request, streams: &[OwnedFd]) -> io::Result<Option<Reply>> {
-        match self.call_once(request, streams).await? {
-            Some(reply) => Ok(Some(reply)),
-            // The spawner was killed and the request was lost. Resending is safe: if a process were
-            // still handling the request, the reply pipe would still be open. If the request was
-            // already carried out, the monitor rejects the duplicate.
-            None => self.call_once(request, streams).await,
+        for _ in 0..CALL_ATTEMPTS {
+            // Resending is safe: if a process were still handling the request, the reply pipe would
+            // still be open. If the request was already carried out, the monitor rejects the duplicate.
+            if let Some(reply) = self.submit(request, streams)?.await? {
+                return Ok(Some(reply));
+            }
         }
-    }
-
-    async fn call_once(&self, request: &Request, streams: &[OwnedFd]) -> io::Result<Option<Reply>> {
-        self.submit(request, streams)?.await
+        Ok(None)
     }
 
     /// Sends a request with streams and returns a future for the reply. Dropping the future cancels

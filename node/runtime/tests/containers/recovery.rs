@@ -144,6 +144,22 @@ async fn a_dead_spawner_is_replaced() {
     host.assert_clean();
 }
 
+/// The first spawner drops a request, and exits while the next one waits in its socket.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_start_survives_a_spawner_that_closes_its_socket_last() {
+    let script = r#"[ -e "$1" ] && exec "$0"; : >"$1"; dd bs=64k count=1 2>&1; exec sleep 1"#;
+    let host = Host::with(|config| {
+        let marker = config.data_dir.with_file_name("has-died");
+        config.shim.args = vec!["-c".into(), script.into(), config.shim.program.clone().into(), marker.into()];
+        config.shim.program = "/bin/sh".into();
+    })
+    .await;
+    let task = host.start("exit 6", |_| {}).await;
+    assert_eq!(host.wait_for_exit(task).await.container.exit_code, Some(6));
+    host.runtime().remove(task).await.unwrap();
+    host.assert_clean();
+}
+
 /// The monitor is killed slightly later in each round, until the start completes first.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_monitor_killed_at_any_moment_of_a_start_leaves_no_orphans() {
