@@ -53,7 +53,9 @@ fn differences(before: &ServiceSpec, now: &ServiceSpec) -> String {
         told.push(format!("image {} -> {}", image(before), image(now)));
     }
     for change in preview::changes(Some(before), now) {
-        let name = change.field.rsplit('.').next().unwrap_or_default().to_owned();
+        // The key of a label or a variable is in brackets, and may contain dots.
+        let last_dot = change.field.split('[').next().and_then(|path| path.rfind('.'));
+        let name = change.field[last_dot.map_or(0, |dot| dot + 1)..].to_owned();
         if !change.field.starts_with("mode") && change.field != "task.container.image" && !told.contains(&name) {
             told.push(name);
         }

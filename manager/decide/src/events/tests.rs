@@ -73,6 +73,7 @@ fn a_failed_update_emits_events_with_its_author_and_outcome() {
     let change = Arc::make_mut(&mut service.spec);
     change.task.container.image = "web:2@sha256:00".to_owned();
     change.task.container.env = vec!["PASSWORD=secret".to_owned()];
+    change.labels.insert("shop.team".to_owned(), "web".to_owned());
     bed.broken.insert("web:2@sha256:00".to_owned());
     service.author = Author { by: "operator".to_owned(), message: "friday".to_owned() };
     bed.apply(vec![Change::Update { object: Object::Service(Arc::new(service)), expect }]);
@@ -82,7 +83,7 @@ fn a_failed_update_emits_events_with_its_author_and_outcome() {
         bed.advance(Duration::from_secs(1));
     }
     let told = lines(&mut bed);
-    assert_eq!(told[0], "service web updated: image web:1 -> web:2, env (operator: friday)");
+    assert_eq!(told[0], "service web updated: image web:1 -> web:2, labels[shop.team], env (operator: friday)");
     assert!(told.iter().any(|line| line.starts_with("service web update paused: ")), "{told:#?}");
     assert!(!told.iter().any(|line| line.contains("secret") || line.contains("sha256")), "{told:#?}");
 }
