@@ -70,3 +70,22 @@ fn down_names_the_volumes_that_it_deletes_and_keeps_external_ones() {
     assert_eq!(planned, ["app_cache", "app_files.folder"], "{removed}");
     assert!(removed.contains("kept volume app_data"), "{removed}");
 }
+
+#[test]
+fn the_service_and_volume_of_an_inactive_profile_are_kept() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    let project = Project::new(&lab, "app");
+    let debug = "  debug: {image: web, init: true, profiles: [debug], volumes: [notes:/notes]}\n";
+    project.write("compose.yaml", &format!("{DATABASE}{debug}volumes: {{data: , cache: , notes: }}\n"));
+    project.run_ok(&lab, "m1", "deploy --yes --profile debug");
+    project.run_ok(&lab, "m1", "deploy --yes");
+    project.run_ok(&lab, "m1", "exec app-debug sh -c 'echo kept >/notes/file'");
+    // The second command finds no service that could tell whose volume it is.
+    for _ in 0..2 {
+        project.run_ok(&lab, "m1", "down --volumes --yes");
+        assert_eq!(volume_names(&lab), ["app_notes"]);
+    }
+    assert_eq!(lab.shell("m1", "cat /var/lib/cluster/volumes/app_notes/data/file").out, "kept\n");
+    project.run_ok(&lab, "m1", "down --volumes --yes --profile debug");
+    assert_eq!(volume_names(&lab), [""; 0]);
+}
