@@ -186,13 +186,3 @@ fn cluster() -> Object {
         docker_settings: None,
     }))
 }
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn the_group_outlives_its_original_managers_despite_second_failures() {
-        let failures: u64 =
-            (0..20).map(|seed| super::replace_all_managers(seed).unwrap_or_else(|error| panic!("seed {seed}: {error}"))).sum();
-        assert!(failures >= 100, "only {failures} second failures");
-    }
-}

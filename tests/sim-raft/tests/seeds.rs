@@ -6,7 +6,7 @@
 
 #![cfg(feature = "bugs")]
 
-use cluster_sim_raft::SIMULATOR;
+use cluster_sim_raft::{SIMULATOR, replace_all_managers};
 use cluster_types::bug::Bug;
 
 /// The planted bugs that these seeds do not find. Any other miss fails the test.
@@ -29,4 +29,10 @@ fn the_same_seed_gives_the_same_run() {
 #[test]
 fn planted_bugs_are_found() {
     SIMULATOR.assert_finds_bugs(Bug::LOG, 10, 40, KNOWN_MISSES);
+}
+
+#[test]
+fn the_group_outlives_its_original_managers_despite_second_failures() {
+    let failures: u64 = (0..20).map(|seed| replace_all_managers(seed).unwrap_or_else(|error| panic!("seed {seed}: {error}"))).sum();
+    assert!(failures >= 100, "only {failures} second failures");
 }
