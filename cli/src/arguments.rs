@@ -17,7 +17,11 @@ use crate::target::{TargetSelection, env_var};
 
 /// The version that `--version` prints. `deploy/package` uses the suffix to recognize a client-only
 /// binary.
-const VERSION: &str = if cfg!(feature = "node") { env!("CARGO_PKG_VERSION") } else { concat!(env!("CARGO_PKG_VERSION"), " (client only)") };
+const VERSION: &str = match (cfg!(feature = "full"), cfg!(feature = "node")) {
+    (true, _) => env!("CARGO_PKG_VERSION"),
+    (false, true) => concat!(env!("CARGO_PKG_VERSION"), " (demo)"),
+    (false, false) => concat!(env!("CARGO_PKG_VERSION"), " (client only)"),
+};
 /// The heading of the options that every command accepts.
 const GLOBAL_OPTIONS: &str = "Global options";
 

@@ -58,3 +58,10 @@ pub(crate) mod versioned_file;
 pub(crate) mod volume;
 pub(crate) mod what_if;
 pub(crate) mod why;
+
+/// Returns the error for an action that needs the full binary.
+#[cfg(not(feature = "full"))]
+pub(crate) fn unavailable(action: &str) -> cluster_client::Failure {
+    let kind = if cfg!(feature = "node") { "demo" } else { "client-only" };
+    cluster_client::Failure::usage(format!("the {kind} binary cannot {action}")).fix("use the full binary on a Linux host")
+}

@@ -34,6 +34,13 @@ build_client() {
   ln -f "$target/debug/cluster" "$target/debug/cluster-client"
 }
 
+# Builds the binary with only the features of `deploy/demo`, as `cluster-demo`.
+build_demo() {
+  cargo build --quiet --workspace --no-default-features --features cluster/node --bin cluster --example commit
+  "$target/debug/cluster" --version | grep -F '(demo)'
+  ln -f "$target/debug/cluster" "$target/debug/cluster-demo"
+}
+
 # Builds the tests and lists their binaries. The test phases use this list instead of calling cargo,
 # which would block on the target directory's lock while the simulators compile.
 build() {
@@ -109,6 +116,7 @@ features() {
 
 hosts() {
   say "The other tests on several hosts"
+  local -x CLUSTER_DEMO_BIN=$target/debug/cluster-demo
   if selected features; then run_hosts "not ($(feature_filter))"; else run_hosts 'all()'; fi
 }
 

@@ -22,7 +22,7 @@ pub(crate) enum HostCommand {
 
 impl HostCommand {
     pub(crate) fn run(self, _: impl FnOnce() -> Result<Target, Failure>) -> Result<(), Failure> {
-        Err(unavailable("run a daemon"))
+        Err(super::unavailable("run a daemon"))
     }
 }
 
@@ -31,14 +31,9 @@ pub(crate) fn run_helper_process() -> Option<ExitCode> {
 }
 
 pub(crate) async fn uninstall(_force: bool) -> Result<(), Failure> {
-    Err(unavailable("uninstall a node from this host"))
+    Err(super::unavailable("uninstall a node from this host"))
 }
 
 pub(crate) fn load_identity(_data_dir: &Path) -> io::Result<Option<[String; 3]>> {
     Err(io::Error::other("the client-only binary cannot read a node's certificate"))
-}
-
-/// Returns the error for an action that needs the full binary.
-pub(crate) fn unavailable(action: &str) -> Failure {
-    Failure::usage(format!("the client-only binary cannot {action}")).fix("use the full binary on a Linux host")
 }

@@ -42,12 +42,14 @@ pub(crate) enum HostCommand {
     #[command(hide = true)]
     Setup,
     /// Run benchmarks; each prints one line of JSON
+    #[cfg(feature = "full")]
     #[command(subcommand, hide = true)]
     Bench(cluster_bench::Bench),
 }
 
 impl HostCommand {
     /// Runs the command. Only the benchmarks connect to `target`.
+    #[cfg_attr(not(feature = "full"), expect(unused_variables, reason = "the benchmarks are left out"))]
     pub(crate) fn run(self, target: impl FnOnce() -> Result<Target, Failure>) -> Result<(), Failure> {
         match self {
             Self::Daemon(daemon) => daemon.run(),
@@ -55,6 +57,7 @@ impl HostCommand {
             Self::Halt => runtime()?.block_on(cluster_install::halt()),
             Self::StopContainers { data_dir } => runtime()?.block_on(cluster_install::stop_containers(data_dir)),
             Self::Setup => runtime()?.block_on(setup::run()),
+            #[cfg(feature = "full")]
             Self::Bench(bench) => bench.run(&target()?),
         }
     }
@@ -67,6 +70,7 @@ pub(crate) fn run_helper_process() -> Option<ExitCode> {
     if command == SHIM_COMMAND {
         cluster_runtime::shim::shim_main();
     }
+    #[cfg(feature = "full")]
     if let Some(code) = cluster_backup::run_helper(&command) {
         return Some(code);
     }

@@ -6,7 +6,7 @@ mod backup;
 mod certificate;
 mod context;
 mod disk;
-#[cfg(feature = "node")]
+#[cfg(feature = "full")]
 mod docker_client;
 mod history;
 mod image;

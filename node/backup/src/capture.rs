@@ -17,7 +17,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use cluster_types::backup::CaptureMethod;
 
-pub(crate) use btrfs::{delete_snapshot, snapshot, snapshot_path};
+pub(crate) use btrfs::{snapshot, snapshot_path};
 pub(crate) use guard::guard_main;
 pub(crate) use pause::{ContainerPause, Pause};
 use staging::Staging;

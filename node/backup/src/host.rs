@@ -1,63 +1,14 @@
 //! The backup process's connection to its own daemon, which knows the containers and the images.
-//!
-//! Each message is a line of JSON. Both ends run the same binary, so the protocol has no versions.
 
 use std::io::{self, BufRead as _, BufReader, Read, Write as _};
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 
-use cluster_runtime::{Freezer, VolumeDirectories};
-use serde::{Deserialize, Serialize};
+use cluster_backup_host::protocol::{Message, Setup, encode};
+use cluster_runtime::Freezer;
 
 use crate::lock;
-
-/// The daemon's first message.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct Setup {
-    pub(crate) volumes: VolumeDirectories,
-    /// The directory of this host's copies of repositories.
-    pub(crate) repositories: PathBuf,
-    /// The ID in the names of the job's temporary directories, which the daemon deletes afterwards.
-    pub(crate) id: u64,
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Message {
-    /// Asks for the freezers of the containers that can write to these volumes. With `hold`, their
-    /// health checks are delayed until `Release`.
-    FindWriters {
-        volumes: Vec<String>,
-        hold: bool,
-    },
-    Writers(Vec<Freezer>),
-    /// Resumes the health checks. Fails if another writer has started in the meantime.
-    Release,
-    /// Runs a command. It either reads the data that follows, or its output is sent back.
-    Exec {
-        task: String,
-        command: Vec<String>,
-        has_input: bool,
-    },
-    ReadBlob {
-        digest: String,
-        size: u64,
-    },
-    AdoptBlob {
-        digest: String,
-        path: PathBuf,
-    },
-    /// This many bytes follow the line.
-    Data(usize),
-    /// Ends the input of a command, or a request with its outcome.
-    End(Result<(), String>),
-}
-
-pub(crate) fn encode(message: &impl Serialize) -> io::Result<Vec<u8>> {
-    let mut line = serde_json::to_vec(message)?;
-    line.push(b'\n');
-    Ok(line)
-}
 
 /// The connection, which carries one request at a time.
 pub(crate) struct Host {

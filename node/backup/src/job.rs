@@ -27,8 +27,6 @@ use crate::leader::Leader;
 use crate::limits::{self, in_background};
 use crate::repository::{Backend, Repository};
 
-pub(crate) use volumes::COPY_DIRECTORY;
-
 /// The interval at which a new volume is flushed while it is written, which shortens the last flush.
 const FLUSH_INTERVAL: Duration = Duration::from_millis(500);
 

@@ -4,13 +4,12 @@
 //! leader ── relay ── daemon ── backup process (one per job) ── pause guard (one per pause)
 //! ```
 //!
-//! The daemon starts a *backup process* for each job (`daemon`). That process has a memory limit and
-//! a low priority, and exits as soon as the leader disconnects. It gets its job and its access to the
-//! repository from the leader (`leader`), and asks the daemon about containers (`host`). The *pause
-//! guard* freezes the containers and thaws them in time, whatever happens to the other two.
+//! The daemon starts a *backup process* for each job (`cluster-backup-host`). That process has a memory
+//! limit and a low priority, and exits as soon as the leader disconnects. It gets its job and its access
+//! to the repository from the leader (`leader`), and asks the daemon about containers (`host`). The
+//! *pause guard* freezes the containers and thaws them in time, whatever happens to the other two.
 
 mod capture;
-mod daemon;
 mod host;
 mod job;
 mod leader;
@@ -21,13 +20,10 @@ mod tree;
 use std::ffi::OsStr;
 use std::process::ExitCode;
 
-pub use daemon::{BackupHost, BlobAccess};
+use cluster_backup_host::protocol::PROCESS_COMMAND;
 
-/// The hidden subcommands with which this binary is started as a helper process.
-const PROCESS_COMMAND: &str = "backup-process";
+/// The hidden subcommand with which this binary is started as a pause guard.
 const GUARD_COMMAND: &str = "backup-pause";
-/// The running binary, even if its file has been replaced.
-const OWN_BINARY: &str = "/proc/self/exe";
 
 /// Runs the helper process that `command` names, if it names one of this crate's.
 #[must_use]

@@ -3,12 +3,10 @@
 use std::io;
 use std::path::Path;
 
+use cluster_backup_host::protocol::MEMORY_LIMIT_BYTES;
 use rustix::process::{Resource, Rlimit, setpriority_process, setrlimit};
 use rustix::thread::{CpuSet, gettid, sched_getaffinity, sched_setaffinity};
 
-/// The limit for the heap and the stacks. It counts reserved address space, of which the process
-/// normally uses a small part.
-pub(crate) const MEMORY_LIMIT_BYTES: u64 = 2 << 30;
 /// The most CPUs that the process uses. rustic starts threads with large buffers for each CPU.
 pub(crate) const MAX_CPUS: usize = 4;
 /// The number of threads for work that also waits for I/O. In a restore, each holds one pack in memory.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_agent::{DataPath, HostStore, NoDataPath, NoHostStore};
-use cluster_backup::BackupHost;
+use cluster_backup_host::BackupHost;
 use cluster_build::{BuildConcurrency, Builder};
 use cluster_fake_runtime::FakeRuntime;
 use cluster_image::{ImageStore, StoreConfig};
@@ -97,6 +97,9 @@ async fn embedded(config: &DaemonConfig) -> Result<Containers, DaemonError> {
         network: Some(network.clone()),
         shim: ShimCommand::default(),
         log: LogLimits::default(),
+        #[cfg(not(feature = "docker-api"))]
+        docker: None,
+        #[cfg(feature = "docker-api")]
         docker: Some(cluster_docker_api::listeners::sockets(config)),
     };
     let runtime = EmbeddedRuntime::open(settings).await.map_err(DaemonError::host("failed to open the container runtime"))?;

@@ -23,7 +23,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::containers::{self, Containers};
 use crate::local::Local;
-use crate::{docker, key_handoff, shutdown, shutdown_unit};
+use crate::{key_handoff, shutdown, shutdown_unit};
 
 /// Runs the daemon until it receives a signal to stop.
 ///
@@ -108,7 +108,8 @@ async fn serve(config: DaemonConfig, key: Option<UnlockKey>) -> Result<ExitActio
     let host = Host::open(config.clone(), containers.engine(&config))?;
     // Serve the Docker API before waiting for the unlock key, so that `docker swarm unlock` works
     // too.
-    let _docker = docker::open(&config, &containers).await?;
+    #[cfg(feature = "docker-api")]
+    let _docker = crate::docker::open(&config, &containers).await?;
     if let Some(ending) = autolock::unlock(&host, &listener, key, wait_for_signal()).await? {
         return Ok(ending);
     }

@@ -9,6 +9,7 @@ mod containers;
 mod daemon;
 mod data_path;
 mod dns;
+#[cfg(feature = "docker-api")]
 mod docker;
 mod doctor;
 mod key_handoff;

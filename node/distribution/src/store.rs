@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use cluster_api::{ApiError, pb};
-use cluster_backup::BackupHost;
+use cluster_backup_host::BackupHost;
 use cluster_build::{Builder, CommitRequest};
 use cluster_image::{DiskUsage, DiskUsageItem};
 use cluster_network::HostNetwork;

@@ -388,10 +388,11 @@ impl Drop for Lab {
     }
 }
 
-/// Runs `deploy/demo` on its own hosts and returns its output.
+/// Runs `deploy/demo` on its own hosts, with `CLUSTER_DEMO_BIN` if that is set, and returns its output.
 #[must_use]
 pub fn demo() -> CommandOutput {
-    capture_output(Command::new(root().join("deploy/demo")).env("CLUSTER_BIN", binary()))
+    let binary = std::env::var_os("CLUSTER_DEMO_BIN").map_or_else(binary, Into::into);
+    capture_output(Command::new(root().join("deploy/demo")).env("CLUSTER_BIN", binary))
 }
 
 /// Returns the root directory of the repository.

@@ -7,8 +7,9 @@ use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
 use std::time::{Duration, SystemTime};
+
+use cluster_backup_host::btrfs::{SNAPSHOT_DIRECTORY, btrfs, delete_snapshot};
 
 use super::{Capture, Pause};
 use crate::tree::Source;
@@ -18,7 +19,6 @@ const BTRFS_MAGIC: u32 = 0x9123_683e;
 const SUBVOLUME_INODE: u64 = 256;
 /// The inode number of the empty directory that stands for a nested subvolume in a snapshot.
 const PLACEHOLDER_INODE: u64 = 2;
-const SNAPSHOT_DIRECTORY: &str = "snapshot";
 
 /// Takes a snapshot below `work`, and returns the scans of the directories in it and the length of the
 /// pause. Returns `None` if no single snapshot can hold all of their data, or if btrfs-progs is not
@@ -68,14 +68,6 @@ pub(crate) fn snapshot_path(directory: &Path, work: &Path) -> io::Result<PathBuf
     Ok(work.join(SNAPSHOT_DIRECTORY).join(within.ok_or(io::ErrorKind::NotFound)?))
 }
 
-/// Deletes the snapshot below `work`, if there is one. That is much faster than deleting its files.
-pub(crate) fn delete_snapshot(work: &Path) {
-    let copy = work.join(SNAPSHOT_DIRECTORY);
-    if copy.exists() {
-        btrfs(&["subvolume", "delete"], &[&copy]);
-    }
-}
-
 fn subvolume_of(directory: &Path) -> Option<&Path> {
     let device = fs::metadata(directory)
         .ok()
@@ -83,9 +75,4 @@ fn subvolume_of(directory: &Path) -> Option<&Path> {
         .dev();
     let within = directory.ancestors().map_while(|path| Some((path, fs::metadata(path).ok().filter(|found| found.dev() == device)?.ino())));
     within.into_iter().find(|(_, inode)| *inode == SUBVOLUME_INODE).map(|(path, _)| path)
-}
-
-fn btrfs(words: &[&str], paths: &[&Path]) -> Option<()> {
-    let status = Command::new("btrfs").args(words).args(paths).stdin(Stdio::null()).stdout(Stdio::null()).status();
-    status.ok()?.success().then_some(())
 }

@@ -7,11 +7,10 @@ use std::io::{self, BufRead as _, Write as _};
 use std::os::fd::AsFd as _;
 use std::time::{Duration, Instant};
 
+use cluster_backup_host::protocol::encode;
 use cluster_runtime::Freezer;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use serde::{Deserialize, Serialize};
-
-use crate::host::encode;
 
 const FREEZE_POLL_INTERVAL: Duration = Duration::from_micros(200);
 

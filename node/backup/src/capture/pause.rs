@@ -7,8 +7,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::guard::{Order, Report, thaw};
-use crate::host::{Host, Message, encode};
-use crate::{GUARD_COMMAND, OWN_BINARY};
+use cluster_backup_host::protocol::{Message, OWN_BINARY, encode};
+
+use crate::GUARD_COMMAND;
+use crate::host::Host;
 
 pub(super) const TOO_SLOW: &str = "copying the last changes took longer than the pause may last";
 

@@ -6,10 +6,10 @@ use std::path::{Component, Path};
 
 use cluster_api::pb;
 use cluster_api::pb::backup_frame::Item;
+use cluster_backup_host::protocol::Message;
 use rustic_core::repofile::Node;
 
 use super::Job;
-use crate::host::Message;
 use crate::repository::Snapshot;
 
 /// The most data in one frame, which must fit into one message to the client.

@@ -7,11 +7,11 @@ use bytes::{Buf as _, Bytes};
 use cluster_api::pb;
 use cluster_api::pb::backup_frame::Item;
 use cluster_api::pb::store_job::Source;
+use cluster_backup_host::protocol::Message;
 use cluster_types::backup::CaptureMethod;
 use rustix::fs::FileType;
 
 use super::{Job, volumes};
-use crate::host::Message;
 use crate::leader::Leader;
 use crate::limits::in_background;
 use crate::repository::{Archive, Content, Opener};

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use cluster_api::pb;
+use cluster_backup_host::protocol::COPY_DIRECTORY;
 use cluster_types::backup::CaptureMethod;
 
 use super::Job;
@@ -18,9 +19,6 @@ use crate::tree::{BLOCK_BYTES, Entry, SETTLE_TIME, Source, Stamp, TreeWriter};
 
 /// The path of a volume's root in a snapshot.
 const ROOT: &str = "/data";
-/// The name of an export's copy in the job's work directory.
-pub(crate) const COPY_DIRECTORY: &str = "copy";
-
 /// Stores a snapshot of each volume in the repository at the same position.
 pub(super) fn back_up(job: &Job, store: &pb::StoreJob, source: &pb::VolumeSource) -> io::Result<Vec<pb::JobSnapshot>> {
     let (names, limit) = (&source.names, Duration::from_millis(source.max_pause_ms));

@@ -16,7 +16,7 @@ fn parse(digest: &str) -> Result<Digest, String> {
 }
 
 #[async_trait]
-impl cluster_backup::BlobAccess for NodeRegistry {
+impl cluster_backup_host::BlobAccess for NodeRegistry {
     async fn read(&self, digest: &str, size: u64) -> Result<BoxStream<'static, Result<Bytes, String>>, String> {
         let digest = parse(digest)?;
         self.copies.copy(&digest, size).await.map_err(|error| error.to_string())?;

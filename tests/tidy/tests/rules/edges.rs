@@ -22,7 +22,11 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("base2histogram", &[]),
     ("cluster-raft", &["cluster-types", "cluster-api", "cluster-state"]),
     ("cluster-backup-store", &["cluster-types", "cluster-api", "cluster-trust"]),
-    ("cluster-backup", &["cluster-types", "cluster-api", "cluster-archive", "cluster-backup-store", "cluster-runtime"]),
+    ("cluster-backup-host", &["cluster-types", "cluster-api", "cluster-backup-store", "cluster-runtime"]),
+    (
+        "cluster-backup",
+        &["cluster-types", "cluster-api", "cluster-archive", "cluster-backup-host", "cluster-backup-store", "cluster-runtime"],
+    ),
     (
         "cluster-manager",
         &[
@@ -52,7 +56,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "cluster-distribution",
         &[
-            "cluster-backup",
+            "cluster-backup-host",
             "cluster-archive",
             "cluster-types",
             "cluster-api",
@@ -100,7 +104,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "cluster-daemon",
         &[
-            "cluster-backup",
+            "cluster-backup-host",
             "cluster-types",
             "cluster-fake-runtime",
             "cluster-api",

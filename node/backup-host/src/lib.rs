@@ -1,5 +1,8 @@
-//! The daemon's side: starts backup processes, and deletes their temporary files when they end.
+//! The daemon's side of backups: starts backup processes, serves their requests, and deletes their
+//! temporary files when they end. The processes themselves are in `cluster-backup`.
 
+pub mod btrfs;
+pub mod protocol;
 mod requests;
 
 use std::io;
@@ -17,9 +20,7 @@ use futures::FutureExt as _;
 use futures::stream::BoxStream;
 use tokio::net::UnixStream;
 
-use crate::host::Setup;
-use crate::job::COPY_DIRECTORY;
-use crate::{OWN_BINARY, PROCESS_COMMAND, capture};
+use crate::protocol::{COPY_DIRECTORY, MEMORY_LIMIT_BYTES, OWN_BINARY, PROCESS_COMMAND, Setup};
 
 /// Access to the blobs of the cluster's registry. Errors are messages for users.
 #[async_trait]
@@ -69,11 +70,7 @@ impl BackupHost {
             let serve = requests::serve(&host, &setup, daemon).then(|_| std::future::pending());
             let status = tokio::select! { status = child.wait() => status, never = serve => never };
             if !status.as_ref().is_ok_and(std::process::ExitStatus::success) {
-                tracing::warn!(
-                    ?status,
-                    limit_bytes = crate::limits::MEMORY_LIMIT_BYTES,
-                    "a backup process was killed or ran out of memory"
-                );
+                tracing::warn!(?status, limit_bytes = MEMORY_LIMIT_BYTES, "a backup process was killed or ran out of memory");
             }
             remove_in_background(setup.volumes.temporary(Some(id)));
         });
@@ -108,7 +105,7 @@ fn socket_pair() -> io::Result<(UnixStream, Stdio)> {
 fn remove_in_background(directories: Vec<PathBuf>) {
     drop(cluster_async::spawn_blocking(move || {
         for directory in directories {
-            capture::delete_snapshot(&directory);
+            btrfs::delete_snapshot(&directory);
             if let Some(error) = cluster_runtime::remove_tree(&directory).err().filter(|error| error.kind() != io::ErrorKind::NotFound) {
                 tracing::warn!(%error, directory = %directory.display(), "failed to delete the temporary files of a backup process");
             }

@@ -9,7 +9,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, 
 use tokio::net::UnixStream;
 
 use super::BackupHost;
-use crate::host::{Message, Setup, encode};
+use crate::protocol::{Message, Setup, encode};
 
 const CHUNK_BYTES: usize = 256 << 10;
 /// How much of the end of a command's error output is shown if the command fails.

@@ -1,4 +1,4 @@
-//! Takes the place of `certificates.rs` in a build without the `node` feature.
+//! Takes the place of `certificates.rs` in a build without the `full` feature.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use cluster_client::Failure;
 
 use super::TargetHost;
 use super::store::TlsFiles;
-use crate::commands::host::unavailable;
+use crate::commands::unavailable;
 use crate::render::output::ListFlags;
 
 const ACTION: &str = "manage the Docker client certificates of a node";
