@@ -206,8 +206,9 @@ impl Group {
 
     pub(crate) async fn with(size: u64, timing: Timing) -> Self {
         // `RUST_LOG=info` shows what a failing test did. Another test may have installed the
-        // subscriber already.
-        let _ = tracing_subscriber::fmt().with_env_filter(tracing_subscriber::EnvFilter::from_default_env()).with_test_writer().try_init();
+        // subscriber already. The standard output is reserved for the benchmark's result.
+        let filter = tracing_subscriber::EnvFilter::from_default_env();
+        let _ = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).try_init();
         // Runtimes must be created and dropped outside the test's own runtime.
         let managers = tokio::task::spawn_blocking(move || (1..=size).map(|id| Manager::new(id, id == 1, timing)).collect());
         let group = Self { managers: managers.await.expect("managers") };
