@@ -32,7 +32,7 @@ answers() { quiet "$1" status >/dev/null 2>&1; }
 build_cluster() {
   step "Build (the first one takes some minutes)"
   deploy/packages cc:gcc nft:nftables ip:iproute2 busybox:busybox-static
-  [ -n "${CLUSTER_BIN:-}" ] || cargo build --profile "$profile" --package cluster --no-default-features --features "${features:-full}"
+  [ -n "${CLUSTER_BIN:-}" ] || cargo build --profile "$profile" --package cluster --no-default-features --features "${features:-node}"
   cluster=$(realpath "${CLUSTER_BIN:-target/$profile/cluster}")
 }
 

@@ -17,7 +17,7 @@ use crate::target::{TargetSelection, env_var};
 
 /// The version that `--version` prints. `deploy/package` uses the suffix to recognize a client-only
 /// binary.
-const VERSION: &str = match (cfg!(feature = "full"), cfg!(feature = "node")) {
+const VERSION: &str = match (cfg!(feature = "node"), cfg!(feature = "daemon")) {
     (true, _) => env!("CARGO_PKG_VERSION"),
     (false, true) => concat!(env!("CARGO_PKG_VERSION"), " (demo)"),
     (false, false) => concat!(env!("CARGO_PKG_VERSION"), " (client only)"),

@@ -18,7 +18,7 @@ pub(crate) mod dial;
 pub(crate) mod doctor;
 pub(crate) mod events;
 pub(crate) mod exec;
-#[cfg_attr(not(feature = "node"), path = "commands/client_only.rs")]
+#[cfg_attr(not(feature = "daemon"), path = "commands/client_only.rs")]
 pub(crate) mod host;
 pub(crate) mod image;
 pub(crate) mod init;
@@ -60,8 +60,8 @@ pub(crate) mod what_if;
 pub(crate) mod why;
 
 /// Returns the error for an action that needs the full binary.
-#[cfg(not(feature = "full"))]
+#[cfg(not(feature = "node"))]
 pub(crate) fn unavailable(action: &str) -> cluster_client::Failure {
-    let kind = if cfg!(feature = "node") { "demo" } else { "client-only" };
+    let kind = if cfg!(feature = "daemon") { "demo" } else { "client-only" };
     cluster_client::Failure::usage(format!("the {kind} binary cannot {action}")).fix("use the full binary on a Linux host")
 }

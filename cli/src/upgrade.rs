@@ -36,7 +36,7 @@ impl BinarySources {
     /// Opens the sources for setting up hosts, which need the client's own version. The default is the
     /// running executable or, for a client-only one, the release from which it was installed.
     pub(crate) async fn for_setup(arguments: &[PathBuf]) -> Result<Self, Failure> {
-        let has_daemon = cfg!(feature = "node");
+        let has_daemon = cfg!(feature = "daemon");
         let mut sources =
             if arguments.is_empty() && !has_daemon { Self::open(&[recorded_url()?]).await } else { Self::open(arguments).await }?;
         let loaded = sources.loaded.get_mut();

@@ -36,7 +36,7 @@ build_client() {
 
 # Builds the binary with only the features of `deploy/demo`, as `cluster-demo`.
 build_demo() {
-  cargo build --quiet --workspace --no-default-features --features cluster/node --bin cluster --example commit
+  cargo build --quiet --workspace --no-default-features --features cluster/daemon --bin cluster --example commit
   "$target/debug/cluster" --version | grep -F '(demo)'
   ln -f "$target/debug/cluster" "$target/debug/cluster-demo"
 }

@@ -1,4 +1,4 @@
-//! Takes the place of `host.rs` in a build without the `node` feature, and explains what is missing.
+//! Takes the place of `host.rs` in a build without the `daemon` feature, and explains what is missing.
 
 use std::ffi::OsString;
 use std::io;

@@ -1,5 +1,5 @@
 //! The commands that depend on the node crates: the daemon, its helper processes, and the
-//! installation steps that run on the target host. A build without the `node` feature uses
+//! installation steps that run on the target host. A build without the `daemon` feature uses
 //! `client_only.rs` in place of this module.
 
 mod daemon;
@@ -42,14 +42,14 @@ pub(crate) enum HostCommand {
     #[command(hide = true)]
     Setup,
     /// Run benchmarks; each prints one line of JSON
-    #[cfg(feature = "full")]
+    #[cfg(feature = "node")]
     #[command(subcommand, hide = true)]
     Bench(cluster_bench::Bench),
 }
 
 impl HostCommand {
     /// Runs the command. Only the benchmarks connect to `target`.
-    #[cfg_attr(not(feature = "full"), expect(unused_variables, reason = "the benchmarks are left out"))]
+    #[cfg_attr(not(feature = "node"), expect(unused_variables, reason = "the benchmarks are left out"))]
     pub(crate) fn run(self, target: impl FnOnce() -> Result<Target, Failure>) -> Result<(), Failure> {
         match self {
             Self::Daemon(daemon) => daemon.run(),
@@ -57,7 +57,7 @@ impl HostCommand {
             Self::Halt => runtime()?.block_on(cluster_install::halt()),
             Self::StopContainers { data_dir } => runtime()?.block_on(cluster_install::stop_containers(data_dir)),
             Self::Setup => runtime()?.block_on(setup::run()),
-            #[cfg(feature = "full")]
+            #[cfg(feature = "node")]
             Self::Bench(bench) => bench.run(&target()?),
         }
     }
@@ -70,7 +70,7 @@ pub(crate) fn run_helper_process() -> Option<ExitCode> {
     if command == SHIM_COMMAND {
         cluster_runtime::shim::shim_main();
     }
-    #[cfg(feature = "full")]
+    #[cfg(feature = "node")]
     if let Some(code) = cluster_backup::run_helper(&command) {
         return Some(code);
     }

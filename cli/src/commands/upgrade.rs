@@ -46,7 +46,7 @@ impl Upgrade {
         let builds = sources.loaded().await;
         let count = upgrade(client, nodes, &builds, &show).await?;
         print::raw_status(&format!("{}  {count} nodes are running the binary {}", Colors::stderr().success("ok"), builds.digests()));
-        if let Some(release) = sources.release.filter(|release| release.version != OWN_VERSION && !cfg!(feature = "node")) {
+        if let Some(release) = sources.release.filter(|release| release.version != OWN_VERSION && !cfg!(feature = "daemon")) {
             print::status(&format!("This client still has version {OWN_VERSION}. Replace it with: {}", install_command(&release)));
         }
         Ok(())

@@ -6,7 +6,7 @@ mod backup;
 mod certificate;
 mod context;
 mod disk;
-#[cfg(feature = "full")]
+#[cfg(feature = "node")]
 mod docker_client;
 mod history;
 mod image;

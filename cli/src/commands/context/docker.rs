@@ -4,7 +4,7 @@
 //! These commands do not contact the daemon. The certificate list is a local file that only root
 //! can access.
 
-#[cfg_attr(not(feature = "full"), path = "docker/unavailable.rs")]
+#[cfg_attr(not(feature = "node"), path = "docker/unavailable.rs")]
 mod certificates;
 mod create;
 mod store;
@@ -43,7 +43,7 @@ pub(crate) struct Revoke {
 /// The host that the command applies to, and the local daemon's data directory.
 struct TargetHost<'a> {
     host: Host,
-    #[cfg_attr(not(feature = "full"), expect(dead_code, reason = "only the full binary manages certificates"))]
+    #[cfg_attr(not(feature = "node"), expect(dead_code, reason = "only the full binary manages certificates"))]
     data_dir: &'a Path,
 }
 

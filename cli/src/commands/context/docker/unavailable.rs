@@ -1,4 +1,4 @@
-//! Takes the place of `certificates.rs` in a build without the `full` feature.
+//! Takes the place of `certificates.rs` in a build without the `node` feature.
 
 use std::time::Duration;
 
