@@ -29,6 +29,7 @@ const FEATURE_TEST_RULES: &str = "table ip cluster_needs {
   map zones { typeof ether saddr : ct zone; }
   chain zoning { type filter hook prerouting priority raw; iifname \"x\" ct original zone set ether saddr map @zones; }
   chain martian { type filter hook prerouting priority raw; fib saddr . iif oif missing drop; }
+  chain origin { type filter hook prerouting priority mangle; iifname \"x\" reject with tcp reset; }
   chain prerouting { type nat hook prerouting priority dstnat; ip daddr vmap @verdicts; ct mark set ct mark | 0x1; goto choice; }
   chain choice { numgen inc mod 2 0 dnat ip to 192.0.2.1; jhash ip saddr mod 2 seed 0x0 0 dnat ip to 192.0.2.2; }
   chain postrouting { type nat hook postrouting priority srcnat; masquerade; }

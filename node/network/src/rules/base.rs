@@ -19,7 +19,8 @@ use crate::naming::{CHECK_PORT, KernelNames, LINK_PREFIX, NODE_MARK, OVERLAY_PRE
 ///   may connect to two nodes from one source port and reach the same container through both. The
 ///   zones keep the two flows apart, and the second flow gets another port.
 /// - `origin` marks an external flow with the node that forwarded it, so that replies return
-///   through that node.
+///   through that node. It also resets a peer's TCP connection to a container that no longer exists,
+///   such as after a reboot. TCP ignores the ICMP error of the missing route, and would wait for minutes.
 /// - `underlay` accepts VXLAN packets only from cluster nodes, and never from inside the overlay.
 ///   Connectivity probes may also come from hosts that are not nodes.
 /// - `sealed` prevents a container in an internal network from reaching anything on its host except
@@ -57,6 +58,8 @@ pub(super) fn chains(places: &KernelNames, own: &LocalNodeView, address: Ipv4Add
          iifname \"{device}\" ip saddr != @overlay ct original zone set ether saddr map @zones\n  }}\n\
          \x20 chain origin {{\n    type filter hook prerouting priority mangle;\n    \
          iifname \"{device}\" ct state new ip saddr != @overlay ct mark set ether saddr map @origins\n    \
+         iifname \"{device}\" ct state invalid,new ip saddr @overlay tcp flags & (syn | ack) == ack \
+         fib daddr type != local fib daddr oif missing reject with tcp reset\n    \
          iifname \"{LINK_PREFIX}*\" ct direction reply ct mark & {NODE_MARK:#x} != 0 meta mark set ct mark & {NODE_MARK:#x}\n  }}\n\
          \x20 chain underlay {{\n    type filter hook input priority filter - 10;\n    \
          {underlay}udp dport {port} ip saddr != @peers @th,64,64 != {probe:#018x} drop\n    \

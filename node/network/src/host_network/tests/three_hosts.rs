@@ -284,6 +284,31 @@ fn udp_flows_move_off_a_removed_endpoint() {
 }
 
 #[test]
+fn a_connection_is_reset_if_its_container_has_vanished_and_survives_otherwise() {
+    use std::io::{Read as _, Write as _};
+
+    let lab = Lab::new();
+    lab.apply(1, &[]);
+    let (server, client) = (lab.container(2, 11, &[1]), lab.container(1, 12, &[1]));
+    let listener = server.within(|| std::net::TcpListener::bind("0.0.0.0:80").unwrap());
+    let mut stream = client.within(|| std::net::TcpStream::connect((address(1, 2, 11), 80)).unwrap());
+    let (mut accepted, _) = listener.accept().unwrap();
+    for end in [&stream, &accepted] {
+        end.set_read_timeout(Some(std::time::Duration::from_secs(20))).unwrap();
+    }
+    lab.host(2).machine.place.sh("conntrack --flush");
+    stream.write_all(b"1").unwrap();
+    accepted.read_exact(&mut [0]).unwrap();
+    // As in a power cut, the server has no chance to close the connection.
+    let network = lab.host(2).network.clone();
+    lab.host(2).machine.run(async move { network.detach(TaskId::from_bits(11)).await.unwrap() });
+    lab.host(2).machine.place.sh("conntrack --flush");
+    stream.write_all(b"2").unwrap();
+    assert_eq!(stream.read(&mut [0]).unwrap_err().kind(), std::io::ErrorKind::ConnectionReset);
+    lab.close();
+}
+
+#[test]
 fn a_service_without_tasks_fails_at_once_and_vxlan_from_non_peers_is_dropped() {
     let lab = Lab::new();
     let (_web, _servers) = web(&lab);
