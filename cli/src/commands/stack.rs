@@ -103,7 +103,8 @@ impl Stack {
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         match self {
             Self::Deploy(Deploy { compose_file, how, name }) => {
-                deploy::deploy(client, ComposeFiles::new(compose_file, Some(name)).application(&[])?, &how.into()).await
+                let application = ComposeFiles::new(compose_file, Some(name)).application(client, &[]).await?;
+                deploy::deploy(client, application, &how.into()).await
             }
             Self::Ls(ls) => ls.run(client).await,
             Self::Services(Services { name, list }) => table::show(client, &name, &list).await,

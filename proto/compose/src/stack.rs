@@ -161,7 +161,19 @@ pub fn inactive_services(project: &Project) -> Vec<String> {
 ///
 /// Returns every setting that the cluster does not support, with its source location.
 pub fn stack(loaded: &LoadedProject, files: &dyn LocalFiles) -> Result<Stack, Diagnostics> {
-    let paths = &local_paths::read(&loaded.project, &loaded.directory, files);
+    stack_beside(loaded, files, &[])
+}
+
+/// Like [`stack`], for a cluster that has the services named in `deployed`. Those of inactive
+/// profiles keep running, so the stack goes on sharing local paths with them.
+///
+/// # Errors
+///
+/// Returns every setting that the cluster does not support, with its source location.
+pub fn stack_beside(loaded: &LoadedProject, files: &dyn LocalFiles, deployed: &[String]) -> Result<Stack, Diagnostics> {
+    let project = &loaded.project;
+    let kept = project.disabled.iter().filter(|(key, _)| deployed.contains(&service_name(&project.name, key)));
+    let paths = &local_paths::read(&project.name, project.services.iter().chain(kept), &loaded.directory, files);
     let stack = Stack { name: loaded.project.name.clone(), inactive_services: inactive_services(&loaded.project), ..Stack::default() };
     let mut maker = Converter { loaded, files, paths, stack, problems: Vec::new() };
     maker.networks();

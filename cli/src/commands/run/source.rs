@@ -22,7 +22,7 @@ pub(super) async fn service(client: &Client, run: &Run) -> Result<(ServiceSpec, 
     let deployed = client.all::<ServiceView>().await?;
     let is_full_name = deployed.iter().any(|view| view.name() == name && stack_of(&view.spec().labels).is_some());
     if run.files.is_explicit() || !is_full_name && Project::default().has_key(name) {
-        let application = run.files.clone().quiet().application(&[name.to_owned()])?;
+        let application = run.files.clone().quiet().application(client, &[name.to_owned()]).await?;
         let stack = application.stack.name.clone();
         return Ok((from_files(client, run, application, &deployed).await?, Some(stack)));
     }

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
-use cluster_client::Failure;
+use cluster_client::{Client, Failure, ServiceView};
 use cluster_compose::model::Service;
-use cluster_compose::stack::{service_name, stack};
+use cluster_compose::stack::{service_name, stack_beside};
 use cluster_compose::{Diagnostic, Diagnostics, FileSystem, LoadRequest, LoadedProject, load};
 
 use super::disk::LocalDisk;
@@ -86,7 +86,7 @@ impl ComposeFiles {
 
     /// Loads the files and converts them to a stack. The profiles of the `wanted` services are
     /// activated. The other services are loaded too, because they affect how a service is converted.
-    pub(crate) fn application(self, wanted: &[String]) -> Result<Application, Failure> {
+    pub(crate) async fn application(self, client: &Client, wanted: &[String]) -> Result<Application, Failure> {
         let mut loaded = self.clone().load()?;
         let project = &loaded.project;
         let keys = project.services.keys().chain(project.disabled.keys()).cloned().collect();
@@ -96,7 +96,9 @@ impl ComposeFiles {
             let services = project.services.keys().chain(inactive).cloned().collect();
             loaded = self.clone().read(services, &WithoutStdin)?;
         }
-        let stack = stack(&loaded, &LocalDisk).map_err(|problems| failure(&problems))?;
+        let deployed = if loaded.project.disabled.is_empty() { Vec::new() } else { client.all::<ServiceView>().await? };
+        let deployed: Vec<String> = deployed.iter().map(|view| view.name().to_owned()).collect();
+        let stack = stack_beside(&loaded, &LocalDisk, &deployed).map_err(|problems| failure(&problems))?;
         stack.notes.iter().filter(|_| !self.is_quiet).for_each(note);
         let services = loaded.project.services.iter();
         let public_variables = services.map(|(key, service)| (service_name(&stack.name, key), inline_variables(service))).collect();

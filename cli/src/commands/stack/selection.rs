@@ -37,7 +37,7 @@ pub(crate) struct Application {
 impl Selection {
     /// Loads the files and keeps the selected services.
     pub(crate) async fn load(&self, client: &Client, files: ComposeFiles) -> Result<Application, Failure> {
-        let mut application = files.application(&self.services)?;
+        let mut application = files.application(client, &self.services).await?;
         if self.services.is_empty() {
             return Ok(application);
         }

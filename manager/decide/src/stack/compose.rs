@@ -19,10 +19,14 @@ impl StackSpec {
     pub fn complete_services(&mut self, view: &View) -> Result<Vec<String>, Vec<Problem>> {
         self.share_anonymous_volumes();
         let (outdated, mut warnings) = (view.nodes().find(|node| !node.supports(FormatVersion::COMPOSE)), Vec::new());
+        let is_listed = |name: &String| self.services.iter().any(|service| service.spec.name == *name);
+        let kept = view.services().filter(|old| belongs_to(old, &self.name) && self.keeps(old) && !is_listed(&old.spec.name));
+        let mounted = uploads::mounted_paths(self.services.iter().map(|service| &service.spec).chain(kept.map(|old| &*old.spec)));
         for service in &mut self.services {
             let old = view.service_by_name(&service.spec.name).filter(|old| belongs_to(old, &self.name));
             if outdated.is_none() {
-                warnings.extend(uploads::complete(view, old.map(|old| &*old.spec), &mut service.spec).map_err(|problem| vec![problem])?);
+                let completed = uploads::complete(view, &mounted, old.map(|old| &*old.spec), &mut service.spec);
+                warnings.extend(completed.map_err(|problem| vec![problem])?);
             }
             choose_update(service);
             if let Some(old) = old {

@@ -3,7 +3,10 @@
 //! The client knows how the project's mounts relate to each other, but not where earlier deploys
 //! have put the data. Existing data always wins, so that no change to the files makes it disappear.
 
+use std::collections::BTreeSet;
+
 use cluster_state::View;
+use cluster_types::backup::SCRATCH_LABEL;
 use cluster_types::compose::upload::{COPY_LABEL, COPY_UNCHANGED, FILE_NAME, object_name, shared_volume_name};
 use cluster_types::{ContainerSpec, FileMount, Mount, MountKind, STACK_LABEL, ServiceSpec, Upload, UploadStorage, VolumeMount};
 
@@ -19,27 +22,53 @@ struct Location {
     is_copy: bool,
 }
 
-/// Completes the uploads of a service that replaces `old`. Returns warnings for the user.
-pub(super) fn complete(view: &View, old: Option<&ServiceSpec>, new: &mut ServiceSpec) -> Result<Vec<String>, Problem> {
+/// The local paths that services mount from a volume of their own, each after the name of its project.
+pub(super) type MountedPaths = BTreeSet<(String, String)>;
+
+pub(super) fn mounted_paths<'s>(specs: impl Iterator<Item = &'s ServiceSpec>) -> MountedPaths {
+    let uploads = specs.flat_map(|spec| spec.task.container.uploads()).filter(|(_, upload)| upload.storage == UploadStorage::Shared);
+    uploads.map(|(_, upload)| (upload.project.clone(), upload.source.clone())).collect()
+}
+
+/// Completes the uploads of a service that replaces `old`. `mounted` has the paths that are mounted
+/// after the deploy. Returns warnings for the user.
+pub(super) fn complete(
+    view: &View,
+    mounted: &MountedPaths,
+    old: Option<&ServiceSpec>,
+    new: &mut ServiceSpec,
+) -> Result<Vec<String>, Problem> {
     let container = &mut new.task.container;
     let targets: Vec<String> = container.uploads().map(|(target, _)| target.clone()).collect();
     for (old, target) in old.iter().flat_map(|old| targets.iter().map(|target| (&old.task.container, target))) {
         keep_content(old, container, target).map_err(|reason| Problem { field: new.name.clone(), reason })?;
     }
-    let warnings = locate_uploads(view, container);
+    let warnings = locate(view, mounted, container);
     for (old, target) in old.iter().flat_map(|old| targets.iter().map(|target| (&old.task.container, target))) {
         add_baseline(old, container, target);
     }
     Ok(warnings)
 }
 
+/// Mounts each upload of a container that is created outside a deploy from its volume.
+pub fn locate_uploads(view: &View, container: &mut ContainerSpec) {
+    if container.uploads().next().is_some() {
+        locate(view, &mounted_paths(real_services(view)), container);
+    }
+}
+
+/// Returns the services other than trials, whose uploads are mounted from scratch volumes.
+fn real_services(view: &View) -> impl Iterator<Item = &ServiceSpec> {
+    view.services().map(|service| &*service.spec).filter(|spec| !spec.labels.contains_key(SCRATCH_LABEL))
+}
+
 /// Mounts each upload from its volume. Returns a warning for each one that stays apart from the
 /// directory that contains it.
-pub fn locate_uploads(view: &View, container: &mut ContainerSpec) -> Vec<String> {
+fn locate(view: &View, mounted: &MountedPaths, container: &mut ContainerSpec) -> Vec<String> {
     let uploads: Vec<(String, Upload)> = container.uploads().map(|(target, upload)| (target.clone(), upload.clone())).collect();
     let mut warnings = Vec::new();
     for (target, upload) in uploads {
-        let (wanted, stored) = (wanted_location(&upload), stored_location(view, &upload));
+        let (wanted, stored) = (wanted_location(&upload), stored_location(view, mounted, &upload));
         if let (UploadStorage::Nested { directory, .. }, Some(stored)) = (&upload.storage, stored.as_ref().filter(|it| **it != wanted)) {
             warnings.push(format!(
                 "{} keeps its data in volume {}, so the mounts of {directory} do not show that data",
@@ -56,10 +85,12 @@ fn wanted_location(upload: &Upload) -> Location {
         UploadStorage::Private => Location::default(),
         UploadStorage::PerNode => copy_location(upload),
         UploadStorage::Shared => own_location(upload),
-        UploadStorage::Nested { directory, subpath } => {
-            Location { volume: shared_volume_name(&upload.project, directory, false), subpath: subpath.clone(), is_copy: false }
-        }
+        UploadStorage::Nested { directory, subpath } => nested_location(upload, directory, subpath),
     }
+}
+
+fn nested_location(upload: &Upload, directory: &str, subpath: &str) -> Location {
+    Location { volume: shared_volume_name(&upload.project, directory, false), subpath: subpath.to_owned(), is_copy: false }
 }
 
 fn own_location(upload: &Upload) -> Location {
@@ -72,16 +103,32 @@ fn copy_location(upload: &Upload) -> Location {
 }
 
 /// Returns the location at which containers may already have written to the upload's path.
-fn stored_location(view: &View, upload: &Upload) -> Option<Location> {
+fn stored_location(view: &View, mounted: &MountedPaths, upload: &Upload) -> Option<Location> {
     if upload.storage == UploadStorage::Private {
         return None;
     }
     let exists = |location: &Location| view.volumes_named(&location.volume).any(|it| !location.is_copy || file_copies::is_changed(it));
     let is_same = |other: &Upload| (&other.project, &other.source, other.is_file) == (&upload.project, &upload.source, upload.is_file);
-    let containers = view.services().map(|service| &service.spec.task.container);
+    let containers = real_services(view).map(|spec| &spec.task.container);
     let deployed =
         containers.flat_map(|it| it.uploads().filter(|(_, other)| is_same(other)).filter_map(|(target, _)| location_at(it, target)));
-    deployed.chain([own_location(upload)]).chain(upload.is_file.then(|| copy_location(upload))).find(exists)
+    let own = [own_location(upload)].into_iter().chain(upload.is_file.then(|| copy_location(upload)));
+    deployed.chain(own).chain(former_homes(mounted, upload)).find(exists)
+}
+
+/// Returns where a shared directory is in each directory around it that is no longer mounted, the
+/// outermost first. For a directory that is still mounted, the client has made that decision.
+fn former_homes(mounted: &MountedPaths, upload: &Upload) -> Vec<Location> {
+    if upload.is_file || upload.storage != UploadStorage::Shared || upload.source == "." {
+        return Vec::new();
+    }
+    let source = upload.source.as_str();
+    let project_directory = (source.split('/').next() != Some("..")).then_some((".", source));
+    let outer = project_directory.into_iter().chain(source.match_indices('/').map(|(at, _)| (&source[..at], &source[at + 1..])));
+    // The volume of `..` has the same name as that of `.`, so its content is not known.
+    let is_former =
+        |(directory, _): &(&str, &str)| !directory.ends_with("..") && !mounted.contains(&(upload.project.clone(), (*directory).to_owned()));
+    outer.filter(is_former).map(|(directory, subpath)| nested_location(upload, directory, subpath)).collect()
 }
 
 fn location_at(container: &ContainerSpec, target: &str) -> Option<Location> {

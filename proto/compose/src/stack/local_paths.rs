@@ -9,7 +9,7 @@ use cluster_types::compose::upload::object_name;
 
 use super::{LocalFiles, LocalTree, docker};
 use crate::limits::MAX_LOCAL_PATHS;
-use crate::model::{Mount, Project, Service};
+use crate::model::{Mount, Service};
 use crate::path::relative;
 
 /// The mounted local paths, by absolute path.
@@ -73,9 +73,14 @@ pub(super) fn within<'a>(outer: &str, inner: &'a str) -> Option<&'a str> {
 
 /// Reads each local path once, and decides where it is stored. `directory` is the project's. Paths
 /// beyond the limit are left out.
-pub(super) fn read(project: &Project, directory: &str, files: &dyn LocalFiles) -> LocalPaths {
+pub(super) fn read<'a>(
+    project: &str,
+    services: impl Iterator<Item = (&'a String, &'a Service)>,
+    directory: &str,
+    files: &dyn LocalFiles,
+) -> LocalPaths {
     let mut users: BTreeMap<&String, Users<'_>> = BTreeMap::new();
-    for (key, service) in &project.services {
+    for (key, service) in services {
         for mount in service.volumes.iter().filter(|mount| is_local(mount)) {
             users.entry(&mount.source).or_default().push((key, service, mount));
         }
@@ -93,7 +98,7 @@ pub(super) fn read(project: &Project, directory: &str, files: &dyn LocalFiles) -
         };
         let writers = users.iter().filter(|(.., mount)| !mount.read_only).map(|(_, service, _)| Placement::of(service)).collect();
         let (path, name) = (LocalPath { tree, storage, writers, namesake: None }, relative(directory, source));
-        let namesake = names.insert((object_name(&project.name, &name, ""), path.is_file()), name);
+        let namesake = names.insert((object_name(project, &name, ""), path.is_file()), name);
         paths.insert(source.clone(), LocalPath { namesake, ..path });
     }
     paths

@@ -105,6 +105,21 @@ fn a_deploy_prunes_removed_services_but_not_those_of_inactive_profiles() {
 }
 
 #[test]
+fn paths_that_are_shared_with_an_inactive_profile_stay_in_their_volume() {
+    let file = SHOP.replace("profiles:", "volumes: ['./data:/data'], profiles:");
+    let file = file.replace("'db:1'", "'db:1', volumes: ['./data/rows:/rows']").replace("'web:1'", "'web:1', volumes: ['./data:/srv:ro']");
+    let shop = Shop::new(&file);
+    std::fs::create_dir_all(shop.directory.path().join("data/rows")).unwrap();
+    shop.ok("deploy --profile tools");
+    let tasks = shop.lines("ps -q");
+    shop.ok("deploy");
+    assert_eq!(shop.lines("ps -q"), tasks);
+    shop.ok("down");
+    shop.ok("deploy");
+    assert_eq!(shop.lines("volume ls -q"), "shop_data.folder");
+}
+
+#[test]
 fn down_deletes_the_volumes_of_a_profile_only_if_it_is_active() {
     let file = SHOP.replace("profiles:", "volumes: [/scratch, 'both:/both', './local:/local'], profiles:");
     let file = file.replace("'db:1'", "'db:1', volumes: ['both:/both', 'rows:/rows']");

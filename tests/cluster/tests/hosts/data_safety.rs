@@ -89,3 +89,22 @@ fn the_service_and_volume_of_an_inactive_profile_are_kept() {
     project.run_ok(&lab, "m1", "down --volumes --yes --profile debug");
     assert_eq!(volume_names(&lab), [""; 0]);
 }
+
+#[test]
+fn a_directory_keeps_its_data_when_the_mount_around_it_is_replaced() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    let project = Project::new(&lab, "app");
+    let deploy = |mounts: &str| {
+        project.write("compose.yaml", &format!("services: {{db: {{image: web, init: true, volumes: [{mounts}]}}}}\n"));
+        project.run_ok(&lab, "m1", "deploy --yes");
+    };
+    project.write("data/media/seed", "local\n");
+    deploy("./data:/data");
+    project.run_ok(&lab, "m1", "exec app-db sh -c 'echo photo >/data/media/own; echo edited >/data/media/seed'");
+    deploy("./data/media:/media");
+    project.run_ok(&lab, "m1", "down --yes");
+    project.write("data/new/seed", "new\n");
+    deploy("./data/media:/media, ./data/new:/new");
+    assert_eq!(project.run_ok(&lab, "m1", "exec app-db cat /media/own /media/seed /new/seed").out, "photo\nedited\nnew\n");
+    assert_eq!(volume_names(&lab), ["app_data.folder"]);
+}

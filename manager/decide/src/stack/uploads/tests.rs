@@ -2,8 +2,8 @@
 
 use cluster_types::*;
 
-use super::{complete, location_at};
-use crate::testbed::{Testbed, spec};
+use super::{MountedPaths, complete, location_at};
+use crate::testbed::{Testbed, node_id, spec};
 
 const TARGET: &str = "/srv";
 
@@ -20,7 +20,7 @@ fn mounting(source: &str, storage: UploadStorage, digest: &str, number: u64) -> 
 }
 
 fn completed(bed: &Testbed, old: Option<&ServiceSpec>, mut new: ServiceSpec) -> (ServiceSpec, Vec<String>) {
-    let warnings = complete(&bed.view(), old, &mut new).unwrap();
+    let warnings = complete(&bed.view(), &MountedPaths::new(), old, &mut new).unwrap();
     (new, warnings)
 }
 
@@ -64,6 +64,41 @@ fn a_path_stays_in_its_volume_when_a_mount_around_it_is_added_or_removed() {
 }
 
 #[test]
+fn a_directory_stays_in_the_volume_around_it_when_that_is_no_longer_mounted() {
+    for (outer, inner, expected) in [
+        ("data", "data/media", "shop_data.folder/media"),
+        (".", "data/media", "shop.folder/data/media"),
+        ("../data", "../data/a/b", "shop_.._data.folder/a/b"),
+        (".", "../data", "shop_.._data.folder/"),
+        ("data", "database", "shop_database.folder/"),
+    ] {
+        let mut bed = Testbed::new(1);
+        let old = bed.create(1, completed(&bed, None, mounting(outer, UploadStorage::Shared, "", 0)).0);
+        bed.settle();
+        bed.remove(ObjectKey::Service(old));
+        bed.settle();
+        let mut new = mounting(inner, UploadStorage::Shared, "", 0);
+        assert_eq!(location(&completed(&bed, None, new.clone()).0), expected);
+        complete(&bed.view(), &[("shop".to_owned(), outer.to_owned())].into(), None, &mut new).unwrap();
+        assert!(location(&new).ends_with(".folder/"), "the client has kept {inner} apart from {outer}, which is mounted");
+    }
+}
+
+#[test]
+fn a_deploy_during_a_restore_test_keeps_the_real_volume() {
+    let mut bed = Testbed::new(1);
+    let (old, _) = completed(&bed, None, mounting("data", UploadStorage::Shared, "", 0));
+    let web = bed.create(2, old.clone());
+    bed.settle();
+    let view = bed.view();
+    let trial = crate::backup::trial(&view, view.service(web).unwrap(), RequestId::from_bits(7), node_id(1), &[].into()).unwrap();
+    bed.apply(trial.empty_volumes.into_iter().map(|volume| Change::Create(Object::Named(volume))).collect());
+    // The trial has the lower ID, so it is found first.
+    bed.create(1, trial.spec);
+    assert_eq!(completed(&bed, Some(&old), mounting("data", UploadStorage::Shared, "", 0)).0, old);
+}
+
+#[test]
 fn only_a_new_digest_replaces_the_content_of_a_writable_path() {
     let bed = Testbed::new(1);
     for (source, storage) in [("data", UploadStorage::Shared), ("app.ini", UploadStorage::PerNode)] {
@@ -78,7 +113,8 @@ fn only_a_new_digest_replaces_the_content_of_a_writable_path() {
 fn a_deployed_file_is_not_replaced_by_an_empty_directory() {
     let mut old = mounting("app.ini", UploadStorage::Private, "a", 1);
     old.task.container.compose = None;
-    let problem = complete(&Testbed::new(1).view(), Some(&old), &mut mounting("app.ini", UploadStorage::Private, "", 0)).unwrap_err();
+    let mut new = mounting("app.ini", UploadStorage::Private, "", 0);
+    let problem = complete(&Testbed::new(1).view(), &MountedPaths::new(), Some(&old), &mut new).unwrap_err();
     assert!(problem.reason.starts_with("app.ini does not exist"), "{problem:?}");
 }
 
