@@ -9,7 +9,7 @@ use std::sync::Arc;
 use cluster_state::View;
 use cluster_types::backup::{BackupPolicy, INHERITED_POLICY_LABEL, POLICY_LABEL, REPLACED_LABEL, SCRATCH_LABEL, parse_max_pause};
 use cluster_types::compose::upload::COPY_LABEL;
-use cluster_types::{Named, NamedId, Service, ServiceId, ServiceSpec};
+use cluster_types::{Named, NamedId, Service, ServiceId, ServiceSpec, stack_of};
 
 use super::schedule::Cadence;
 use crate::volume_users::{may_expand_to, may_use_volume};
@@ -78,13 +78,24 @@ impl<'v> Policies<'v> {
 
     /// Returns each service that has a policy for the volume `name`, the preferred one first.
     pub(super) fn of_users(&self, name: &str) -> impl Iterator<Item = (&'v Service, &BackupPolicy)> {
-        let applies =
-            move |spec: &ServiceSpec, mount: &str| may_expand_to(self.view, spec, mount, name) && may_use_volume(self.view, spec, name);
+        let applies = move |spec: &ServiceSpec, mount: &str| {
+            may_expand_to(self.view, spec, mount, name)
+                && may_use_volume(self.view, spec, name)
+                && (mount == name || !is_declared_elsewhere(self.view, spec, name))
+        };
         self.of_services
             .iter()
             .filter(move |(service, mount, _)| applies(&service.spec, mount))
             .map(|(service, _, policy)| (*service, policy))
     }
+}
+
+/// Returns whether the volume `name` belongs to another stack than that of `spec`, and that stack
+/// mounts it by this name. A template in `spec` then matches it only by coincidence.
+fn is_declared_elsewhere(view: &View, spec: &ServiceSpec, name: &str) -> bool {
+    let owner = view.volumes_named(name).find_map(|volume| stack_of(&volume.labels));
+    let declares = |other: &ServiceSpec| stack_of(&other.labels) == owner && other.task.container.volumes().any(|it| it.name == name);
+    owner.is_some() && owner != stack_of(&spec.labels) && view.services().any(|service| declares(&service.spec))
 }
 
 fn without_commands(policy: BackupPolicy) -> BackupPolicy {
