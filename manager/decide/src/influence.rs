@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use cluster_state::View;
 use cluster_types::backup::SCRATCH_LABEL;
 use cluster_types::privileges::{DASHBOARD_STACK, service_host_access, volume_host_access};
-use cluster_types::{FileKind, FileMount, NamedKind, ServiceSpec};
+use cluster_types::{FileKind, FileMount, ImageRef, NamedKind, ServiceSpec};
 
 use crate::volume_users::{NamePattern, patterns};
 
@@ -21,6 +21,8 @@ pub enum Target<'a> {
     Service(&'a ServiceSpec),
     /// The volume with this name, which need not exist yet.
     Volume(&'a str),
+    /// The tag of a cluster image, as `REPOSITORY:TAG`, which need not exist yet.
+    Tag(&'a str),
 }
 
 /// The protected services and volumes of a state.
@@ -64,7 +66,8 @@ impl<'v> Protected<'v> {
                 };
                 // The spec of a protected service is in the list too, and explains nothing by itself.
                 let (own, others): (Vec<_>, Vec<_>) = self.services.iter().partition(|other| other.spec.name == spec.name);
-                let access = self.own_access(&service).or_else(|| others.into_iter().chain(own).find_map(shared))?;
+                let direct = own.iter().copied().chain([&service]).rev().find_map(|version| self.own_access(version));
+                let access = direct.or_else(|| others.into_iter().chain(own).find_map(shared))?;
                 Some(format!("service {} has host access through {access}", spec.name))
             }
             Target::Volume(name) => {
@@ -73,6 +76,10 @@ impl<'v> Protected<'v> {
                 let of_user = user.map(|user| format!("volume {name} is mounted by service {}, which has host access", user.spec.name));
                 let is_scratch = self.view.volumes_named(name).any(|named| named.labels.contains_key(SCRATCH_LABEL));
                 of_user.or_else(|| is_scratch.then(|| format!("volume {name} belongs to a restore")))
+            }
+            Target::Tag(name) => {
+                let user = self.services.iter().find(|service| unpinned_tags(service.spec).any(|tag| tag == name))?;
+                Some(format!("service {} has host access, and runs image {name} without a digest", user.spec.name))
             }
         }
     }
@@ -98,6 +105,14 @@ impl<'s> Exposure<'s> {
         let is_shared = |(_, own): &&(&str, NamePattern)| other.volumes.iter().any(|(_, pattern)| pattern.overlaps(own));
         self.volumes.iter().find(is_shared).map(|(name, _)| format!("volume {name}"))
     }
+}
+
+/// Returns the tags that nodes resolve when they start a task of the service.
+fn unpinned_tags(spec: &ServiceSpec) -> impl Iterator<Item = String> {
+    let container = &spec.task.container;
+    let images = container.uploads().map(|(_, upload)| &upload.image).chain([&container.image]);
+    let unpinned = images.filter_map(|image| image.parse::<ImageRef>().ok()).filter(|image| image.digest.is_none());
+    unpinned.filter_map(|image| Some(format!("{}:{}", image.cluster_repository(), image.tag?)))
 }
 
 /// Returns whether a service enters a namespace of the service `name`.
@@ -166,14 +181,32 @@ mod tests {
     }
 
     #[test]
-    fn a_volume_stays_protected_until_the_tasks_with_host_access_have_ended() {
+    fn a_tag_is_protected_only_if_a_protected_service_is_not_pinned_to_a_digest() {
+        let mut bed = Testbed::new(1);
+        let pinned = format!("pinned:1@sha256:{}", "a".repeat(64));
+        for (number, image, is_privileged) in
+            [(1, "agent", true), (2, "localhost:4750/own:1", true), (3, &pinned, true), (4, "web:1", false)]
+        {
+            let mut spec = spec(&format!("s{number}"), 1);
+            (spec.task.container.image, spec.task.container.isolation.privileged) = (image.to_owned(), is_privileged);
+            bed.create(number, spec);
+        }
+        let is_protected = |tag| Protected::of(&bed.view()).host_access(Target::Tag(tag)).is_some();
+        assert_eq!(["agent:latest", "own:1", "agent:2", "pinned:1", "web:1"].map(is_protected), [true, true, false, false, false]);
+    }
+
+    #[test]
+    fn a_service_and_its_volume_stay_protected_until_the_tasks_with_host_access_have_ended() {
         let mut bed = Testbed::new(1);
         let agent = bed.create(1, privileged(with_volume("agent", "conf")));
         bed.settle();
         bed.update(agent, |spec| spec.task.container.isolation.privileged = false);
-        let is_protected = |bed: &Testbed| Protected::of(&bed.view()).host_access(Target::Volume("conf")).is_some();
-        assert!(is_protected(&bed));
+        let is_protected = |bed: &Testbed| {
+            [Target::Volume("conf"), Target::Service(&spec("agent", 1))]
+                .map(|target| Protected::of(&bed.view()).host_access(target).is_some())
+        };
+        assert_eq!(is_protected(&bed), [true, true]);
         bed.settle();
-        assert!(!is_protected(&bed));
+        assert_eq!(is_protected(&bed), [false, false]);
     }
 }

@@ -13,9 +13,10 @@ use cluster_api::pb::list_own_images_request::What;
 use cluster_api::status::{ApiError, code};
 use cluster_api::{ApiErrorKind, Caller, FieldError, pb};
 use cluster_decide::images::{self, ImageActor, ManifestPush, ManifestRef, NotOwnerError, TagOverview};
+use cluster_decide::influence::Target;
 use cluster_decide::validate;
 use cluster_state::View;
-use cluster_types::{Change, Manifest, Named, NamedKind, NodeId, Object};
+use cluster_types::{Change, Manifest, Named, NamedKind, NodeId, Object, ObjectKey};
 use tonic::{Request, Response, Status};
 
 use super::caller::Requester;
@@ -69,7 +70,7 @@ impl Images for ControlService {
         let author = by.author(String::new())?;
         propose_with_retry(&self.core, key, |view| {
             let mut ids = (1..).map(|number| key.for_attempt(number).object_id());
-            images::publish(view, &asked, word, &author, || ids.next().unwrap_or_else(|| key.object_id()))
+            authorize_tags(&by, view, images::publish(view, &asked, word, &author, || ids.next().unwrap_or_else(|| key.object_id())))
         })
         .await?;
         tracing::info!(target: "audit", method = "PublishImage", caller = %by, repository = asked.repository, tags = ?asked.tags, "images");
@@ -110,7 +111,8 @@ impl Images for ControlService {
         let key = IdempotencyKey::from_header("WithdrawImage", request.metadata());
         let pb::WithdrawImageRequest { repository, tag, digest, .. } = request.into_inner();
         let wanted = tag_or_digest(tag, digest)?;
-        let found = propose_with_retry(&self.core, key, |view| images::delete(view, &repository, &wanted, word)).await?;
+        let decide = |view: &View| authorize_tags(&by, view, images::delete(view, &repository, &wanted, word));
+        let found = propose_with_retry(&self.core, key, decide).await?;
         tracing::info!(target: "audit", method = "WithdrawImage", caller = %by, repository, found, "images");
         Ok(Response::new(pb::WithdrawImageResponse { found }))
     }
@@ -169,15 +171,27 @@ fn change_source<T>(request: &Request<T>, by_operator: bool) -> Result<ImageActo
     }
 }
 
+/// Returns the decided changes, if the caller may change every tag among them.
+fn authorize_tags(by: &Requester, view: &View, decided: Result<Vec<Change>, NotOwnerError>) -> Result<Vec<Change>, ApiError> {
+    let changes = decided.map_err(|foreign| denied(&foreign))?;
+    let changed = changes.iter().filter_map(|change| match change {
+        Change::Create(Object::Named(named)) | Change::Update { object: Object::Named(named), .. } => Some(named),
+        Change::Remove { key: ObjectKey::Named(id), .. } => view.named(*id),
+        _ => None,
+    });
+    by.authorize(view, changed.filter(|named| named.content.tag().is_some()).map(|tag| Target::Tag(&tag.name)))?;
+    Ok(changes)
+}
+
 /// Computes changes from the current state and proposes them, retrying if the state changed in the
 /// meantime. Returns whether there was anything to change.
 async fn propose_with_retry(
     core: &Core,
     key: IdempotencyKey,
-    decide: impl Fn(&View) -> Result<Vec<Change>, NotOwnerError>,
+    decide: impl Fn(&View) -> Result<Vec<Change>, ApiError>,
 ) -> Result<bool, ApiError> {
     for times in 0.. {
-        let changes = decide(&*core.read_current().await?).map_err(|foreign| denied(&foreign))?;
+        let changes = decide(&*core.read_current().await?)?;
         if changes.is_empty() {
             return Ok(times > 0);
         }

@@ -31,6 +31,10 @@ fn a_deploy_token_cannot_influence_a_service_with_host_access() {
     lab.run_ok("m1", &[&["backup-target", "create", "peers", "hosts"], &manual[..]].concat());
     lab.run_ok("m1", &["volume", "backup", "app_data"]);
     lab.run_ok("m1", &["alerts", "silence", "w1"]);
+    project.write("Dockerfile", "FROM web\nCMD sleep 9999\n");
+    lab.run_ok("m1", &["image", "tag", "web", "monitor:1"]);
+    let unpinned = ["--name", "monitor", "--no-resolve-image", "--mount", "type=bind,source=/usr,target=/host,readonly", "monitor:1"];
+    lab.run_ok("m1", &[&["service", "create", "--detach"], &unpinned[..]].concat());
     let token = lab.run_ok("m1", &["token", "create", "--role", "deploy", "ci"]).out;
     let client = format!(
         "cd {}/app && CLUSTER_HOST={} CLUSTER_TOKEN={} {}",
@@ -42,7 +46,12 @@ fn a_deploy_token_cannot_influence_a_service_with_host_access() {
     let run = |arguments: &str| lab.shell("m1", &format!("{client} {arguments} </dev/null"));
 
     let allowed = ["exec app-plain true", "deploy --yes -p ci -f own.yaml", "volume backup app_data", "alerts silence app-plain"];
-    for arguments in allowed.into_iter().chain(["alerts unsilence app-plain", "service scale app-agent=1", "service rm app-plain"]) {
+    for arguments in allowed.into_iter().chain([
+        "image build -t monitor:2 .",
+        "alerts unsilence app-plain",
+        "service scale app-agent=1",
+        "service rm app-plain",
+    ]) {
         let answer = run(arguments);
         assert_eq!(answer.code, 0, "{arguments}: {answer:?}");
     }
@@ -58,6 +67,7 @@ fn a_deploy_token_cannot_influence_a_service_with_host_access() {
         "volume move --to m1 app_data",
         "volume update --backup=false app_data",
         "volume rm --force app_data",
+        "image build -t monitor:1 .",
         "alerts unsilence w1",
         "service rm app-agent",
         "deploy --yes -f pruned.yaml",

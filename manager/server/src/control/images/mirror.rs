@@ -3,9 +3,10 @@
 
 use cluster_api::{ApiError, FieldError, pb};
 use cluster_decide::images::{self, ImageActor, ManifestPush, ManifestRef};
+use cluster_state::View;
 use cluster_types::{ImageRef, Manifest};
 
-use super::propose_with_retry;
+use super::{authorize_tags, propose_with_retry};
 use crate::control::caller::Requester;
 use crate::core::Core;
 use crate::request::IdempotencyKey;
@@ -43,7 +44,8 @@ pub(super) async fn mirror(
     let asked = ManifestPush { repository: repository.clone(), tags: Vec::new(), digest, manifest };
     let author = by.author(String::new())?;
     // The digest was verified here, so the manifest is as trusted as one pushed by a user.
-    propose_with_retry(core, key, |view| images::publish(view, &asked, ImageActor::User, &author, || key.object_id())).await?;
+    let decide = |view: &View| authorize_tags(by, view, images::publish(view, &asked, ImageActor::User, &author, || key.object_id()));
+    propose_with_retry(core, key, decide).await?;
     let view = core.read_current().await?;
     Ok(images::find(&view, &repository, &wanted).map(Into::into))
 }
