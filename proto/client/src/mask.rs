@@ -11,18 +11,22 @@ const ENV_FIELD: &str = "task.container.env";
 const POST_START_FIELD: &str = "task.container.compose.post_start";
 const HOOK_FIELDS: [&str; 2] = [POST_START_FIELD, "task.container.compose.pre_stop"];
 /// The parts of the names of the other fields in which users write secrets.
-const FREE_TEXT_FIELDS: [&str; 7] = ["args", "command", "health", "readiness", "labels", "logging", "mounts"];
+const FREE_TEXT_FIELDS: [&str; 8] = ["args", "command", "health", "readiness", "labels", "logging", "mounts", "routes"];
+/// The start of a route's option, and the part of a Traefik label, after which a header's name follows.
+const HEADER_OPTION: &str = ",request-header=";
+const HEADER_LABEL: &str = ".customrequestheaders.";
 /// The parts of a name that mark its value as secret.
 const SECRET_PARTS: [&str; 7] = ["TOKEN", "PASS", "SECRET", "KEY", "CREDENTIAL", "PRIVATE", "WEBHOOK"];
 /// Like [`SECRET_PARTS`], but only as whole words, because they also occur in harmless names.
-const SECRET_WORDS: [&str; 7] = ["PW", "PWD", "AUTH", "SALT", "DSN", "PAT", "JWT"];
+const SECRET_WORDS: [&str; 9] = ["PW", "PWD", "AUTH", "AUTHORIZATION", "COOKIE", "SALT", "DSN", "PAT", "JWT"];
 /// A shorter secret is not searched for in other fields, where it would match by chance.
 const MIN_SEARCHED_LENGTH: usize = 4;
 
 /// Masks the changes from `old` to `new`. `is_private` selects further variables by name.
 pub fn mask_fields(fields: &mut [pb::FieldChange], old: Option<&ServiceSpec>, new: &ServiceSpec, is_private: impl Fn(&str) -> bool) {
     let secrets = secret_values(old.into_iter().chain([new]));
-    let hide = |text: &String| mask_urls(&secrets.iter().fold(text.clone(), |text, secret| text.replace(secret, MASK)));
+    let hide =
+        |field: &str, text: &str| mask_urls(&secrets.iter().fold(mask_headers(field, text), |text, secret| text.replace(secret, MASK)));
     for change in fields {
         if change.field == ENV_FIELD {
             let old = old.map_or(&[][..], |old| &old.task.container.env[..]);
@@ -35,7 +39,8 @@ pub fn mask_fields(fields: &mut [pb::FieldChange], old: Option<&ServiceSpec>, ne
             (change.before, change.after) = (old.and_then(describe), describe(new));
         }
         if is_hook || FREE_TEXT_FIELDS.iter().any(|part| change.field.contains(part)) {
-            (change.before, change.after) = (change.before.as_ref().map(hide), change.after.as_ref().map(hide));
+            let hide = |text: &Option<String>| text.as_ref().map(|text| hide(&change.field, text));
+            (change.before, change.after) = (hide(&change.before), hide(&change.after));
             if change.before == change.after {
                 change.after = change.after.take().map(|after| after + " (changed)");
             }
@@ -96,6 +101,26 @@ fn is_secret_name(name: &str) -> bool {
         || name.split(|c: char| !c.is_ascii_alphanumeric()).any(|word| SECRET_WORDS.contains(&word))
 }
 
+/// Masks the values of the request headers with secret names that routes or a Traefik label set.
+fn mask_headers(field: &str, text: &str) -> String {
+    if field.to_lowercase().split_once(HEADER_LABEL).is_some_and(|(_, name)| is_secret_name(name)) {
+        return MASK.to_owned();
+    }
+    let mask_option = |option: &str| {
+        let (name, value) = option.split_once(": ").filter(|(name, _)| is_secret_name(name) && !name.contains(','))?;
+        // A value with a comma is in quotes, and a quote inside it is doubled.
+        let mut is_quoted = name.starts_with('"');
+        let end = value.find(|character| {
+            is_quoted ^= character == '"';
+            character == ',' && !is_quoted
+        });
+        Some(format!("{}: {MASK}{}", name.trim_start_matches('"'), end.map_or("", |end| &value[end..])))
+    };
+    let mut parts = text.split(HEADER_OPTION);
+    let start = parts.next().unwrap_or_default().to_owned();
+    parts.fold(start, |text, option| format!("{text}{HEADER_OPTION}{}", mask_option(option).as_deref().unwrap_or(option)))
+}
+
 /// Masks the credentials in all URLs of a text. A password may contain `/` and `@`, so everything
 /// up to the last `@` is masked.
 fn mask_urls(text: &str) -> String {
@@ -154,6 +179,17 @@ mod tests {
             let expected = "command=load *** pg://u:***@db env=ADMIN_PASSWORD=***";
             assert_eq!((fields[0].before.as_deref(), &fields[0].after), (Some(expected), &Some(format!("{expected} (changed)"))));
         }
+    }
+
+    #[test]
+    fn request_headers_with_secret_names_are_masked() {
+        let plain = "http://a,request-header=authorization: Bearer one,request-header=x-env: prod, http://b";
+        let quoted = r#"http://a,request-header="x-api-key: t,""w"",o",compress"#;
+        let expected = "http://a,request-header=authorization: ***,request-header=x-env: prod, http://b \
+                        -> http://a,request-header=x-api-key: ***,compress";
+        assert_eq!(masked("routes", &[], &[], [plain, quoted]), expected);
+        let label = "labels[traefik.http.middlewares.m.headers.customRequestHeaders.Authorization]";
+        assert_eq!(masked(label, &[], &[], ["Bearer one", "Bearer two"]), "*** -> *** (changed)");
     }
 
     #[test]
