@@ -131,8 +131,10 @@ install_client() {
     [ -w "$prefix/$directory" ] || fail "cannot write to $prefix/$directory" "run this script with sudo, or pass another --prefix"
   done
   # The files are unpacked on the destination's file system, so the last steps only rename them.
-  { staged=$(mktemp -d "$prefix/bin/.cluster.XXXXXX") && tar -xzof "$file" -C "$staged" --strip-components=1 &&
-    echo "$url" >"$staged/release-url"; } || fail "cannot unpack $name in $prefix" "free some space there, or pass another --prefix"
+  errors=''
+  { staged=$(mktemp -d "$prefix/bin/.cluster.XXXXXX") && errors=$(tar -xzof "$file" -C "$staged" --strip-components=1 2>&1) &&
+    echo "$url" >"$staged/release-url"; } ||
+    fail "cannot unpack $name in $prefix$(printf %s "$errors" | awk 'NR == 1 { print " (" $0 ")" }')" "free some space there, or pass another --prefix"
   version=$("$staged/cluster" --version) || version=''
   [ -n "$version" ] || fail "the binary does not run on this machine" "on Linux, use a distribution with glibc 2.34 or later"
   { mv -f "$staged"/man/*.1 "$prefix/share/man/man1/" && mv -f "$staged/release-url" "$prefix/share/cluster/" &&
