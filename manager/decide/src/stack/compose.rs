@@ -21,7 +21,8 @@ impl StackSpec {
         let (outdated, mut warnings) = (view.nodes().find(|node| !node.supports(FormatVersion::COMPOSE)), Vec::new());
         let is_listed = |name: &String| self.services.iter().any(|service| service.spec.name == *name);
         let kept = view.services().filter(|old| belongs_to(old, &self.name) && self.keeps(old) && !is_listed(&old.spec.name));
-        let mounted = uploads::mounted_paths(self.services.iter().map(|service| &service.spec).chain(kept.map(|old| &*old.spec)));
+        let kept: Vec<&ServiceSpec> = kept.map(|old| &*old.spec).collect();
+        let mounted = uploads::mounted_paths(self.specs_with(&kept).into_iter());
         for service in &mut self.services {
             let old = view.service_by_name(&service.spec.name).filter(|old| belongs_to(old, &self.name));
             if outdated.is_none() {
@@ -34,10 +35,15 @@ impl StackSpec {
                 keep_bind_sources(&old.spec, &mut service.spec);
             }
         }
+        warnings.extend(uploads::left_behind::warnings(view, &self.specs_with(&kept)));
         match outdated.filter(|_| self.services.iter().any(|service| service.spec.compose().is_some())) {
             Some(node) => self.remove_compose_options(&node.description.hostname).map(|warning| vec![warning]),
             None => Ok(warnings),
         }
+    }
+
+    fn specs_with<'s>(&'s self, kept: &[&'s ServiceSpec]) -> Vec<&'s ServiceSpec> {
+        self.services.iter().map(|service| &service.spec).chain(kept.iter().copied()).collect()
     }
 
     /// Implements `volumes_from` for anonymous volumes, which the client cannot name.

@@ -3,6 +3,8 @@
 //! The client knows how the project's mounts relate to each other, but not where earlier deploys
 //! have put the data. Existing data always wins, so that no change to the files makes it disappear.
 
+pub(super) mod left_behind;
+
 use std::collections::BTreeSet;
 
 use cluster_state::View;
@@ -119,16 +121,20 @@ fn stored_location(view: &View, mounted: &MountedPaths, upload: &Upload) -> Opti
 /// Returns where a shared directory is in each directory around it that is no longer mounted, the
 /// outermost first. For a directory that is still mounted, the client has made that decision.
 fn former_homes(mounted: &MountedPaths, upload: &Upload) -> Vec<Location> {
-    if upload.is_file || upload.storage != UploadStorage::Shared || upload.source == "." {
+    if upload.is_file || upload.storage != UploadStorage::Shared {
         return Vec::new();
     }
-    let source = upload.source.as_str();
-    let project_directory = (source.split('/').next() != Some("..")).then_some((".", source));
-    let outer = project_directory.into_iter().chain(source.match_indices('/').map(|(at, _)| (&source[..at], &source[at + 1..])));
+    let former =
+        outer_directories(&upload.source).filter(|(directory, _)| !mounted.contains(&(upload.project.clone(), (*directory).to_owned())));
+    former.map(|(directory, subpath)| nested_location(upload, directory, subpath)).collect()
+}
+
+/// Returns each directory around a local path, with the path within it. The outermost comes first.
+fn outer_directories(source: &str) -> impl Iterator<Item = (&str, &str)> {
+    let project_directory = (!matches!(source.split('/').next(), Some("." | ".."))).then_some((".", source));
+    let outer = source.match_indices('/').map(|(at, _)| (&source[..at], &source[at + 1..]));
     // The volume of `..` has the same name as that of `.`, so its content is not known.
-    let is_former =
-        |(directory, _): &(&str, &str)| !directory.ends_with("..") && !mounted.contains(&(upload.project.clone(), (*directory).to_owned()));
-    outer.filter(is_former).map(|(directory, subpath)| nested_location(upload, directory, subpath)).collect()
+    project_directory.into_iter().chain(outer.filter(|(directory, _)| !directory.ends_with("..")))
 }
 
 fn location_at(container: &ContainerSpec, target: &str) -> Option<Location> {

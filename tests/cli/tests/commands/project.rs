@@ -117,6 +117,9 @@ fn paths_that_are_shared_with_an_inactive_profile_stay_in_their_volume() {
     shop.ok("down");
     shop.ok("deploy");
     assert_eq!(shop.lines("volume ls -q"), "shop_data.folder");
+    shop.write("compose.yaml", &file.replace("rows:/rows", "rows:/rows:ro"));
+    let deployed = shop.ok("deploy").text();
+    assert!(deployed.contains("does not show what containers have written to volume shop_data.folder"), "{deployed}");
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use cluster_types::*;
 
-use super::{MountedPaths, complete, location_at};
+use super::{MountedPaths, complete, left_behind, location_at};
 use crate::testbed::{Testbed, node_id, spec};
 
 const TARGET: &str = "/srv";
@@ -81,6 +81,33 @@ fn a_directory_stays_in_the_volume_around_it_when_that_is_no_longer_mounted() {
         assert_eq!(location(&completed(&bed, None, new.clone()).0), expected);
         complete(&bed.view(), &[("shop".to_owned(), outer.to_owned())].into(), None, &mut new).unwrap();
         assert!(location(&new).ends_with(".folder/"), "the client has kept {inner} apart from {outer}, which is mounted");
+    }
+}
+
+#[test]
+fn a_deploy_names_each_volume_whose_data_it_hides() {
+    use UploadStorage::{PerNode, Private, Shared};
+    for (before, after, hidden) in [
+        (("data/in", Shared), ("data", Shared), Some("shop_data_in.folder")),
+        (("data/app.ini", Shared), ("data", Shared), Some("shop_data_app.ini.file")),
+        (("data", Shared), ("data/app.ini", PerNode), Some("shop_data.folder")),
+        (("data", Shared), ("data", Private), Some("shop_data.folder")),
+        (("data", Shared), ("data/in", Private), Some("shop_data.folder")),
+        (("data", Shared), ("data/in", Shared), None),
+        (("data", Shared), ("data", Shared), None),
+        (("database", Shared), ("data", Shared), None),
+        // No container has changed this copy.
+        (("data/app.ini", PerNode), ("data", Shared), None),
+    ] {
+        let mut bed = Testbed::new(1);
+        let (mut old, _) = completed(&bed, None, mounting(before.0, before.1, "a", 1));
+        old.task.container.values.clear();
+        bed.create(1, old);
+        bed.settle();
+        let (new, _) = completed(&bed, None, mounting(after.0, after.1, "a", 1));
+        let warnings = left_behind::warnings(&bed.view(), &[&new]);
+        let named: Vec<_> = warnings.iter().filter_map(|warning| warning.split_once("volume ")?.1.split(',').next()).collect();
+        assert_eq!(named, Vec::from_iter(hidden), "from {} to {}", before.0, after.0);
     }
 }
 

@@ -1,0 +1,43 @@
+//! Finds data that a deploy hides: volumes that no service mounts, although they store a path that
+//! overlaps a mounted one. With Docker, the containers would see those files.
+
+use std::collections::BTreeSet;
+
+use cluster_state::View;
+use cluster_types::compose::upload::{COPY_LABEL, is_upload_volume, object_name, shared_volume_name};
+use cluster_types::{Named, NamedKind, ServiceSpec, Upload, stack_of};
+
+use super::{copy_location, outer_directories};
+use crate::file_copies;
+
+/// Returns a warning for each such volume. `specs` are the stack's services after the deploy.
+pub(in crate::stack) fn warnings(view: &View, specs: &[&ServiceSpec]) -> BTreeSet<String> {
+    let containers = || specs.iter().map(|spec| &spec.task.container);
+    let mounted: BTreeSet<&String> = containers().flat_map(|container| container.volumes()).map(|volume| &volume.name).collect();
+    let may_have_data = |volume: &Named| !volume.labels.contains_key(COPY_LABEL) || file_copies::is_changed(volume);
+    let unused =
+        view.named_of(NamedKind::Volume, "").filter(|it| is_upload_volume(&it.name) && !mounted.contains(&it.name) && may_have_data(it));
+    let warning = |volume: &Named| {
+        let (_, Upload { source, .. }) =
+            containers().flat_map(|container| container.uploads()).find(|(_, upload)| overlaps(upload, volume))?;
+        Some(format!(
+            "{source} does not show what containers have written to volume {0}, which no service mounts; \
+             save its files with `cluster volume export {0}`, and remove it if you no longer need them",
+            volume.name
+        ))
+    };
+    unused.filter_map(|volume| warning(volume)).collect()
+}
+
+/// Returns whether a volume stores the upload's path, a directory around it, or a path inside it.
+fn overlaps(upload: &Upload, volume: &Named) -> bool {
+    let Upload { project, source, is_file, .. } = upload;
+    let own = [shared_volume_name(project, source, *is_file), copy_location(upload).volume];
+    let outer = outer_directories(source).map(|(directory, _)| shared_volume_name(project, directory, false));
+    let is_inner = !is_file && volume.name.starts_with(&(object_name(project, source, "") + "_"));
+    match stack_of(&volume.labels) {
+        Some(stack) if stack != project => false,
+        // A restore of a removed volume does not bring back its labels.
+        stack => own.into_iter().chain(outer).any(|name| name == volume.name) || is_inner && stack.is_some(),
+    }
+}
