@@ -64,9 +64,9 @@ impl<'v> Protected<'v> {
                 let shared = |other: &Exposure<'_>| {
                     Some(format!("{}, which it shares with service {}", service.shared_with(other)?, other.spec.name))
                 };
-                // The spec of a protected service is in the list too, and explains nothing by itself.
+                // The service's earlier specs count while they have tasks. Sharing with them explains least.
                 let (own, others): (Vec<_>, Vec<_>) = self.services.iter().partition(|other| other.spec.name == spec.name);
-                let direct = own.iter().copied().chain([&service]).rev().find_map(|version| self.own_access(version));
+                let direct = [&service].into_iter().chain(own.iter().copied()).find_map(|version| self.own_access(version));
                 let access = direct.or_else(|| others.into_iter().chain(own).find_map(shared))?;
                 Some(format!("service {} has host access through {access}", spec.name))
             }

@@ -1,7 +1,7 @@
 //! Chooses the volume for each uploaded file or directory, and decides when its content has changed.
 //!
 //! The client knows how the project's mounts relate to each other, but not where earlier deploys
-//! have put the data. Existing data always wins, so that no change to the files makes it disappear.
+//! have put the data. Existing data wins where a mount can show it, and `left_behind` reports the rest.
 
 pub(super) mod left_behind;
 
@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use cluster_state::View;
 use cluster_types::backup::SCRATCH_LABEL;
 use cluster_types::compose::upload::{COPY_LABEL, COPY_UNCHANGED, FILE_NAME, object_name, shared_volume_name};
-use cluster_types::{ContainerSpec, FileMount, Mount, MountKind, STACK_LABEL, ServiceSpec, Upload, UploadStorage, VolumeMount};
+use cluster_types::{ContainerSpec, FileMount, Mount, MountKind, STACK_LABEL, ServiceSpec, Upload, UploadStorage, VolumeMount, stack_of};
 
 use crate::file_copies;
 use crate::validate::Problem;
@@ -24,7 +24,7 @@ struct Location {
     is_copy: bool,
 }
 
-/// The local paths that services mount from a volume of their own, each after the name of its project.
+/// The local paths that services mount from a volume of their own, as pairs of project and path.
 pub(super) type MountedPaths = BTreeSet<(String, String)>;
 
 pub(super) fn mounted_paths<'s>(specs: impl Iterator<Item = &'s ServiceSpec>) -> MountedPaths {
@@ -115,18 +115,22 @@ fn stored_location(view: &View, mounted: &MountedPaths, upload: &Upload) -> Opti
     let deployed =
         containers.flat_map(|it| it.uploads().filter(|(_, other)| is_same(other)).filter_map(|(target, _)| location_at(it, target)));
     let own = [own_location(upload)].into_iter().chain(upload.is_file.then(|| copy_location(upload)));
-    deployed.chain(own).chain(former_homes(mounted, upload)).find(exists)
+    deployed.chain(own).chain(outer_locations(view, mounted, upload)).find(exists)
 }
 
-/// Returns where a shared directory is in each directory around it that is no longer mounted, the
-/// outermost first. For a directory that is still mounted, the client has made that decision.
-fn former_homes(mounted: &MountedPaths, upload: &Upload) -> Vec<Location> {
+/// Returns the locations of a shared directory inside the volumes of the directories around it, the
+/// outermost first. Directories that are still mounted are left out, because the client considers those.
+fn outer_locations(view: &View, mounted: &MountedPaths, upload: &Upload) -> Vec<Location> {
     if upload.is_file || upload.storage != UploadStorage::Shared {
         return Vec::new();
     }
-    let former =
+    let unmounted =
         outer_directories(&upload.source).filter(|(directory, _)| !mounted.contains(&(upload.project.clone(), (*directory).to_owned())));
-    former.map(|(directory, subpath)| nested_location(upload, directory, subpath)).collect()
+    // The directory `api` of the project `shop` gets the same volume name as `.` of `shop_api`.
+    let is_own = |location: &Location| {
+        view.volumes_named(&location.volume).all(|it| stack_of(&it.labels).is_none_or(|stack| stack == upload.project))
+    };
+    unmounted.map(|(directory, subpath)| nested_location(upload, directory, subpath)).filter(is_own).collect()
 }
 
 /// Returns each directory around a local path, with the path within it. The outermost comes first.

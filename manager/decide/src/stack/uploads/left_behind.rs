@@ -22,7 +22,7 @@ pub(in crate::stack) fn warnings(view: &View, specs: &[&ServiceSpec]) -> BTreeSe
             containers().flat_map(|container| container.uploads()).find(|(_, upload)| overlaps(upload, volume))?;
         Some(format!(
             "{source} does not show what containers have written to volume {0}, which no service mounts; \
-             save its files with `cluster volume export {0}`, and remove it if you no longer need them",
+             save its files with `cluster volume export -o FILE {0}`, and remove it if you no longer need them",
             volume.name
         ))
     };

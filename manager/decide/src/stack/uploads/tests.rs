@@ -85,6 +85,17 @@ fn a_directory_stays_in_the_volume_around_it_when_that_is_no_longer_mounted() {
 }
 
 #[test]
+fn a_directory_is_not_put_into_the_volume_of_another_project_with_the_same_name() {
+    let (mut bed, mut other) = (Testbed::new(1), mounting(".", UploadStorage::Shared, "", 0));
+    other.task.container.compose.as_mut().unwrap().uploads.get_mut(TARGET).unwrap().project = "shop_api".to_owned();
+    let (other, _) = completed(&bed, None, other);
+    assert_eq!(location(&other), "shop_api.folder/");
+    bed.create(1, other);
+    bed.settle();
+    assert_eq!(location(&completed(&bed, None, mounting("api/media", UploadStorage::Shared, "", 0)).0), "shop_api_media.folder/");
+}
+
+#[test]
 fn a_deploy_names_each_volume_whose_data_it_hides() {
     use UploadStorage::{PerNode, Private, Shared};
     for (before, after, hidden) in [
