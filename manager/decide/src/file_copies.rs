@@ -3,11 +3,12 @@
 //! While a copy equals the upload, any node can provide one, so it does not restrict its tasks. Once
 //! a node reports that a container has changed its copy, the copy is data like any other volume.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cluster_state::View;
 use cluster_types::compose::upload::{COPY_CHANGED, COPY_LABEL};
-use cluster_types::{Change, Named, NodeId, Object, ServiceSpec, Task, VolumeMount};
+use cluster_types::{Change, Named, NodeId, Object, ServiceMode, ServiceSpec, Task, VolumeMount};
 
 use crate::draft::Draft;
 
@@ -35,7 +36,8 @@ fn reported<'v>(view: &'v View, task: &'v Task) -> impl Iterator<Item = &'v Arc<
     volumes.filter(move |volume| volume.labels.contains_key(COPY_LABEL) && names.contains(&volume.name))
 }
 
-fn copies(spec: &ServiceSpec) -> impl Iterator<Item = &VolumeMount> {
+/// Returns the service's mounts of per-node copies.
+pub(crate) fn copies(spec: &ServiceSpec) -> impl Iterator<Item = &VolumeMount> {
     spec.task.container.volumes().filter(|volume| volume.is_copy())
 }
 
@@ -55,6 +57,30 @@ pub(crate) fn first_changed<'s>(draft: &Draft<'_>, spec: &'s ServiceSpec) -> Opt
     copies(spec).find(|volume| !changed_nodes(draft, &volume.name).is_empty())
 }
 
+/// Returns a warning for each file that has more changed copies than the given services have
+/// replicas, because a new task can then start with a copy that its predecessor did not use.
+pub(crate) fn fork_warnings(view: &View, specs: &[&ServiceSpec]) -> Vec<String> {
+    let replicas = |spec: &&ServiceSpec| match spec.mode {
+        ServiceMode::Replicated { replicas } => replicas,
+        ServiceMode::ReplicatedJob { .. } => 0,
+        ServiceMode::Global | ServiceMode::GlobalJob => u64::MAX,
+    };
+    let warning = |name: &String| {
+        let users = specs.iter().filter(|spec| copies(spec).any(|volume| volume.name == *name));
+        let nodes = view.volumes_named(name).filter(|volume| is_changed(volume)).filter_map(|it| view.node(it.content.volume()?.node?));
+        let hosts: Vec<&str> = nodes.map(|node| node.description.hostname.as_str()).collect();
+        (hosts.len() as u64 > users.map(replicas).fold(0, u64::saturating_add).max(1)).then(|| {
+            format!(
+                "containers on {} have each changed their own copy of volume {name}, and a new task can start with any of them; \
+                 compare them with `cluster volume export -o FILE {name}@HOST`, and remove those that you do not need",
+                hosts.join(" and ")
+            )
+        })
+    };
+    let names: BTreeSet<&String> = specs.iter().flat_map(|spec| copies(spec)).map(|volume| &volume.name).collect();
+    names.into_iter().filter_map(warning).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use cluster_types::compose::upload::COPY_UNCHANGED;
@@ -69,6 +95,40 @@ mod tests {
         let mut spec = spec("web", replicas);
         spec.task.container.mounts = vec![Mount { kind, target: "/app.db".to_owned(), read_only: false }];
         spec
+    }
+
+    fn exit_with_change(bed: &mut Testbed, task: &Task) {
+        let container = ContainerStatus { changed_volumes: vec!["app.copy".to_owned()], ..ContainerStatus::default() };
+        let report = TaskStep::report(task.node.unwrap(), TaskState::Failed, bed.view().time(), "", Some(container));
+        bed.apply(vec![Change::Task(task.id, report)]);
+    }
+
+    #[test]
+    fn a_one_off_container_uses_the_copy_of_its_service_unless_that_node_takes_no_tasks() {
+        for (availability, is_together) in [(Availability::Active, true), (Availability::Pause, false)] {
+            let mut bed = Testbed::new(3);
+            let web = bed.create(1, site(1));
+            bed.settle();
+            let node = bed.wanted(web)[0].node.unwrap();
+            bed.update_node(node.bits(), |spec| spec.availability = availability);
+            let (labels, mode) =
+                ([(ONE_OFF_LABEL.to_owned(), "web".to_owned())].into(), ServiceMode::ReplicatedJob { max_concurrent: 1, total: 1 });
+            let one_off = bed.create(2, ServiceSpec { name: "web-run".to_owned(), labels, mode, ..site(1) });
+            bed.settle();
+            assert_eq!(bed.view().tasks_of_service(one_off).next().unwrap().node.unwrap() == node, is_together);
+        }
+    }
+
+    #[test]
+    fn a_deploy_warns_if_there_are_more_changed_copies_than_replicas() {
+        let mut bed = Testbed::new(3);
+        let web = bed.create(1, site(2));
+        bed.settle();
+        let warnings = |bed: &Testbed| [0, 1, 2].map(|replicas| fork_warnings(&bed.view(), &[&site(replicas)]).len());
+        assert_eq!(warnings(&bed), [0, 0, 0]);
+        bed.wanted(web).iter().for_each(|task| exit_with_change(&mut bed, task));
+        bed.settle();
+        assert_eq!(warnings(&bed), [1, 1, 0]);
     }
 
     #[test]
@@ -86,9 +146,7 @@ mod tests {
         let web = bed.create(1, site(1));
         bed.settle();
         let task = bed.wanted(web)[0].clone();
-        let container = ContainerStatus { changed_volumes: vec!["app.copy".to_owned()], ..ContainerStatus::default() };
-        let report = TaskStep::report(task.node.unwrap(), TaskState::Failed, bed.view().time(), "", Some(container));
-        bed.apply(vec![Change::Task(task.id, report)]);
+        exit_with_change(&mut bed, &task);
         bed.update(web, |spec| spec.mode = ServiceMode::Replicated { replicas: 3 });
         bed.settle();
         assert!(bed.wanted(web).iter().all(|next| next.node == task.node && bed.view().pinning_volume(next).is_some()));

@@ -226,6 +226,12 @@ impl<'a> GroupScheduler<'a, '_, '_> {
     /// Schedules tasks that can run on any suitable node.
     fn spread(&mut self, alike: &[&Task], decisions: &mut Vec<Decision>) {
         self.demand.ties = self.volumes(alike[0]).affinities();
+        if let Some(preference) = self.volumes(alike[0]).one_off_preference() {
+            self.demand.ties.push(preference);
+            if self.fleet.rooms.iter().all(|room| self.demand.first_failure(room, 0).is_some()) {
+                self.demand.ties.pop();
+            }
+        }
         let addresses = &mut self.addresses;
         let agrees = |turn: usize, node| addresses.allocate(alike[turn].id, node).is_none();
         let places = place::place_with(self.fleet, &self.demand, &mut self.stats, alike.len(), agrees);

@@ -11,8 +11,8 @@ use std::sync::Arc;
 
 use cluster_types::volume::is_node_local;
 use cluster_types::{
-    Author, Change, DesiredState, IdStream, Meta, Named, NamedContent, NamedId, NamedStep, Node, NodeId, NodeLossPolicy, NodeState, Object,
-    ServiceMode, ServiceSpec, Task, TaskStep, Volume, VolumeMount, bug,
+    Author, Change, DesiredState, IdStream, Meta, Named, NamedContent, NamedId, NamedStep, Node, NodeId, NodeLossPolicy, NodeState,
+    ONE_OFF_LABEL, Object, ServiceMode, ServiceSpec, Task, TaskStep, Volume, VolumeMount, bug,
 };
 
 use crate::draft::Draft;
@@ -52,6 +52,16 @@ impl TaskVolumes<'_> {
         let affinity =
             |mount: &VolumeMount| if mount.is_copy() { self.copy_affinity(&mount.name) } else { self.affinity(mount, &self.name(mount)) };
         self.spec.task.container.volumes().filter_map(affinity).collect()
+    }
+
+    /// Returns the nodes that a one-off container prefers if it can write to an uploaded file: those
+    /// of its service's tasks, so that it changes the copy that they use.
+    pub(super) fn one_off_preference(&self) -> Option<VolumeAffinity> {
+        let view = self.draft.view;
+        let service = view.service_by_name(self.spec.labels.get(ONE_OFF_LABEL)?)?;
+        let volume = file_copies::copies(self.spec).next()?.name.clone();
+        let nodes = view.tasks_of_service(service.id).filter(|task| task.should_run()).filter_map(|task| task.node).collect();
+        Some(VolumeAffinity { volume, nodes, place: format!("the nodes of {}", service.spec.name), returns: false, is_standalone: false })
     }
 
     /// Restricts a task to the nodes on which containers have changed an uploaded file, if any.

@@ -108,3 +108,15 @@ fn a_directory_keeps_its_data_when_the_mount_around_it_is_replaced() {
     assert_eq!(project.run_ok(&lab, "m1", "exec app-db cat /media/own /media/seed /new/seed").out, "photo\nedited\nnew\n");
     assert_eq!(volume_names(&lab), ["app_data.folder"]);
 }
+
+#[test]
+fn a_one_off_container_writes_to_the_same_file_as_its_service() {
+    let lab = Lab::cluster(&["m1"], &["w1", "w2"]);
+    let project = Project::new(&lab, "app");
+    project.write("app.db", "local\n");
+    project.write("compose.yaml", "services: {db: {image: web, init: true, volumes: [./app.db:/app.db]}}\n");
+    project.run_ok(&lab, "m1", "deploy --yes");
+    project.run_ok(&lab, "m1", "run --rm db sh -c 'echo migrated >>/app.db'");
+    assert_eq!(project.run_ok(&lab, "m1", "exec app-db cat /app.db").out, "local\nmigrated\n");
+    assert_eq!(volume_names(&lab), ["app_app.db.copy"]);
+}
