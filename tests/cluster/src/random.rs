@@ -7,6 +7,12 @@ use std::time::SystemTime;
 pub struct SeededRng(u64);
 
 impl SeededRng {
+    /// Creates a generator from a seed.
+    #[must_use]
+    pub fn new(seed: u64) -> Self {
+        Self(seed)
+    }
+
     /// Creates a generator and prints its seed with the label `what`.
     #[must_use]
     pub fn with_printed_seed(what: &str) -> Self {

@@ -189,6 +189,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("cluster-tidy", &[]),
     ("cluster-golden", &[]),
     ("cluster-lab", &[]),
+    // Its model must not share code with the product.
+    ("cluster-robustness", &["cluster-lab"]),
     ("cluster-cli-tests", &[]),
     // The crates that parse untrusted input.
     (

@@ -1,0 +1,52 @@
+//! Does what `cluster status` advises.
+
+use std::collections::BTreeSet;
+
+use crate::plan::{Fault, Role};
+use crate::run::Run;
+
+/// Returns the arguments of the `cluster` command in a piece of advice.
+fn command(advice: &str) -> Option<&str> {
+    let is_start = |(at, _): &(usize, &str)| *at == 0 || advice[..*at].ends_with('`') || advice[..*at].ends_with(": ");
+    let (at, name) = advice.match_indices("cluster ").find(is_start)?;
+    advice[at + name.len()..].split(['`', ';', ',']).next().filter(|words| !words.contains("--help"))
+}
+
+impl Run {
+    pub(crate) fn follow_advice(&mut self) {
+        // The operator knows whether a host or the old cluster will return.
+        let may_return = self.fault.is_some_and(|(fault, _)| !matches!(fault, Fault::DestroyedDisk(_)));
+        let advice =
+            self.problems().into_iter().flatten().map(|problem| problem.advice).filter(|it| !(may_return && it.starts_with("if ")));
+        let commands: BTreeSet<String> = advice.filter_map(|advice| command(&advice).map(String::from)).collect();
+        for words in commands {
+            let words = words.replace("NODE", self.host(Role::Other));
+            if words.starts_with("volume rm") {
+                self.remove_volume(&words);
+            } else if words.starts_with("volume restore") {
+                self.permit_restore(&self.newest_backup.clone());
+                self.cluster(&format!("{words} --yes"));
+            } else {
+                self.cluster(&words);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_command_is_found_in_each_form_of_advice() {
+        for (advice, expected) in [
+            ("cluster node ps h3", Some("node ps h3")),
+            ("when the old cluster is gone: cluster recover --confirm", Some("recover --confirm")),
+            ("run `cluster volume backup data`, and wait", Some("volume backup data")),
+            ("protect all volumes: cluster backup-target create --help", None),
+            ("check the node", None),
+        ] {
+            assert_eq!(command(advice), expected);
+        }
+    }
+}
