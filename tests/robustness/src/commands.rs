@@ -104,11 +104,12 @@ impl Run {
     pub(crate) fn permit_restore(&mut self, backup: &Records) {
         self.collect();
         self.model.permit_restore(backup);
-        let mut expiring = &self.backup_contents.values().flatten().copied().collect() - backup;
-        for host in &self.hosts.members {
-            expiring = &expiring - &self.hosts.read_disk(host);
-        }
-        self.model.release(&expiring);
+        self.model.release(&(&self.only_in_backups() - backup));
+    }
+
+    pub(crate) fn only_in_backups(&self) -> Records {
+        let backed_up: Records = self.backup_contents.values().flatten().copied().collect();
+        self.hosts.members.iter().fold(backed_up, |records, host| &records - &self.hosts.read_disk(host))
     }
 
     fn remove_unused_volumes(&mut self) {

@@ -68,6 +68,11 @@ impl Run {
         let old: Vec<String> =
             self.nodes().iter().filter(|node| lost.contains(&&*text(node, "Hostname"))).map(|it| text(it, "ID")).collect();
         lost.iter().for_each(|host| self.destroy(host));
+        if !self.setup.has_bucket {
+            // The two hosts may have had the only copies of the backups.
+            self.model.release(&self.only_in_backups());
+            self.model.permit_empty_start();
+        }
         // The survivor comes first, so that it gets the commands.
         self.hosts.managers.sort_by_key(|host| lost.contains(host));
         self.wait_until(RESTORE_TIMEOUT, |run| run.cluster("recover --yes"));

@@ -14,6 +14,7 @@ use crate::run::Run;
 
 /// Long enough for the leader to mark a node as down.
 const DETECTION_TIME: Duration = Duration::from_secs(9);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(90);
 const REJOIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Run {
@@ -127,8 +128,12 @@ impl Run {
 
     pub(crate) fn join(&mut self, host: Host) {
         let (manager, role) = (self.manager(), if self.hosts.managers.contains(&host) { "manager" } else { "worker" });
-        let token = self.hosts.query(manager, 20, &format!("cluster join-token {role} --quiet")).out;
-        self.hosts.run(host, &format!("cluster join --token {} {}", token.trim(), self.hosts.lab.address(manager)));
+        // A host that has booted has a new MAC address, which the others need a moment to learn.
+        let has_joined = self.wait_until(JOIN_TIMEOUT, |run| {
+            let token = run.hosts.query(manager, 20, &format!("cluster join-token {role} --quiet")).out;
+            run.hosts.run(host, &format!("cluster join --token {} {}", token.trim(), run.hosts.lab.address(manager)))
+        });
+        assert!(has_joined, "{host} cannot join the cluster");
     }
 
     pub(crate) fn remove_lost_nodes(&mut self) {

@@ -76,7 +76,13 @@ impl Hosts {
 
     /// Reads a volume directly from a host's disk, which also works while the host is down.
     pub(crate) fn read_volume(&self, host: &str, name: &str) -> Records {
-        VOLUME_DIRECTORIES.iter().flat_map(|parent| database::read_volume(&self.lab.disk(host).join(parent).join(name))).collect()
+        let read = |parent: &&str| {
+            let directory = self.lab.disk(host).join(parent).join(name);
+            // A host that is down renames a replaced directory only when it returns.
+            let original = name.split_once("-replaced-").filter(|_| !directory.exists());
+            database::read_volume(&original.map_or(directory.clone(), |(original, _)| directory.with_file_name(original)))
+        };
+        VOLUME_DIRECTORIES.iter().flat_map(read).collect()
     }
 
     pub(crate) fn read_disk(&self, host: Host) -> Records {
