@@ -2,11 +2,12 @@
 //! stands for exactly the names that the service's tasks can produce from it.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use cluster_state::View;
-use cluster_types::{Node, NodeId, ServiceId, ServiceSpec};
+use cluster_types::{Author, Named, Node, NodeId, Service, ServiceId, ServiceSpec, Task};
 
-use crate::template;
+use crate::template::{self, TemplateContext};
 
 /// The length beyond which a text cannot be the name of a directory.
 const MAX_NAME_BYTES: usize = 255;
@@ -35,6 +36,22 @@ pub(crate) fn may_expand_to(view: &View, spec: &ServiceSpec, text: &str, name: &
     } else {
         homes.iter().filter_map(|node| view.node(*node)).any(|node| matches(Some(node)).overlaps(&known))
     }
+}
+
+/// Returns the author of the volumes that a service's tasks create. Clients recognize this text.
+pub(crate) fn creator(spec: &ServiceSpec) -> Author {
+    Author { by: format!("service {}", spec.name), message: String::new() }
+}
+
+/// Returns whether the existing volume `name` fits the template `text` only by coincidence, as
+/// `data-2024` fits `data-{{.Task.Slot}}`: the service neither created it nor has a task that mounts it.
+pub(crate) fn is_coincidence(view: &View, service: &Service, text: &str, name: &str) -> bool {
+    let mounts = |task: &Arc<Task>| {
+        let node = task.node.and_then(|node| view.node(node)).map(|node| &**node);
+        TemplateContext { service: service.id, spec: &service.spec, task, node }.fill(text) == name
+    };
+    let is_foreign = |volume: &Arc<Named>| volume.author != creator(&service.spec);
+    view.volumes_named(name).next().is_some() && view.volumes_named(name).all(is_foreign) && !view.tasks_of_service(service.id).any(mounts)
 }
 
 /// Returns the patterns of all volumes that a service can mount, whether or not they exist yet.

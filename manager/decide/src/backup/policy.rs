@@ -12,7 +12,7 @@ use cluster_types::compose::upload::COPY_LABEL;
 use cluster_types::{Named, NamedId, Service, ServiceId, ServiceSpec, stack_of};
 
 use super::schedule::Cadence;
-use crate::volume_users::{may_expand_to, may_use_volume};
+use crate::volume_users::{is_coincidence, may_expand_to, may_use_volume};
 
 /// The most backups that one repository may keep. Their list is part of the replicated state.
 const MAX_KEPT_BACKUPS: u64 = 1_000;
@@ -78,15 +78,13 @@ impl<'v> Policies<'v> {
 
     /// Returns each service that has a policy for the volume `name`, the preferred one first.
     pub(super) fn of_users(&self, name: &str) -> impl Iterator<Item = (&'v Service, &BackupPolicy)> {
-        let applies = move |spec: &ServiceSpec, mount: &str| {
-            may_expand_to(self.view, spec, mount, name)
-                && may_use_volume(self.view, spec, name)
-                && (mount == name || !is_declared_elsewhere(self.view, spec, name))
+        let applies = move |service: &Service, mount: &str| {
+            let (view, spec) = (self.view, &*service.spec);
+            may_expand_to(view, spec, mount, name)
+                && may_use_volume(view, spec, name)
+                && (mount == name || !is_declared_elsewhere(view, spec, name) && !is_coincidence(view, service, mount, name))
         };
-        self.of_services
-            .iter()
-            .filter(move |(service, mount, _)| applies(&service.spec, mount))
-            .map(|(service, _, policy)| (*service, policy))
+        self.of_services.iter().filter(move |(service, mount, _)| applies(service, mount)).map(|(service, _, policy)| (*service, policy))
     }
 }
 

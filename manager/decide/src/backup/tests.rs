@@ -209,18 +209,18 @@ fn a_cache_with_a_templated_name_turns_off_only_its_own_backups() {
 }
 
 #[test]
-fn a_templated_name_does_not_set_the_policy_of_a_volume_of_another_stack() {
-    for (stack, is_due) in [("shop", false), ("other", true)] {
+fn a_templated_name_does_not_set_the_policy_of_a_volume_of_another_stack_or_of_an_unused_slot() {
+    for (stack, name, is_due) in [("shop", "cache-1", false), ("other", "cache-1", true), ("shop", "cache-7", true)] {
         let (mut bed, _) = cluster(|db| {
             db.labels.insert(STACK_LABEL.to_owned(), "shop".to_owned());
-            let volume = VolumeMount { name: "cache-7".to_owned(), labels: db.labels.clone(), ..VolumeMount::default() };
+            let volume = VolumeMount { name: name.to_owned(), labels: db.labels.clone(), ..VolumeMount::default() };
             db.task.container.mounts[0].kind = MountKind::Volume(volume);
         });
         let mut cache = with_policy("cache", "cache-{{.Task.Slot}}", r#"{"enabled": false}"#);
         cache.labels.insert(STACK_LABEL.to_owned(), stack.to_owned());
         bed.create(2, cache);
         bed.settle();
-        assert_eq!(due_in(&bed, &Job::BackUp(TARGET, Subject::Volume("cache-7".to_owned()))).is_some(), is_due, "{stack}");
+        assert_eq!(due_in(&bed, &Job::BackUp(TARGET, Subject::Volume(name.to_owned()))).is_some(), is_due, "{stack} {name}");
     }
 }
 

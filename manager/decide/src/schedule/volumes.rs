@@ -11,13 +11,13 @@ use std::sync::Arc;
 
 use cluster_types::volume::is_node_local;
 use cluster_types::{
-    Author, Change, DesiredState, IdStream, Meta, Named, NamedContent, NamedId, NamedStep, Node, NodeId, NodeLossPolicy, NodeState,
-    ONE_OFF_LABEL, Object, ServiceMode, ServiceSpec, Task, TaskStep, Volume, VolumeMount, bug,
+    Change, DesiredState, IdStream, Meta, Named, NamedContent, NamedId, NamedStep, Node, NodeId, NodeLossPolicy, NodeState, ONE_OFF_LABEL,
+    Object, ServiceMode, ServiceSpec, Task, TaskStep, Volume, VolumeMount, bug,
 };
 
 use crate::draft::Draft;
 use crate::template::TemplateContext;
-use crate::{backup, constraint, enforce, file_copies, stop_timeout};
+use crate::{backup, constraint, enforce, file_copies, stop_timeout, volume_users};
 
 /// The volumes that this pass has created or placed, by name and ID.
 pub(super) type PlacedVolumes = BTreeMap<(String, NamedId), Volume>;
@@ -188,7 +188,7 @@ impl TaskVolumes<'_> {
         let is_on_node = is_node_local(&mount.options);
         let each_node = is_on_node && (self.spec.mode.is_global() || mount.is_copy());
         let volume = Volume { node: is_on_node.then_some(node), each_node, options: mount.options.clone(), ..Volume::default() };
-        let author = Author { by: format!("service {}", self.spec.name), message: String::new() };
+        let author = volume_users::creator(self.spec);
         let content = NamedContent::Volume(volume.clone());
         let named = Named { meta: Meta::default(), id, name: name.to_owned(), labels: mount.labels.clone(), author, content };
         (id, volume, Some(Change::Create(Object::Named(Arc::new(named)))))
