@@ -5,7 +5,7 @@ use cluster_compose::model::Project;
 use cluster_compose::stack::{Stack, inactive_services, service_name};
 use cluster_types::compose::upload::is_upload_volume;
 use cluster_types::volume::{ANONYMOUS_LABEL, plugin};
-use cluster_types::{Named, stack_of};
+use cluster_types::{Named, NodeId, stack_of};
 
 use super::prune::{leftovers, prune, retry_while_in_use};
 use super::stop_order::remove_dependents;
@@ -51,9 +51,29 @@ pub async fn volumes_to_remove(client: &Client, project: &Project) -> Result<Vec
 }
 
 fn belongs_to(project: &Project, volume: &Named) -> bool {
-    let is_declared = |external| project.volumes.values().any(|it| it.external == external && may_stand_for(&it.name, &volume.name));
-    let is_implied = volume.labels.contains_key(ANONYMOUS_LABEL) || is_upload_volume(&volume.name);
-    !is_declared(true) && (is_implied || is_declared(false))
+    let is_external = project.volumes.values().any(|it| it.external && may_stand_for(&it.name, &volume.name));
+    let is_declared = project.volumes.values().any(|it| it.name == volume.name) || is_from_template(project, volume);
+    !is_external && (is_declared || volume.labels.contains_key(ANONYMOUS_LABEL) || is_upload_volume(&volume.name))
+}
+
+/// Returns whether a service has created a volume from a templated name that it still mounts. That
+/// the name fits is not enough, because a template such as `shop_{{.Task.Slot}}` fits many names.
+fn is_from_template(project: &Project, volume: &Named) -> bool {
+    project.services.iter().any(|(key, service)| {
+        let name = service_name(&project.name, key);
+        let mut declared = service.volumes.iter().filter_map(|mount| project.volumes.get(&mount.source));
+        volume.author.by.strip_prefix("service ") == Some(&name)
+            && declared.any(|it| fits(&it.name.replace("{{.Service.Name}}", &name), &volume.name))
+    })
+}
+
+/// Like [`may_stand_for`], but if the slot is the only field, it must be a number or a node's ID.
+fn fits(declared: &str, name: &str) -> bool {
+    let Some((start, end)) = declared.split_once("{{.Task.Slot}}").filter(|_| declared.matches("{{").count() == 1) else {
+        return may_stand_for(declared, name);
+    };
+    let slot = name.strip_prefix(start).and_then(|rest| rest.strip_suffix(end));
+    slot.is_some_and(|slot| slot.parse::<u64>().is_ok() || slot.parse::<NodeId>().is_ok())
 }
 
 /// Returns whether a service of an inactive profile may mount a volume. That service need not be

@@ -120,3 +120,22 @@ fn a_one_off_container_writes_to_the_same_file_as_its_service() {
     assert_eq!(project.run_ok(&lab, "m1", "exec app-db cat /app.db").out, "local\nmigrated\n");
     assert_eq!(volume_names(&lab), ["app_app.db.copy"]);
 }
+
+#[test]
+fn down_keeps_undeclared_volumes_whose_names_fit_a_template() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    let project = Project::new(&lab, "app");
+    let deploy = |of_cache: &str, of_db: &str| {
+        let services = format!(
+            "  cache: {{image: web, init: true, volumes: [slot:/slot, {of_cache}]}}\n  db: {{image: web, init: true, volumes: [{of_db}]}}"
+        );
+        let others = if of_db.is_empty() { "" } else { "old: , '2023': " };
+        project.write("compose.yaml", &format!("services:\n{services}\nvolumes: {{slot: {{name: 'app_{{{{.Task.Slot}}}}'}}, {others}}}\n"));
+        project.run_ok(&lab, "m1", "deploy --yes");
+    };
+    deploy("old:/old", "'2023:/data'");
+    deploy("", "");
+    assert_eq!(volume_names(&lab), ["app_1", "app_2023", "app_old"]);
+    project.run_ok(&lab, "m1", "down --volumes --yes");
+    assert_eq!(volume_names(&lab), ["app_2023", "app_old"]);
+}
