@@ -98,6 +98,10 @@ install_server() {
   fi
   "$@" </dev/null || { echo "error: the package manager failed to install $name; its output above has the reason" >&2; exit 1; }
   echo "Installed $(/usr/bin/cluster --version). Next, run \`cluster init\` or \`cluster join\`."
+  [ -d /run/systemd/system ] || echo "warning: systemd is not running, so start the daemon first: cluster daemon" >&2
+  case $(cluster --version) in
+    *'(client only)') echo "warning: the client $(command -v cluster) hides /usr/bin/cluster; remove that client" >&2 ;;
+  esac
 }
 
 # A client must neither replace nor hide the binary that runs this host's daemon.
@@ -117,27 +121,35 @@ make_directory() {
 $created"
 }
 
+# Unpacks each file on the file system of its destination, so that the last steps only rename them.
+stage_client() {
+  errors=''
+  { staged=$(mktemp -d "$prefix/bin/.cluster.XXXXXX") && staged_share=$(mktemp -d "$prefix/share/cluster/.cluster.XXXXXX") &&
+    errors=$(tar -xzof "$file" -C "$staged" --strip-components=1 2>&1 && mv "$staged/man" "$staged_share" 2>&1) &&
+    echo "$url" >"$staged_share/release-url"; } ||
+    fail "cannot unpack $name in $prefix$(printf %s "$errors" | awk 'NR == 1 { print " (" $0 ")" }')" "free some space there, or pass another --prefix"
+}
+
 install_client() {
   if [ -z "$prefix" ]; then
     refuse_full_binary /usr/bin/cluster
     if [ "$(id -u)" = 0 ]; then prefix=/usr/local; else prefix=$HOME/.local; fi
   fi
   case $prefix in /*) ;; *) prefix=$PWD/$prefix ;; esac
+  [ "${prefix%/}" != /usr/local ] || refuse_full_binary /usr/bin/cluster
   refuse_full_binary "$prefix/bin/cluster"
+  [ ! -d "$prefix/bin/cluster" ] || fail "$prefix/bin/cluster is a directory" "remove it, or pass another --prefix"
   fetch "cluster-client-[0-9.]+-${platform}[.]tar[.]gz" "client for $platform"
   tar -tzf "$file" >/dev/null || fail "$name is damaged, although it matches its checksum" "report this to the publisher"
   for directory in bin share/cluster share/man/man1; do
     make_directory "$prefix/$directory"
     [ -w "$prefix/$directory" ] || fail "cannot write to $prefix/$directory" "run this script with sudo, or pass another --prefix"
   done
-  # The files are unpacked on the destination's file system, so the last steps only rename them.
-  errors=''
-  { staged=$(mktemp -d "$prefix/bin/.cluster.XXXXXX") && errors=$(tar -xzof "$file" -C "$staged" --strip-components=1 2>&1) &&
-    echo "$url" >"$staged/release-url"; } ||
-    fail "cannot unpack $name in $prefix$(printf %s "$errors" | awk 'NR == 1 { print " (" $0 ")" }')" "free some space there, or pass another --prefix"
+  stage_client
   version=$("$staged/cluster" --version) || version=''
-  [ -n "$version" ] || fail "the binary does not run on this machine" "on Linux, use a distribution with glibc 2.34 or later"
-  { mv -f "$staged"/man/*.1 "$prefix/share/man/man1/" && mv -f "$staged/release-url" "$prefix/share/cluster/" &&
+  [ -n "$version" ] ||
+    fail "the binary does not run on this machine" "use a prefix that is not mounted with noexec and, on Linux, glibc 2.34 or later"
+  { mv -f "$staged_share"/man/*.1 "$prefix/share/man/man1/" && mv -f "$staged_share/release-url" "$prefix/share/cluster/" &&
     mv -f "$staged/cluster" "$prefix/bin/cluster"; } || fail "cannot move the files into $prefix" "free some space there, and try again"
   created=''
   echo "Installed $version as $prefix/bin/cluster."
@@ -148,6 +160,7 @@ install_client() {
 clean_up() {
   rm -rf "$work"
   [ -z "$staged" ] || rm -rf "$staged"
+  [ -z "$staged_share" ] || rm -rf "$staged_share"
   printf %s "$created" | while IFS= read -r directory; do rmdir "$directory" 2>/dev/null || true; done
 }
 
@@ -155,7 +168,7 @@ main() {
   umask 022
   parse_arguments "$@"
   check_machine
-  staged='' created=''
+  staged='' staged_share='' created=''
   work=$(mktemp -d) || fail "cannot create a temporary directory" "free some space, or set TMPDIR to another directory"
   trap clean_up EXIT
   trap 'exit 130' HUP INT TERM

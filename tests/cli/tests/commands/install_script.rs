@@ -105,6 +105,8 @@ fn an_unsuitable_machine_is_left_unchanged() {
     machine.assert_refused(&broken, "the binary does not run on this machine");
     machine.shell("mkdir -p home/local/bin; printf '#!/bin/sh\necho cluster 1.0.0\n' >home/local/bin/cluster; chmod +x home/local/bin/*");
     machine.assert_refused("", "is not a client-only binary");
+    machine.shell("rm home/local/bin/cluster; mkdir home/local/bin/cluster");
+    machine.assert_refused("", "is a directory");
     machine.assert_refused("rm bin/curl;", "the program curl is missing");
 }
 
