@@ -133,7 +133,8 @@ stage_client() {
 install_client() {
   if [ -z "$prefix" ]; then
     refuse_full_binary /usr/bin/cluster
-    if [ "$(id -u)" = 0 ]; then prefix=/usr/local; else prefix=$HOME/.local; fi
+    if [ "$(id -u)" = 0 ]; then prefix=/usr/local; else prefix=${HOME:+$HOME/.local}; fi
+    [ -n "$prefix" ] || fail "HOME is not set" "pass --prefix"
   fi
   case $prefix in /*) ;; *) prefix=$PWD/$prefix ;; esac
   [ "${prefix%/}" != /usr/local ] || refuse_full_binary /usr/bin/cluster
