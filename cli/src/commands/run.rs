@@ -104,6 +104,9 @@ impl Run {
             task = one_off::wait_for_container(client, &job, timeout, |reason| print::status(&format!("{}: {reason}", spec.name))) => task?,
             _ = interrupts.next() => return Err(session::interrupted("the command was not run")),
         };
+        if let Some(warning) = one_off::copy_warning(client, job.spec(), &task).await {
+            print::status(&format!("warning: {warning}"));
+        }
         let reference = task.task.id.to_string();
         if self.detach { session::release(client, &reference).await } else { session::attach(client, &reference, spec, interrupts).await }
     }

@@ -137,6 +137,17 @@ pub async fn wait_for_container(
     }
 }
 
+/// Returns a warning if the container has another copy of a writable file than its service's tasks.
+pub async fn copy_warning(client: &Client, spec: &ServiceSpec, own: &TaskView) -> Option<String> {
+    let (volume, name) = (spec.task.container.volumes().find(|volume| volume.is_copy())?, spec.labels.get(ONE_OFF_LABEL)?);
+    let service = client.all::<ServiceView>().await.ok()?.into_iter().find(|view| view.name() == name)?;
+    let tasks = client.tasks_of(&service).await.ok()?;
+    let nodes: Vec<_> = tasks.iter().filter(|view| view.task.should_run()).filter_map(|view| view.task.node).collect();
+    (!nodes.is_empty() && !nodes.contains(&own.task.node?)).then(|| {
+        format!("this container runs on another node than {name}, so the service will not see what it writes to volume {}", volume.name)
+    })
+}
+
 /// Removes a one-off job, if it exists.
 pub async fn remove(client: &Client, name: &str) -> Result<(), Failure> {
     let request = pb::RemoveServiceRequest { reference: name.to_owned(), request_id: request_id() };

@@ -110,15 +110,36 @@ fn a_directory_keeps_its_data_when_the_mount_around_it_is_replaced() {
 }
 
 #[test]
-fn a_one_off_container_writes_to_the_same_file_as_its_service() {
+fn a_one_off_container_writes_to_the_same_file_as_its_service_or_warns() {
     let lab = Lab::cluster(&["m1"], &["w1", "w2"]);
     let project = Project::new(&lab, "app");
     project.write("app.db", "local\n");
     project.write("compose.yaml", "services: {db: {image: web, init: true, volumes: [./app.db:/app.db]}}\n");
     project.run_ok(&lab, "m1", "deploy --yes");
-    project.run_ok(&lab, "m1", "run --rm db sh -c 'echo migrated >>/app.db'");
+    let node = lab.running("m1", "app-db")[0]["Node"].as_str().unwrap_or_default().to_owned();
+    let warns = |availability: &str, command: &str| {
+        lab.run_ok("m1", &["node", "update", "--availability", availability, &node]);
+        project.run_ok(&lab, "m1", &format!("run --rm db {command}")).err.contains("runs on another node than app-db")
+    };
+    assert_eq!([warns("pause", "true"), warns("active", "sh -c 'echo migrated >>/app.db'")], [true, false]);
     assert_eq!(project.run_ok(&lab, "m1", "exec app-db cat /app.db").out, "local\nmigrated\n");
-    assert_eq!(volume_names(&lab), ["app_app.db.copy"]);
+}
+
+#[test]
+fn a_deploy_warns_if_a_read_only_mount_hides_a_written_file() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    let project = Project::new(&lab, "app");
+    project.write("app.db", "local\n");
+    let warns = |mode: &str| {
+        project.write("compose.yaml", &format!("services: {{db: {{image: web, init: true, volumes: ['./app.db:/app.db:{mode}']}}}}\n"));
+        project.run_ok(&lab, "m1", "deploy --yes").err.contains("written to volume app_app.db.copy")
+    };
+    assert!(!warns("rw"));
+    project.run_ok(&lab, "m1", "exec app-db sh -c 'echo orders >/app.db'");
+    lab.until("the write is noticed", || {
+        lab.list("m1", &["volume", "ls"]).pop().filter(|it| it["Labels"].to_string().contains("=changed"))
+    });
+    assert_eq!([warns("ro"), warns("ro"), warns("rw")], [true, true, false]);
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use cluster_state::View;
 use cluster_types::compose::upload::{COPY_LABEL, is_upload_volume, object_name, shared_volume_name};
-use cluster_types::{Named, NamedKind, ServiceSpec, Upload, stack_of};
+use cluster_types::{ContainerSpec, FileKind, Named, NamedKind, ServiceSpec, Upload, stack_of};
 
 use super::{copy_location, outer_directories};
 use crate::file_copies;
@@ -18,8 +18,8 @@ pub(in crate::stack) fn warnings(view: &View, specs: &[&ServiceSpec]) -> BTreeSe
     let unused =
         view.named_of(NamedKind::Volume, "").filter(|it| is_upload_volume(&it.name) && !mounted.contains(&it.name) && may_have_data(it));
     let warning = |volume: &Named| {
-        let (_, Upload { source, .. }) =
-            containers().flat_map(|container| container.uploads()).find(|(_, upload)| overlaps(upload, volume))?;
+        let upload = containers().flat_map(|container| container.uploads()).find(|(_, upload)| overlaps(upload, volume));
+        let source = upload.map(|(_, upload)| &upload.source).or_else(|| containers().find_map(|it| read_only_target(it, volume)))?;
         Some(format!(
             "{source} does not show what containers have written to volume {0}, which no service mounts; \
              save its files with `cluster volume export -o FILE {0}`, and remove it if you no longer need them",
@@ -27,6 +27,15 @@ pub(in crate::stack) fn warnings(view: &View, specs: &[&ServiceSpec]) -> BTreeSe
         ))
     };
     unused.filter_map(|volume| warning(volume)).collect()
+}
+
+/// Returns where a container mounts the file that a volume stores, if it does so read-only. Such a
+/// mount is an ordinary config, whose name has the service's key between the stack and the path.
+fn read_only_target<'c>(container: &'c ContainerSpec, volume: &Named) -> Option<&'c String> {
+    let name = volume.name.strip_prefix(stack_of(&volume.labels)?)?;
+    let path = name.strip_suffix(".copy").or_else(|| name.strip_suffix(".file"))?;
+    let config = container.values.iter().find(|value| value.kind == FileKind::Config && !value.fills && value.name.ends_with(path))?;
+    Some(&config.target)
 }
 
 /// Returns whether a volume stores the upload's path, a directory around it, or a path inside it.
