@@ -143,9 +143,8 @@ pub async fn copy_warning(client: &Client, spec: &ServiceSpec, own: &TaskView) -
     let service = client.all::<ServiceView>().await.ok()?.into_iter().find(|view| view.name() == name)?;
     let tasks = client.tasks_of(&service).await.ok()?;
     let nodes: Vec<_> = tasks.iter().filter(|view| view.task.should_run()).filter_map(|view| view.task.node).collect();
-    (!nodes.is_empty() && !nodes.contains(&own.task.node?)).then(|| {
-        format!("this container runs on another node than {name}, so the service will not see what it writes to volume {}", volume.name)
-    })
+    (!nodes.is_empty() && !nodes.contains(&own.task.node?))
+        .then(|| format!("this container runs on another node than {name}, so it uses another copy of volume {}", volume.name))
 }
 
 /// Removes a one-off job, if it exists.

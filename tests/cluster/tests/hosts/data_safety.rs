@@ -140,6 +140,12 @@ fn a_deploy_warns_if_a_read_only_mount_hides_a_written_file() {
         lab.list("m1", &["volume", "ls"]).pop().filter(|it| it["Labels"].to_string().contains("=changed"))
     });
     assert_eq!([warns("ro"), warns("ro"), warns("rw")], [true, true, false]);
+
+    let other = Project::new(&lab, "other");
+    other.write("app.db", "local\n");
+    other.write("compose.yaml", "services: {db: {image: web, init: true, volumes: ['./app.db:/app.db:ro']}}\n");
+    let deployed = other.run_ok(&lab, "m1", "deploy --yes");
+    assert!(!deployed.err.contains("app_app.db.copy"), "the volume of another stack is not hidden: {deployed:?}");
 }
 
 #[test]

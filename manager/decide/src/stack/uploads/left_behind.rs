@@ -10,8 +10,8 @@ use cluster_types::{ContainerSpec, FileKind, Named, NamedKind, ServiceSpec, Uplo
 use super::{copy_location, outer_directories};
 use crate::file_copies;
 
-/// Returns a warning for each such volume. `specs` are the stack's services after the deploy.
-pub(in crate::stack) fn warnings(view: &View, specs: &[&ServiceSpec]) -> BTreeSet<String> {
+/// Returns a warning for each such volume. `specs` are the services of `stack` after the deploy.
+pub(in crate::stack) fn warnings(view: &View, stack: &str, specs: &[&ServiceSpec]) -> BTreeSet<String> {
     let containers = || specs.iter().map(|spec| &spec.task.container);
     let mounted: BTreeSet<&String> = containers().flat_map(|container| container.volumes()).map(|volume| &volume.name).collect();
     let may_have_data = |volume: &Named| !volume.labels.contains_key(COPY_LABEL) || file_copies::is_changed(volume);
@@ -19,7 +19,8 @@ pub(in crate::stack) fn warnings(view: &View, specs: &[&ServiceSpec]) -> BTreeSe
         view.named_of(NamedKind::Volume, "").filter(|it| is_upload_volume(&it.name) && !mounted.contains(&it.name) && may_have_data(it));
     let warning = |volume: &Named| {
         let upload = containers().flat_map(|container| container.uploads()).find(|(_, upload)| overlaps(upload, volume));
-        let source = upload.map(|(_, upload)| &upload.source).or_else(|| containers().find_map(|it| read_only_target(it, volume)))?;
+        let source =
+            upload.map(|(_, upload)| &upload.source).or_else(|| containers().find_map(|it| read_only_target(stack, it, volume)))?;
         Some(format!(
             "{source} does not show what containers have written to volume {0}, which no service mounts; \
              save its files with `cluster volume export -o FILE {0}`, and remove it if you no longer need them",
@@ -31,8 +32,8 @@ pub(in crate::stack) fn warnings(view: &View, specs: &[&ServiceSpec]) -> BTreeSe
 
 /// Returns where a container mounts the file that a volume stores, if it does so read-only. Such a
 /// mount is an ordinary config, whose name has the service's key between the stack and the path.
-fn read_only_target<'c>(container: &'c ContainerSpec, volume: &Named) -> Option<&'c String> {
-    let name = volume.name.strip_prefix(stack_of(&volume.labels)?)?;
+fn read_only_target<'c>(stack: &str, container: &'c ContainerSpec, volume: &Named) -> Option<&'c String> {
+    let name = volume.name.strip_prefix(stack).filter(|_| stack_of(&volume.labels) == Some(stack))?;
     let path = name.strip_suffix(".copy").or_else(|| name.strip_suffix(".file"))?;
     let config = container.values.iter().find(|value| value.kind == FileKind::Config && !value.fills && value.name.ends_with(path))?;
     Some(&config.target)

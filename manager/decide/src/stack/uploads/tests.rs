@@ -116,7 +116,7 @@ fn a_deploy_names_each_volume_whose_data_it_hides() {
         bed.create(1, old);
         bed.settle();
         let (new, _) = completed(&bed, None, mounting(after.0, after.1, "a", 1));
-        let warnings = left_behind::warnings(&bed.view(), &[&new]);
+        let warnings = left_behind::warnings(&bed.view(), "shop", &[&new]);
         let named: Vec<_> = warnings.iter().filter_map(|warning| warning.split_once("volume ")?.1.split(',').next()).collect();
         assert_eq!(named, Vec::from_iter(hidden), "from {} to {}", before.0, after.0);
     }
