@@ -12,7 +12,7 @@ use cluster_types::backup::SCRATCH_LABEL;
 use cluster_types::privileges::{DASHBOARD_STACK, service_host_access, volume_host_access};
 use cluster_types::{FileKind, FileMount, ImageRef, NamedKind, ServiceSpec};
 
-use crate::volume_users::{NamePattern, patterns};
+use crate::volume::users::{NamePattern, patterns};
 
 /// Something that a request creates, changes, removes or runs commands in.
 #[derive(Debug, Clone, Copy)]

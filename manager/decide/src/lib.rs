@@ -21,7 +21,6 @@ pub mod drain;
 mod encryption;
 mod enforce;
 pub mod events;
-mod file_copies;
 pub mod images;
 pub mod influence;
 mod job;
@@ -55,9 +54,7 @@ mod template;
 pub mod validate;
 pub mod versioned_files;
 pub mod view_acks;
-pub mod volume_copies;
-pub mod volume_move;
-pub mod volume_users;
+pub mod volume;
 pub mod what_if;
 
 #[cfg(test)]

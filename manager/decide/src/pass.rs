@@ -10,9 +10,10 @@ use cluster_types::{Change, ObjectKey, Timestamp};
 
 use crate::draft::Draft;
 use crate::liveness::Presence;
+use crate::volume::file_copies;
 use crate::{
-    Dirty, allocate, encryption, enforce, file_copies, job, liveness, migration, orchestrate, overlay, prune, reap, rebalance, restart,
-    rollout, schedule, sidecar,
+    Dirty, allocate, encryption, enforce, job, liveness, migration, orchestrate, overlay, prune, reap, rebalance, restart, rollout,
+    schedule, sidecar,
 };
 
 /// The result of a pass.

@@ -12,7 +12,7 @@ use super::restore::lost_together;
 use super::schedule::Cadence;
 use super::{recovery, repositories, repositories_of, repository, targets};
 use crate::enforce::is_lost;
-use crate::volume_users::may_use_volume;
+use crate::volume::users::may_use_volume;
 
 /// The delay before the first backup of a new volume, in which its service can initialize it.
 const FIRST_BACKUP_DELAY: Duration = Duration::from_secs(60);

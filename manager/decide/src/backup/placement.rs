@@ -9,8 +9,8 @@ use cluster_types::{Availability, FormatVersion, Named, NamedKind, Node, NodeId,
 
 use crate::constraint;
 use crate::schedule::failure_after_volume_move;
-use crate::volume_move::tasks_using;
-use crate::volume_users::may_use_volume;
+use crate::volume::moves::tasks_using;
+use crate::volume::users::may_use_volume;
 
 /// The number of hosts that store each repository of a `hosts` target.
 const COPIES: usize = 2;

@@ -12,7 +12,7 @@ use cluster_types::compose::upload::COPY_LABEL;
 use cluster_types::{Named, NamedId, Service, ServiceId, ServiceSpec, stack_of};
 
 use super::schedule::Cadence;
-use crate::volume_users::{is_coincidence, may_expand_to, may_use_volume};
+use crate::volume::users::{is_coincidence, may_expand_to, may_use_volume};
 
 /// The most backups that one repository may keep. Their list is part of the replicated state.
 const MAX_KEPT_BACKUPS: u64 = 1_000;

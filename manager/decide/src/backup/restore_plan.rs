@@ -13,8 +13,8 @@ use super::restore::{BackupChoice, choose_backup, lost_together};
 use super::trial::trial;
 use crate::enforce::is_lost;
 use crate::events::age;
-use crate::volume_move::tasks_using;
-use crate::volume_users::may_use_volume;
+use crate::volume::moves::tasks_using;
+use crate::volume::users::may_use_volume;
 
 /// A backup, and where it is stored.
 #[derive(Debug, Clone)]

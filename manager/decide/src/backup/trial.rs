@@ -15,7 +15,7 @@ use cluster_types::{
 
 use super::restore::scratch_volume;
 use crate::enforce::is_lost;
-use crate::volume_users::may_expand_to;
+use crate::volume::users::may_expand_to;
 
 /// How long a trial may wait for its node to accept it.
 const SCHEDULING_TIMEOUT: Duration = Duration::from_secs(30);

@@ -145,7 +145,7 @@ fn can_rebalance(draft: &Draft<'_>, service: &Service) -> bool {
         && placement.ranking == Ranking::Spread
         && placement.affinities.is_empty()
         && service.spec.task.container.volumes().all(cluster_types::VolumeMount::is_copy)
-        && crate::file_copies::first_changed(draft, &service.spec).is_none()
+        && crate::volume::file_copies::first_changed(draft, &service.spec).is_none()
         && service.spec.task.parent().is_none()
         && service.update.as_ref().is_none_or(|update| !update.state.is_running())
 }

@@ -41,7 +41,7 @@ pub(super) fn why_stop_first(draft: &Draft<'_>, service: &Service, config: Updat
     if let Some((port, _)) = spec.fixed_host_ports().next() {
         return Some(format!("only one task per node can use host port {port}"));
     }
-    if let Some(volume) = spec.task.container.writable_volumes().next().or_else(|| crate::file_copies::first_changed(draft, spec)) {
+    if let Some(volume) = spec.task.container.writable_volumes().next().or_else(|| crate::volume::file_copies::first_changed(draft, spec)) {
         return Some(format!("only one task at a time can write to volume {}", volume.name));
     }
     if let Some(other) = spec.task.sidecar_of() {

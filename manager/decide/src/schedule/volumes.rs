@@ -17,7 +17,8 @@ use cluster_types::{
 
 use crate::draft::Draft;
 use crate::template::TemplateContext;
-use crate::{backup, constraint, enforce, file_copies, stop_timeout, volume_users};
+use crate::volume::{file_copies, users};
+use crate::{backup, constraint, enforce, stop_timeout};
 
 /// The volumes that this pass has created or placed, by name and ID.
 pub(super) type PlacedVolumes = BTreeMap<(String, NamedId), Volume>;
@@ -188,7 +189,7 @@ impl TaskVolumes<'_> {
         let is_on_node = is_node_local(&mount.options);
         let each_node = is_on_node && (self.spec.mode.is_global() || mount.is_copy());
         let volume = Volume { node: is_on_node.then_some(node), each_node, options: mount.options.clone(), ..Volume::default() };
-        let author = volume_users::creator(self.spec);
+        let author = users::creator(self.spec);
         let content = NamedContent::Volume(volume.clone());
         let named = Named { meta: Meta::default(), id, name: name.to_owned(), labels: mount.labels.clone(), author, content };
         (id, volume, Some(Change::Create(Object::Named(Arc::new(named)))))

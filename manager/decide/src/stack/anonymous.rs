@@ -17,7 +17,7 @@ use cluster_types::{
 
 use super::{StackService, StackSpec, belongs_to};
 use crate::template::TemplateContext;
-use crate::volume_users::may_expand_to;
+use crate::volume::users::may_expand_to;
 use crate::{constraint, validate};
 
 /// The maximum characters of the service name and of the path in a volume name. With the checksum

@@ -12,8 +12,8 @@ use cluster_types::backup::SCRATCH_LABEL;
 use cluster_types::compose::upload::{COPY_LABEL, COPY_UNCHANGED, FILE_NAME, object_name, shared_volume_name};
 use cluster_types::{ContainerSpec, FileMount, Mount, MountKind, STACK_LABEL, ServiceSpec, Upload, UploadStorage, VolumeMount, stack_of};
 
-use crate::file_copies;
 use crate::validate::Problem;
+use crate::volume::file_copies;
 
 /// A volume, and a path within it.
 #[derive(Debug, Default, PartialEq, Eq)]

@@ -12,7 +12,7 @@ use cluster_api::pb::errand::What;
 use cluster_api::status::{ApiError, ApiErrorKind, code};
 use cluster_decide::backup::{Policies, awaits_rename, targets};
 use cluster_decide::influence::Target;
-use cluster_decide::volume_users::may_use_volume;
+use cluster_decide::volume::users::may_use_volume;
 use cluster_state::View;
 use cluster_types::backup::{BackupPolicy, DEFAULT_MAX_PAUSE, SCRATCH_LABEL};
 use cluster_types::privileges::volume_host_access;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use cluster_api::ApiError;
 use cluster_decide::backup::repositories;
-use cluster_decide::volume_copies::Keeper;
+use cluster_decide::volume::stale_copies::Keeper;
 use cluster_raft::RecoveredState;
 use cluster_state::{State, View};
 use cluster_types::backup::{BackupTarget, Bucket, Recovery, Repository};

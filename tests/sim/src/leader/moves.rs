@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use cluster_decide::volume_move::find_blocker;
+use cluster_decide::volume::moves::find_blocker;
 use cluster_state::View;
 use cluster_types::{Change, Entry, EntryMode, Named, NamedStep, NodeId, NodeState, RequestId, Volume, VolumeMove, VolumeStep, bug};
 

@@ -8,7 +8,7 @@ use cluster_types::compose::upload::{COPY_LABEL, is_upload_volume, object_name, 
 use cluster_types::{ContainerSpec, FileKind, Named, NamedKind, ServiceSpec, Upload, stack_of};
 
 use super::{copy_location, outer_directories};
-use crate::file_copies;
+use crate::volume::file_copies;
 
 /// Returns a warning for each such volume. `specs` are the services of `stack` after the deploy.
 pub(in crate::stack) fn warnings(view: &View, stack: &str, specs: &[&ServiceSpec]) -> BTreeSet<String> {

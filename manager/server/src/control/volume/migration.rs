@@ -20,7 +20,7 @@ use cluster_api::pb::errand::What;
 use cluster_api::{ApiError, pb};
 use cluster_decide::backup::DataVersion;
 use cluster_decide::influence::Target;
-use cluster_decide::volume_move::find_blocker;
+use cluster_decide::volume::moves::find_blocker;
 use cluster_state::View;
 use cluster_types::bytes::format_bytes;
 use cluster_types::{
