@@ -1,6 +1,7 @@
 //! Reads and writes directory trees with all of their metadata.
 
 mod content;
+mod long_path;
 mod scan;
 mod writer;
 
@@ -10,6 +11,7 @@ use cluster_archive::attributes::Attributes;
 use rustix::fs::FileType;
 
 pub(crate) use content::{BLOCK_BYTES, patch, read_block, write_sparse};
+pub(crate) use long_path::reach;
 pub(crate) use scan::{SETTLE_TIME, Source};
 pub(crate) use writer::TreeWriter;
 

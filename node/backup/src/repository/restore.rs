@@ -17,7 +17,7 @@ use rustix::fs::{Advice, fadvise};
 use super::Repository;
 use super::node::to_entry;
 use crate::limits::{check_space, in_parallel};
-use crate::tree::{TreeWriter, write_sparse};
+use crate::tree::{TreeWriter, reach, write_sparse};
 
 /// The deepest tree that is restored. The kernel's limit for paths allows no deeper one.
 const MAX_DEPTH: usize = 2_048;
@@ -97,7 +97,8 @@ impl<'a> Snapshot<'a> {
             }
             let children = if node.is_dir() { self.children(Some(&node))? } else { Vec::new() };
             pending.extend(children.into_iter().rev().map(|child| (path.join(child.name()), child)));
-            writer.add(to_entry(path, &node), |path| self.plan_file(&mut plan, path, &node))?;
+            let whole = destination.join(&path);
+            writer.add(to_entry(path, &node), |_| self.plan_file(&mut plan, &whole, &node))?;
         }
         self.repository.backend.leader().begin("downloading the data", plan.bytes);
         let packs: Vec<_> = plan.packs.iter().collect();
@@ -117,7 +118,7 @@ impl<'a> Snapshot<'a> {
         plan.bytes += size;
         let is_deferred = node.meta.links <= 1 && node.content.as_ref().is_some_and(|blobs| blobs.len() == 1);
         plan.files.push(PlannedFile { path: path.to_owned(), size, is_deferred });
-        if is_deferred { Ok(()) } else { File::create_new(path).map(drop) }
+        if is_deferred { Ok(()) } else { reach(path, |path| File::create_new(path)).map(drop) }
     }
 
     fn write_pack(&self, pack: &Id, blobs: &PackPlan, files: &[PlannedFile], destination: &Path) -> io::Result<()> {
@@ -137,7 +138,7 @@ impl<'a> Snapshot<'a> {
         let written = BTreeSet::from_iter(blobs.values().flat_map(|(_, _, places)| places).map(|(file, _)| *file));
         for PlannedFile { path, .. } in written.into_iter().map(|file| &files[file]).filter(|file| file.size >= UNCACHED_FILE_BYTES) {
             // The disk starts to write during the download, and the services keep their cached data.
-            let _ = fadvise(File::open(path)?, 0, None, Advice::DontNeed);
+            let _ = fadvise(reach(path, |path| File::open(path))?, 0, None, Advice::DontNeed);
         }
         Ok(())
     }
@@ -157,7 +158,7 @@ impl<'a> Snapshot<'a> {
 }
 
 fn write_blob(PlannedFile { path, size, is_deferred }: &PlannedFile, offset: u64, data: &[u8]) -> io::Result<()> {
-    let file = File::options().write(true).create_new(*is_deferred).open(path)?;
+    let file = reach(path, |path| File::options().write(true).create_new(*is_deferred).open(path))?;
     write_sparse(&file, offset, data)?;
     // Zeros at the end of a file may not have been written.
     if offset + data.len() as u64 == *size && data.ends_with(&[0]) { file.set_len(*size) } else { Ok(()) }

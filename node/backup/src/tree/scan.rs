@@ -15,6 +15,7 @@ use cluster_archive::attributes;
 use rustix::fs::{FileType, Mode, OFlags, ResolveFlags, fstatfs, llistxattr_query, openat2};
 use rustix::io::Errno;
 
+use super::long_path::{MAX_PATH_BYTES, quote};
 use super::{Entry, Stamp};
 use crate::limits::in_parallel;
 
@@ -142,5 +143,9 @@ fn unless_gone<T>(result: io::Result<T>) -> io::Result<Option<T>> {
 }
 
 fn unreadable(path: &Path, error: &io::Error) -> io::Error {
-    io::Error::other(format!("cannot read {:?} in the volume: {error}", Path::new("/").join(path)))
+    let reason = match Errno::from_io_error(error) {
+        Some(Errno::NAMETOOLONG) => format!("its path has more than {} bytes; move or rename it", MAX_PATH_BYTES - "./".len()),
+        _ => error.to_string(),
+    };
+    io::Error::other(format!("cannot read {} in the volume: {reason}", quote(&Path::new("/").join(path))))
 }

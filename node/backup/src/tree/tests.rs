@@ -78,3 +78,27 @@ fn zeros_are_written_as_holes() {
     assert_eq!(read_block(&file, 100, &mut read).unwrap(), data.len());
     assert!(read == data && file.metadata().unwrap().blocks() < 100);
 }
+
+#[test]
+fn the_longest_path_that_is_scanned_can_be_written_and_a_longer_one_is_explained() {
+    let directory = tempfile::tempdir().unwrap();
+    let (root, mut path) = (directory.path().join("tree"), std::path::PathBuf::new());
+    let mut writer = TreeWriter::new(root.clone());
+    for _ in 0..=20 {
+        writer.add(Entry::private(path.clone(), FileType::Directory), |_| Ok(())).unwrap();
+        path.push("d".repeat(202));
+    }
+    path.set_file_name("f".repeat(33));
+    writer.add(Entry::private(path.clone(), FileType::RegularFile), |path| fs::write(path, "deep")).unwrap();
+    writer.finish().unwrap();
+    let source = Source::open(&root).unwrap();
+    let file = source.scan(SystemTime::now()).unwrap().pop().unwrap();
+    assert_eq!(
+        (file.path.as_os_str().len(), std::io::read_to_string(source.open_file(&file).unwrap().unwrap()).unwrap()),
+        (4_093, "deep".into())
+    );
+
+    reach(&root.join(path.with_file_name("d".repeat(202))), |path| fs::create_dir(path)).unwrap();
+    let reason = source.scan(SystemTime::now()).unwrap_err().to_string();
+    assert!(reason.len() < 400 && reason.ends_with("its path has more than 4093 bytes; move or rename it"), "{reason}");
+}

@@ -14,6 +14,7 @@ use cluster_archive::attributes;
 use rustix::fs::{AtFlags, CWD, FileType, Mode, Timespec, Timestamps, mknodat, utimensat};
 
 use super::Entry;
+use super::long_path::{quote, reach};
 use crate::context;
 
 /// A tree under construction.
@@ -36,17 +37,20 @@ impl TreeWriter {
     /// way later, before [`Self::finish`].
     pub(crate) fn add(&mut self, entry: Entry, create_file: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<()> {
         let path = self.locate(&entry)?;
+        let failed = || context(format!("cannot create {}", quote(&entry.path)));
         let created = match entry.kind() {
-            FileType::Directory => fs::DirBuilder::new().mode(0o700).create(&path).map(|()| self.directories.extend([entry.path.clone()])),
-            FileType::Symlink => std::os::unix::fs::symlink(&entry.link_target, &path),
-            FileType::Fifo => mknodat(CWD, &path, FileType::Fifo, Mode::empty(), 0).map_err(Into::into),
+            FileType::Directory => {
+                reach(&path, |path| fs::DirBuilder::new().mode(0o700).create(path)).map(|()| self.directories.extend([entry.path.clone()]))
+            }
+            FileType::Symlink => reach(&path, |path| std::os::unix::fs::symlink(&entry.link_target, path)),
+            FileType::Fifo => reach(&path, |path| Ok(mknodat(CWD, path, FileType::Fifo, Mode::empty(), 0)?)),
             FileType::RegularFile => match self.linked.get(&entry.stamp.inode).filter(|_| entry.links > 1) {
-                Some(first) => return fs::hard_link(first, &path).map_err(context(format!("cannot create {:?}", entry.path))),
-                None => create_file(&path).map(|()| self.linked.extend((entry.links > 1).then_some((entry.stamp.inode, path)))),
+                Some(first) => return reach(first, |first| reach(&path, |path| fs::hard_link(first, path))).map_err(|it| failed()(it)),
+                None => reach(&path, create_file).map(|()| self.linked.extend((entry.links > 1).then_some((entry.stamp.inode, path)))),
             },
             _ => return Ok(()),
         };
-        created.map_err(context(format!("cannot create {:?}", entry.path)))?;
+        created.map_err(|error| failed()(error))?;
         self.entries.push(entry);
         Ok(())
     }
@@ -68,8 +72,10 @@ impl TreeWriter {
         if self.entries.is_empty() {
             return Err(io::Error::other("the copy has no root directory"));
         }
-        let apply =
-            |entry: &Entry| set_metadata(&self.root.join(&entry.path), entry).map_err(context(format!("cannot restore {:?}", entry.path)));
+        let apply = |entry: &Entry| {
+            let set = reach(&self.root.join(&entry.path), |path| set_metadata(path, entry));
+            set.map_err(|error| context(format!("cannot restore {}", quote(&entry.path)))(error))
+        };
         self.entries.iter().rev().try_for_each(apply)
     }
 }
