@@ -1,7 +1,7 @@
 //! rustic's storage backend. Small files pass through the leader, and packs travel directly to and
 //! from the URLs that the leader signs.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::io;
 use std::ops::Range;
 use std::sync::{Arc, Mutex};
@@ -18,6 +18,8 @@ use crate::lock;
 
 /// The number of packs that are uploaded at the same time.
 const MAX_UPLOADS: u32 = 3;
+/// The total size of the tree packs that are kept in memory.
+const TREE_CACHE_BYTES: usize = 96 << 20;
 
 /// One repository of a job.
 pub(crate) struct Backend {
@@ -31,14 +33,26 @@ pub(crate) struct Backend {
     snapshots: Mutex<HashMap<Id, Bytes>>,
     /// The parts of packs that have been downloaded in advance, each with its offset.
     prefetched: Mutex<HashMap<Id, (u64, Bytes)>>,
+    /// Whole packs of trees. Each directory has a tree, which would otherwise need a request of its own.
+    tree_packs: Mutex<VecDeque<(Id, Bytes)>>,
     /// The reason for the last failed request, which rustic's errors would bury in details.
     failure: Mutex<Option<String>>,
 }
 
 impl Backend {
     pub(crate) fn new(leader: Arc<Leader>, position: u32, http: Http, runtime: Handle) -> Self {
-        let (snapshots, prefetched, failure) = Default::default();
-        Self { leader, position, http, runtime, uploads: Arc::new(Semaphore::new(MAX_UPLOADS as usize)), snapshots, prefetched, failure }
+        let (snapshots, prefetched, tree_packs, failure) = Default::default();
+        Self {
+            leader,
+            position,
+            http,
+            runtime,
+            uploads: Arc::new(Semaphore::new(MAX_UPLOADS as usize)),
+            snapshots,
+            prefetched,
+            tree_packs,
+            failure,
+        }
     }
 
     pub(super) fn leader(&self) -> &Arc<Leader> {
@@ -62,6 +76,18 @@ impl Backend {
         let outcome = work();
         lock(&self.prefetched).remove(pack);
         outcome
+    }
+
+    /// Returns a pack of trees, which is downloaded when it is first needed.
+    fn tree_pack(&self, id: &Id) -> io::Result<Bytes> {
+        let mut packs = lock(&self.tree_packs);
+        let known = packs.iter().position(|(known, _)| known == id).and_then(|position| packs.remove(position));
+        let data = known.map_or_else(|| self.get(FileType::Pack, id, None), |(_, data)| Ok(data))?;
+        packs.push_front((*id, data.clone()));
+        while packs.iter().map(|(_, data)| data.len()).sum::<usize>() > TREE_CACHE_BYTES {
+            packs.pop_back();
+        }
+        Ok(data)
     }
 
     fn request(&self, operation: StorageOperation, kind: FileType, id: &Id) -> pb::StorageRequest {
@@ -151,12 +177,13 @@ impl ReadBackend for Backend {
         held.map_or_else(|| self.remember(self.get(kind, id, None)), Ok)
     }
 
-    fn read_partial(&self, kind: FileType, id: &Id, _: bool, offset: u32, length: u32) -> RusticResult<Bytes> {
+    fn read_partial(&self, kind: FileType, id: &Id, is_tree: bool, offset: u32, length: u32) -> RusticResult<Bytes> {
         let within = |(start, data): &(u64, Bytes)| {
             let first = usize::try_from(u64::from(offset).checked_sub(*start)?).ok()?;
             data.get(first..first + length as usize).map(|part| data.slice_ref(part))
         };
-        let prefetched = lock(&self.prefetched).get(id).and_then(within);
+        let whole = (is_tree && kind == FileType::Pack).then(|| self.remember(self.tree_pack(id))).transpose()?;
+        let prefetched = whole.and_then(|data| within(&(0, data))).or_else(|| lock(&self.prefetched).get(id).and_then(within));
         prefetched.map_or_else(|| self.remember(self.get(kind, id, Some(offset.into()..u64::from(offset) + u64::from(length)))), Ok)
     }
 
