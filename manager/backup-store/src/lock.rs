@@ -17,9 +17,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::store::{File, Store, sha256_hex};
 
-/// restic refreshes its locks at this interval, and ignores those that are older than the limit.
+/// restic refreshes its locks at this interval, and `restic unlock` removes those that are older than
+/// the limit.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(300);
 const STALE_AFTER: SignedDuration = SignedDuration::from_mins(30);
+/// How long refreshes may fail. The last attempt must end before the lock is stale.
+const MAX_UNREFRESHED: Duration = Duration::from_secs(15 * 60);
 const NONCE_BYTES: usize = 16;
 /// The first byte of a file whose JSON is compressed.
 const COMPRESSED: u8 = 2;
@@ -63,12 +66,15 @@ impl RepositoryLock {
         Ok(lock)
     }
 
-    /// Refreshes the lock until that fails, and returns the reason.
+    /// Refreshes the lock until that has failed for too long, and returns the reason.
     pub async fn keep(&mut self) -> String {
+        let mut refreshed = tokio::time::Instant::now();
         loop {
             tokio::time::sleep(REFRESH_INTERVAL).await;
-            if let Err(error) = self.write().await {
-                return format!("the repository's lock cannot be refreshed: {error}");
+            match self.write().await {
+                Ok(()) => refreshed = tokio::time::Instant::now(),
+                Err(error) if refreshed.elapsed() < MAX_UNREFRESHED => tracing::warn!(%error, "failed to refresh a repository's lock"),
+                Err(error) => return format!("the repository's lock cannot be refreshed: {error}"),
             }
         }
     }
