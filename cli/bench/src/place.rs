@@ -82,6 +82,7 @@ fn node(number: u64) -> Change {
     Change::Create(Object::Node(Arc::new(Node {
         meta: Meta::default(),
         id: NodeId::from_bits(number.into()),
+        found_volumes: [].into(),
         spec: NodeSpec::default(),
         description: NodeDescription { hostname: format!("node-{number}"), capacity, ..NodeDescription::default() },
         status: NodeStatus { state: NodeState::Ready, ..NodeStatus::default() },

@@ -5,6 +5,7 @@ mod drain;
 mod inspect;
 pub(crate) mod ls;
 mod ps;
+mod remaining_volumes;
 mod rm;
 mod update;
 

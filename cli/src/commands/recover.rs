@@ -45,7 +45,7 @@ pub(crate) struct Recover {
     server: ServerFlags,
     /// After a recovery from a backup target, confirm that the old cluster is gone. This resumes
     /// scheduled jobs, certificate orders, backups and pruning
-    #[arg(long, conflicts_with_all = ["from", "force", "advertise_addr"])]
+    #[arg(long, conflicts_with_all = ["from", "advertise_addr"])]
     confirm: bool,
     /// Address at which other nodes reach this node [default: the previous address, or
     /// auto-detected]
@@ -54,7 +54,8 @@ pub(crate) struct Recover {
     /// Do not prompt for confirmation
     #[arg(short, long)]
     yes: bool,
-    /// Recover even if a majority of the managers is still reachable
+    /// Recover even if a majority of the managers is still reachable. With --confirm, give up the
+    /// restores that have not finished
     #[arg(long)]
     force: bool,
 }
@@ -64,7 +65,10 @@ impl Recover {
     /// recovery.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         if self.confirm {
-            call_with_timeout(client.control().confirm_recovery(pb::ConfirmRecoveryRequest { request_id: request_id() })).await?;
+            call_with_timeout(
+                client.control().confirm_recovery(pb::ConfirmRecoveryRequest { request_id: request_id(), force: self.force }),
+            )
+            .await?;
             print::status("ok  confirmed the recovery: scheduled jobs, certificate orders, backups and pruning are on again");
             return Ok(());
         }

@@ -35,7 +35,7 @@ pub(crate) enum Volume {
     Backup(backup::Backup),
     /// List the backups of volumes
     Backups(backups::Backups),
-    /// Restore a volume from a backup, or fetch one file from it
+    /// Restore a volume from a backup or from replaced data, or fetch one file from a backup
     Restore(restore::Restore),
     /// Test a backup by restoring it on another host and starting its service there
     Verify(verify::Verify),

@@ -84,7 +84,7 @@ impl Action {
             Self::Drain { node } => set_availability(client, node, pb::Availability::Drain).await?,
             Self::Activate { node } => set_availability(client, node, pb::Availability::Active).await?,
             Self::BackUp { volume } => {
-                follow(control.back_up_volume(pb::BackUpVolumeRequest { volume, target: String::new() }).await?.into_inner(), output)
+                follow(control.back_up_volume(pb::BackUpVolumeRequest { volume, ..Default::default() }).await?.into_inner(), output)
                     .await?;
             }
             Self::Restore { volume, backup, preview } => {

@@ -38,6 +38,7 @@ pub(crate) fn node(number: u128, hostname: &str, seat: bool, state: NodeState) -
     let address = "10.0.0.1:4740".parse().unwrap();
     NodeView {
         node: Node {
+            found_volumes: [].into(),
             meta: meta(1_764_000_000_000),
             id: NodeId::from_bits(u128::MAX / 7 + number),
             spec: NodeSpec {

@@ -24,4 +24,6 @@ pub use s3::S3Store;
 pub use store::{File, Listing, Store, sha256, sha256_hex};
 
 #[cfg(test)]
+mod s3_tests;
+#[cfg(test)]
 mod tests;

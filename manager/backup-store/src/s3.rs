@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use cluster_api::pb::RepositoryFile;
 use cluster_types::backup::Bucket;
-use rusty_s3::actions::ListObjectsV2;
+use rusty_s3::actions::{ListObjectsV2, ListObjectsV2Response};
 use rusty_s3::{Credentials, S3Action as _, UrlStyle};
 
 use crate::http::{Http, Request};
@@ -15,6 +15,10 @@ use crate::store::{File, Listing, Store, directory};
 
 /// How long a presigned URL is valid. It allows for a slow upload and for a small clock difference.
 const LINK_LIFETIME: Duration = Duration::from_secs(900);
+const OWNER_FILE: &str = "owner";
+/// The XML namespaces of listings. The parser accepts only Amazon's.
+const AMAZON_NAMESPACE: &str = "http://s3.amazonaws.com/doc/2006-03-01/";
+const GOOGLE_NAMESPACE: &str = "http://doc.s3.amazonaws.com/2006-03-01";
 
 /// A repository in an S3 bucket.
 pub struct S3Store {
@@ -33,7 +37,9 @@ impl S3Store {
     pub fn new(settings: &Bucket, path: &str) -> Result<Self, String> {
         let Bucket { name, prefix, endpoint, region, .. } = settings;
         // Amazon's certificate does not cover host names with further dots.
-        let style = if endpoint.is_empty() && !name.contains('.') { UrlStyle::VirtualHost } else { UrlStyle::Path };
+        let is_virtual = settings.is_in_host_name() || (endpoint.is_empty() && !name.contains('.'));
+        let style = if is_virtual { UrlStyle::VirtualHost } else { UrlStyle::Path };
+        let endpoint = if settings.is_in_host_name() { &endpoint.replacen(Bucket::HOST_PLACEHOLDER, "", 1) } else { endpoint };
         let endpoint =
             if endpoint.is_empty() { format!("https://s3.{region}.amazonaws.com") } else { format!("{}/", endpoint.trim_end_matches('/')) };
         let invalid = || format!("`{}` is not the URL of an S3 server: use a URL such as https://s3.example.com", settings.endpoint);
@@ -49,6 +55,31 @@ impl S3Store {
         Ok(Self { http: Http::new(&settings.ca_certificates), bucket, credentials, prefix })
     }
 
+    /// Returns a store that does not wait for an overloaded server, for a user who is testing settings.
+    #[must_use]
+    pub fn without_patience(self) -> Self {
+        Self { http: self.http.without_patience(), ..self }
+    }
+
+    /// Returns the incarnation of the cluster that may write to the target. Only the repository of the
+    /// cluster state records it, in a file that restic ignores.
+    ///
+    /// # Errors
+    /// The server fails.
+    pub async fn owner(&self) -> Result<Option<u64>, String> {
+        let url = self.bucket.get_object(Some(&self.credentials), &format!("{}{OWNER_FILE}", self.prefix)).sign(LINK_LIFETIME);
+        Ok(self.http.send(url.as_str(), &Request::Get(None)).await?.and_then(|text| String::from_utf8_lossy(&text).trim().parse().ok()))
+    }
+
+    /// Records the incarnation that may write to the target.
+    ///
+    /// # Errors
+    /// The server fails.
+    pub async fn set_owner(&self, incarnation: u64) -> Result<(), String> {
+        let url = self.bucket.put_object(Some(&self.credentials), &format!("{}{OWNER_FILE}", self.prefix)).sign(LINK_LIFETIME);
+        self.http.send(url.as_str(), &Request::Put(vec![format!("{incarnation}\n").into()])).await.map(drop)
+    }
+
     fn key(&self, file: &File) -> String {
         format!("{}{}", self.prefix, file.path())
     }
@@ -62,6 +93,13 @@ impl S3Store {
     }
 }
 
+/// Parses a listing in any namespace that servers use, or in none.
+fn parse_listing(text: &str) -> Result<ListObjectsV2Response, String> {
+    let text = text.replacen(&format!("{GOOGLE_NAMESPACE}/"), GOOGLE_NAMESPACE, 1).replacen(GOOGLE_NAMESPACE, AMAZON_NAMESPACE, 1);
+    let text = text.replacen("<ListBucketResult>", &format!("<ListBucketResult xmlns=\"{AMAZON_NAMESPACE}\">"), 1);
+    ListObjectsV2::parse_response(&text).map_err(|error| error.to_string().chars().filter(|c| !c.is_control()).take(200).collect())
+}
+
 #[async_trait]
 impl Store for S3Store {
     async fn list(&self, kind: RepositoryFile) -> Result<Listing, String> {
@@ -73,8 +111,9 @@ impl Store for S3Store {
             action.query_mut().remove("encoding-type");
             token.iter().for_each(|token| action.with_continuation_token(token.clone()));
             let body = self.http.send(action.sign(LINK_LIFETIME).as_str(), &Request::Get(None)).await?;
-            let page = body.and_then(|body| ListObjectsV2::parse_response(&String::from_utf8_lossy(&body)).ok());
-            let page = page.ok_or_else(|| format!("{} does not respond like an S3 bucket: check the endpoint", self.bucket.base_url()))?;
+            let page = body.ok_or_else(|| "it has no such path".to_owned()).and_then(|body| parse_listing(&String::from_utf8_lossy(&body)));
+            let page =
+                page.map_err(|why| format!("{} does not respond like an S3 bucket: check the endpoint ({why})", self.bucket.base_url()))?;
             for object in page.contents {
                 let name = if kind == RepositoryFile::FileConfig { "" } else { object.key.rsplit('/').next().unwrap_or_default() };
                 let file = File::new(kind, name).ok().filter(|file| self.key(file) == object.key);

@@ -105,6 +105,7 @@ fn node(number: u128) -> Change {
         status: NodeStatus { state: NodeState::Ready, ..NodeStatus::default() },
         manager: None,
         number: None,
+        found_volumes: [].into(),
         network: NodeNetwork::default(),
     })))
 }

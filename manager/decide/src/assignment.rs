@@ -10,11 +10,12 @@ use std::sync::Arc;
 
 use cluster_state::View;
 use cluster_types::{
-    Assignments, ContainerSpec, DesiredState, MountKind, NamedContent, NodeId, ServiceId, ServiceSpec, Task, TaskAssignment, TaskId,
-    TaskSpec, TaskState, Version, bug,
+    Assignments, ContainerSpec, DesiredState, Generation, MountKind, NamedContent, NodeId, NodeLossPolicy, ServiceId, ServiceSpec, Task,
+    TaskAssignment, TaskId, TaskSpec, TaskState, Version, bug,
 };
 
 use crate::template::{self, TemplateContext};
+use crate::volume::file_copies;
 
 /// Returns a node's current assignments, which are empty if the node does not exist. The tasks in
 /// `held` are not told to stop yet; see [`crate::drain`].
@@ -43,7 +44,7 @@ pub fn for_node(view: &View, node: NodeId, held: &BTreeSet<TaskId>) -> Assignmen
         };
         let desired =
             if waits_for_predecessor(view, task, spec, held) { DesiredState::Ready } else { desired(task, held.contains(&task.id)) };
-        Some((task.id, Arc::new(assignment(task, desired, spec, own))))
+        Some((task.id, Arc::new(TaskAssignment { generations: generations(view, task, spec), ..assignment(task, desired, spec, own) })))
     };
     if told.is_none() { Assignments::new() } else { sent.filter_map(assign).collect() }
 }
@@ -62,6 +63,13 @@ fn resolve_volumes(view: &View, task: &Task, container: &mut ContainerSpec) {
             mount.options.clone_from(&volume.options);
         }
     }
+}
+
+/// Returns the generation of each volume that the task must not start without.
+fn generations(view: &View, task: &Task, spec: &ServiceSpec) -> BTreeMap<String, Generation> {
+    let may_start_empty = matches!(spec.task.on_node_lost, NodeLossPolicy::Fresh { .. });
+    let volumes = task.volumes.iter().filter_map(|id| view.named(*id)).filter(|it| !may_start_empty && !file_copies::is_unchanged(it));
+    volumes.filter_map(|named| Some((named.name.clone(), named.content.volume()?.generation?))).collect()
 }
 
 /// Returns whether a task must wait because its predecessor is in `held` and still writes to a
@@ -95,6 +103,7 @@ fn assignment(task: &Task, desired: DesiredState, spec: &ServiceSpec, template: 
         addresses: task.addresses.clone(),
         generic: task.generic.clone(),
         beside: task.beside,
+        generations: BTreeMap::new(),
         is_autoscaled: spec.autoscale().is_some(),
     }
 }

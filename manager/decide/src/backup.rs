@@ -10,6 +10,8 @@ mod restore;
 mod restore_plan;
 mod retention;
 mod schedule;
+mod shrink;
+mod test_plan;
 mod trial;
 
 use std::sync::Arc;
@@ -18,19 +20,23 @@ use cluster_state::View;
 use cluster_types::backup::{BackupTarget, Recovery, Repository, Subject};
 use cluster_types::{Named, NamedId, NamedKind, ServiceSpec};
 
-pub use agenda::{Job, Lane, agenda, fingerprint, image_blobs, lane};
-pub use capture::{CapturePlan, DataVersion, plan_capture};
-pub use placement::choose_holders;
+pub use agenda::{Job, Lane, agenda, fingerprint, image_blobs, lane, unfinished_recovery};
+pub use capture::{CapturePlan, DataVersion, is_dumped, plan_capture};
+pub(crate) use placement::Placement;
+pub use placement::{SpareBytes, choose_holders};
 pub use policy::{Policies, VolumePolicy, check_defaults, check_policy, is_eligible, parse_policy};
 pub(crate) use policy::{check_service_label, check_volume_label};
+pub(crate) use problems::shrink_problem;
 pub use problems::{BackupProblem, Coverage, problems};
 pub(crate) use restore::set_aside;
-pub use restore::{BackupChoice, RestoredVolume, awaits_rename, commit_restore, lost_together, next_renames, scratch_volume};
+pub use restore::{BackupChoice, RestoredVolume, awaits_rename, commit_empty, commit_restore, next_renames, scratch_volume};
+pub(crate) use restore_plan::{Companions, describe_effects};
 pub use restore_plan::{
-    PlannedVolume, RestoreOptions, RestorePlan, SelectedBackup, TestPlan, dump_loader, is_on_lost_node, plan_restore, plan_test,
-    select_backup,
+    PlannedVolume, RestoreOptions, RestorePlan, SelectedBackup, dump_loader, is_on_lost_node, plan_restore, select_backup,
 };
 pub use retention::expired_backups;
+pub use shrink::detect_shrink;
+pub use test_plan::{TestPlan, plan_test};
 pub use trial::{Trial, TrialState, trial, trial_state};
 
 /// Returns the targets, by name.

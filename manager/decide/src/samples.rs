@@ -36,6 +36,7 @@ pub(crate) fn add_node(state: &mut State, number: u64, status: NodeState, since:
         status: NodeStatus { state: status, since: Timestamp(since), ..NodeStatus::default() },
         manager: None,
         number: None,
+        found_volumes: [].into(),
         network: NodeNetwork::default(),
     };
     apply(state, 0, [Change::Create(Object::Node(Arc::new(node)))]);

@@ -170,7 +170,7 @@ fn decide_group(
     let mut placing = GroupScheduler { draft, spec, fleet, demand, stats, addresses };
     let mut ready = Vec::new();
     for task in group {
-        match placing.blocked_by_writer(task) {
+        match placing.blocked_by_volume(task) {
             Some(reason) => decisions.push(Decision::of(task, Err(Arc::from(reason)))),
             None => ready.push(*task),
         }
@@ -202,9 +202,9 @@ impl<'a> GroupScheduler<'a, '_, '_> {
         TaskVolumes { draft: self.draft, placed: &mut self.fleet.volumes, spec: self.spec, task }
     }
 
-    /// Returns the reason if a task must wait for another task to release a volume.
-    fn blocked_by_writer(&mut self, task: &Task) -> Option<String> {
-        if has_volumes(self.spec) { self.volumes(task).blocked_by_writer() } else { None }
+    /// Returns the reason if a task must wait until one of its volumes can be used.
+    fn blocked_by_volume(&mut self, task: &Task) -> Option<String> {
+        if has_volumes(self.spec) { self.volumes(task).blocker() } else { None }
     }
 
     /// Schedules a task that is bound to a node, either directly or through its network parent.

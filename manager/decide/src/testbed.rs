@@ -43,6 +43,7 @@ pub(crate) fn node(number: u128) -> Node {
         status: NodeStatus { state: NodeState::Ready, ..NodeStatus::default() },
         manager: None,
         number: None,
+        found_volumes: [].into(),
         network: NodeNetwork::default(),
     }
 }

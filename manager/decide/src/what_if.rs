@@ -114,6 +114,7 @@ fn new_worker(like: &Node, id: NodeId, number: u32, now: Timestamp) -> Node {
         status: NodeStatus { state: NodeState::Ready, since: now, ..NodeStatus::default() },
         manager: None,
         number: None,
+        found_volumes: [].into(),
         network: NodeNetwork::default(),
     }
 }

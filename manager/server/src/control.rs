@@ -403,9 +403,13 @@ impl ControlService {
         Ok(by)
     }
 
-    /// Cleans up after volume moves until the future is dropped. Runs on the leader.
+    /// Cleans up after volume moves, and compares the volumes with the nodes' disks, until the future is
+    /// dropped. Runs on the leader.
     pub(crate) async fn clean_up_volumes(&self) {
-        migration::run_cleanup(self).await;
+        tokio::select! {
+            () = migration::run_cleanup(self) => {}
+            () = volume::inventory::run(self) => {}
+        }
     }
 }
 

@@ -116,6 +116,7 @@ fn enriched_response(view: &View, id: NodeId, load: NodeUsage, usage: pb::NodeUs
         routes: usage.routes,
         paths: usage.paths,
         loads: usage.loads,
+        inventory: usage.inventory,
         ..base_response(view, id)
     }
 }

@@ -272,7 +272,14 @@ impl View {
         let named = self.state.named.rows().map(|named| named.format()).max().unwrap_or_default();
         let cluster = self.cluster().map_or(FormatVersion::FIRST, |cluster| cluster.format());
         let networks = self.networks().map(|network| network.format());
-        self.services().map(|service| service.spec.format()).chain(networks).fold(named.max(cluster), FormatVersion::max)
+        let nodes = self.nodes().map(|node| node.format());
+        self.services().map(|service| service.spec.format()).chain(networks).chain(nodes).fold(named.max(cluster), FormatVersion::max)
+    }
+
+    /// Returns whether data in `format` may be stored, which requires that every node can read it.
+    #[must_use]
+    pub fn supports(&self, format: FormatVersion) -> bool {
+        self.nodes().all(|node| node.supports(format))
     }
 
     /// Returns the services whose current spec attaches to a network, ordered by id.

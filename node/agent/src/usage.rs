@@ -11,7 +11,8 @@ use cluster_types::TaskId;
 use tokio::task::JoinSet;
 
 use crate::data_path::DataPath;
-use crate::relay::TasksInUse;
+use crate::relay::{RelayHandler, TasksInUse};
+use crate::store::HostStore;
 
 /// The maximum number of samples in progress.
 const MAX_CONCURRENT_SAMPLES: usize = 8;
@@ -23,13 +24,14 @@ const MAX_CONTAINERS_PER_RESPONSE: usize = 8_000;
 pub(crate) struct UsageSampler {
     runtime: Arc<dyn Runtime>,
     data_path: Arc<dyn DataPath>,
+    store: Arc<dyn HostStore>,
     in_use: TasksInUse,
     under_way: JoinSet<pb::NodeUsage>,
 }
 
 impl UsageSampler {
-    pub(crate) fn new(runtime: Arc<dyn Runtime>, data_path: Arc<dyn DataPath>, in_use: TasksInUse) -> Self {
-        Self { runtime, data_path, in_use, under_way: JoinSet::new() }
+    pub(crate) fn new(runtime: Arc<dyn Runtime>, data_path: Arc<dyn DataPath>, relay: &RelayHandler) -> Self {
+        Self { runtime, data_path, store: Arc::clone(&relay.store), in_use: relay.in_use.clone(), under_way: JoinSet::new() }
     }
 
     /// Starts taking a sample. A request over the limit is dropped, and the manager reports the
@@ -39,7 +41,12 @@ impl UsageSampler {
             return tracing::warn!("too many concurrent usage requests; ignoring a new one");
         }
         let (runtime, data_path, in_use) = (Arc::clone(&self.runtime), Arc::clone(&self.data_path), self.in_use.clone());
+        let store = Arc::clone(&self.store);
         self.under_way.spawn(async move {
+            if wanted.inventory {
+                let inventory = store.volume_inventory().await.map(Into::into);
+                return pb::NodeUsage { question: wanted.question, inventory, ..pb::NodeUsage::default() };
+            }
             if wanted.paths {
                 return pb::NodeUsage { question: wanted.question, paths: data_path.paths().await, ..pb::NodeUsage::default() };
             }

@@ -20,6 +20,8 @@ use futures::FutureExt as _;
 use futures::stream::BoxStream;
 use tokio::net::UnixStream;
 
+pub use cluster_backup_store::spare_bytes;
+
 use crate::protocol::{COPY_DIRECTORY, MEMORY_LIMIT_BYTES, OWN_BINARY, PROCESS_COMMAND, Setup};
 
 /// Access to the blobs of the cluster's registry. Errors are messages for users.

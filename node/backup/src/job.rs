@@ -66,6 +66,7 @@ fn run(leader: &Arc<Leader>, host: Arc<Host>) -> io::Result<pb::JobResult> {
         What::Read(path) => done(in_background(|| read::send_file(&job, Path::new(&path)))),
         What::Command(command) => done(in_background(|| read::run_command(&job, command))),
         What::Prune(prune) => done(in_background(|| job.repository()?.prune(&prune.snapshots))),
+        What::RepairIndex(_) => done(in_background(|| job.repository()?.repair_index())),
         What::Serve(path) => done(in_background(|| serve(&job, Path::new(&path), &runtime))),
         What::SendVolume(name) => done(transfer::send(&job, &name)),
         What::ReceiveVolume(name) => done(transfer::receive(&job, &name)),

@@ -11,8 +11,8 @@ use std::sync::Arc;
 use cluster_api::pb;
 use rustic_core::repofile::SnapshotFile;
 use rustic_core::{
-    ConfigOptions, Credentials, FileType, KeyOptions, OpenStatus, PruneOptions, ReadBackend as _, RepositoryBackends, RepositoryOptions,
-    RusticError, WriteBackend as _,
+    ConfigOptions, Credentials, FileType, KeyOptions, OpenStatus, PruneOptions, ReadBackend as _, RepairIndexOptions, RepositoryBackends,
+    RepositoryOptions, RusticError, WriteBackend as _,
 };
 
 pub(crate) use archive::{Archive, Content, Opener};
@@ -30,11 +30,13 @@ pub(crate) struct Repository {
     key: Vec<u8>,
     /// The snapshot to read, or the parent of the next one.
     pub(crate) snapshot: String,
+    /// The tags of a new snapshot.
+    tags: Vec<String>,
 }
 
 impl Repository {
     pub(crate) fn new(backend: Backend, settings: pb::JobRepository) -> Self {
-        Self { backend: Arc::new(backend), key: settings.key, snapshot: settings.snapshot }
+        Self { backend: Arc::new(backend), key: settings.key, snapshot: settings.snapshot, tags: settings.tags }
     }
 
     fn unopened(&self) -> io::Result<rustic_core::Repository<()>> {
@@ -92,6 +94,11 @@ impl Repository {
         keys.iter().try_for_each(|key| self.backend.remove(FileType::Key, key, false)).map_err(self.explain())
     }
 
+    /// Makes the index agree with the packs that exist.
+    pub(crate) fn repair_index(&self) -> io::Result<()> {
+        self.open()?.repair_index(&RepairIndexOptions::default(), false).map_err(self.explain())
+    }
+
     /// Deletes snapshots, and all data that the remaining ones do not need.
     pub(crate) fn prune(&self, snapshots: &[String]) -> io::Result<()> {
         let opened = self.open()?;
@@ -114,5 +121,6 @@ fn describe(snapshot: &SnapshotFile) -> pb::JobSnapshot {
         size: summary.map_or(0, |summary| summary.total_bytes_processed),
         added: summary.map_or(0, |summary| summary.data_added_packed),
         pause_us: 0,
+        tags: snapshot.tags.iter().cloned().collect(),
     }
 }

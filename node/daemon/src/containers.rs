@@ -105,7 +105,8 @@ async fn embedded(config: &DaemonConfig) -> Result<Containers, DaemonError> {
     let runtime = EmbeddedRuntime::open(settings).await.map_err(DaemonError::host("failed to open the container runtime"))?;
     let (dir, host_subnets) = (config.data_dir.join("plain"), pool::subnets_of_host);
     let plain = StandaloneConfig { dir, runtime: runtime.clone(), network: network.clone(), images: images.clone(), host_subnets };
-    let plain = Some(StandaloneEngine::open(plain).await.map_err(DaemonError::host("failed to load the standalone containers"))?);
+    let engine = StandaloneEngine::open(plain).await.map_err(DaemonError::host("failed to load the standalone containers"))?;
+    let (plain, engine) = (Some(Arc::clone(&engine)), Arc::downgrade(&engine));
     // Start this only after all containers are loaded, so that their images count as in use.
     cluster_async::spawn(reclaim_space(images.clone()));
     let data_path = Arc::new(HostDataPath::start(network.clone(), Routers::discover(config.socket.with_extension("routers")).await));
@@ -121,6 +122,7 @@ async fn embedded(config: &DaemonConfig) -> Result<Containers, DaemonError> {
         network: network.clone(),
         socket: config.socket.clone(),
         backups: BackupHost::new(runtime.clone(), Arc::clone(&registry) as _, config.data_dir.join("backups")),
+        standalone_volumes: Box::new(move || engine.upgrade().map(|engine| engine.own_volume_names()).unwrap_or_default()),
     });
     let (images, network) = (Some(ImageService { builder, registry }), Some(network));
     Ok(Containers { runtime: Arc::new(runtime), images, plain, store, network, data_path })

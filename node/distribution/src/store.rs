@@ -1,5 +1,6 @@
 //! Handles remote requests for this host's images, backups and disk usage.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -9,7 +10,8 @@ use cluster_build::{Builder, CommitRequest};
 use cluster_image::{DiskUsage, DiskUsageItem};
 use cluster_network::HostNetwork;
 use cluster_runtime::{EmbeddedRuntime, Execution};
-use cluster_types::{ImageRef, TaskId};
+use cluster_types::volume::VolumeInventory;
+use cluster_types::{Generation, ImageRef, TaskId};
 use tokio::net::UnixStream;
 use tonic::async_trait;
 
@@ -31,6 +33,8 @@ pub struct HostImageStore {
     pub socket: PathBuf,
     /// Runs the backup processes.
     pub backups: BackupHost,
+    /// Returns the names of the volumes that were created for standalone containers.
+    pub standalone_volumes: Box<dyn Fn() -> BTreeSet<String> + Send + Sync>,
 }
 
 #[async_trait]
@@ -69,6 +73,24 @@ impl cluster_agent::HostStore for HostImageStore {
 
     async fn export_busy_volume(&self, name: &str, max_pause_ms: u64) -> Result<Option<Execution>, String> {
         if self.runtime.has_writers(name) { self.backups.export(name, max_pause_ms).await.map(Some) } else { Ok(None) }
+    }
+
+    async fn volume_inventory(&self) -> Option<VolumeInventory> {
+        // A volume can be created or removed during the listing.
+        let (runtime, before) = (self.runtime.clone(), (self.standalone_volumes)());
+        let list = move || Ok((runtime.volume_inventory()?, cluster_backup_host::spare_bytes(runtime.volumes_dir()).unwrap_or(0)));
+        let listed: std::io::Result<_> = cluster_async::spawn_blocking(list).await.ok()?;
+        let (mut directories, spare_bytes) = listed.inspect_err(|error| tracing::warn!(%error, "cannot list the volumes")).ok()?;
+        for name in before.union(&(self.standalone_volumes)()) {
+            directories.get_mut(name).into_iter().for_each(|directory| directory.is_standalone = true);
+        }
+        Some(VolumeInventory { directories, spare_bytes })
+    }
+
+    async fn identify_volume(&self, name: &str, generation: Generation) -> Result<(), String> {
+        let (runtime, name) = (self.runtime.clone(), name.to_owned());
+        let stored = cluster_async::spawn_blocking(move || runtime.identify_volume(&name, generation)).await;
+        stored.unwrap_or_else(|error| Err(error.into())).map_err(|error| format!("cannot write the volume: {error}"))
     }
 
     async fn usage(&self) -> Result<pb::DiskUsage, String> {

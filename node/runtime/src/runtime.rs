@@ -44,6 +44,9 @@ pub struct ContainerConfig {
     /// The network parent: the task whose network namespace this container shares.
     #[serde(default)]
     pub beside: Option<TaskId>,
+    /// The generation that each named volume must have. A volume that is not listed may be created.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub generations: BTreeMap<String, cluster_types::Generation>,
     /// Whether to report [`ObservedContainer::open_ports`] until the checks pass. This is not stored.
     #[serde(skip)]
     pub counts_ports: bool,

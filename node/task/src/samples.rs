@@ -18,6 +18,7 @@ pub(crate) fn assignment(desired: DesiredState) -> TaskAssignment {
         addresses: Vec::new(),
         generic: BTreeMap::new(),
         beside: None,
+        generations: [].into(),
         is_autoscaled: false,
     }
 }

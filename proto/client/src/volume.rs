@@ -32,6 +32,8 @@ pub struct VolumeView {
     pub size: Option<pb::VolumeUsage>,
     /// Whether the volume belongs to standalone containers. It then has no ID or creation time.
     pub is_standalone: bool,
+    /// Whether this is only a directory that a node was found to have. It then has no ID either.
+    pub is_found: bool,
     /// The time of the newest backup.
     pub last_backup: Option<Timestamp>,
     /// The time of the newest backup that passed a restore test.
@@ -60,6 +62,7 @@ impl TryFrom<pb::Named> for VolumeView {
             services,
             size: None,
             is_standalone: false,
+            is_found: false,
             last_backup,
             last_verified,
             is_not_backed_up,
@@ -83,33 +86,35 @@ impl Resource for VolumeView {
 }
 
 impl VolumeView {
-    /// Lists the cluster's volumes together with those of standalone containers, sorted by name.
+    /// Lists the cluster's volumes together with those of standalone containers and the directories that
+    /// nodes were found to have, sorted by name.
     pub async fn all_with_standalone(client: &Client) -> Result<Vec<Self>, Failure> {
         let mut volumes = client.all::<Self>().await?;
         for NodeView { node, .. } in client.all::<NodeView>().await? {
-            let mut names = node.description.standalone.volumes.clone();
+            let mut names = &node.description.standalone.volumes | &node.found_volumes;
             // A volume that a service has taken over is listed only once.
             for view in volumes.iter().filter(|view| view.volume.node == Some(node.id)) {
                 names.remove(&view.named.name);
             }
-            volumes.extend(names.into_iter().map(|name| Self::standalone(&node, name)));
+            volumes.extend(names.iter().map(|name| Self::unrecorded(&node, name)));
         }
         volumes.sort_by(|one, other| one.named.name.cmp(&other.named.name));
         Ok(volumes)
     }
 
-    fn standalone(node: &Node, name: String) -> Self {
+    fn unrecorded(node: &Node, name: &str) -> Self {
         let volume = Volume { node: Some(node.id), ..Volume::default() };
         let (id, content) = (NamedId::from_bits(0), NamedContent::Volume(volume.clone()));
         Self {
-            named: Named { meta: Meta::default(), id, name, labels: BTreeMap::new(), author: Author::default(), content },
+            named: Named { meta: Meta::default(), id, name: name.to_owned(), labels: BTreeMap::new(), author: Author::default(), content },
             volume,
             node_hostname: node.description.hostname.clone(),
             moves_to: String::new(),
             users: Vec::new(),
             services: Vec::new(),
             size: None,
-            is_standalone: true,
+            is_standalone: !node.found_volumes.contains(name),
+            is_found: node.found_volumes.contains(name),
             last_backup: None,
             last_verified: None,
             is_not_backed_up: true,
@@ -134,6 +139,12 @@ impl VolumeView {
             view.size = sizes.remove(&(node, view.named.name.clone()));
         }
         Ok(warnings)
+    }
+
+    /// Returns whether the state has a record of the volume, so that commands can refer to it.
+    #[must_use]
+    pub fn is_recorded(&self) -> bool {
+        !self.is_standalone && !self.is_found
     }
 
     /// Returns whether the data is on `node`, which is a hostname or an ID prefix.
@@ -170,6 +181,8 @@ impl VolumeView {
             "Scope": if self.volume.each_node { "local" } else { "global" },
             "Node": { "ID": self.volume.node.map(|node| node.to_string()), "Hostname": self.node_hostname },
             "MovesTo": Some(&self.moves_to).filter(|node| !node.is_empty()),
+            "Generation": self.volume.generation.map(|generation| generation.to_string()),
+            "Missing": self.volume.is_missing,
             "Tasks": self.users,
             "Services": self.services,
             "UsageData": size,

@@ -34,6 +34,9 @@ pub struct TaskAssignment {
     /// The task on the same node whose network namespace this task shares.
     #[serde(default)]
     pub beside: Option<TaskId>,
+    /// The generation that each named volume must have. The node may create a volume that is not listed.
+    #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
+    pub generations: std::collections::BTreeMap<String, crate::Generation>,
     /// Whether the service is autoscaled, so that requests may be waiting for the task. This only
     /// speeds up a start, and a node does not store it.
     #[serde(skip)]

@@ -28,6 +28,9 @@ pub const SCRATCH_LABEL: &str = "cluster.backup.scratch";
 /// restored volume.
 pub const REPLACED_LABEL: &str = "cluster.backup.replaced";
 
+/// The start of the snapshot tag that records the incarnation of the cluster that made the snapshot.
+pub const INCARNATION_TAG: &str = "incarnation=";
+
 /// The name of the file in a snapshot of the cluster state.
 pub const STATE_FILE: &str = "state";
 
@@ -82,6 +85,15 @@ pub struct Bucket {
 }
 
 impl Bucket {
+    /// The start of an endpoint's host name that stands for the bucket's name.
+    pub const HOST_PLACEHOLDER: &str = "{bucket}.";
+
+    /// Returns whether the server takes the bucket from the host name instead of the path.
+    #[must_use]
+    pub fn is_in_host_name(&self) -> bool {
+        self.endpoint.split_once("://").is_some_and(|(_, host)| host.starts_with(Self::HOST_PLACEHOLDER))
+    }
+
     /// Parses `s3://BUCKET/PREFIX` into a bucket without a server or credentials.
     ///
     /// # Errors

@@ -125,6 +125,8 @@ pub enum NodeStep {
     Number(u16),
     /// Records the network status that the agent reported.
     Network(NodeNetwork),
+    /// Records the node's volume directories that belong to no volume.
+    FoundVolumes(std::collections::BTreeSet<String>),
 }
 
 /// A change to one field of a service.
@@ -209,8 +211,8 @@ pub enum NamedStep {
     /// Records which node stores a volume's data. Rejected if the data is already on another node
     /// that still exists.
     Place(NodeId),
-    /// Advances the migration of a volume to another node. Rejected if the step is invalid or a
-    /// task still uses the data that must move.
+    /// Advances a move or a restore of a volume, or records what its node has. Rejected if the step
+    /// is invalid or a task still uses the data that must move.
     Move(VolumeStep),
     /// Changes the record of a backup repository.
     Repository(crate::backup::RepositoryStep),

@@ -69,6 +69,7 @@ impl NodeStep {
             Self::Seat(seat) => node.manager = seat.clone(),
             Self::Number(number) => node.number = Some(*number),
             Self::Network(network) => node.network = network.clone(),
+            Self::FoundVolumes(names) => node.found_volumes.clone_from(names),
         }
     }
 }

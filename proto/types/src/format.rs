@@ -6,10 +6,11 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::backup::Bucket;
 use crate::volume::plugin;
 use crate::{
-    Change, Cluster, Mount, MountKind, Named, NamedContent, NamedStep, Network, NetworkStep, Node, NodeLossPolicy, Object, ObjectKey,
-    ServiceSpec, ServiceStep, TaskStep,
+    Change, Cluster, Mount, MountKind, Named, NamedContent, NamedStep, Network, NetworkStep, Node, NodeLossPolicy, NodeStep, Object,
+    ObjectKey, ServiceSpec, ServiceStep, TaskStep,
 };
 
 /// The newest format that a binary supports, or the format that some data requires.
@@ -64,8 +65,11 @@ impl FormatVersion {
     pub const TUNNELS: Self = Self(19);
     /// Autoscaling and sleep.
     pub const SCALING: Self = Self(20);
+    /// The generations of volumes, data that nodes were found to have, what is known about the quality
+    /// of backups, and buckets that are addressed by host name.
+    pub const GENERATIONS: Self = Self(21);
     /// The newest format that this binary supports.
-    pub const NEWEST: Self = Self::SCALING;
+    pub const NEWEST: Self = Self::GENERATIONS;
 
     /// Returns whether this is the format that all binaries support.
     #[must_use]
@@ -81,9 +85,9 @@ impl Change {
         match self {
             Self::Create(object) | Self::Update { object, .. } => object.format(),
             Self::Remove { key: ObjectKey::Named(_), .. } => FormatVersion::NAMED,
-            Self::Named(_, NamedStep::Repository(_)) => FormatVersion::BACKUPS,
-            Self::Named(_, NamedStep::Move(step)) if step.is_for_restore() => FormatVersion::BACKUPS,
-            Self::Named(_, NamedStep::Move(_)) => FormatVersion::VOLUME_MOVES,
+            Self::Named(_, NamedStep::Repository(step)) => step.format(),
+            Self::Named(_, NamedStep::Move(step)) => step.format(),
+            Self::Node(_, NodeStep::FoundVolumes(_)) => FormatVersion::GENERATIONS,
             Self::Named(_, NamedStep::Place(_)) | Self::Task(_, TaskStep::Volumes(_)) => FormatVersion::VOLUMES,
             // Older binaries do not send empty contents to nodes, so writing empty data requires a
             // newer format.
@@ -108,7 +112,8 @@ impl Object {
             Self::Service(service) => service.spec.format(),
             Self::Cluster(cluster) => cluster.format(),
             Self::Network(network) => network.format(),
-            Self::Node(_) | Self::Task(_) => FormatVersion::FIRST,
+            Self::Node(node) => node.format(),
+            Self::Task(_) => FormatVersion::FIRST,
         }
     }
 }
@@ -133,8 +138,12 @@ impl Named {
             NamedContent::Token(_) => FormatVersion::NAMED,
             NamedContent::Value(_) => FormatVersion::SECRETS,
             NamedContent::Alert(alert) if alert.problem.rule == crate::alert::Rule::ScalingStopped => FormatVersion::SCALING,
+            NamedContent::Alert(alert) if alert.problem.rule == crate::alert::Rule::VolumeData => FormatVersion::GENERATIONS,
             NamedContent::Channel(_) | NamedContent::Alert(_) | NamedContent::Silence(_) => FormatVersion::MONITORING,
-            NamedContent::BackupTarget(_) | NamedContent::BackupRepository(_) => FormatVersion::BACKUPS,
+            NamedContent::BackupTarget(target) if target.bucket.as_ref().is_some_and(Bucket::is_in_host_name) => FormatVersion::GENERATIONS,
+            NamedContent::BackupTarget(_) => FormatVersion::BACKUPS,
+            NamedContent::BackupRepository(repository) => repository.format(),
+            NamedContent::Volume(volume) if volume.generation.is_some() || volume.reverted.is_some() => FormatVersion::GENERATIONS,
             NamedContent::Volume(volume) if volume.is_being_restored() || volume.pending.is_some() => FormatVersion::BACKUPS,
             NamedContent::Volume(volume) if plugin(&volume.options).is_some() => FormatVersion::COMPOSE,
             NamedContent::Volume(volume) if volume.has_moved() => FormatVersion::VOLUME_MOVES,
@@ -192,6 +201,12 @@ impl ServiceSpec {
 }
 
 impl Node {
+    /// Returns the format that another node must support to read this object.
+    #[must_use]
+    pub fn format(&self) -> FormatVersion {
+        if self.found_volumes.is_empty() { FormatVersion::FIRST } else { FormatVersion::GENERATIONS }
+    }
+
     /// Returns whether the node's binary can read data in `format`.
     #[must_use]
     pub fn supports(&self, format: FormatVersion) -> bool {

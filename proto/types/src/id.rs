@@ -33,6 +33,8 @@ pub enum NetworkKind {}
 pub enum NamedKey {}
 /// Marks ids of tasks.
 pub enum TaskKind {}
+/// Marks the generations of volumes.
+pub enum GenerationKind {}
 /// Marks the idempotency keys of proposals.
 pub enum RequestKind {}
 
@@ -48,6 +50,9 @@ pub type NetworkId = Id<NetworkKind>;
 pub type NamedId = Id<NamedKey>;
 /// Id of a task and of its container.
 pub type TaskId = Id<TaskKind>;
+/// Identifies one directory with a volume's data. The directory keeps it when it is renamed or its
+/// host joins again, whereas a moved or restored copy gets a new one.
+pub type Generation = Id<GenerationKind>;
 /// Idempotency key of a proposal: a retried entry with the same key is applied once.
 pub type RequestId = Id<RequestKind>;
 

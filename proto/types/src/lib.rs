@@ -82,7 +82,7 @@ pub use event::{Event, EventKind};
 pub use format::FormatVersion;
 pub use health::{HealthCheck, HealthSpec, HealthState, HealthTest, TaskHealth};
 pub use host_access::{DeviceMount, DeviceRule, HostNamespace, Isolation, Protection, SecurityOption};
-pub use id::{ClusterId, Id, IdStream, NamedId, NetworkId, NodeId, RequestId, ServiceId, TaskId};
+pub use id::{ClusterId, Generation, Id, IdStream, NamedId, NetworkId, NodeId, RequestId, ServiceId, TaskId};
 pub use image::{DEFAULT_REGISTRY, ImageRef, InvalidImageRef, is_digest};
 pub use job::{JobRun, JobStatus, OverlapPolicy, Schedule, SlotRanges};
 pub use log_filter::LogFilter;

@@ -2,6 +2,7 @@
 //!
 //! Each field has exactly one writer, defined by the steps in `change.rs`.
 
+use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};
 
 use serde::{Deserialize, Serialize};
@@ -29,6 +30,9 @@ pub struct Node {
     pub number: Option<u16>,
     /// The network status that the agent reports. Written by the dispatcher.
     pub network: NodeNetwork,
+    /// The names of the node's volume directories that belong to no volume. Written by the leader.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub found_volumes: BTreeSet<String>,
 }
 
 impl Node {

@@ -3,6 +3,7 @@
 //! The state records which node stores each volume, so that tasks that use it are scheduled there.
 //! `cluster-decide` places volumes, and the node's runtime interprets their mount options.
 
+mod inventory;
 mod migration;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,8 +11,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use crate::compose::upload::COPY_LABEL;
-use crate::{ContainerSpec, MountKind, NamedId, NodeId};
+use crate::{ContainerSpec, Generation, MountKind, NamedId, NodeId, Timestamp};
 
+pub use inventory::{VolumeDirectory, VolumeInventory};
 pub use migration::{PendingRename, VolumeMove, VolumeStep};
 
 /// The file system types whose data is not on a node's disk, but on a network share or in memory.
@@ -19,6 +21,9 @@ const NON_LOCAL_FILESYSTEMS: [&str; 5] = ["nfs", "nfs4", "cifs", "smb3", "tmpfs"
 
 /// Docker's label for an anonymous volume. Its value is empty.
 pub const ANONYMOUS_LABEL: &str = "com.docker.volume.anonymous";
+
+/// The label of a volume whose data a node was found to have, although the state had no record of it.
+pub const FOUND_LABEL: &str = "cluster.volume.found";
 
 /// The option that names a volume plugin. All other options are then passed to that plugin.
 pub const DRIVER_OPTION: &str = "cluster.driver";
@@ -94,6 +99,15 @@ pub struct Volume {
     /// The directory that the volume's node must rename before the volume can be used.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pending: Option<PendingRename>,
+    /// The directory that holds the data, once the node has reported one. No task starts on another.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub generation: Option<Generation>,
+    /// Whether the node has reported that it does not have that directory.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_missing: bool,
+    /// When a restore replaced data that was out of reach, and so could not be kept in another volume.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reverted: Option<Timestamp>,
 }
 
 impl Volume {

@@ -156,6 +156,7 @@ fn node(machine: u64) -> Object {
         status: NodeStatus::default(),
         manager: is_manager.then(|| member(machine)),
         number: None,
+        found_volumes: [].into(),
         network: Default::default(),
     }))
 }

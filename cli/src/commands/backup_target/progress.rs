@@ -29,15 +29,15 @@ impl Follower<'_> {
         self.follow_with(call, |_| Ok(())).await
     }
 
-    /// Like [`Follower::follow`], and passes the operation's data to `write`.
+    /// Like [`Follower::follow`], and passes each message to `observe`.
     pub(crate) async fn follow_with(
         self,
         call: impl Future<Output = Result<Response<Streaming<pb::BackupProgress>>, Status>>,
-        write: impl FnMut(&[u8]) -> Result<(), Failure>,
+        observe: impl FnMut(&pb::BackupProgress) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
         let (screen, mut lines) = (Screen::choose(self.quiet), Vec::new());
         let outcome = tokio::select! {
-            outcome = async { self.receive(call.await?.into_inner(), &screen, &mut lines, write).await } => outcome,
+            outcome = async { self.receive(call.await?.into_inner(), &screen, &mut lines, observe).await } => outcome,
             _ = tokio::signal::ctrl_c() => Err(Failure::usage("the operation was canceled").exit(Exit::Interrupted).fix(self.advice())),
         };
         screen.close();
@@ -51,7 +51,7 @@ impl Follower<'_> {
         mut messages: Streaming<pb::BackupProgress>,
         screen: &Screen,
         lines: &mut Vec<String>,
-        mut write: impl FnMut(&[u8]) -> Result<(), Failure>,
+        mut observe: impl FnMut(&pb::BackupProgress) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
         let (report, mut activity) = (screen.report(self.name), String::new());
         let lost =
@@ -66,7 +66,7 @@ impl Follower<'_> {
             if message.is_done {
                 return Ok(());
             }
-            write(&message.data)?;
+            observe(&message)?;
             lines.extend((!message.warning.is_empty()).then(|| format!("warning: {}", message.warning)));
             lines.extend(Some(message.outcome).filter(|outcome| !outcome.is_empty() && !self.quiet));
             if !message.activity.is_empty() {

@@ -96,6 +96,8 @@ impl DrainNode {
                     report.step(&step);
                     if let WaitOutcome::Finished(end, next) = &step.verdict {
                         report.done(end, next.as_deref());
+                        let advice = "their services cannot start until you end the drain or run `cluster volume move`";
+                        super::remaining_volumes::warn(client, node.node.id, hostname, advice).await;
                         return Ok(());
                     }
                 }

@@ -28,13 +28,14 @@ impl Rm {
     /// Removes each object in turn, continuing after failures.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let remove = async |reference: String| {
-            call_with_timeout(client.control().remove_node(pb::RemoveNodeRequest {
-                reference,
-                force: self.force,
-                request_id: request_id(),
-            }))
-            .await
-            .map(drop)
+            let node = client.one::<NodeView>(&reference).await.ok();
+            let request = pb::RemoveNodeRequest { reference, force: self.force, request_id: request_id() };
+            call_with_timeout(client.control().remove_node(request)).await?;
+            if let Some(view) = node {
+                let advice = "they come back if that host joins again, and otherwise `cluster status` says what to do";
+                super::remaining_volumes::warn(client, view.node.id, view.name(), advice).await;
+            }
+            Ok(())
         };
         remove_each::<NodeView>(client, self.nodes, remove).await
     }

@@ -20,6 +20,9 @@ pub(crate) struct Backup {
     /// Back up only to this target [default: all targets]
     #[arg(long, value_name = "TARGET")]
     target: Option<String>,
+    /// Confirm that the volume was meant to lose most of its data
+    #[arg(long)]
+    accept_size: bool,
     /// Suppress progress output
     #[arg(short, long)]
     quiet: bool,
@@ -27,7 +30,8 @@ pub(crate) struct Backup {
 
 impl Backup {
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
-        let request = pb::BackUpVolumeRequest { volume: self.volume.clone(), target: self.target.unwrap_or_default() };
+        let request =
+            pb::BackUpVolumeRequest { volume: self.volume.clone(), target: self.target.unwrap_or_default(), accept_size: self.accept_size };
         let check = format!("cluster volume backups {}", self.volume);
         Follower { name: &self.volume, quiet: self.quiet, check: &check }.follow(client.control().back_up_volume(request)).await
     }

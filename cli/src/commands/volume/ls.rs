@@ -23,8 +23,8 @@ impl Ls {
         let client = &client.allow_stale();
         let filters = self.list.filters(FILTERS)?;
         let mut volumes = VolumeView::all_with_standalone(client).await?;
-        // Scripts pass the output of `--quiet` to `volume rm`, which refuses standalone volumes.
-        volumes.retain(|view| !(self.list.quiet && view.is_standalone));
+        // Scripts pass the output of `--quiet` to `volume rm`, which needs a record of the volume.
+        volumes.retain(|view| !self.list.quiet || view.is_recorded());
         volumes.retain(|view| filters.iter().all(|(key, values)| values.iter().any(|value| matches(view, key, value))));
         let warnings = VolumeView::fetch_sizes(client, &mut volumes).await?;
         self.list.show(&volumes)?;
@@ -36,9 +36,9 @@ impl Ls {
 fn matches(view: &VolumeView, key: &str, value: &str) -> bool {
     match key {
         // Only its node knows whether a standalone volume is in use.
-        "dangling" => (view.users.is_empty() && !view.is_standalone) == matches!(value, "true" | "1"),
+        "dangling" => (view.users.is_empty() && view.is_recorded()) == matches!(value, "true" | "1"),
         "driver" => value == view.driver(),
-        "id" => !view.is_standalone && view.named.id.to_string().starts_with(value),
+        "id" => view.is_recorded() && view.named.id.to_string().starts_with(value),
         "label" => has_label(&view.named.labels, value),
         "name" => view.named.name.contains(value),
         "node" => view.node_hostname == value,

@@ -15,7 +15,8 @@ use crate::{print, terminal};
 #[derive(Debug, Args)]
 #[command(after_help = "\
 The tasks that use the volume keep running until the backup is on the disk. They are then stopped and \
-started again. The data that the backup replaces is kept in a new volume.
+started again. Volumes that a service writes together are restored together. The data that the backup \
+replaces is kept in a new volume.
 
 Examples:
   # Bring a volume back on another host after its own has died
@@ -23,6 +24,9 @@ Examples:
 
   # Restore the data of two hours ago into a new volume
   cluster volume restore --at 2h --as shop_db_old shop_db
+
+  # Undo a restore
+  cluster volume restore --from shop_db-replaced-20261123-170000 shop_db
 
   # Fetch one file
   cluster volume restore --file images/logo.png -o logo.png shop_uploads")]
@@ -35,6 +39,12 @@ pub(crate) struct Restore {
     /// Restore into a new volume with this name, and leave the original as it is
     #[arg(long = "as", value_name = "NEW")]
     new_name: Option<String>,
+    /// Take the data from this volume instead of a backup, such as one that keeps replaced data
+    #[arg(long, value_name = "VOLUME", conflicts_with_all = ["at", "target", "node", "new_name", "file"])]
+    from: Option<String>,
+    /// Leave the other volumes of the same service as they are
+    #[arg(long, conflicts_with_all = ["new_name", "file"])]
+    only: bool,
     /// Only print this file from the backup, or list this directory
     #[arg(long, value_name = "PATH", conflicts_with_all = ["node", "new_name"])]
     file: Option<String>,
@@ -56,10 +66,17 @@ impl Restore {
             return self.fetch(client, path, Follower { quiet: true, ..follower }).await;
         }
         let (node, new_name) = (self.node.clone().unwrap_or_default(), self.new_name.clone().unwrap_or_default());
-        let request = pb::RestoreVolumeRequest { backup: Some(self.backup.message()), node, new_name, dry_run: false };
+        let swap = self.from.clone().map(|source| pb::VolumeSwap { volume: self.backup.volume.clone(), source });
+        let backup = swap.is_none().then(|| self.backup.message());
+        let mut request = pb::RestoreVolumeRequest { backup, node, new_name, swap, only: self.only, ..Default::default() };
         if !self.yes && self.new_name.is_none() {
-            let preview = pb::RestoreVolumeRequest { dry_run: true, ..request.clone() };
-            Follower { quiet: false, ..follower }.follow(client.control().restore_volume(preview)).await?;
+            let (preview, mut control) = (pb::RestoreVolumeRequest { dry_run: true, ..request.clone() }, client.control());
+            // A backup that ends while the user reads the plan must not take the place of the one shown.
+            let remember = |message: &pb::BackupProgress| {
+                request.confirmed = message.choice.clone().or_else(|| request.confirmed.take());
+                Ok(())
+            };
+            Follower { quiet: false, ..follower }.follow_with(control.restore_volume(preview), remember).await?;
             confirm(client)?;
         }
         follower.follow(client.control().restore_volume(request)).await
@@ -68,9 +85,9 @@ impl Restore {
     async fn fetch(&self, client: &Client, path: &str, follower: Follower<'_>) -> Result<(), Failure> {
         let mut control = client.control();
         let call = control.read_backup_file(pb::ReadBackupFileRequest { backup: Some(self.backup.message()), path: path.to_owned() });
-        let Some(output) = &self.output else { return follower.follow_with(call, print::bytes).await };
+        let Some(output) = &self.output else { return follower.follow_with(call, |message| print::bytes(&message.data)).await };
         let mut file = OutputFile::create(output)?;
-        follower.follow_with(call, |bytes| file.write(bytes)).await?;
+        follower.follow_with(call, |message| file.write(&message.data)).await?;
         file.finish()
     }
 }

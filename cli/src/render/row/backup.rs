@@ -46,7 +46,9 @@ impl Row for BackupView {
         // A time that is copied to `--at` must select this backup, so it is rounded up.
         let time = rfc3339(Timestamp(backup.at_ms.next_multiple_of(1_000))).replace(".000Z", "Z");
         let verified = backup.verified_ms.map(|at| age::ago(Timestamp(at), age::now())).unwrap_or_default();
-        vec![id, self.volume.clone(), self.target.clone(), time, format_bytes(backup.size), format_bytes(backup.added), method, verified]
+        let verified = if backup.has_failed_test { "failed".to_owned() } else { verified };
+        let volume = format!("{}{}", self.volume, if backup.is_of_removed_volume { " (removed)" } else { "" });
+        vec![id, volume, self.target.clone(), time, format_bytes(backup.size), format_bytes(backup.added), method, verified]
     }
 
     fn json(&self) -> Value {
@@ -62,6 +64,10 @@ impl Row for BackupView {
             "PauseMicroseconds": backup.pause_us,
             "VerifiedAt": backup.verified_ms.map(|at| rfc3339(Timestamp(at))),
             "Verification": backup.verification,
+            "FailedTest": backup.has_failed_test,
+            "VolumeID": backup.volume_id,
+            "Generation": backup.generation,
+            "VolumeRemoved": backup.is_of_removed_volume,
         })
     }
 }

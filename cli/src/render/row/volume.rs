@@ -26,7 +26,12 @@ impl Row for VolumeView {
             (None, device) => device.cloned().unwrap_or_default(),
         };
         let users = if self.users.is_empty() { self.services.iter().map(|name| format!("({name})")).collect() } else { self.users.clone() };
-        let users = if self.is_standalone { "(standalone containers)".to_owned() } else { users.join(", ") };
+        let users = match (self.is_standalone, self.is_found) {
+            (true, _) => "(standalone containers)".to_owned(),
+            (_, true) => "(found; see `cluster status`)".to_owned(),
+            _ => users.join(", "),
+        };
+        let size = if self.volume.is_missing { Some("missing".to_owned()) } else { size };
         let [backup, verified] = [self.last_backup, self.last_verified].map(|at| at.map(|at| age::ago(at, age::now())).unwrap_or_default());
         vec![self.named.name.clone(), place, size.unwrap_or_default(), backup, verified, users]
     }
@@ -34,17 +39,19 @@ impl Row for VolumeView {
     /// Returns the labels as one string, to match the Docker client's output.
     fn json(&self) -> Value {
         json!({
-            "ID": if self.is_standalone { String::new() } else { self.named.id.to_string() },
+            "ID": if self.is_recorded() { self.named.id.to_string() } else { String::new() },
             "Name": self.named.name,
             "Driver": self.driver(),
-            "Scope": if self.volume.each_node || self.is_standalone { "local" } else { "global" },
+            "Scope": if self.volume.each_node || !self.is_recorded() { "local" } else { "global" },
             "Labels": self.named.labels.iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(","),
-            "CreatedAt": if self.is_standalone { String::new() } else { rfc3339(self.named.meta.created) },
+            "CreatedAt": if self.is_recorded() { rfc3339(self.named.meta.created) } else { String::new() },
             "Node": self.node_hostname,
             "Size": self.size.as_ref().map(|usage| usage.size),
             "Tasks": self.users,
             "Services": self.services,
             "Standalone": self.is_standalone,
+            "Found": self.is_found,
+            "Missing": self.volume.is_missing,
             "LastBackup": self.last_backup.map(rfc3339),
             "LastVerifiedBackup": self.last_verified.map(rfc3339),
         })

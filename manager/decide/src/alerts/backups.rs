@@ -1,17 +1,35 @@
-//! The rules for backups.
+//! The rules for backups, and for the data of volumes.
+
+use std::sync::Arc;
 
 use cluster_state::View;
 use cluster_types::alert::Rule;
 use cluster_types::backup::{Operation, Repository, Subject};
-use cluster_types::{NamedKind, NodeState, Timestamp};
+use cluster_types::{Named, NamedKind, NodeState, Timestamp};
 
 use super::condition::{Condition, minutes};
 use super::exits::without_output;
 use super::nodes::down_key;
-use crate::backup::Coverage;
+use crate::backup::{BackupProblem, Coverage, is_on_lost_node, shrink_problem, targets};
+use crate::volume::problems::unreachable_problem;
 
 pub(super) fn conditions(view: &View, now: Timestamp) -> Vec<Condition> {
-    Coverage::of(view).repositories(view).flat_map(|stored| of_repository(view, stored, now)).collect()
+    let coverage = Coverage::of(view);
+    let mut all: Vec<Condition> = coverage.repositories(view).flat_map(|stored| of_repository(view, stored, now)).collect();
+    let of_data = |key: &str, BackupProblem { what, fix }| Condition::new(Rule::VolumeData, ("volume", key), what).topic("data").next(fix);
+    let is_missing = |named: &&Arc<Named>| named.content.volume().is_some_and(|it| it.is_missing) && !is_on_lost_node(view, named);
+    let missing = view.named_of(NamedKind::Volume, "").filter(is_missing);
+    all.extend(missing.filter_map(|named| Some(of_data(&named.key(), unreachable_problem(view, named, &coverage)?).critical())));
+    all.extend(coverage.repositories(view).filter_map(|stored| {
+        let Subject::Volume(key) = &stored.subject else { return None };
+        Some(of_data(key, shrink_problem(view, stored)?))
+    }));
+    all.extend(targets(view).filter(|(_, target)| target.recovery.is_some()).map(|(named, _)| {
+        let summary = "no backups are made, because the recovery has not been confirmed".to_owned();
+        let condition = Condition::new(Rule::BackupOverdue, ("backup-target", &named.name), summary);
+        condition.topic("recovery").critical().after(minutes(2)).next("cluster recover --confirm")
+    }));
+    all
 }
 
 /// The failed backups of a target share one alert, because an unreachable bucket fails all of them.

@@ -1,18 +1,20 @@
 //! Lists the work that backups require, each item with the time at which it is due.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_state::View;
 use cluster_types::backup::{BackupPolicy, BackupTarget, Operation, Recovery, Repository, Subject};
 use cluster_types::{Blob, Named, NamedId, NamedKind, NodeId, NodeLossPolicy, NodeState, Timestamp};
 
+use super::capture::is_dumped;
 use super::policy::{Policies, is_eligible};
-use super::restore::lost_together;
 use super::schedule::Cadence;
 use super::{recovery, repositories, repositories_of, repository, targets};
 use crate::enforce::is_lost;
-use crate::volume::users::may_use_volume;
+use crate::volume::node_of;
+use crate::volume::users::{mounted_together, services_using};
 
 /// The delay before the first backup of a new volume, in which its service can initialize it.
 const FIRST_BACKUP_DELAY: Duration = Duration::from_secs(60);
@@ -45,7 +47,7 @@ pub enum Job {
 /// A group of jobs of which only one runs at a time.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Lane {
-    /// The backups of the volumes on a node.
+    /// The backups of the volumes on a node, other than dumps, which may wait for a long time.
     Node(NodeId),
     /// The restore tests, which are expensive.
     Tests,
@@ -60,12 +62,12 @@ pub enum Lane {
 pub fn lane(view: &View, job: &Job) -> Lane {
     let shared = match job {
         Job::BackUp(_, Subject::Volume(key)) => {
-            view.named_by_name(NamedKind::Volume, key).and_then(|named| named.content.volume()?.node).map(Lane::Node)
+            view.named_by_name(NamedKind::Volume, key).filter(|named| !is_dumped(view, named)).and_then(|it| node_of(it)).map(Lane::Node)
         }
         Job::Verify(..) => Some(Lane::Tests),
         Job::Prune(..) => Some(Lane::Prunes),
         Job::Restore(volume) => {
-            view.named(*volume).and_then(|named| Some(Lane::Only(Job::Restore(lost_together(view, named).first()?.id))))
+            view.named(*volume).and_then(|named| Some(Lane::Only(Job::Restore(mounted_together(view, named).first()?.id))))
         }
         Job::BackUp(..) | Job::MarkOverdue(..) | Job::RestoreImages(_) | Job::Inherit(_) => None,
     };
@@ -112,26 +114,26 @@ fn add_volume_jobs(agenda: &mut Agenda, view: &View, target: &Named, named: &Nam
     let stored = repository(view, target.id, &subject);
     let cadence = Cadence::of_backups(policy.schedule.as_deref());
     let earliest = named.meta.created.plus(FIRST_BACKUP_DELAY);
-    let due = match stored.and_then(|stored| stored.backups.last()).filter(|last| last.at >= named.meta.created) {
+    let due = match stored.and_then(|stored| stored.backups_of(named).next_back()) {
         Some(last) => cadence.after(last.at),
         None => cadence.after(named.meta.created).map(|at| at.min(earliest).max(target.meta.created)),
     };
     let is_reachable = volume.node.and_then(|node| view.node(node)).is_some_and(|node| node.status.state == NodeState::Ready);
-    if let Some(at) = due.filter(|_| is_reachable && volume.moving.is_none() && volume.pending.is_none()) {
+    if let Some(at) = due.filter(|_| is_reachable && volume.moving.is_none() && volume.pending.is_none() && !volume.is_missing) {
         agenda.push((at.max(retry_time(stored, Operation::Backup)), Job::BackUp(target.id, subject.clone())));
     }
     if let Some(at) = due.and_then(|due| cadence.after(due)).filter(|_| stored.is_none_or(|stored| !stored.is_overdue)) {
         agenda.push((at, Job::MarkOverdue(target.id, subject.clone())));
     }
-    if let Some(at) = stored.and_then(|stored| test_time(stored, policy)) {
+    if let Some(at) = stored.and_then(|stored| test_time(stored, named, policy)) {
         agenda.push((at.max(retry_time(stored, Operation::Verify)), Job::Verify(target.id, subject)));
     }
 }
 
 /// Returns when the newest backup must be tested. The first backup is tested at once.
-fn test_time(stored: &Repository, policy: &BackupPolicy) -> Option<Timestamp> {
-    let (newest, cadence) = (stored.backups.last()?, Cadence::of_tests(policy.verify.as_deref()));
-    match stored.backups.iter().filter_map(|backup| backup.verified.as_ref()).map(|test| test.at).max() {
+fn test_time(stored: &Repository, volume: &Named, policy: &BackupPolicy) -> Option<Timestamp> {
+    let (newest, cadence) = (stored.backups_of(volume).next_back()?, Cadence::of_tests(policy.verify.as_deref()));
+    match stored.backups_of(volume).filter_map(|backup| backup.verified.as_ref()).map(|test| test.at).max() {
         Some(last) => cadence.after(last),
         None => cadence.after(newest.at).map(|_| newest.at),
     }
@@ -160,18 +162,37 @@ fn restore_time(view: &View, named: &Named, policy: &BackupPolicy, recovery: Opt
         return None;
     }
     let subject = Subject::Volume(named.key());
-    let has_backup = repositories_of(view, &subject).any(|stored| !stored.backups.is_empty());
+    let has_backup = repositories_of(view, &subject).any(|stored| stored.backups_of(named).next().is_some());
     // After a recovery, the target may have backups that are newer than the recovered state.
     let may_have_backup = policy.enabled != Some(false) && repositories_of(view, &subject).all(|stored| stored.key.is_none());
     let delay = if recovery.is_some() && (has_backup || may_have_backup) {
         Duration::ZERO
     } else {
-        let users = view.services().filter(|service| has_backup && may_use_volume(view, &service.spec, &named.name));
+        let users = services_using(view, &named.name).filter(|_| has_backup);
         let delay = |policy| if let NodeLossPolicy::Restore { after } = policy { Some(after) } else { None };
         users.filter_map(|service| delay(service.spec.task.on_node_lost)).max()?
     };
     let retry = repositories_of(view, &subject).map(|stored| retry_time(Some(stored), Operation::Restore)).max().unwrap_or_default();
     Some(node.map(|node| node.status.since.plus(delay)).unwrap_or_default().max(retry))
+}
+
+/// Returns what a recovery has yet to restore. A volume whose restore has failed does not count, because
+/// that may never succeed, and `status` reports it.
+#[must_use]
+pub fn unfinished_recovery(view: &View) -> Option<String> {
+    if recovery(view)? == Recovery::RestoringImages {
+        return Some("the images".to_owned());
+    }
+    let policies = Policies::of(view);
+    let is_awaited = |named: &&Arc<Named>| {
+        let node = named.content.volume().filter(|it| !it.each_node).and_then(|it| it.node).map(|node| view.node(node));
+        let stored: Vec<&Repository> = repositories_of(view, &Subject::Volume(named.key())).collect();
+        node.is_some_and(|node| node.is_none_or(|node| node.status.state != NodeState::Ready))
+            && policies.volume(named).settings.enabled != Some(false)
+            && stored.iter().all(|stored| stored.failure(Operation::Restore).is_none())
+            && (stored.iter().all(|stored| stored.key.is_none()) || stored.iter().any(|stored| stored.backups_of(named).next().is_some()))
+    };
+    view.named_of(NamedKind::Volume, "").filter(|named| is_eligible(named)).find(is_awaited).map(|named| format!("volume {}", named.name))
 }
 
 /// Returns the earliest time for another attempt of an operation.

@@ -5,11 +5,13 @@ use std::time::Duration;
 
 use cluster_state::View;
 use cluster_types::backup::{BackupPolicy, Retention, Subject};
-use cluster_types::{Named, NamedId, NodeId, NodeState, TaskId, TaskState, Timestamp};
+use cluster_types::{Generation, Named, NamedId, NodeId, NodeState, TaskId, TaskState, Timestamp};
 
-use super::policy::{Policies, captured_together, is_eligible};
+use super::policy::{Policies, is_eligible};
 use super::restore::awaits_rename;
 use super::{repositories_of, repository};
+use crate::volume::node_of;
+use crate::volume::users::mounted_together;
 
 /// How to back up a volume.
 #[derive(Debug, Clone)]
@@ -40,12 +42,12 @@ pub fn plan_capture(view: &View, target: NamedId, volume: NamedId) -> Result<Cap
     let is_companion = |other: &Named| {
         dump.is_none() && source_node(view, other) == Ok(node) && settings(other).enabled != Some(false) && settings(other).dump.is_none()
     };
-    let together = captured_together(view, named).into_iter().filter_map(|id| view.named(id));
-    let mut volumes: Vec<&Arc<Named>> = together.filter(|other| other.id == volume || is_companion(other)).collect();
+    let together = mounted_together(view, named);
+    let mut volumes: Vec<&Arc<Named>> = together.iter().filter(|other| other.id == volume || is_companion(other)).collect();
     volumes.sort_by_key(|named| named.key());
     let had_data = |named: &&Arc<Named>| {
         let backups = repository(view, target, &Subject::Volume(named.key())).into_iter().flat_map(|stored| &stored.backups);
-        backups.filter(|backup| backup.at >= named.meta.created).any(|backup| backup.size > 0)
+        named.content.volume().is_some_and(|it| it.generation.is_some()) || backups.filter(|it| it.is_of(named)).any(|it| it.size > 0)
     };
     Ok(CapturePlan {
         node,
@@ -69,11 +71,20 @@ fn source_node(view: &View, named: &Named) -> Result<NodeId, String> {
     if volume.moving.is_some() || awaits_rename(view, named) {
         return Err("is being moved or restored; try again when that has finished".to_owned());
     }
+    if volume.is_missing {
+        return Err(format!("is missing on {}; see `cluster status`", node.description.hostname));
+    }
     if node.status.state == NodeState::Ready {
         Ok(node.id)
     } else {
         Err(format!("is on {}, which is not ready", node.description.hostname))
     }
+}
+
+/// Returns whether a volume's backup is a dump, which pauses nothing.
+#[must_use]
+pub fn is_dumped(view: &View, named: &Named) -> bool {
+    dump_command(view, &Policies::of(view), named).is_some()
 }
 
 /// Returns the dump command with a task that can run it. The files of a stopped service are copied
@@ -86,8 +97,8 @@ fn dump_command(view: &View, policies: &Policies<'_>, named: &Named) -> Option<(
 }
 
 /// A value that changes whenever a volume's directory is replaced by another.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct DataVersion(Option<(Option<NodeId>, Option<Timestamp>)>);
+#[derive(Debug, Clone)]
+pub struct DataVersion(Option<(Option<NodeId>, Option<Timestamp>, Option<Generation>)>);
 
 impl DataVersion {
     /// Returns the current value for a volume.
@@ -96,7 +107,17 @@ impl DataVersion {
         Self(view.named(volume).map(|named| {
             let subject = Subject::Volume(named.key());
             let restored = repositories_of(view, &subject).filter_map(|stored| Some(stored.restored.as_ref()?.1)).max();
-            (named.content.volume().and_then(|volume| volume.node), restored)
+            (node_of(named), restored, named.content.volume().and_then(|volume| volume.generation))
         }))
+    }
+}
+
+impl PartialEq for DataVersion {
+    /// A directory is still the same one after its generation has become known.
+    fn eq(&self, other: &Self) -> bool {
+        match (self.0, other.0) {
+            (Some(one), Some(other)) => (one.0, one.1) == (other.0, other.1) && one.2.zip(other.2).is_none_or(|(one, other)| one == other),
+            (one, other) => one == other,
+        }
     }
 }

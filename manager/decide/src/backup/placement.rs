@@ -10,7 +10,7 @@ use cluster_types::{Availability, FormatVersion, Named, NamedKind, Node, NodeId,
 use crate::constraint;
 use crate::schedule::failure_after_volume_move;
 use crate::volume::moves::tasks_using;
-use crate::volume::users::may_use_volume;
+use crate::volume::users::services_using;
 
 /// The number of hosts that store each repository of a `hosts` target.
 const COPIES: usize = 2;
@@ -19,30 +19,48 @@ fn can_run_backups(node: &Node) -> bool {
     node.status.state == NodeState::Ready && node.supports(FormatVersion::BACKUPS)
 }
 
-/// Returns the least loaded node on which the users of `volumes` can run. `avoid` is chosen only if
-/// no other node qualifies. With `only`, that node is the one candidate.
-///
-/// # Errors
-/// Describes why no node qualifies.
-pub(super) fn choose_node(
-    view: &View,
-    now: Timestamp,
-    volumes: &[Arc<Named>],
-    avoid: Option<NodeId>,
-    only: Option<NodeId>,
-) -> Result<NodeId, String> {
-    let mut load: BTreeMap<NodeId, u64> = view.node_usage().map(|(node, usage)| (node, u64::from(usage.tasks))).collect();
-    for node in view.named_of(NamedKind::Volume, "").filter_map(|named| named.content.volume()?.node) {
-        *load.entry(node).or_default() += 1;
+/// The number of bytes that a restore may write on each node that has reported it.
+pub type SpareBytes = BTreeMap<NodeId, u64>;
+
+/// What a node that gets restored data must offer.
+#[derive(Default)]
+pub(crate) struct Placement<'a> {
+    /// The volumes whose users must be able to run there.
+    pub(crate) volumes: &'a [Arc<Named>],
+    /// A node that is chosen only if no other one with enough space qualifies.
+    pub(crate) avoid: Option<NodeId>,
+    /// The one candidate, if there is no choice.
+    pub(crate) only: Option<NodeId>,
+    /// The size of the data, and the space of the nodes.
+    pub(crate) space: Option<(u64, &'a SpareBytes)>,
+}
+
+impl Placement<'_> {
+    /// Returns the least loaded node that qualifies and has enough space. If none has, it returns the one
+    /// with the most, because sparse files need less than their size.
+    ///
+    /// # Errors
+    /// Describes why no node qualifies.
+    pub(crate) fn choose(&self, view: &View, now: Timestamp) -> Result<NodeId, String> {
+        let mut load: BTreeMap<NodeId, u64> = view.node_usage().map(|(node, usage)| (node, u64::from(usage.tasks))).collect();
+        for node in view.named_of(NamedKind::Volume, "").filter_map(|named| named.content.volume()?.node) {
+            *load.entry(node).or_default() += 1;
+        }
+        let mut candidates: Vec<&Arc<Node>> = view.nodes().filter(|node| self.only.is_none_or(|only| only == node.id)).collect();
+        candidates
+            .sort_by_key(|it| (!can_run_backups(it), self.shortfall(it.id), self.avoid == Some(it.id), load.get(&it.id).copied(), it.id));
+        let mut first_objection = None;
+        for node in candidates {
+            let Some(objection) = objection(view, now, self.volumes, node) else { return Ok(node.id) };
+            first_objection.get_or_insert(objection);
+        }
+        Err(first_objection.unwrap_or_else(|| "the cluster has no such node".to_owned()))
     }
-    let mut candidates: Vec<&Arc<Node>> = view.nodes().filter(|node| only.is_none_or(|only| only == node.id)).collect();
-    candidates.sort_by_key(|node| (!can_run_backups(node), avoid == Some(node.id), load.get(&node.id).copied(), node.id));
-    let mut first_objection = None;
-    for node in candidates {
-        let Some(objection) = objection(view, now, volumes, node) else { return Ok(node.id) };
-        first_objection.get_or_insert(objection);
+
+    /// Returns the number of bytes that a node is known to lack.
+    pub(crate) fn shortfall(&self, node: NodeId) -> u64 {
+        self.space.and_then(|(size, spare)| Some(size.saturating_sub(*spare.get(&node)?))).unwrap_or(0)
     }
-    Err(first_objection.unwrap_or_else(|| "the cluster has no such node".to_owned()))
 }
 
 /// Returns the reason why `volumes` cannot be placed on a node.
@@ -62,7 +80,7 @@ fn objection(view: &View, now: Timestamp, volumes: &[Arc<Named>], node: &Node) -
         return Some(format!("{host} is still deleting a stale copy of the volume"));
     }
     let names: Vec<&str> = volumes.iter().map(|named| named.name.as_str()).collect();
-    let mut users = view.services().filter(|service| names.iter().any(|name| may_use_volume(view, &service.spec, name)));
+    let mut users = names.iter().flat_map(|name| services_using(view, name));
     if let Some(user) = users.find(|service| !constraint::is_eligible(node, &service.spec.task.placement)) {
         return Some(format!("{host} does not satisfy the placement constraints of service {}", user.spec.name));
     }

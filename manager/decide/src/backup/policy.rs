@@ -3,15 +3,15 @@
 //! A setting comes from the volume's own label, or else from a service that mounts the volume, or
 //! else from the target.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cluster_state::View;
 use cluster_types::backup::{BackupPolicy, INHERITED_POLICY_LABEL, POLICY_LABEL, REPLACED_LABEL, SCRATCH_LABEL, parse_max_pause};
-use cluster_types::compose::upload::COPY_LABEL;
-use cluster_types::{Named, NamedId, Service, ServiceId, ServiceSpec, stack_of};
+use cluster_types::{Named, Service, ServiceId, ServiceSpec, stack_of};
 
 use super::schedule::Cadence;
+use crate::volume::file_copies;
 use crate::volume::users::{is_coincidence, may_expand_to, may_use_volume};
 
 /// The most backups that one repository may keep. Their list is part of the replicated state.
@@ -100,30 +100,13 @@ fn without_commands(policy: BackupPolicy) -> BackupPolicy {
     BackupPolicy { dump: None, verify_command: None, ..policy }
 }
 
-/// Returns whether backups apply to a volume: the cluster manages its data, and it is neither a copy
-/// of an uploaded file nor a by-product of a restore.
+/// Returns whether backups apply to a volume: the cluster manages its data, and it is neither an
+/// unchanged copy of an uploaded file nor a by-product of a restore.
 #[must_use]
 pub fn is_eligible(named: &Named) -> bool {
-    let is_derived = [COPY_LABEL, SCRATCH_LABEL, REPLACED_LABEL].iter().any(|label| named.labels.contains_key(*label));
+    let is_derived =
+        [SCRATCH_LABEL, REPLACED_LABEL].iter().any(|label| named.labels.contains_key(*label)) || file_copies::is_unchanged(named);
     !is_derived && named.content.volume().is_some_and(|volume| volume.options.is_empty() && volume.node.is_some())
-}
-
-/// Returns the volumes that must be captured at one instant with `volume`, because tasks write them
-/// together. The result includes `volume`.
-#[must_use]
-pub(super) fn captured_together(view: &View, volume: &Named) -> BTreeSet<NamedId> {
-    let node = volume.content.volume().and_then(|volume| volume.node);
-    let tasks = node.into_iter().flat_map(|node| view.tasks_on_node(node)).filter(|task| task.should_run() && task.volumes.len() > 1);
-    connected(volume.id, &tasks.map(|task| task.volumes.as_slice()).collect::<Vec<_>>())
-}
-
-/// Returns the IDs that are linked to `start` through any number of overlapping sets.
-pub(super) fn connected(start: NamedId, sets: &[&[NamedId]]) -> BTreeSet<NamedId> {
-    let mut found = BTreeSet::from([start]);
-    while let Some(set) = sets.iter().find(|set| set.iter().any(|id| found.contains(id)) && !set.iter().all(|id| found.contains(id))) {
-        found.extend(*set);
-    }
-    found
 }
 
 /// Parses and validates a policy in JSON. `true` and `false` only set whether backups are enabled.

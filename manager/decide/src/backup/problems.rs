@@ -4,10 +4,12 @@ use std::collections::BTreeSet;
 
 use cluster_state::View;
 use cluster_types::backup::{Operation, Recovery, Repository, Subject};
+use cluster_types::bytes::format_bytes;
 use cluster_types::{Named, NamedKind, NodeState};
 
 use super::policy::{Policies, is_eligible};
 use super::restore_plan::is_on_lost_node;
+use super::shrink::shrunk_from;
 use super::{recovery, repositories, repositories_of, targets};
 
 /// The number of volumes that one problem names.
@@ -27,8 +29,7 @@ pub struct BackupProblem {
 pub fn problems(view: &View) -> Vec<BackupProblem> {
     let mut problems = Vec::from_iter(recovery(view).map(recovery_problem));
     let coverage = Coverage::of(view);
-    let lost = view.named_of(NamedKind::Volume, "").filter(|named| is_eligible(named) && is_on_lost_node(view, named));
-    problems.extend(lost.filter_map(|named| lost_problem(view, named, coverage.0.contains(&named.key()))));
+    problems.extend(crate::volume::problems::problems(view, &coverage));
     problems.extend(coverage.repositories(view).flat_map(|stored| repository_problems(view, stored)));
     problems.extend(unprotected_problem(view, &coverage.unprotected(view)));
     problems
@@ -46,6 +47,11 @@ impl Coverage {
         Self(volumes.filter(|named| policies.volume(named).settings.enabled != Some(false)).map(|named| named.key()).collect())
     }
 
+    /// Returns whether a volume should be backed up.
+    pub(crate) fn includes(&self, volume: &Named) -> bool {
+        self.0.contains(&volume.key())
+    }
+
     /// Returns the repositories that should get new backups.
     pub fn repositories<'v>(&'v self, view: &'v View) -> impl Iterator<Item = &'v Repository> {
         repositories(view)
@@ -56,7 +62,10 @@ impl Coverage {
     /// Returns the volumes that have no backup.
     #[must_use]
     pub fn unprotected(&self, view: &View) -> Vec<&str> {
-        let has_backup = |key: &String| repositories_of(view, &Subject::Volume(key.clone())).any(|stored| !stored.backups.is_empty());
+        let has_backup = |key: &String| {
+            let named = view.named_by_name(NamedKind::Volume, key);
+            named.is_some_and(|named| repositories_of(view, &Subject::Volume(key.clone())).any(|it| it.backups_of(named).next().is_some()))
+        };
         self.0.iter().filter(|key| !has_backup(key)).map(String::as_str).collect()
     }
 }
@@ -71,18 +80,17 @@ fn recovery_problem(recovery: Recovery) -> BackupProblem {
     }
 }
 
-/// Describes a volume on a lost node. Only a volume that has opted out is suggested to start empty.
-fn lost_problem(view: &View, named: &Named, is_covered: bool) -> Option<BackupProblem> {
-    let (name, volume) = (&named.name, named.content.volume().filter(|volume| !volume.each_node)?);
-    let fix = match repositories_of(view, &Subject::Volume(named.key())).any(|stored| !stored.backups.is_empty()) {
-        true => format!("if that node is gone for good: cluster volume restore {name}"),
-        false if is_covered => return None,
-        false => format!("it has opted out of backups; to start with an empty one: cluster volume rm --force {name}"),
-    };
-    let place = view
-        .node(volume.node?)
-        .map_or("a node that was removed".to_owned(), |node| format!("{}, which is down", node.description.hostname));
-    Some(BackupProblem { what: format!("volume {name} is on {place}"), fix })
+/// Describes a volume that has suddenly shrunk.
+pub(crate) fn shrink_problem(view: &View, stored: &Repository) -> Option<BackupProblem> {
+    let Subject::Volume(key) = &stored.subject else { return None };
+    let (before, now) = (shrunk_from(stored, view.named_by_name(NamedKind::Volume, key)?)?, stored.backups.last()?);
+    Some(BackupProblem {
+        what: format!("volume {key} has shrunk from {} to {}", format_bytes(before.size), format_bytes(now.size)),
+        fix: format!(
+            "if that was intended: cluster volume backup --accept-size {key}; otherwise: cluster volume restore --at {} {key}",
+            before.short_id()
+        ),
+    })
 }
 
 fn repository_problems(view: &View, stored: &Repository) -> Vec<BackupProblem> {
@@ -93,7 +101,7 @@ fn repository_problems(view: &View, stored: &Repository) -> Vec<BackupProblem> {
         (Subject::Volume(key), Operation::Restore) => format!("remove the cause, or choose another backup: cluster volume backups {key}"),
         _ => format!("remove the cause; the cluster retries by itself. To test the target: cluster backup-target update {target}"),
     };
-    let mut problems = Vec::new();
+    let mut problems = Vec::from_iter(shrink_problem(view, stored));
     // A restore is no longer needed once the volume's node has returned.
     let is_back = |key: &String| view.named_by_name(NamedKind::Volume, key).is_some_and(|named| !is_on_lost_node(view, named));
     let is_moot = |operation| operation == Operation::Restore && matches!(subject, Subject::Volume(key) if is_back(key));

@@ -15,8 +15,9 @@ use cluster_types::{
     PendingRename, RequestId, Timestamp, Volume, VolumeStep, bug,
 };
 
-use super::policy::connected;
 use super::repositories_of;
+use crate::enforce::is_lost;
+use crate::volume::{node_of, step};
 
 /// Selects a backup.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -28,6 +29,10 @@ pub enum BackupChoice {
     At(Timestamp),
     /// The backup whose ID starts with this text.
     Id(String),
+    /// The newest backup that has not failed its test, and is not that of a removed volume.
+    Best,
+    /// The backup that has one of these IDs, which a user has confirmed.
+    Confirmed(Vec<String>),
 }
 
 /// Returns the chosen backup of a subject with its repository, from `target` or from any target.
@@ -42,32 +47,25 @@ pub(super) fn choose_backup<'v>(
 ) -> Result<(&'v Repository, &'v BackupRecord), String> {
     let stored = repositories_of(view, subject).filter(|stored| target.is_none_or(|target| target == stored.target));
     let all: Vec<_> = stored.flat_map(|stored| stored.backups.iter().map(move |backup| (stored, backup))).collect();
+    let volume = if let Subject::Volume(key) = subject { view.named_by_name(NamedKind::Volume, key) } else { None };
     let matches = |(_, backup): &&(&Repository, &BackupRecord)| match choice {
         BackupChoice::Newest => true,
         BackupChoice::At(time) => backup.at <= *time,
         BackupChoice::Id(prefix) => backup.id.starts_with(prefix),
+        BackupChoice::Best => !backup.has_failed_test && volume.is_some_and(|volume| backup.is_of(volume)),
+        BackupChoice::Confirmed(ids) => ids.contains(&backup.id),
     };
     match (choice, all.iter().filter(matches).max_by_key(|(_, backup)| backup.at)) {
         (BackupChoice::Id(prefix), _) if all.iter().filter(matches).count() > 1 => Err(format!("several backups start with `{prefix}`")),
         (_, Some(found)) => Ok(*found),
         (BackupChoice::At(_), None) if !all.is_empty() => Err(format!("{subject} has no backup from that time or earlier")),
         (BackupChoice::Id(prefix), None) => Err(format!("{subject} has no backup `{prefix}`")),
+        (BackupChoice::Best, None) if !all.is_empty() => {
+            Err(format!("each backup of {subject} has failed its test, or is that of a removed volume with the same name"))
+        }
+        (BackupChoice::Confirmed(_), None) => Err(format!("{subject} does not have the backup that was confirmed")),
         (_, None) => Err(format!("{subject} has no backups")),
     }
-}
-
-/// Returns the volumes that were on the same node as `volume` and that tasks need together with it,
-/// including `volume`.
-#[must_use]
-pub fn lost_together(view: &View, volume: &Named) -> Vec<Arc<Named>> {
-    let node_of = |named: &Named| named.content.volume().filter(|volume| !volume.each_node).and_then(|volume| volume.node);
-    let is_current = |task: &&Arc<cluster_types::Task>| {
-        task.should_run() || view.service(task.service).is_some_and(|service| service.spec_version == task.spec_version)
-    };
-    let tasks = node_of(volume).into_iter().flat_map(|node| view.tasks_on_node(node)).filter(is_current);
-    let ids = connected(volume.id, &tasks.map(|task| task.volumes.as_slice()).collect::<Vec<_>>());
-    let volumes = ids.into_iter().filter_map(|id| view.named(id));
-    volumes.filter(|named| named.id == volume.id || node_of(named) == node_of(volume)).cloned().collect()
 }
 
 /// Returns a new scratch volume for the operation `owner`. `number` distinguishes its volumes.
@@ -83,14 +81,14 @@ fn new_volume(id: NamedId, name: String, labels: BTreeMap<String, String>, volum
     Arc::new(Named { meta: Meta::default(), id, name, labels, author, content: NamedContent::Volume(volume) })
 }
 
-/// A volume whose backup is complete in a scratch volume.
+/// A volume whose new data is complete in another volume.
 #[derive(Debug, Clone)]
 pub struct RestoredVolume {
     /// The volume's name.
     pub name: String,
     /// The volume's ID, or `None` if it must be created.
     pub id: Option<NamedId>,
-    /// The scratch volume.
+    /// The volume that has the data, with its generation if the cluster records generations.
     pub scratch: Arc<Named>,
 }
 
@@ -101,21 +99,40 @@ pub fn commit_restore(view: &View, now: Timestamp, owner: RequestId, volumes: &[
     let (mut changes, mut kept, mut ids) = (Vec::new(), BTreeSet::new(), IdStream::new(u64::MAX, owner.bits()));
     for RestoredVolume { name, id, scratch } in volumes {
         changes.push(Change::Remove { key: ObjectKey::Named(scratch.id), expect: None });
+        let (node, generation) = (node_of(scratch), scratch.content.volume().and_then(|volume| volume.generation));
         let Some(id) = id else {
-            let node = scratch.content.volume().and_then(|volume| volume.node);
-            let volume = Volume { node, pending: Some(PendingRename::Adopt(scratch.name.clone())), ..Volume::default() };
+            let volume = Volume { node, generation, pending: Some(PendingRename::Adopt(scratch.name.clone())), ..Volume::default() };
             changes.push(Change::Create(Object::Named(new_volume(ids.next_id(), name.clone(), BTreeMap::new(), volume))));
             continue;
         };
-        changes.push(Change::Named(*id, NamedStep::Move(VolumeStep::Restored(owner, scratch.name.clone()))));
-        let old_node = view.named(*id).and_then(|named| named.content.volume()?.node).filter(|node| view.node(*node).is_some());
-        if let Some(old_node) = old_node.filter(|_| !bug!(ReplacedDataForgotten)) {
+        changes.push(step(*id, VolumeStep::Restored(owner, scratch.name.clone())));
+        changes.extend(generation.map(|_| step(*id, VolumeStep::Identify(generation))));
+        let Some(old) = view.named(*id).filter(|_| !bug!(ReplacedDataForgotten)) else { continue };
+        if let Some(old_node) = keeping_node(view, old) {
             let replaced = set_aside(view, now, ids.next_id(), (name, old_node), &kept);
             kept.insert(replaced.name.clone());
             changes.push(Change::Create(Object::Named(replaced)));
+        } else if generation.is_some() && node_of(old).is_some() && scratch.labels.contains_key(SCRATCH_LABEL) {
+            changes.push(step(*id, VolumeStep::Reverted(now)));
         }
     }
     (changes, kept.into_iter().collect())
+}
+
+/// Returns the node on which a volume's data is kept when a restore replaces it.
+pub(super) fn keeping_node(view: &View, named: &Named) -> Option<NodeId> {
+    named.content.volume().filter(|volume| !volume.is_missing)?.node.filter(|node| view.node(*node).is_some())
+}
+
+/// Returns the changes that end the restore `owner` for volumes that get no data. Those whose node is
+/// still lost start empty on `node`. Their old directories are found if that node returns.
+#[must_use]
+pub fn commit_empty(view: &View, owner: RequestId, node: NodeId, volumes: &[NamedId]) -> Vec<Change> {
+    let end = |id: &NamedId| {
+        let is_still_lost = view.named(*id).and_then(|named| node_of(named)).is_some_and(|home| is_lost(view.node(home)));
+        [step(*id, VolumeStep::Stay(owner))].into_iter().chain(is_still_lost.then_some(Change::Named(*id, NamedStep::Place(node))))
+    };
+    volumes.iter().flat_map(end).collect()
 }
 
 /// Returns a new volume that takes over the directory of the volume `name` on a node. Its name is

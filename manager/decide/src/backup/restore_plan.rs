@@ -1,20 +1,23 @@
-//! Plans restores and restore tests: which backups they use, and on which node they run.
+//! Plans restores: which backups they use, and on which node they run.
 
 use std::sync::Arc;
 
 use cluster_state::View;
-use cluster_types::backup::{BackupRecord, CaptureMethod, Subject};
+use cluster_types::backup::{BackupRecord, Subject};
 use cluster_types::bytes::format_bytes;
-use cluster_types::{Named, NamedId, NamedKind, NodeId, NodeState, RequestId, Service, Timestamp};
+use cluster_types::compose::upload::is_upload_volume;
+use cluster_types::{Named, NamedId, NamedKind, NodeId, NodeState, Service, Timestamp};
 
-use super::placement::choose_node;
-use super::policy::{Policies, captured_together};
-use super::restore::{BackupChoice, choose_backup, lost_together};
-use super::trial::trial;
+use super::placement::{Placement, SpareBytes};
+use super::policy::Policies;
+use super::repository;
+use super::restore::{BackupChoice, choose_backup, keeping_node};
+use super::shrink::shrunk_from;
 use crate::enforce::is_lost;
 use crate::events::age;
+use crate::volume::hostname;
 use crate::volume::moves::tasks_using;
-use crate::volume::users::may_use_volume;
+use crate::volume::users::{mounted_together, written_together};
 
 /// A backup, and where it is stored.
 #[derive(Debug, Clone)]
@@ -28,7 +31,7 @@ pub struct SelectedBackup {
 }
 
 impl SelectedBackup {
-    fn key(&self) -> &str {
+    pub(super) fn key(&self) -> &str {
         if let Subject::Volume(key) = &self.subject { key } else { "" }
     }
 
@@ -38,8 +41,24 @@ impl SelectedBackup {
         self.key().split('@').next().unwrap_or_default()
     }
 
-    fn volume<'v>(&self, view: &'v View) -> Option<&'v Arc<Named>> {
+    pub(super) fn volume<'v>(&self, view: &'v View) -> Option<&'v Arc<Named>> {
         view.named_by_name(NamedKind::Volume, self.key())
+    }
+
+    /// Returns the reasons why this may not be the data that a user wants.
+    fn doubts(&self, view: &View) -> Vec<String> {
+        let (backup, volume) = (&self.backup, self.volume(view));
+        let best = select_backup(view, &self.subject, None, &BackupChoice::Best).ok().filter(|best| best.backup.id != backup.id);
+        let better = best.map(|best| format!("; the newest one that has not is {}", best.backup.short_id())).unwrap_or_default();
+        let larger = repository(view, self.target, &self.subject).zip(volume).and_then(|(stored, volume)| shrunk_from(stored, volume));
+        let doubts = [
+            backup.has_failed_test.then(|| format!("has failed its test{better}")),
+            volume.filter(|volume| !backup.is_of(volume)).map(|_| "is that of a removed volume with the same name".to_owned()),
+            larger
+                .filter(|it| it.at < backup.at)
+                .map(|it| format!("was made after the volume shrank; backup {} is from before", it.short_id())),
+        ];
+        doubts.into_iter().flatten().map(|doubt| format!("backup {} of {} {doubt}", backup.short_id(), self.subject)).collect()
     }
 }
 
@@ -67,6 +86,10 @@ pub struct RestoreOptions {
     pub new_name: Option<String>,
     /// How the backup was chosen.
     pub choice: BackupChoice,
+    /// Whether to leave the other volumes of its services as they are.
+    pub only: bool,
+    /// The free space of the nodes.
+    pub spare: SpareBytes,
 }
 
 /// How to restore a volume.
@@ -74,8 +97,10 @@ pub struct RestoreOptions {
 pub struct RestorePlan {
     /// The node that gets the data.
     pub node: NodeId,
-    /// The requested volume, and then those that were lost with it.
+    /// The requested volume, and then those that are restored with it.
     pub volumes: Vec<PlannedVolume>,
+    /// The volumes without backups that were lost with it, and start empty.
+    pub emptied: Vec<NamedId>,
     /// What the restore leaves undone.
     pub warnings: Vec<String>,
 }
@@ -91,62 +116,152 @@ pub struct PlannedVolume {
     pub replaces: Option<NamedId>,
 }
 
+/// Decides what happens to the other volumes of the containers that mount a restored volume.
+pub(crate) struct Companions<'v> {
+    view: &'v View,
+    policies: Policies<'v>,
+    written: Vec<Arc<Named>>,
+}
+
+impl<'v> Companions<'v> {
+    pub(crate) fn of(view: &'v View, volume: &Named) -> Self {
+        Self { view, policies: Policies::of(view), written: written_together(view, volume) }
+    }
+
+    fn has_opted_out(&self, other: &Named) -> bool {
+        self.policies.volume(other).settings.enabled == Some(false)
+    }
+
+    /// Returns whether a volume was lost and has opted out of backups, so that nothing can bring it back.
+    pub(crate) fn may_start_empty(&self, other: &Named) -> bool {
+        let is_movable = other.content.volume().is_some_and(|it| !it.each_node && it.options.is_empty() && it.pending.is_none());
+        is_movable && self.has_opted_out(other) && is_on_lost_node(self.view, other)
+    }
+
+    /// Returns whether a volume's data must match that of the restored one. A cache need not.
+    pub(crate) fn is_written_together(&self, other: &Named) -> bool {
+        self.written.iter().any(|written| written.id == other.id) && !self.has_opted_out(other)
+    }
+}
+
 /// Plans a restore. A volume stays on its node if that node is ready.
 ///
 /// # Errors
 /// Describes why the restore is impossible.
 pub fn plan_restore(view: &View, now: Timestamp, selected: &SelectedBackup, options: &RestoreOptions) -> Result<RestorePlan, String> {
-    let no_node = |reason| format!("no node can take the restored volume: {reason}");
     let existing = selected.volume(view).filter(|_| options.new_name.is_none());
-    let Some((named, volume)) = existing.and_then(|named| Some((named, named.content.volume()?))) else {
-        let name = options.new_name.clone().unwrap_or_else(|| selected.name().to_owned());
-        if view.volumes_named(&name).next().is_some() {
-            return Err(format!("a volume named {name} exists; choose another name with `--as`"));
-        }
-        let node = choose_node(view, now, &[], None, options.node).map_err(no_node)?;
-        return Ok(RestorePlan {
-            node,
-            volumes: vec![PlannedVolume { source: selected.clone(), name, replaces: None }],
-            warnings: Vec::new(),
-        });
-    };
+    let name = options.new_name.clone().unwrap_or_else(|| selected.name().to_owned());
+    let first = PlannedVolume { source: selected.clone(), name: name.clone(), replaces: existing.map(|named| named.id) };
+    let mut plan = RestorePlan { node: NodeId::from_bits(0), volumes: vec![first], emptied: Vec::new(), warnings: Vec::new() };
+    let (mut group, mut only) = (Vec::new(), options.node);
+    if let Some(named) = existing {
+        let home = check_replaceable(view, named, options.node)?;
+        group = if home.is_some() { plan.add_written(view, named, options) } else { plan.add_lost(view, named, options) };
+        only = only.or(home);
+    } else if view.volumes_named(&name).next().is_some() {
+        return Err(format!("a volume named {name} exists; choose another name with `--as`"));
+    }
+    let space = Some((plan.volumes.iter().map(|volume| volume.source.backup.size).sum(), &options.spare));
+    let node = Placement { volumes: &group, avoid: None, only, space }.choose(view, now);
+    plan.node = node.map_err(|reason| format!("no node can take the restored volume: {reason}"))?;
+    plan.warnings.extend(plan.volumes.iter().flat_map(|volume| volume.source.doubts(view)).collect::<Vec<_>>());
+    Ok(plan)
+}
+
+/// Checks that a volume's data can be replaced on the `wanted` node, and returns its own if that is ready.
+fn check_replaceable(view: &View, named: &Named, wanted: Option<NodeId>) -> Result<Option<NodeId>, String> {
+    let Some(volume) = named.content.volume() else { return Ok(None) };
     let home = volume.node.filter(|node| view.node(*node).is_some_and(|node| node.status.state == NodeState::Ready));
     if volume.moving.is_some() || (volume.pending.is_some() && home.is_some()) {
         return Err(format!("volume {} is being moved or restored; wait for that to finish", named.name));
     }
-    if !volume.options.is_empty() || (volume.each_node && (home.is_none() || options.node.is_some_and(|node| Some(node) != home))) {
+    if !volume.options.is_empty() || (volume.each_node && (home.is_none() || wanted.is_some_and(|node| Some(node) != home))) {
         return Err(format!("volume {} cannot be replaced on that node; restore into a new volume with `--as`", named.name));
     }
-    let group = if home.is_some() { vec![Arc::clone(named)] } else { lost_together(view, named) };
-    let node = choose_node(view, now, &group, None, options.node.or(home)).map_err(no_node)?;
-    let planned = |named: &Named, source| PlannedVolume { source, name: named.name.clone(), replaces: Some(named.id) };
-    let mut plan = RestorePlan { node, volumes: vec![planned(named, selected.clone())], warnings: Vec::new() };
-    let choice = if options.choice == BackupChoice::Newest { BackupChoice::Newest } else { BackupChoice::At(selected.backup.at) };
-    for other in group.iter().filter(|other| other.id != named.id) {
-        match select_backup(view, &Subject::Volume(other.key()), None, &choice) {
-            Ok(source) => plan.volumes.push(planned(other, source)),
-            Err(reason) => plan.warnings.push(format!("{reason}, so the tasks that also use it keep waiting for it")),
-        }
-    }
-    Ok(plan)
+    Ok(home)
 }
 
 impl RestorePlan {
+    fn add(&mut self, named: &Named, source: SelectedBackup) {
+        self.volumes.push(PlannedVolume { source, name: named.name.clone(), replaces: Some(named.id) });
+    }
+
+    /// Adds the volumes that were lost with `named`, and returns all that the new node must have.
+    fn add_lost(&mut self, view: &View, named: &Named, options: &RestoreOptions) -> Vec<Arc<Named>> {
+        let (selected, companions) = (self.volumes[0].source.clone(), Companions::of(view, named));
+        let is_newest =
+            select_backup(view, &selected.subject, None, &BackupChoice::Newest).is_ok_and(|it| it.backup.id == selected.backup.id);
+        let choice = match &options.choice {
+            BackupChoice::Newest | BackupChoice::Confirmed(_) => options.choice.clone(),
+            BackupChoice::Best if is_newest => BackupChoice::Best,
+            BackupChoice::Best | BackupChoice::At(_) | BackupChoice::Id(_) => BackupChoice::At(selected.backup.at),
+        };
+        let mut group = mounted_together(view, named);
+        group.retain(|other| other.content.volume().is_some_and(|volume| !volume.each_node));
+        for other in group.iter().filter(|other| other.id != named.id && !options.only) {
+            match select_backup(view, &Subject::Volume(other.key()), None, &choice) {
+                Ok(source) if source.backup.is_of(other) || !selected.backup.is_of(named) => self.add(other, source),
+                _ if companions.may_start_empty(other) => self.emptied.push(other.id),
+                outcome => {
+                    let reason = outcome.err().unwrap_or_else(|| format!("volume {} has no backups of its own", other.name));
+                    self.warnings.push(format!("{reason}, so the tasks that also use it keep waiting for it"));
+                }
+            }
+        }
+        group
+    }
+
+    /// Adds the volumes that are written and were captured together with `named`, and returns all that
+    /// are restored.
+    fn add_written(&mut self, view: &View, named: &Arc<Named>, options: &RestoreOptions) -> Vec<Arc<Named>> {
+        let (selected, companions) = (self.volumes[0].source.clone(), Companions::of(view, named));
+        let choice =
+            if let BackupChoice::Confirmed(_) = options.choice { options.choice.clone() } else { BackupChoice::At(selected.backup.at) };
+        let mut group = vec![Arc::clone(named)];
+        for other in companions.written.iter().filter(|it| it.id != named.id && !options.only && companions.is_written_together(it)) {
+            // An upload beside a named volume is usually configuration, which must not go back in time.
+            let is_alike = is_upload_volume(&other.name) == is_upload_volume(&named.name);
+            match select_backup(view, &Subject::Volume(other.key()), Some(selected.target), &choice) {
+                Ok(source) if is_alike && source.backup.at == selected.backup.at => {
+                    self.add(other, source);
+                    group.push(Arc::clone(other));
+                }
+                _ => self.warnings.push(format!("volume {} is written together with {}, but keeps its data", other.name, named.name)),
+            }
+        }
+        group
+    }
+
+    /// Returns the existing volumes that get other data.
+    #[must_use]
+    pub fn replaced(&self) -> Vec<NamedId> {
+        self.volumes.iter().filter_map(|volume| volume.replaces).collect()
+    }
+
     /// Describes the effects, for a user who must confirm them.
     #[must_use]
     pub fn describe(&self, view: &View, now: Timestamp) -> String {
-        let host = view.node(self.node).map_or("", |node| &node.description.hostname);
+        let host = hostname(view, self.node);
         let line = |PlannedVolume { source: SelectedBackup { backup, .. }, name, .. }: &PlannedVolume| {
             let (id, size, age) = (backup.short_id(), format_bytes(backup.size), age(backup.at, now));
             format!("Volume {name} will be restored on {host} from backup {id} ({size}), whose data is {age} old.")
         };
-        let mut lines: Vec<String> = self.volumes.iter().map(line).collect();
-        let replaced: Vec<Arc<Named>> = self.volumes.iter().filter_map(|volume| view.named(volume.replaces?)).cloned().collect();
-        let users: Vec<String> = tasks_using(view, &replaced).filter_map(|task| Some(task.name(&view.spec_of(task)?.name))).collect();
-        lines.extend((!users.is_empty()).then(|| format!("These tasks will be stopped and started again: {}.", users.join(", "))));
-        lines.extend((!replaced.is_empty()).then(|| "The current data will be kept in another volume.".to_owned()));
-        lines.join("\n")
+        self.volumes.iter().map(line).chain(describe_effects(view, &self.replaced(), &self.emptied)).collect::<Vec<_>>().join("\n")
     }
+}
+
+/// Describes what happens to the tasks and to the current data of the volumes that get other data.
+pub(crate) fn describe_effects(view: &View, replaced: &[NamedId], emptied: &[NamedId]) -> Vec<String> {
+    let resolve = |ids: &[NamedId]| ids.iter().filter_map(|id| view.named(*id)).cloned().collect::<Vec<_>>();
+    let (replaced, emptied) = (resolve(replaced), resolve(emptied));
+    let mut lines: Vec<String> =
+        emptied.iter().map(|it| format!("Volume {} has opted out of backups, and will start empty.", it.name)).collect();
+    let stopped = [replaced.as_slice(), &emptied].concat();
+    let users: Vec<String> = tasks_using(view, &stopped).filter_map(|task| Some(task.name(&view.spec_of(task)?.name))).collect();
+    lines.extend((!users.is_empty()).then(|| format!("These tasks will be stopped and started again: {}.", users.join(", "))));
+    let is_kept = replaced.iter().any(|named| keeping_node(view, named).is_some());
+    lines.extend(is_kept.then(|| "The current data will be kept in another volume.".to_owned()));
+    lines
 }
 
 /// Returns the service and the command that load a dump.
@@ -161,54 +276,4 @@ pub fn dump_loader(view: &View, selected: &SelectedBackup) -> Result<(Arc<Servic
         format!("the backup is a dump, and no service has a command to load it; deploy the service, or fetch the dump with `{fetch}`")
     })?;
     Ok((Arc::clone(service), dump.restore.clone()))
-}
-
-/// How to test a backup.
-#[derive(Debug, Clone)]
-pub struct TestPlan {
-    /// The node that runs the test.
-    pub node: NodeId,
-    /// The backup, and those of the volumes that its service needs with it.
-    pub backups: Vec<SelectedBackup>,
-    /// The service to start, or the reason why none is started.
-    pub service: Result<Arc<Service>, String>,
-    /// The command that must succeed in the service's container, or the reason why it is not run.
-    pub command: Option<Result<Vec<String>, String>>,
-}
-
-/// Plans a restore test. It runs on another node than the volume's if the service can run there.
-///
-/// # Errors
-/// No node is available.
-pub fn plan_test(view: &View, now: Timestamp, selected: &SelectedBackup) -> Result<TestPlan, String> {
-    let volume = selected.volume(view);
-    let home = volume.and_then(|named| named.content.volume()?.node);
-    let policies = Policies::of(view);
-    let policy = volume.map(|named| policies.volume(named)).unwrap_or_default();
-    let defaults = view.named(selected.target).and_then(|target| target.content.backup_target()).map(|target| target.defaults.clone());
-    let settings = policy.settings.or(defaults.unwrap_or_default());
-    let group: Vec<Arc<Named>> =
-        volume.into_iter().flat_map(|named| captured_together(view, named)).filter_map(|id| view.named(id)).cloned().collect();
-    let node = choose_node(view, now, &group, home, None).or_else(|_| choose_node(view, now, &[], home, None));
-    let node = node.map_err(|reason| format!("no node can run the test: {reason}"))?;
-    let users = view.services().filter(|service| !service.spec.mode.is_job() && may_use_volume(view, &service.spec, selected.name()));
-    // A command runs only in a copy of the service whose label holds it.
-    let command_of = |service: &Service| {
-        policies.of_users(selected.name()).find(|(owner, _)| owner.id == service.id).and_then(|(_, policy)| policy.verify_command.clone())
-    };
-    let user = users.min_by_key(|service| (policy.service != Some(service.id), command_of(service).is_none(), &service.spec.name));
-    let unused = settings.verify_command.as_ref().map(|_| Err("only a job has that command".to_owned()));
-    let command = user.and_then(|service| command_of(service)).map(Ok).or(unused);
-    let service = match user.filter(|_| settings.verify_start != Some(false)) {
-        Some(service) => trial(view, service, RequestId::from_bits(1), node, &[].into()).map(|_| Arc::clone(service)),
-        None if user.is_some() => Err("`verify_start` is false".to_owned()),
-        None => Err("no long-running service uses the volume".to_owned()),
-    };
-    let others = group.iter().filter(|other| service.is_ok() && other.key() != selected.key());
-    let companion = |other: &Arc<Named>| {
-        select_backup(view, &Subject::Volume(other.key()), Some(selected.target), &BackupChoice::At(selected.backup.at)).ok()
-    };
-    let mut backups = vec![selected.clone()];
-    backups.extend(others.filter_map(companion).filter(|other| other.backup.method != CaptureMethod::Dump));
-    Ok(TestPlan { node, backups, service, command })
 }

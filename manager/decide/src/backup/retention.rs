@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use cluster_types::Timestamp;
 use cluster_types::backup::{Repository, Retention};
+use cluster_types::{Named, Timestamp};
 use jiff::tz::TimeZone;
 
 const HOUR_MS: u64 = 3_600_000;
@@ -12,10 +12,11 @@ const DAY_MS: u64 = 24 * HOUR_MS;
 /// Returns the number of the period that contains a time.
 type Period = fn(Timestamp) -> u64;
 
-/// Returns the IDs of the backups to drop. Periods are in UTC, and weeks start on Monday.
+/// Returns the IDs of the backups to drop. Periods are in UTC, and weeks start on Monday. If the
+/// subject is `volume`, the backups of removed volumes with the same name are all kept.
 #[must_use]
-pub fn expired_backups(repository: &Repository, retention: Retention) -> BTreeSet<String> {
-    let newest_first = || repository.backups.iter().rev();
+pub fn expired_backups(repository: &Repository, volume: Option<&Named>, retention: Retention) -> BTreeSet<String> {
+    let newest_first = || repository.backups.iter().rev().filter(|backup| volume.is_none_or(|volume| backup.is_of(volume)));
     let mut kept: BTreeSet<&str> = newest_first().take(retention.last as usize).map(|backup| backup.id.as_str()).collect();
     let periods: [(u32, Period); 5] = [
         (retention.hourly, |at| at.0 / HOUR_MS),
@@ -30,7 +31,7 @@ pub fn expired_backups(repository: &Repository, retention: Retention) -> BTreeSe
         let newest_of_each = newest_first().filter(|backup| seen.insert(period(backup.at)));
         kept.extend(newest_of_each.take(count as usize).map(|backup| backup.id.as_str()));
     }
-    let ids = repository.backups.iter().map(|backup| &backup.id);
+    let ids = newest_first().map(|backup| &backup.id);
     ids.filter(|id| !kept.contains(id.as_str()) && !repository.is_protected(id)).cloned().collect()
 }
 

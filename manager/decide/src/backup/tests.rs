@@ -101,7 +101,7 @@ fn retention_keeps_the_newest_backup_of_each_period_and_the_last_verified_one() 
     stored.backups =
         (0..72).map(|hour| BackupRecord { id: hour.to_string(), at: Timestamp(hour * 3_600_000), ..BackupRecord::default() }).collect();
     stored.backups[5].verified = Some(Verification { at: Timestamp(0), summary: String::new() });
-    let expired = expired_backups(&stored, "hourly=2,daily=3".parse().unwrap());
+    let expired = expired_backups(&stored, None, "hourly=2,daily=3".parse().unwrap());
     let kept: Vec<&str> = stored.backups.iter().map(|backup| backup.id.as_str()).filter(|id| !expired.contains(*id)).collect();
     assert_eq!(kept, ["5", "23", "47", "70", "71"]);
 }
@@ -165,7 +165,7 @@ fn a_test_runs_on_another_node_without_a_network_or_real_data() {
     let bind = Mount { kind: MountKind::Bind { source: "/srv".to_owned() }, target: "/srv".to_owned(), read_only: false };
     let (mut bed, _) = cluster(|spec| spec.task.container.mounts.push(bind));
     store(&mut bed, "a");
-    let plan = plan_test(&bed.view(), bed.now, &newest(&bed)).unwrap();
+    let plan = plan_test(&bed.view(), bed.now, &newest(&bed), &SpareBytes::new()).unwrap();
     assert_ne!(plan.node, home(&bed));
     let scratch = BTreeMap::from([("data".to_owned(), "scratch".to_owned())]);
     let spec = trial(&bed.view(), &plan.service.unwrap(), RequestId::from_bits(7), plan.node, &scratch).unwrap().spec;
@@ -230,7 +230,7 @@ fn a_test_command_runs_only_in_the_service_that_has_it() {
     store(&mut bed, "a");
     let mode = ServiceMode::ReplicatedJob { max_concurrent: 1, total: 1 };
     bed.create(2, ServiceSpec { mode, ..with_policy("a-job", "data", r#"{"verify_command": ["of-job"]}"#) });
-    let command = |bed: &Testbed| format!("{:?}", plan_test(&bed.view(), bed.now, &newest(bed)).unwrap().command);
+    let command = |bed: &Testbed| format!("{:?}", plan_test(&bed.view(), bed.now, &newest(bed), &SpareBytes::new()).unwrap().command);
     assert!(!command(&bed).contains("of-job"), "{}", command(&bed));
     bed.update(db, |spec| spec.labels = with_policy("db", "data", r#"{"verify_command": ["of-db"]}"#).labels);
     assert!(command(&bed).contains("of-db"), "{}", command(&bed));
@@ -249,4 +249,101 @@ fn an_alert_has_the_output_of_a_failed_command_only_in_its_output_field() {
         let problem = problems.iter().find(|problem| problem.rule == alert::Rule::BackupFailed).unwrap();
         assert_eq!((&problem.details[..], problem.output.as_str()), (&[start.to_owned()][..], "cannot connect: db://app:hunter2@db"));
     }
+}
+
+/// Stores a backup one second after the last, and returns the one that shows that the volume has shrunk.
+fn store_size(bed: &mut Testbed, id: &str, size: u64) -> Option<String> {
+    bed.now = bed.now.plus(Duration::from_secs(1));
+    let (backup, view) = (BackupRecord { id: id.to_owned(), at: bed.now, size, ..BackupRecord::default() }, bed.view());
+    let larger = detect_shrink(repository(&view, TARGET, &subject()).unwrap(), &volume(bed), &backup).map(|larger| larger.id.clone());
+    step(bed, RepositoryStep::Stored(backup));
+    step(bed, RepositoryStep::ShrunkFrom(larger.clone()));
+    larger
+}
+
+fn expired(bed: &Testbed) -> Vec<String> {
+    let view = bed.view();
+    Vec::from_iter(expired_backups(repository(&view, TARGET, &subject()).unwrap(), Some(&volume(bed)), "last=1".parse().unwrap()))
+}
+
+#[test]
+fn the_backup_from_before_a_volume_shrank_is_kept_until_the_size_recovers() {
+    let (mut bed, _) = cluster(|_| {});
+    let found = [("a", 90_000), ("b", 50_000), ("c", 20_000), ("d", 21_000)].map(|(id, size)| store_size(&mut bed, id, size));
+    assert_eq!(found.each_ref().map(Option::as_deref), [None, None, Some("b"), Some("b")]);
+    assert_eq!(expired(&bed), ["a", "c"]);
+    assert!(problems(&bed.view())[0].fix.ends_with("cluster volume restore --at b data"));
+    assert_eq!((store_size(&mut bed, "e", 30_000), problems(&bed.view())), (None, Vec::new()));
+}
+
+#[test]
+fn the_backups_of_a_removed_volume_neither_expire_nor_count_for_its_namesake() {
+    let (mut bed, _) = cluster(|spec| spec.task.on_node_lost = "restore=1s".parse().unwrap());
+    for id in ["old-1", "old-2"] {
+        let at = Timestamp(volume(&bed).meta.created.0 - 1);
+        step(&mut bed, RepositoryStep::Stored(BackupRecord { id: id.to_owned(), at, size: 90_000, ..BackupRecord::default() }));
+    }
+    assert!(problems(&bed.view())[0].what.contains("volume data has no backup"));
+    let plan = plan_restore(&bed.view(), bed.now, &newest(&bed), &RestoreOptions::default()).unwrap();
+    assert!(plan.warnings[0].ends_with("is that of a removed volume with the same name"));
+    bed.set_node(home(&bed).bits(), NodeState::Down);
+    assert_eq!(due_in(&bed, &Job::Restore(volume(&bed).id)), None);
+    assert_eq!(["a", "b"].map(|id| store_size(&mut bed, id, 0)), [None, None]);
+    assert_eq!(expired(&bed), ["a"]);
+}
+
+#[test]
+fn a_backup_that_has_failed_its_test_is_restored_only_on_request() {
+    let (mut bed, _) = cluster(|_| {});
+    let best = |bed: &Testbed| select_backup(&bed.view(), &subject(), None, &BackupChoice::Best).map(|best| best.backup.id).ok();
+    assert_eq!(["a", "b"].map(|id| store_size(&mut bed, id, 1)), [None, None]);
+    step(&mut bed, RepositoryStep::FailedTest("b".to_owned()));
+    let plan = plan_restore(&bed.view(), bed.now, &newest(&bed), &RestoreOptions::default()).unwrap();
+    assert_eq!((best(&bed).as_deref(), plan.warnings[0].contains("has failed its test")), (Some("a"), true));
+    bed.set_node(home(&bed).bits(), NodeState::Down);
+    assert!(problems(&bed.view())[0].fix.ends_with("cluster volume restore --at a data"));
+    step(&mut bed, RepositoryStep::FailedTest("a".to_owned()));
+    assert_eq!(best(&bed), None);
+}
+
+#[test]
+fn restores_and_tests_prefer_a_node_with_enough_space() {
+    let (mut bed, _) = cluster(|_| {});
+    store_size(&mut bed, "a", 95);
+    bed.set_node(home(&bed).bits(), NodeState::Down);
+    let others: Vec<NodeId> = bed.view().nodes().map(|node| node.id).filter(|node| *node != home(&bed)).collect();
+    for (large, small) in [(others[0], others[1]), (others[1], others[0])] {
+        let options = RestoreOptions { spare: [(large, 100), (small, 60)].into(), ..RestoreOptions::default() };
+        assert_eq!(plan_restore(&bed.view(), bed.now, &newest(&bed), &options).unwrap().node, large);
+        assert_eq!(plan_test(&bed.view(), bed.now, &newest(&bed), &options.spare).unwrap().node, large);
+    }
+    let mut dump = newest(&bed);
+    dump.backup.method = CaptureMethod::Dump;
+    let spare = others.iter().map(|node| (*node, 60)).collect();
+    assert!(plan_test(&bed.view(), bed.now, &dump, &spare).unwrap_err().contains("free space"));
+}
+
+#[test]
+fn a_test_starts_a_service_that_writes_the_volume() {
+    let (mut bed, db) = cluster(|_| {});
+    store(&mut bed, "a");
+    let mut admin = crate::testbed::with_volume("admin", "data");
+    admin.task.container.mounts[0].read_only = true;
+    bed.create(2, admin);
+    assert_eq!(plan_test(&bed.view(), bed.now, &newest(&bed), &SpareBytes::new()).unwrap().service.unwrap().id, db);
+}
+
+#[test]
+fn an_unconfirmed_recovery_is_an_alert_and_waits_for_its_restores() {
+    let (mut bed, _) = cluster(|_| {});
+    store(&mut bed, "a");
+    let known = Arc::clone(bed.view().named(TARGET).unwrap());
+    let target = BackupTarget { recovery: Some(Recovery::RestoringVolumes), ..known.content.backup_target().unwrap().clone() };
+    let object = Object::Named(Arc::new(Named { content: NamedContent::BackupTarget(Box::new(target)), ..Named::clone(&known) }));
+    bed.apply(vec![Change::Update { object, expect: known.meta.version }]);
+    let alerts = crate::alerts::overview(&bed.view(), &crate::alerts::Readings::default(), bed.now);
+    assert!(alerts.iter().any(|problem| problem.next == "cluster recover --confirm"));
+    assert_eq!(unfinished_recovery(&bed.view()), None);
+    bed.set_node(home(&bed).bits(), NodeState::Unknown);
+    assert_eq!(unfinished_recovery(&bed.view()).as_deref(), Some("volume data"));
 }

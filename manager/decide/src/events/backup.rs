@@ -33,7 +33,9 @@ pub(super) fn describe(now: &Repository, before: &Repository) -> Option<EventDet
             backup,
         ));
     }
-    let changed = now.backups.iter().rfind(|backup| before.key.is_some() && !before.backups.contains(backup))?;
+    let changed = now.backups.iter().rfind(|backup| before.key.is_some() && !before.backups.contains(backup));
+    // The failure of the test has an event of its own.
+    let changed = changed.filter(|backup| !backup.has_failed_test)?;
     let id = changed.short_id();
     Some(match &changed.verified {
         Some(test) => about("verify", format!("backup {id} of {subject} passed its test: {}", test.summary), changed),

@@ -14,7 +14,14 @@ pub(super) fn describe(volume: &Volume, before: Option<&Volume>, is_gone: bool, 
     let Some(before) = before else {
         return Some(volume.node.map_or_else(|| EventDetails::new("create", "created"), |node| on("create", "created on", node)));
     };
+    if volume == before {
+        return None;
+    }
     match (&volume.moving, volume.node) {
+        (None, Some(node)) if volume.is_missing && !before.is_missing => Some(on("update", "is missing on", node)),
+        (None, Some(node)) if before.is_missing && !volume.is_missing && before.moving.is_none() && before.node == Some(node) => {
+            Some(on("update", "is available again on", node))
+        }
         (Some(moving), _) if moving.is_restore => Some(on("update", "is being restored on", moving.to)),
         (None, Some(node)) if volume.pending.is_some() && volume.pending != before.pending => Some(on("update", "was restored on", node)),
         (Some(moving), _) => Some(on("update", "is moving to", moving.to)),

@@ -4,7 +4,7 @@
 //!
 //! Each node has its own copy of a global service's volumes. A task waits for a volume on a lost
 //! node, unless its service allows a fresh volume. It also waits for a volume that is being moved,
-//! which no task can use in the meantime.
+//! which no task can use in the meantime, and for one whose data is missing from its node.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -98,7 +98,7 @@ impl TaskVolumes<'_> {
         let is_own = self.spec.mode.is_global() && found.iter().all(|(_, volume)| volume.each_node);
         if found.iter().all(|(_, volume)| volume.node.is_none()) {
             let options = found.first().map_or(&mount.options, |(_, volume)| &volume.options);
-            return is_node_local(options).then(|| self.standalone_affinity(name).or_else(|| self.common_affinity(mount)))?;
+            return is_node_local(options).then(|| self.existing_data_affinity(name).or_else(|| self.common_affinity(mount)))?;
         }
         if is_own || found.iter().any(is_free) || bug!(VolumeMoves) {
             return None;
@@ -109,14 +109,17 @@ impl TaskVolumes<'_> {
         Some(VolumeAffinity { volume: name.to_owned(), nodes, place: names.join(" and "), returns, is_standalone: false })
     }
 
-    /// Restricts a task to the nodes whose standalone containers have a volume with this name. A
-    /// global service is not restricted, because it has a separate volume on each node.
-    fn standalone_affinity(&self, name: &str) -> Option<VolumeAffinity> {
-        let nodes =
-            self.draft.view.nodes().filter(|node| !self.spec.mode.is_global() && node.description.standalone.volumes.contains(name));
-        let nodes: Vec<NodeId> = nodes.map(|node| node.id).collect();
+    /// Restricts a task to the nodes that already have data under this name: a volume of standalone
+    /// containers, or a directory that was found. A global service is not restricted, because it has a
+    /// separate volume on each node.
+    fn existing_data_affinity(&self, name: &str) -> Option<VolumeAffinity> {
+        let has_standalone = |node: &Node| node.description.standalone.volumes.contains(name);
+        let has_found = |node: &Node| node.found_volumes.contains(name) && node.status.state != NodeState::Down;
+        let holders: Vec<&Arc<Node>> = self.draft.view.nodes().filter(|node| has_standalone(node) || has_found(node)).collect();
+        let nodes: Vec<NodeId> = holders.iter().filter(|_| !self.spec.mode.is_global()).map(|node| node.id).collect();
         let place = nodes.iter().map(|node| self.hostname(node)).collect::<Vec<_>>().join(" and ");
-        (!nodes.is_empty()).then(|| VolumeAffinity { volume: name.to_owned(), nodes, place, returns: false, is_standalone: true })
+        let is_standalone = holders.iter().all(|node| has_standalone(node));
+        (!nodes.is_empty()).then(|| VolumeAffinity { volume: name.to_owned(), nodes, place, returns: false, is_standalone })
     }
 
     /// Restricts the first user of a Compose volume to the nodes that its other users can run on.
@@ -136,10 +139,27 @@ impl TaskVolumes<'_> {
         (!nodes.is_empty()).then(|| VolumeAffinity { volume: self.name(mount), nodes, place, returns: false, is_standalone: false })
     }
 
+    /// Returns the reason if the task must wait, although its volumes' node could run it.
+    pub(super) fn blocker(&self) -> Option<String> {
+        self.blocked_by_missing_data().or_else(|| self.blocked_by_writer())
+    }
+
+    fn blocked_by_missing_data(&self) -> Option<String> {
+        let may_start_empty = matches!(self.spec.task.on_node_lost, NodeLossPolicy::Fresh { .. });
+        self.spec.task.container.volumes().filter(|_| !may_start_empty).find_map(|mount| {
+            let name = self.name(mount);
+            let is_needed = |volume: &&Volume| !volume.each_node || self.task.node.is_none() || self.task.node == volume.node;
+            let volumes = self.draft.view.volumes_named(&name).filter_map(|named| named.content.volume()).filter(is_needed);
+            let mut nodes = volumes.filter(|volume| volume.is_missing && volume.moving.is_none()).filter_map(|volume| volume.node);
+            let node = nodes.find(|node| !enforce::is_lost(self.draft.node(*node)))?;
+            Some(format!("the data of volume {name} is missing on {}; see `cluster status`", self.hostname(&node)))
+        })
+    }
+
     /// Returns the reason if the task must wait for a stopping task that may still write to one of
     /// its volumes. Tasks of other slots that should keep running do not block it, because they
     /// share the volume. A task that is only being prepared never waits.
-    pub(super) fn blocked_by_writer(&self) -> Option<String> {
+    fn blocked_by_writer(&self) -> Option<String> {
         let starts = self.task.desired == DesiredState::Running;
         self.spec.task.container.writable_volumes().filter(|_| starts).find_map(|mount| {
             let name = self.name(mount);

@@ -46,6 +46,11 @@ pub(crate) fn is_changed(volume: &Named) -> bool {
     volume.labels.get(COPY_LABEL).is_some_and(|state| state == COPY_CHANGED)
 }
 
+/// Returns whether a volume is a copy that equals its upload, and so can be created again.
+pub(crate) fn is_unchanged(volume: &Named) -> bool {
+    volume.labels.contains_key(COPY_LABEL) && !is_changed(volume)
+}
+
 /// Returns the nodes that have a changed copy with this name.
 pub(crate) fn changed_nodes(draft: &Draft<'_>, name: &str) -> Vec<NodeId> {
     let changed = draft.view.volumes_named(name).filter(|volume| is_changed(volume) || draft.changed_copies.contains(&volume.id));

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use cluster_state::View;
 use cluster_types::{Named, NamedContent, NamedId, Node, NodeId, NodeState, Task, Timestamp, Volume};
 
+use super::hostname;
 use crate::schedule::{FilterFailure, failure_after_volume_move};
 
 /// The reason why a move is impossible, and a remedy.
@@ -38,7 +39,7 @@ pub fn tasks_using<'v>(view: &'v View, volumes: &[Arc<Named>]) -> impl Iterator<
 
 /// Returns why a volume cannot move.
 fn volume_blocker(view: &View, named: &Named, to: NodeId) -> Option<MoveBlocker> {
-    let NamedContent::Volume(Volume { node, each_node, options, moving, pending, .. }) = &named.content else { return None };
+    let NamedContent::Volume(Volume { node, each_node, options, moving, pending, is_missing, .. }) = &named.content else { return None };
     let name = &named.name;
     let obstacle = |why: String, fix: String| Some(MoveBlocker { why: format!("volume {name} {why}"), fix });
     if *each_node {
@@ -60,6 +61,9 @@ fn volume_blocker(view: &View, named: &Named, to: NodeId) -> Option<MoveBlocker>
     let Some(from) = *node else {
         return obstacle("has no data yet".to_owned(), "it will be created on the node of the first task that uses it".to_owned());
     };
+    if *is_missing {
+        return obstacle(format!("is missing on {}", hostname(view, from)), "see what to do: cluster status".to_owned());
+    }
     if from == to {
         return obstacle(
             format!("is already on {}", hostname(view, to)),
@@ -96,10 +100,6 @@ fn task_blocker(view: &View, now: Timestamp, task: &Task, names: &[&str], to: No
             fix: format!("see which nodes could run it: cluster why {name}"),
         },
     })
-}
-
-fn hostname(view: &View, id: NodeId) -> String {
-    view.node(id).map(|node| node.description.hostname.clone()).filter(|name| !name.is_empty()).unwrap_or_else(|| id.short())
 }
 
 fn state(state: NodeState) -> &'static str {

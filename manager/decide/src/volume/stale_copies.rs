@@ -7,8 +7,9 @@
 use std::collections::BTreeSet;
 
 use cluster_state::View;
-use cluster_types::{Change, FormatVersion, IdStream, Named, NamedKind, NamedStep, NodeId, Object, Timestamp, VolumeMove, VolumeStep};
+use cluster_types::{Change, FormatVersion, IdStream, Named, NamedKind, NodeId, Object, Timestamp, VolumeMove, VolumeStep};
 
+use super::step;
 use crate::backup::set_aside;
 
 /// What is known about a volume's directory on a node.
@@ -47,8 +48,8 @@ impl<'v> Keeper<'v> {
     /// Returns the changes that turn a node's stale copy into a volume of its own. If a node is too
     /// old for that, the directory stays where it is.
     pub fn keep(&mut self, named: &Named, node: NodeId) -> Vec<Change> {
-        let mut changes = vec![step(named, VolumeStep::Clear(node))];
-        if self.view.node(node).is_some() && self.view.nodes().all(|node| node.supports(FormatVersion::BACKUPS)) {
+        let mut changes = vec![step(named.id, VolumeStep::Clear(node))];
+        if self.view.node(node).is_some() && self.view.supports(FormatVersion::BACKUPS) {
             let kept = set_aside(self.view, self.now, self.ids.next_id(), (&named.name, node), &self.names);
             self.names.insert(kept.name.clone());
             changes.push(Change::Create(Object::Named(kept)));
@@ -64,7 +65,7 @@ impl<'v> Keeper<'v> {
             if let Some(moving) = volume.moving.as_ref().filter(|moving| !moving.is_restore) {
                 let again = view.node(moving.to).map(|_| VolumeStep::Leave(VolumeMove { id: VolumeMove::RECOVERED, ..moving.clone() }));
                 let steps = [VolumeStep::Stay(moving.id), VolumeStep::Clear(moving.to)].into_iter().chain(again);
-                changes.extend(steps.map(|next| step(named, next)));
+                changes.extend(steps.map(|next| step(named.id, next)));
             }
             changes.extend(volume.remains.iter().flat_map(|node| self.keep(named, *node)));
         }
@@ -86,13 +87,9 @@ impl<'v> Keeper<'v> {
         } else {
             (VolumeStep::Stay(VolumeMove::RECOVERED), to, target)
         };
-        let rest = if presence == Presence::Absent { vec![step(named, VolumeStep::Clear(other))] } else { self.keep(named, other) };
-        [step(named, end)].into_iter().chain(rest).collect()
+        let rest = if presence == Presence::Absent { vec![step(named.id, VolumeStep::Clear(other))] } else { self.keep(named, other) };
+        [step(named.id, end)].into_iter().chain(rest).collect()
     }
-}
-
-fn step(named: &Named, step: VolumeStep) -> Change {
-    Change::Named(named.id, NamedStep::Move(step))
 }
 
 #[cfg(test)]
@@ -116,7 +113,7 @@ mod tests {
         let content = NamedContent::Volume(Volume { node: Some(node_id(1)), ..Volume::default() });
         let named = Named { meta: Meta::default(), id: DATA, name: "data".into(), labels: [].into(), author: Author::default(), content };
         let leave = VolumeStep::Leave(VolumeMove { id: RequestId::from_bits(9), to: node_id(2), is_restore: false });
-        let steps = [&leave].into_iter().chain(later).map(|next| step(&named, next.clone()));
+        let steps = [&leave].into_iter().chain(later).map(|next| step(named.id, next.clone()));
         bed.apply([Change::Create(Object::Named(Arc::new(named.clone())))].into_iter().chain(steps).collect());
         bed.apply(Keeper::new(&bed.view(), bed.now, 1).after_recovery());
         bed

@@ -1,12 +1,13 @@
-//! Decides which volumes a service can mount. A volume name in a spec may be a template, which
+//! Decides which volumes a service can mount, and which volumes belong together. A volume name in a spec may be a template, which
 //! stands for exactly the names that the service's tasks can produce from it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cluster_state::View;
-use cluster_types::{Author, Named, Node, NodeId, Service, ServiceId, ServiceSpec, Task};
+use cluster_types::{Author, Named, NamedId, Node, NodeId, Service, ServiceId, ServiceSpec, Task, VolumeMount};
 
+use super::node_of;
 use crate::template::{self, TemplateContext};
 
 /// The length beyond which a text cannot be the name of a directory.
@@ -19,6 +20,58 @@ const ANY_ID: &str = "\u{2}";
 #[must_use]
 pub fn may_use_volume(view: &View, spec: &ServiceSpec, name: &str) -> bool {
     spec.task.container.volumes().any(|volume| may_expand_to(view, spec, &volume.name, name))
+}
+
+/// Returns the services that can mount the volume `name`, whether or not they have tasks.
+pub fn services_using<'v>(view: &'v View, name: &str) -> impl Iterator<Item = &'v Arc<Service>> {
+    view.services().filter(move |service| may_use_volume(view, &service.spec, name))
+}
+
+/// Returns whether any task of a service could write to the volume `name`.
+pub(crate) fn may_write_volume(view: &View, spec: &ServiceSpec, name: &str) -> bool {
+    spec.task.container.writable_volumes().any(|volume| may_expand_to(view, spec, &volume.name, name))
+}
+
+/// Returns the volumes that must be on one node with `volume`, because containers mount them together,
+/// directly or through other volumes. The result includes `volume`, and is ordered by ID.
+#[must_use]
+pub fn mounted_together(view: &View, volume: &Named) -> Vec<Arc<Named>> {
+    let (sets, mut found) = (mount_sets(view, volume, |_, _| true), BTreeSet::from([volume.id]));
+    while let Some(set) = sets.iter().find(|set| !set.is_disjoint(&found) && !set.is_subset(&found)) {
+        found.extend(set);
+    }
+    found.into_iter().filter_map(|id| view.named(id)).cloned().collect()
+}
+
+/// Returns the volumes whose data is valid only together with that of `volume`, because a long-running
+/// container writes to both. The result includes `volume`, and is ordered by ID.
+pub(crate) fn written_together(view: &View, volume: &Named) -> Vec<Arc<Named>> {
+    let writes = |spec: &ServiceSpec, mount: &VolumeMount| {
+        !spec.mode.is_job() && spec.task.container.writable_volumes().any(|written| written.name == mount.name)
+    };
+    let sets = mount_sets(view, volume, writes).into_iter().filter(|set| set.contains(&volume.id));
+    let found: BTreeSet<NamedId> = sets.flatten().chain([volume.id]).collect();
+    found.into_iter().filter_map(|id| view.named(id)).cloned().collect()
+}
+
+/// Returns the volumes on the node of `volume` that each container mounts: the current tasks of that
+/// node, and the tasks that long-running services would start.
+fn mount_sets(view: &View, volume: &Named, counts: impl Fn(&ServiceSpec, &VolumeMount) -> bool) -> Vec<BTreeSet<NamedId>> {
+    let Some(node) = node_of(volume) else { return Vec::new() };
+    let is_here = |named: &&Arc<Named>| node_of(named) == Some(node);
+    let is_current =
+        |task: &&Arc<Task>| task.should_run() || view.service(task.service).is_some_and(|it| it.spec_version == task.spec_version);
+    let of_task = |task: &Arc<Task>| {
+        let spec = view.spec_of(task)?;
+        let mounts = spec.task.container.volumes().zip(&task.volumes).filter(|(mount, _)| counts(spec, mount));
+        Some(mounts.filter_map(|(_, id)| view.named(*id)).filter(is_here).map(|named| named.id).collect())
+    };
+    let of_service = |service: &Arc<Service>| {
+        let mounts = service.spec.task.container.volumes().filter(|mount| counts(&service.spec, mount));
+        mounts.flat_map(|mount| view.volumes_named(&mount.name)).filter(is_here).map(|named| named.id).collect()
+    };
+    let services = view.services().filter(|service| !service.spec.mode.is_job()).map(of_service);
+    view.tasks_on_node(node).filter(is_current).filter_map(of_task).chain(services).filter(|set: &BTreeSet<_>| set.len() > 1).collect()
 }
 
 /// Returns whether `text`, a volume name in `spec`, stands for the volume `name` in any task.

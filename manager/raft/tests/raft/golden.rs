@@ -142,3 +142,12 @@ fn channels_alerts_and_silences_are_stored_with_format_18() {
     assert_eq!((contents.len(), again), (31, bytes));
     assert_eq!(contents[0].channel().unwrap().url.bytes(), b"https://hook.example/key");
 }
+
+#[test]
+fn generations_and_the_quality_of_backups_are_stored_with_format_21() {
+    let bytes = fs::read(cluster_golden::golden_paths("generation-changes").remove(0)).unwrap();
+    let (changes, mut again) = (codec::read::<Vec<cluster_types::Change>>(&bytes).unwrap(), Vec::new());
+    codec::write(&mut again, &changes).unwrap();
+    assert_eq!((changes.len(), again), (10, bytes));
+    assert!(changes.iter().all(|change| change.format() == cluster_types::FormatVersion::GENERATIONS));
+}

@@ -333,6 +333,7 @@ pub(crate) fn node(number: u64, padding: usize) -> Entry {
         status: NodeStatus::default(),
         manager: None,
         number: None,
+        found_volumes: [].into(),
         network: cluster_types::NodeNetwork::default(),
     };
     Entry {

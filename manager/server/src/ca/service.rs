@@ -159,7 +159,17 @@ fn new_node(id: NodeId, role: Role, request: &pb::IssueRequest) -> Result<Node, 
         ..NodeStatus::default()
     };
     let spec = NodeSpec { role, ..NodeSpec::default() };
-    Ok(Node { meta: Meta::default(), id, spec, description, status, manager: None, number: None, network: NodeNetwork::default() })
+    Ok(Node {
+        meta: Meta::default(),
+        id,
+        spec,
+        description,
+        status,
+        manager: None,
+        number: None,
+        found_volumes: [].into(),
+        network: NodeNetwork::default(),
+    })
 }
 
 impl Core {

@@ -68,6 +68,9 @@ pub(crate) fn volume<'v>(view: &'v View, text: &str) -> Result<&'v Arc<Named>, A
 
 /// Explains why a volume that `cluster volume ls` lists is not found.
 pub(crate) fn mention_standalone_volume(view: &View, name: &str, error: ApiError) -> ApiError {
+    if let Some(host) = view.nodes().find(|node| node.found_volumes.contains(name)).map(|node| &node.description.hostname) {
+        return error.hint(format!("{host} has data under that name; to manage it, first run: cluster volume create --node {host} {name}"));
+    }
     let Some(node) = view.nodes().find(|node| node.description.standalone.volumes.contains(name)) else { return error };
     let host = &node.description.hostname;
     let message =

@@ -29,9 +29,9 @@ fn volume_queries(view: &View) -> BTreeMap<NodeId, pb::UsageWanted> {
             wanted.entry(node).or_default().volumes.push(named.name.clone());
         }
     }
-    for node in view.nodes().filter(|node| !node.description.standalone.volumes.is_empty()) {
+    for node in view.nodes().filter(|node| !node.description.standalone.volumes.is_empty() || !node.found_volumes.is_empty()) {
         let volumes = &mut wanted.entry(node.id).or_default().volumes;
-        volumes.extend(node.description.standalone.volumes.iter().cloned());
+        volumes.extend(node.description.standalone.volumes.union(&node.found_volumes).cloned());
         volumes.sort();
         volumes.dedup();
     }

@@ -2,6 +2,7 @@
 //! the volume is removed from the state. An interrupted removal can therefore be repeated, and data
 //! is only ever deleted on explicit request.
 
+pub(crate) mod inventory;
 pub(crate) mod migration;
 
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use cluster_api::pb::errand::What;
 use cluster_api::status::{ApiError, ApiErrorKind, code};
 use cluster_decide::backup::{Policies, awaits_rename, targets};
 use cluster_decide::influence::Target;
-use cluster_decide::volume::users::may_use_volume;
+use cluster_decide::volume::users::services_using;
 use cluster_state::View;
 use cluster_types::backup::{BackupPolicy, DEFAULT_MAX_PAUSE, SCRATCH_LABEL};
 use cluster_types::privileges::volume_host_access;
@@ -118,6 +119,10 @@ pub(super) async fn resolve_relay_target(core: &Core, by: &Requester, errand: &m
     if let Some(What::ExportVolume(wanted @ pb::ExportVolume { max_pause_ms: 0, .. })) = &mut errand.what {
         wanted.max_pause_ms = pause_limit(&view, named).as_millis().try_into().unwrap_or(u64::MAX);
     }
+    if let Some(What::ImportVolume(wanted)) = &mut errand.what {
+        // The imported data then takes the place of a directory that is missing.
+        wanted.generation = volume.generation.map(|generation| generation.to_string()).unwrap_or_default();
+    }
     let node = match volume.node {
         Some(node) => node,
         None if comes => assign_node(core, &view, named.id).await?,
@@ -212,8 +217,7 @@ fn volume_message(view: &View, policies: &Policies<'_>, named: &Named) -> pb::Na
         let name = |task: &Arc<Task>| view.service(task.service).map(|service| task.name(&service.spec.name));
         told.users = view.tasks().filter(uses).filter_map(name).collect();
         told.users.sort();
-        let names = view.services().filter(|service| may_use_volume(view, &service.spec, &named.name));
-        told.services = names.map(|service| service.spec.name.clone()).collect();
+        told.services = services_using(view, &named.name).map(|service| service.spec.name.clone()).collect();
         backups::list::describe_volume(view, policies, named, told);
     }
     message

@@ -177,6 +177,7 @@ impl NewCluster {
             status: NodeStatus { address: self.birth.address.ip().to_string(), ..NodeStatus::default() },
             manager: Some(RaftMember { raft_id: FIRST_RAFT_ID, address: self.birth.address }),
             number: None,
+            found_volumes: [].into(),
             network: NodeNetwork::default(),
         }
     }

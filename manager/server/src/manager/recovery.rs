@@ -138,6 +138,7 @@ fn make_sole_manager(view: &View, survivor: &Survivor, seat: RaftMember) -> Vec<
         status: NodeStatus { address: survivor.address.ip().to_string(), ..NodeStatus::default() },
         manager: Some(seat),
         number: None,
+        found_volumes: [].into(),
         network: NodeNetwork::default(),
     };
     vec![Change::Create(Object::Node(Arc::new(node)))]

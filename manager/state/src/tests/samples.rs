@@ -9,7 +9,17 @@ use cluster_types::*;
 pub(super) fn node(number: u128) -> Arc<Node> {
     let description = NodeDescription { hostname: format!("host{}", number % 3), ..NodeDescription::default() };
     let (id, spec, status) = (NodeId::from_bits(number), NodeSpec::default(), NodeStatus::default());
-    Arc::new(Node { meta: Meta::default(), id, spec, description, status, manager: None, number: None, network: NodeNetwork::default() })
+    Arc::new(Node {
+        meta: Meta::default(),
+        id,
+        spec,
+        description,
+        status,
+        manager: None,
+        number: None,
+        found_volumes: [].into(),
+        network: NodeNetwork::default(),
+    })
 }
 
 pub(super) fn spec(name: &str, replicas: u64, image: &str) -> Arc<ServiceSpec> {

@@ -36,6 +36,7 @@ fn wanted(number: u128, desired: DesiredState, image: &str) -> Arc<TaskAssignmen
         addresses: Vec::new(),
         generic: Default::default(),
         beside: None,
+        generations: [].into(),
         is_autoscaled: false,
     })
 }

@@ -128,7 +128,7 @@ impl<'a> SessionConnection<'a> {
         let sequence = SessionSequence::begin(&mut agent.fence, stamp).map_err(|refused| SessionEnd::Lost(refused.to_string()))?;
         agent.reports.restart();
         let logs = LogPublisher::new(channel, Arc::clone(&agent.runtime), Arc::clone(&agent.data_path));
-        let readings = UsageSampler::new(Arc::clone(&agent.runtime), Arc::clone(&agent.data_path), agent.errands.in_use.clone());
+        let readings = UsageSampler::new(Arc::clone(&agent.runtime), Arc::clone(&agent.data_path), &agent.errands);
         let mut link = SessionConnection {
             agent,
             inbound,

@@ -21,6 +21,7 @@ fn assigned(number: u128) -> Record {
         addresses: Vec::new(),
         generic: Default::default(),
         beside: None,
+        generations: [].into(),
         is_autoscaled: false,
     }))
 }

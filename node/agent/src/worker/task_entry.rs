@@ -45,6 +45,7 @@ pub(super) fn container_config(held: &TrackedTask, node: NodeId) -> Option<Conta
         addresses: assignment.addresses.clone(),
         generic: assignment.generic.clone(),
         beside: assignment.beside,
+        generations: assignment.generations.clone(),
         counts_ports: assignment.is_autoscaled,
         standalone: None,
     })

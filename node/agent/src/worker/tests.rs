@@ -27,6 +27,7 @@ fn wanted(number: u128, desired: DesiredState) -> Arc<TaskAssignment> {
         addresses: Vec::new(),
         generic: Default::default(),
         beside: None,
+        generations: [].into(),
         is_autoscaled: false,
     })
 }

@@ -77,6 +77,7 @@ impl<'a> Archive<'a> {
         let program_version = concat!("cluster ", env!("CARGO_PKG_VERSION")).to_owned();
         let mut snapshot = SnapshotFile { time, program_version, hostname: job.cluster.clone(), ..SnapshotFile::default() };
         snapshot.tags.add(format!("{METHOD_TAG}{}", method.as_str()));
+        self.repository.tags.iter().for_each(|tag| snapshot.tags.add(tag.clone()));
         let snapshot = self.write(content, snapshot)?;
         self.repository.backend.publish(&snapshot.id)?;
         let described = describe(&snapshot);

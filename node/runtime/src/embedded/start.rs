@@ -10,7 +10,7 @@ use rustix::fs::{FlockOperation, flock};
 use tokio::time::timeout;
 
 use super::container::Container;
-use super::{Shared, failed, inherit, release, uploads, volume_plugins, watch};
+use super::{Shared, failed, inherit, release, uploads, volume_plugins, volumes, watch};
 use crate::RuntimeError;
 use crate::record::{self, ContainerDir, ExitRecord, StartRecord};
 use crate::shim::message::{Reply, Request, ShimOperation};
@@ -23,8 +23,12 @@ pub(super) async fn start(shared: &Arc<Shared>, task: TaskId, values: &[Payload]
         ContainerPhase::Prepared => {}
         ContainerPhase::Absent | ContainerPhase::Running | ContainerPhase::Exited => return Ok(()),
     }
-    inherit::volumes(shared, &container).await?;
-    if let Err(reason) = prepare_volumes(&container, values).await {
+    let mut prepared = volumes::check_generations(&container.record);
+    if prepared.is_ok() {
+        inherit::volumes(shared, &container).await?;
+        prepared = prepare_volumes(&container, values).await;
+    }
+    if let Err(reason) = prepared {
         record_start_failure(shared, &container, &reason).await;
         return Err(RuntimeError::Failed(reason));
     }

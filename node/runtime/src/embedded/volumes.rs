@@ -3,6 +3,8 @@
 //! managers' request.
 
 mod directories;
+mod generation;
+mod inventory;
 mod rename;
 mod transfer;
 mod writers;
@@ -21,6 +23,7 @@ use crate::usage::now_ns;
 use crate::{RuntimeError, VolumeSize, disk, spec};
 
 pub use directories::VolumeDirectories;
+pub(super) use generation::check_generations;
 pub(super) use rename::rename;
 pub use transfer::export_directory;
 pub(super) use transfer::{export, import};

@@ -147,6 +147,7 @@ impl Container {
             ports: self.desired.ports.clone(),
             addresses: self.state.addresses.clone(),
             beside,
+            generations: [].into(),
             counts_ports: false,
             ..self.stopped_config()
         }
@@ -165,6 +166,7 @@ impl Container {
             addresses: Vec::new(),
             generic: Default::default(),
             beside: None,
+            generations: [].into(),
             counts_ports: false,
             standalone: Some(self.desired.standalone.clone()),
         }

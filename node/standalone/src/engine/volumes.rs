@@ -1,7 +1,7 @@
 //! Manages a host's volumes, both those created through the Docker API and those of services. The
 //! runtime stores their data.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
@@ -25,6 +25,12 @@ impl StandaloneEngine {
         names.sort();
         names.dedup();
         names.iter().filter_map(|name| self.volume(name).ok()).collect()
+    }
+
+    /// Returns the names of the volumes that were created through the Docker API.
+    #[must_use]
+    pub fn own_volume_names(&self) -> BTreeSet<String> {
+        self.index().volumes.keys().cloned().collect()
     }
 
     /// Finds a volume by name.

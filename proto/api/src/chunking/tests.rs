@@ -22,6 +22,7 @@ fn assignment(number: u128, padding: usize) -> Arc<TaskAssignment> {
         addresses: Vec::new(),
         generic: std::collections::BTreeMap::new(),
         beside: None,
+        generations: [].into(),
         is_autoscaled: false,
     })
 }

@@ -37,6 +37,7 @@ impl From<&TaskAssignment> for pb::TaskAssignment {
             addresses: assignment.addresses.iter().map(Into::into).collect(),
             generic: placement::grant(&assignment.generic),
             beside: network_parent(assignment.beside),
+            generations: assignment.generations.iter().map(|(name, generation)| (name.clone(), generation.to_string())).collect(),
             is_autoscaled: assignment.is_autoscaled,
         }
     }
@@ -46,6 +47,7 @@ impl TryFrom<pb::TaskAssignment> for TaskAssignment {
     type Error = FieldError;
 
     fn try_from(assignment: pb::TaskAssignment) -> Result<Self, FieldError> {
+        let generation = |(name, text): (String, String)| Ok((name, parsed("generations", &text)?));
         Ok(Self {
             task: parsed("task", &assignment.task)?,
             service: parsed("service", &assignment.service)?,
@@ -57,6 +59,7 @@ impl TryFrom<pb::TaskAssignment> for TaskAssignment {
             addresses: list("addresses", assignment.addresses)?,
             generic: placement::read_grant(assignment.generic),
             beside: read_network_parent(&assignment.beside)?,
+            generations: assignment.generations.into_iter().map(generation).collect::<Result<_, FieldError>>()?,
             is_autoscaled: assignment.is_autoscaled,
         })
     }

@@ -4,6 +4,7 @@ use cluster_types::Payload;
 use cluster_types::backup::{BackupPolicy, BackupRecord, BackupTarget, Bucket, Repository};
 
 use super::FieldError;
+use super::named::id_text;
 use crate::pb;
 
 const MAX_SETTING_BYTES: usize = 8 << 10;
@@ -96,6 +97,10 @@ impl From<&BackupRecord> for pb::BackupRecord {
             pause_us: u64::try_from(backup.pause.as_micros()).unwrap_or(u64::MAX),
             verified_ms: backup.verified.as_ref().map(|test| test.at.0),
             verification: backup.verified.as_ref().map(|test| test.summary.clone()).unwrap_or_default(),
+            volume_id: id_text(backup.volume),
+            generation: id_text(backup.generation),
+            has_failed_test: backup.has_failed_test,
+            is_of_removed_volume: false,
         }
     }
 }

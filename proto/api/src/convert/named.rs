@@ -1,6 +1,7 @@
 //! Conversions for named objects. Secret fields are never included.
 
-use cluster_types::{AccessLevel, Named, NamedContent, Payload, RegistryCredentials, TokenRecord, Volume};
+use cluster_types::volume::{VolumeDirectory, VolumeInventory};
+use cluster_types::{AccessLevel, Id, Named, NamedContent, Payload, RegistryCredentials, TokenRecord, Volume};
 
 use super::{FieldError, optional_timestamp, parsed, required, same_values, to_map, variant};
 use crate::pb;
@@ -92,8 +93,9 @@ impl TryFrom<pb::named::Content> for NamedContent {
 
 impl From<&Volume> for pb::Volume {
     fn from(volume: &Volume) -> Self {
-        let node = volume.node.map(|node| node.to_string()).unwrap_or_default();
-        Self { node, each_node: volume.each_node, options: to_map(&volume.options), ..Self::default() }
+        let (node, generation) = (id_text(volume.node), id_text(volume.generation));
+        let Volume { each_node, is_missing, .. } = *volume;
+        Self { node, each_node, options: to_map(&volume.options), generation, is_missing, ..Self::default() }
     }
 }
 
@@ -102,6 +104,30 @@ impl TryFrom<pb::Volume> for Volume {
 
     fn try_from(volume: pb::Volume) -> Result<Self, FieldError> {
         let node = if volume.node.is_empty() { None } else { Some(parsed("node", &volume.node)?) };
-        Ok(Self { node, each_node: volume.each_node, options: volume.options.into_iter().collect(), ..Self::default() })
+        let (each_node, generation, is_missing) = (volume.each_node, volume.generation.parse().ok(), volume.is_missing);
+        Ok(Self { node, each_node, options: volume.options.into_iter().collect(), generation, is_missing, ..Self::default() })
     }
+}
+
+impl From<VolumeInventory> for pb::VolumeInventory {
+    fn from(inventory: VolumeInventory) -> Self {
+        let convert = |(name, VolumeDirectory { generation, is_standalone, containers })| {
+            (name, pb::VolumeDirectory { generation: id_text(generation), is_standalone, containers })
+        };
+        Self { directories: inventory.directories.into_iter().map(convert).collect(), spare_bytes: inventory.spare_bytes }
+    }
+}
+
+impl From<pb::VolumeInventory> for VolumeInventory {
+    fn from(inventory: pb::VolumeInventory) -> Self {
+        let convert = |(name, pb::VolumeDirectory { generation, is_standalone, containers })| {
+            (name, VolumeDirectory { generation: generation.parse().ok(), is_standalone, containers })
+        };
+        Self { directories: inventory.directories.into_iter().map(convert).collect(), spare_bytes: inventory.spare_bytes }
+    }
+}
+
+/// Returns the text of an ID, which is empty if there is none.
+pub(super) fn id_text<K>(id: Option<Id<K>>) -> String {
+    id.map(|id| id.to_string()).unwrap_or_default()
 }

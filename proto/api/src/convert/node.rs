@@ -184,6 +184,7 @@ impl From<&Node> for pb::Node {
             reachable: false,
             number: node.number.unwrap_or_default().into(),
             network: Some((&node.network).into()),
+            found_volumes: node.found_volumes.iter().cloned().collect(),
         }
     }
 }
@@ -201,6 +202,7 @@ impl TryFrom<pb::Node> for Node {
             manager: optional("manager", node.manager)?,
             number: Some(super::network::port("number", node.number)?).filter(|number| *number != 0),
             network: required("network", node.network)?,
+            found_volumes: node.found_volumes.into_iter().collect(),
         })
     }
 }

@@ -240,6 +240,7 @@ prop_compose! {
         (number, network, drain) in (option::of(1_u16..), data_path(), drain()),
     ) -> Node {
         Node {
+            found_volumes: [message.clone()].into(),
             meta,
             id,
             spec: NodeSpec { role, availability, labels, drain },
@@ -305,7 +306,7 @@ prop_compose! {
         (desired, spec, ports, addresses) in (desired(), task_spec().boxed(), vec(port(), 0..2), vec(task_address(), 0..3)),
         (generic, beside) in (grant(), option::of(id())),
     ) -> TaskAssignment {
-        TaskAssignment { task, service, service_name, slot, desired, spec: Arc::new(spec), ports, addresses, generic, beside, is_autoscaled: slot % 2 == 0 }
+        TaskAssignment { task, service, service_name, slot, desired, spec: Arc::new(spec), ports, addresses, generic, beside, generations: [("data".to_owned(), cluster_types::Generation::from_bits(slot.into()))].into(), is_autoscaled: slot % 2 == 0 }
     }
 }
 

@@ -33,6 +33,7 @@ fn cluster() -> Snapshot {
             status: NodeStatus { state: NodeState::Ready, since: ago(300), ..NodeStatus::default() },
             manager: None,
             number: None,
+            found_volumes: [].into(),
             network: NodeNetwork::default(),
         };
         snapshot.nodes.insert(node.id, NodeView::try_from(pb::Node::from(&node)).unwrap());

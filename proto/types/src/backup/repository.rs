@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{NamedId, NodeId, Payload, Timestamp, bug};
+use crate::{FormatVersion, Generation, Named, NamedId, NodeId, Payload, Timestamp, bug};
 
 /// The longest reason that is stored for a failure, in bytes.
 const MAX_REASON_BYTES: usize = 1_000;
@@ -49,6 +49,9 @@ pub struct Repository {
     pub is_overdue: bool,
     /// The nodes that may have a copy, if the target is the cluster's hosts.
     pub holders: BTreeSet<NodeId>,
+    /// The ID of the last backup before the volume suddenly shrank, until a user accepts the new size.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shrunk_from: Option<String>,
 }
 
 /// One backup, which is a snapshot in the repository.
@@ -71,6 +74,15 @@ pub struct BackupRecord {
     pub fingerprint: u64,
     /// The last successful restore test.
     pub verified: Option<Verification>,
+    /// The volume that was backed up. Backups from before format 21 do not record it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub volume: Option<NamedId>,
+    /// The generation that the volume had.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub generation: Option<Generation>,
+    /// Whether the service rejected the data in the last restore test.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_failed_test: bool,
 }
 
 /// How the data of a backup was captured.
@@ -145,6 +157,40 @@ pub enum RepositoryStep {
     Pruned(BTreeSet<String>),
     /// Records that a node may have a copy, or that it no longer has one.
     Holder(NodeId, bool),
+    /// Records that the backup with this ID failed a restore test.
+    FailedTest(String),
+    /// Sets or clears [`Repository::shrunk_from`].
+    ShrunkFrom(Option<String>),
+}
+
+impl RepositoryStep {
+    /// Returns the format that a node must support to read this step.
+    pub(crate) fn format(&self) -> FormatVersion {
+        match self {
+            Self::FailedTest(_) | Self::ShrunkFrom(_) => FormatVersion::GENERATIONS,
+            Self::Opened(_, backups) => format_of(backups),
+            Self::Stored(backup) | Self::Restored(backup) => format_of([backup]),
+            Self::Verified(..) | Self::Failed(..) | Self::Overdue | Self::Expire(_) | Self::Pruned(_) | Self::Holder(..) => format_of([]),
+        }
+    }
+
+    /// Returns the part of the step that nodes of format 20 can read, if there is one.
+    #[must_use]
+    pub fn for_older_nodes(self) -> Option<Self> {
+        let plain = |backup| BackupRecord { volume: None, generation: None, has_failed_test: false, ..backup };
+        match self {
+            Self::FailedTest(_) | Self::ShrunkFrom(_) => None,
+            Self::Opened(key, backups) => Some(Self::Opened(key, backups.into_iter().map(plain).collect())),
+            Self::Stored(backup) => Some(Self::Stored(plain(backup))),
+            Self::Restored(backup) => Some(Self::Restored(plain(backup))),
+            other => Some(other),
+        }
+    }
+}
+
+fn format_of<'b>(backups: impl IntoIterator<Item = &'b BackupRecord>) -> FormatVersion {
+    let is_newer = backups.into_iter().any(|backup| backup.volume.is_some() || backup.generation.is_some() || backup.has_failed_test);
+    if is_newer { FormatVersion::GENERATIONS } else { FormatVersion::BACKUPS }
 }
 
 impl Subject {
@@ -214,6 +260,13 @@ impl BackupRecord {
     pub fn short_id(&self) -> &str {
         self.id.get(..8).unwrap_or(&self.id)
     }
+
+    /// Returns whether this is a backup of `volume`, and not of a removed volume with the same name. A
+    /// later backup counts even if it names another volume, because a recovered state can be outdated.
+    #[must_use]
+    pub fn is_of(&self, volume: &Named) -> bool {
+        self.volume == Some(volume.id) || self.at >= volume.meta.created
+    }
 }
 
 impl Repository {
@@ -221,7 +274,30 @@ impl Repository {
     #[must_use]
     pub fn new(target: NamedId, subject: Subject) -> Self {
         let (backups, expired, pruned, failures, holders) = Default::default();
-        Self { target, subject, key: None, backups, expired, pruned, restored: None, failures, is_overdue: false, holders }
+        Self {
+            target,
+            subject,
+            key: None,
+            backups,
+            expired,
+            pruned,
+            restored: None,
+            failures,
+            is_overdue: false,
+            holders,
+            shrunk_from: None,
+        }
+    }
+
+    /// Returns the format that a node must support to read this record.
+    pub(crate) fn format(&self) -> FormatVersion {
+        let backups = self.backups.iter().chain(self.restored.iter().map(|(backup, _)| backup));
+        if self.shrunk_from.is_some() { FormatVersion::GENERATIONS } else { format_of(backups) }
+    }
+
+    /// Returns the backups of `volume`, oldest first.
+    pub fn backups_of<'r>(&'r self, volume: &Named) -> impl DoubleEndedIterator<Item = &'r BackupRecord> {
+        self.backups.iter().filter(|backup| backup.is_of(volume))
     }
 
     /// Returns the newest backup that passed a restore test.
@@ -240,7 +316,7 @@ impl Repository {
     #[must_use]
     pub fn is_protected(&self, id: &str) -> bool {
         let verified = self.last_verified().filter(|_| !bug!(VerifiedBackupExpires));
-        self.backups.last().into_iter().chain(verified).any(|backup| backup.id == id)
+        self.shrunk_from.as_deref() == Some(id) || self.backups.last().into_iter().chain(verified).any(|backup| backup.id == id)
     }
 
     /// Applies a step that was proposed at the time `at`.
@@ -258,9 +334,13 @@ impl Repository {
             }
             RepositoryStep::Verified(id, verification) => {
                 let backup = self.backups.iter_mut().find(|backup| backup.id == *id).ok_or("the backup has expired")?;
-                backup.verified = Some(verification.clone());
+                (backup.verified, backup.has_failed_test) = (Some(verification.clone()), false);
                 self.clear_failure(Operation::Verify);
             }
+            RepositoryStep::FailedTest(id) => {
+                self.backups.iter_mut().find(|backup| backup.id == *id).ok_or("the backup has expired")?.has_failed_test = true;
+            }
+            RepositoryStep::ShrunkFrom(id) => self.shrunk_from.clone_from(id),
             RepositoryStep::Restored(backup) => {
                 self.restored = Some((backup.clone(), at));
                 self.clear_failure(Operation::Restore);

@@ -6,7 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::Volume;
-use crate::{NodeId, RequestId};
+use crate::{FormatVersion, Generation, NodeId, RequestId, Timestamp};
 
 /// A volume move in progress.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,15 +52,21 @@ pub enum VolumeStep {
     Restored(RequestId, String),
     /// Records that the volume's node has performed the pending rename.
     Renamed(PendingRename),
+    /// Records which directory on the volume's node holds the data, if any does.
+    Identify(Option<Generation>),
+    /// Records that the volume's node lacks that directory.
+    Missing,
+    /// Records the time of a restore that could not keep the replaced data.
+    Reverted(Timestamp),
 }
 
 impl VolumeStep {
-    /// Returns whether only a restore takes this step.
-    pub(crate) fn is_for_restore(&self) -> bool {
+    /// Returns the format that a node must support to read this step.
+    pub(crate) fn format(&self) -> FormatVersion {
         match self {
-            Self::Leave(next) => next.is_restore,
-            Self::Restored(..) | Self::Renamed(_) => true,
-            Self::Arrive(_) | Self::Stay(_) | Self::Clear(_) => false,
+            Self::Identify(_) | Self::Missing | Self::Reverted(_) => FormatVersion::GENERATIONS,
+            Self::Leave(VolumeMove { is_restore: true, .. }) | Self::Restored(..) | Self::Renamed(_) => FormatVersion::BACKUPS,
+            Self::Leave(_) | Self::Arrive(_) | Self::Stay(_) | Self::Clear(_) => FormatVersion::VOLUME_MOVES,
         }
     }
 }
@@ -79,6 +85,9 @@ impl Volume {
 
     /// Records that `node` now stores the data, and returns the previous node.
     pub fn set_node(&mut self, node: NodeId) -> Option<NodeId> {
+        if self.node != Some(node) {
+            (self.generation, self.is_missing) = (None, false);
+        }
         self.returned = false;
         self.remains.remove(&node);
         self.node.replace(node)
@@ -108,7 +117,11 @@ impl Volume {
                 // The tasks may return to their node even if it is being drained.
                 self.returned = self.set_node(to) == Some(to);
                 self.pending = Some(PendingRename::Adopt(scratch.clone()));
+                (self.generation, self.is_missing, self.reverted) = (None, false, None);
             }
+            VolumeStep::Identify(generation) => (self.generation, self.is_missing) = (*generation, false),
+            VolumeStep::Missing => self.is_missing = self.generation.is_some(),
+            VolumeStep::Reverted(at) => self.reverted = Some(*at),
             VolumeStep::Renamed(done) => drop(self.pending.take_if(|pending| pending == done)),
             VolumeStep::Clear(node) => drop(self.remains.remove(node)),
         }

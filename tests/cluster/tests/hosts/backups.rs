@@ -5,10 +5,13 @@
 mod btrfs;
 mod bucket;
 mod capture;
+mod choice;
 mod faults;
 mod format;
 mod hosts_target;
+mod identity;
 mod loss;
+mod ownership;
 
 use cluster_lab::{CommandOutput, Lab};
 use serde_json::Value;
@@ -29,6 +32,30 @@ fn exec(lab: &Lab, manager: &str, service: &str, script: &str) -> String {
         let answer = lab.try_run(manager, &["exec", service, "sh", "-ec", script]);
         (answer.code == 0).then_some(answer.out)
     })
+}
+
+/// Runs a command on `m1`, and asserts that it succeeds.
+#[track_caller]
+fn run(lab: &Lab, words: &str) -> CommandOutput {
+    lab.run_ok("m1", &words.split_whitespace().collect::<Vec<_>>())
+}
+
+fn try_run(lab: &Lab, words: &str) -> CommandOutput {
+    lab.try_run("m1", &words.split_whitespace().collect::<Vec<_>>())
+}
+
+/// Waits until `status` on `m1` has a line with these words, and returns that line.
+fn until_reported(lab: &Lab, words: &str) -> String {
+    lab.until(&format!("status says `{words}`"), || try_run(lab, "status").out.lines().find(|line| line.contains(words)).map(String::from))
+}
+
+fn until_data_is_safe(lab: &Lab) {
+    lab.until("status has no warning about data", || lab.list("m1", &["status"])[0]["Cluster"]["BackupProblems"].is_null().then_some(()));
+}
+
+/// Waits until the state knows the directory of a volume.
+fn until_identified(lab: &Lab, volume: &str) {
+    lab.until("the volume has a generation", || lab.list("m1", &["volume", "inspect", volume])[0]["Generation"].as_str().map(drop));
 }
 
 fn backups(lab: &Lab, manager: &str, volume: &str) -> Vec<Value> {

@@ -87,7 +87,7 @@ impl Manager {
         context.bucket.insert(backup.id.clone());
         let mut after = backup::repository(&view, TARGET, &subject).cloned().unwrap_or_else(|| Repository::new(TARGET, subject.clone()));
         after.backups.push(backup.clone());
-        let steps = [RepositoryStep::Stored(backup), RepositoryStep::Expire(expired_backups(&after, RETENTION))];
+        let steps = [RepositoryStep::Stored(backup), RepositoryStep::Expire(expired_backups(&after, Some(&volume), RETENTION))];
         self.submit(origin, key, record(&view, &subject, steps, key), context);
     }
 

@@ -158,6 +158,7 @@ fn new_node(id: NodeId, description: &NodeDescription) -> Node {
         status: NodeStatus::default(),
         manager: None,
         number: None,
+        found_volumes: [].into(),
         network: NodeNetwork::default(),
     }
 }

@@ -174,6 +174,7 @@ fn node(number: usize, spec: NodeSpec, now: Timestamp) -> Node {
         status: NodeStatus { state: NodeState::Ready, since: now, ..NodeStatus::default() },
         manager: None,
         number: None,
+        found_volumes: [].into(),
         network: NodeNetwork::default(),
     }
 }

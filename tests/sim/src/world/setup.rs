@@ -126,6 +126,7 @@ fn first_state(nodes: &[(NodeId, NodeDescription)], managers: usize) -> State {
             status: NodeStatus::default(),
             manager: None,
             number: None,
+            found_volumes: [].into(),
             network: NodeNetwork::default(),
         };
         changes.push(Change::Create(Object::Node(Arc::new(node))));

@@ -54,7 +54,7 @@ async fn perform(run: &Run, job: &Job) -> Result<(), ApiError> {
     match job {
         Job::BackUp(target, Subject::Volume(key)) => {
             let volume = view.named_by_name(NamedKind::Volume, key).ok_or_else(|| failed("the volume was removed"))?;
-            capture::back_up_volume(run, *target, volume).await
+            capture::back_up_volume(run, *target, volume, false).await
         }
         Job::BackUp(target, subject) => cluster_data::back_up(run, &location(target, subject)).await,
         Job::Verify(target, subject) => {

@@ -9,38 +9,49 @@ use cluster_api::pb::backup_job::What;
 use cluster_api::pb::store_job::Source;
 use cluster_api::{ApiError, pb};
 use cluster_backup_store::Access;
-use cluster_decide::backup::{CapturePlan, DataVersion, expired_backups, plan_capture};
+use cluster_decide::backup::{CapturePlan, DataVersion, detect_shrink, expired_backups, is_dumped, plan_capture};
 use cluster_types::backup::{BackupRecord, CaptureMethod, Operation, RepositoryStep, Retention, Subject};
 use cluster_types::bytes::format_bytes;
 use cluster_types::{Named, NamedId, NodeId};
 use futures::FutureExt as _;
-use futures::future::{join_all, select_all};
+use futures::future::{OptionFuture, join_all, select_all};
 
-use super::failed;
 use super::repository::{self, Location, Writer, backup_record};
 use super::run::Run;
+use super::{failed, repair};
 use crate::core::require_cluster;
 
 const INPUT_CHUNK_BYTES: usize = 256 << 10;
 
 /// Backs up a volume to a target, together with the volumes that must be captured with it.
-pub(super) async fn back_up_volume(run: &Run, target: NamedId, volume: &Arc<Named>) -> Result<(), ApiError> {
+/// With `accepts_size`, a user confirms that the volume was meant to shrink.
+pub(super) async fn back_up_volume(run: &Run, target: NamedId, volume: &Arc<Named>, accepts_size: bool) -> Result<(), ApiError> {
     let node = volume.content.volume().and_then(|volume| volume.node).ok_or_else(|| failed("the volume has no data yet"))?;
-    let turn = run.control.backups.nodes.get(node);
-    run.activity(if turn.try_lock().is_ok() { "starting the backup" } else { "waiting for another backup on the volume's host" });
-    let _turn = turn.lock().await;
+    // Only copies of files take turns, because a dump can wait for a long time and pauses nothing.
+    let turn = (!is_dumped(&run.view(), volume)).then(|| run.control.backups.nodes.get(node));
+    let must_wait = turn.as_ref().is_some_and(|turn| turn.try_lock().is_err());
+    run.activity(if must_wait { "waiting for another backup on the volume's host" } else { "starting the backup" });
+    let _turn = OptionFuture::from(turn.map(tokio::sync::Mutex::lock_owned)).await;
     let plan = plan_capture(&run.view(), target, volume.id).map_err(failed)?;
     let mut writers = Vec::new();
-    let outcome = capture(run, target, &plan, &mut writers).await;
+    let outcome = capture(run, target, &plan, &mut writers, accepts_size.then_some(volume.id)).await;
     join_all(writers.into_iter().map(Writer::close)).await;
     Location { target, subject: Subject::Volume(volume.key()) }.record_failure(run, Operation::Backup, outcome).await
 }
 
-async fn capture(run: &Run, target: NamedId, plan: &CapturePlan, writers: &mut Vec<Writer>) -> Result<(), ApiError> {
+async fn capture(
+    run: &Run,
+    target: NamedId,
+    plan: &CapturePlan,
+    writers: &mut Vec<Writer>,
+    accepted: Option<NamedId>,
+) -> Result<(), ApiError> {
     let versions = || plan.volumes.iter().map(|(named, _)| DataVersion::of(&run.view(), named.id)).collect::<Vec<_>>();
     let before = versions();
     for (named, _) in &plan.volumes {
-        writers.push(Location { target, subject: Subject::Volume(named.key()) }.write(run, Some(plan.node), false).await?);
+        let location = Location { target, subject: Subject::Volume(named.key()) };
+        let is_repaired = repair::after_failure(run, &location, plan.node).await;
+        writers.push(Writer { reads_everything: is_repaired, ..location.write(run, Some(plan.node), false).await? });
     }
     let source = match &plan.dump {
         Some((task, command)) => Source::Dump(pb::CommandJob { task: task.to_string(), command: command.clone() }),
@@ -55,8 +66,8 @@ async fn capture(run: &Run, target: NamedId, plan: &CapturePlan, writers: &mut V
         return Err(failed("the volume was moved, restored or removed during the backup"));
     }
     let retentions = plan.volumes.iter().map(|(_, retention)| *retention);
-    record(run, writers.iter().zip(backups).zip(retentions).map(|((writer, backup), kept)| (&writer.location, backup, kept)).collect())
-        .await
+    let backups = writers.iter().zip(backups).zip(retentions).map(|((writer, backup), kept)| (&writer.location, backup, kept));
+    record(run, backups.collect(), accepted).await
 }
 
 /// Stores a snapshot in each repository, and returns their records. `input` is the data of an input
@@ -73,7 +84,7 @@ pub(super) async fn store(
     for writer in &*writers {
         let stored = writer.opened.store.list(RepositoryFile::FileSnapshot).await.map_err(failed)?;
         let known = writer.location.record(&view).backups.into_iter().map(|backup| backup.id);
-        parents.push(known.rev().find(|id| stored.contains_key(id)).unwrap_or_default());
+        parents.push(known.rev().find(|id| stored.contains_key(id) && !writer.reads_everything).unwrap_or_default());
     }
     let has_input = matches!(source, Source::Input(_));
     let job = pb::StoreJob { time_ms: at.0, cluster: require_cluster(&view)?.id.to_string(), source: Some(source) };
@@ -93,22 +104,39 @@ pub(super) async fn store(
     // The node is not trusted with the time, which decides what retention keeps.
     let is_stored = |(position, snapshot): &(usize, &pb::JobSnapshot)| process.has_stored(*position, &snapshot.id);
     let stored = result.snapshots.iter().enumerate().filter(is_stored);
-    let backups: Vec<BackupRecord> = stored.map(|(_, snapshot)| BackupRecord { at, ..backup_record(snapshot) }).collect();
+    let record = |((_, snapshot), writer): ((_, &pb::JobSnapshot), &Writer)| {
+        backup_record(&pb::JobSnapshot { time_ms: at.0, tags: writer.opened.tags.clone(), ..snapshot.clone() })
+    };
+    let backups: Vec<BackupRecord> = stored.zip(&*writers).map(record).collect();
     if backups.len() == parents.len() { Ok(backups) } else { Err(failed("the host reported a backup that it did not store")) }
 }
 
-/// Records backups in one entry, reports them, and then applies the retention.
-pub(super) async fn record(run: &Run, backups: Vec<(&Location, BackupRecord, Retention)>) -> Result<(), ApiError> {
-    let mut changes = Vec::new();
+/// Records backups in one entry, reports them, and then applies the retention. The volume `accepted` may
+/// have any size.
+pub(super) async fn record(
+    run: &Run,
+    backups: Vec<(&Location, BackupRecord, Retention)>,
+    accepted: Option<NamedId>,
+) -> Result<(), ApiError> {
+    let (mut changes, mut warnings, view) = (Vec::new(), Vec::new(), run.view());
     for (location, backup, _) in &backups {
-        changes.extend(location.changes(&run.view(), RepositoryStep::Stored(backup.clone()))?);
+        let (stored, volume) = (location.record(&view), location.volume(&view).filter(|volume| Some(volume.id) != accepted));
+        let larger = volume.and_then(|volume| detect_shrink(&stored, volume, backup));
+        changes.extend(location.changes(&view, RepositoryStep::Stored(backup.clone()))?);
+        if larger.map(|larger| &larger.id) != stored.shrunk_from.as_ref() {
+            changes.extend(location.changes(&view, RepositoryStep::ShrunkFrom(larger.map(|larger| larger.id.clone())))?);
+        }
+        warnings.extend(larger.map(|it| format!("{} had {} in backup {}", location.subject, format_bytes(it.size), it.short_id())));
     }
     let view = run.propose(changes).await?;
+    for warning in warnings {
+        run.warn(warning).await;
+    }
     for (location, backup, retention) in backups {
         run.outcome(describe(location, location.target(&view)?.0, &backup)).await;
         // A backup that is being restored or tested must stay, so a later run drops it instead.
         let Ok(_unread) = run.control.backups.readers.get(location.name()).try_write_owned() else { continue };
-        let expired = expired_backups(&location.record(&run.view()), retention);
+        let expired = expired_backups(&location.record(&run.view()), location.volume(&view).map(|named| &**named), retention);
         if !expired.is_empty() {
             // The next backup tries again.
             let _ = location.step(run, RepositoryStep::Expire(expired)).await;

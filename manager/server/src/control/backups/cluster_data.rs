@@ -54,7 +54,7 @@ async fn store(run: &Run, writer: &mut Writer) -> Result<(), ApiError> {
     let backups = capture::store(run, run.control.core.node, std::slice::from_mut(writer), source, input).await?;
     let (fingerprint, retention) = (fingerprint(&view, &location.subject), location.target(&view)?.1.defaults.retention);
     let complete = |backup| (&location, BackupRecord { fingerprint, ..backup }, retention.unwrap_or(Retention::DEFAULT));
-    capture::record(run, backups.into_iter().map(complete).collect()).await
+    capture::record(run, backups.into_iter().map(complete).collect(), None).await
 }
 
 /// Adds the newest backup of the images to the leader's registry, from which other nodes fetch them.

@@ -1,15 +1,17 @@
 //! Reaches the copies of a repository on the cluster's own hosts, and keeps them complete.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use bytes::Bytes;
+use cluster_api::pb::RepositoryFile;
 use cluster_api::pb::backup_job::What;
 use cluster_api::{ApiError, pb};
-use cluster_backup_store::{MirroredStore, RemoteStore, Store};
+use cluster_backup_store::{File, MirroredStore, RemoteStore, Store};
 use cluster_decide::backup::choose_holders;
 use cluster_state::View;
 use cluster_types::backup::RepositoryStep;
-use cluster_types::{Change, NamedKind, NodeId, NodeState, ObjectKey};
+use cluster_types::{Change, FormatVersion, NamedKind, NodeId, NodeState, ObjectKey};
 use futures::future::join_all;
 
 use super::failed;
@@ -22,6 +24,7 @@ type Copies = BTreeMap<NodeId, Arc<RemoteStore>>;
 
 /// Returns the copies that can be reached, for reading.
 pub(super) async fn connect(run: &Run, location: &Location) -> Result<Arc<dyn Store>, ApiError> {
+    find_copies(run, location).await?;
     run.control.core.wait_for_reconnects(&Vec::from_iter(location.record(&run.view()).holders)).await;
     Ok(Arc::new(mirror(&connect_holders(run, location).await?)))
 }
@@ -29,13 +32,15 @@ pub(super) async fn connect(run: &Run, location: &Location) -> Result<Arc<dyn St
 /// Returns the copies that should exist, for writing. They are completed first, and then the copies
 /// on other nodes are deleted.
 pub(super) async fn prepare(run: &Run, location: &Location, source: Option<NodeId>) -> Result<Arc<dyn Store>, ApiError> {
-    forget_removed_holders(run, location).await?;
-    let record = location.record(&run.view());
-    run.control.core.wait_for_reconnects(&Vec::from_iter(record.holders.clone())).await;
-    let chosen = choose_holders(&run.view(), &record, source);
+    find_copies(run, location).await?;
+    run.control.core.wait_for_reconnects(&Vec::from_iter(location.record(&run.view()).holders)).await;
+    let chosen = choose_holders(&run.view(), &location.record(&run.view()), source);
     if chosen.is_empty() {
         return Err(failed("no other host is ready to store the backup").hint("check the nodes: cluster node ls"));
     }
+    forget_removed_holders(run, location).await?;
+    adopt_unknown_copy(run, location, &chosen).await?;
+    let record = location.record(&run.view());
     let mut copies = if record.holders.is_empty() { Copies::new() } else { connect_holders(run, location).await? };
     let (existing, mut wanted) = (mirror(&copies), Copies::new());
     let snapshots = record.backups.iter().map(|backup| backup.id.as_str()).collect();
@@ -45,7 +50,12 @@ pub(super) async fn prepare(run: &Run, location: &Location, source: Option<NodeI
             None => connect_node(run, location, node).await?,
         };
         if !record.holders.contains(&node) {
-            // Whatever is there may belong to an earlier repository, which had another key.
+            let found = config(copy.as_ref()).await?;
+            if found.is_some() && found != config(&existing).await? {
+                run.warn(describe_other_repository(run, location, node)).await;
+                continue;
+            }
+            // This is an incomplete or outdated copy, whose index may name packs that were pruned.
             copy.destroy().await.map_err(failed)?;
         }
         run.activity(format!("completing the copy on {}", hostname(&run.view(), node)));
@@ -55,6 +65,9 @@ pub(super) async fn prepare(run: &Run, location: &Location, source: Option<NodeI
         }
         wanted.insert(node, copy);
     }
+    if wanted.is_empty() {
+        return Err(failed("no other host can store the backup, because they have an earlier repository of it"));
+    }
     // A copy on a host that is down may have backups that the others lack, and stays on record.
     if let Ok(_unread) = run.control.backups.readers.get(location.name()).try_write_owned() {
         for (node, copy) in copies {
@@ -63,6 +76,47 @@ pub(super) async fn prepare(run: &Run, location: &Location, source: Option<NodeI
         }
     }
     Ok(Arc::new(mirror(&wanted)))
+}
+
+/// Looks for the recorded backups on all hosts if those that stored them were removed. A host keeps its
+/// copies when it leaves and joins again, but becomes another node.
+async fn find_copies(run: &Run, location: &Location) -> Result<(), ApiError> {
+    let (view, record) = (run.view(), location.record(&run.view()));
+    if record.holders.is_empty() || record.holders.iter().any(|node| view.node(*node).is_some()) {
+        return Ok(());
+    }
+    for node in view.nodes().filter(|node| is_ready(&view, node.id) && node.supports(FormatVersion::BACKUPS)) {
+        let stored = connect_node(run, location, node.id).await?.list(RepositoryFile::FileSnapshot).await.map_err(failed)?;
+        if record.backups.iter().any(|backup| stored.contains_key(&backup.id)) {
+            location.step(run, RepositoryStep::Holder(node.id, true)).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Continues a repository that one of the `chosen` hosts has, if the state knows of none.
+async fn adopt_unknown_copy(run: &Run, location: &Location, chosen: &BTreeSet<NodeId>) -> Result<(), ApiError> {
+    let (record, mut first) = (location.record(&run.view()), None);
+    for node in chosen.iter().filter(|_| record.holders.is_empty() && record.key.is_none()) {
+        let Some(found) = config(connect_node(run, location, *node).await?.as_ref()).await? else { continue };
+        if *first.get_or_insert_with(|| found.clone()) == found {
+            location.step(run, RepositoryStep::Holder(*node, true)).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the config file, which all copies of a repository share, and no other repository has.
+async fn config(store: &dyn Store) -> Result<Option<Bytes>, ApiError> {
+    store.get(&File::new(RepositoryFile::FileConfig, "").map_err(failed)?, None).await.map_err(failed)
+}
+
+fn describe_other_repository(run: &Run, Location { target, subject }: &Location, node: NodeId) -> String {
+    let (host, path) = (hostname(&run.view(), node), subject.path());
+    format!(
+        "{host} gets no copy, because it has earlier backups of {subject}; restic can read them in backups/{target}/{path} in its \
+         data directory, and you can move or delete them there"
+    )
 }
 
 /// Drops the holders that have left the cluster. If none remains, the backups are lost and the record

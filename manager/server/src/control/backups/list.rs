@@ -31,7 +31,14 @@ pub(crate) async fn backups(core: &Core, request: pb::ListBackupsRequest) -> Res
 
 fn message(view: &View, stored: &Repository) -> Option<pb::BackupRepository> {
     let holders = stored.holders.iter().map(|node| hostname(view, *node)).collect();
-    Some(pb::BackupRepository { target: view.named(stored.target)?.name.clone(), holders, ..stored.into() })
+    let mut message = pb::BackupRepository { target: view.named(stored.target)?.name.clone(), holders, ..stored.into() };
+    if let Subject::Volume(key) = &stored.subject {
+        let volume = view.named_by_name(NamedKind::Volume, key);
+        for (listed, backup) in message.backups.iter_mut().zip(&stored.backups) {
+            listed.is_of_removed_volume = volume.is_none_or(|volume| !backup.is_of(volume));
+        }
+    }
+    Some(message)
 }
 
 pub(crate) async fn problems(
@@ -49,7 +56,8 @@ pub(crate) async fn problems(
 /// Adds the times of a volume's last backups to its message.
 pub(crate) fn describe_volume(view: &View, policies: &Policies<'_>, named: &Named, message: &mut pb::Volume) {
     let subject = Subject::Volume(named.key());
-    message.last_backup_ms = repositories_of(view, &subject).filter_map(|stored| stored.backups.last()).map(|backup| backup.at.0).max();
-    message.last_verified_ms = repositories_of(view, &subject).filter_map(Repository::last_verified).map(|backup| backup.at.0).max();
+    let backups = || repositories_of(view, &subject).flat_map(|stored| stored.backups_of(named));
+    message.last_backup_ms = backups().map(|backup| backup.at.0).max();
+    message.last_verified_ms = backups().filter(|backup| backup.verified.is_some()).map(|backup| backup.at.0).max();
     message.is_not_backed_up = !is_eligible(named) || policies.volume(named).settings.enabled == Some(false);
 }

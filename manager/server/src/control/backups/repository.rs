@@ -9,15 +9,19 @@ use cluster_api::pb::backup_job::What;
 use cluster_api::{ApiError, pb};
 use cluster_backup_store::{Access, Grant, Process, RepositoryLock, S3Store, Store};
 use cluster_state::View;
-use cluster_types::backup::{BackupRecord, BackupTarget, CaptureMethod, Operation, Repository, RepositoryStep, Subject};
-use cluster_types::{Author, Change, Meta, Named, NamedContent, NamedId, NamedKind, NamedStep, NodeId, Object, Timestamp};
+use cluster_types::backup::{BackupRecord, BackupTarget, CaptureMethod, INCARNATION_TAG, Operation, Repository, RepositoryStep, Subject};
+use cluster_types::{Author, Change, FormatVersion, Meta, Named, NamedContent, NamedId, NamedKind, NamedStep, NodeId, Object, Timestamp};
 use futures::FutureExt as _;
 use tokio::sync::{OwnedMutexGuard, OwnedRwLockReadGuard};
 
 use super::run::Run;
-use super::{failed, hosts};
+use super::{failed, hosts, owner};
 use crate::control::backup_process;
 use crate::core::require_cluster;
+
+/// The starts of the snapshot tags that record the ID and the generation of a volume.
+const VOLUME_TAG: &str = "volume=";
+const GENERATION_TAG: &str = "generation=";
 
 /// Identifies a repository.
 #[derive(Debug, Clone)]
@@ -31,6 +35,8 @@ pub(super) struct Opened {
     pub(super) store: Arc<dyn Store>,
     key: Vec<u8>,
     ca_certificates: String,
+    /// The tags of the snapshots that are written to it.
+    pub(super) tags: Vec<String>,
 }
 
 /// A repository from which no backup is deleted while this value exists.
@@ -44,7 +50,9 @@ pub(super) struct Writer {
     pub(super) location: Location,
     pub(super) opened: Opened,
     pub(super) lock: RepositoryLock,
-    guard: OwnedMutexGuard<()>,
+    /// Whether a backup must not take unchanged files from an earlier one.
+    pub(super) reads_everything: bool,
+    pub(super) guard: OwnedMutexGuard<()>,
 }
 
 impl Location {
@@ -59,6 +67,11 @@ impl Location {
         found.ok_or_else(|| failed("the backup target was removed"))
     }
 
+    /// Returns the volume that is backed up to the repository, if it exists.
+    pub(super) fn volume<'v>(&self, view: &'v View) -> Option<&'v Arc<Named>> {
+        if let Subject::Volume(key) = &self.subject { view.named_by_name(NamedKind::Volume, key) } else { None }
+    }
+
     /// Returns the record, which is empty if the state has none.
     pub(super) fn record(&self, view: &View) -> Repository {
         let found = cluster_decide::backup::repository(view, self.target, &self.subject);
@@ -68,6 +81,9 @@ impl Location {
     /// Returns the changes that apply a step to the record, which is created first if necessary.
     pub(super) fn changes(&self, view: &View, step: RepositoryStep) -> Result<Vec<Change>, ApiError> {
         self.target(view)?;
+        let Some(step) = (if view.supports(FormatVersion::GENERATIONS) { Some(step) } else { step.for_older_nodes() }) else {
+            return Ok(Vec::new());
+        };
         let (name, step) = (self.name(), NamedStep::Repository(step));
         if let Some(record) = view.named_by_name(NamedKind::BackupRepository, &name) {
             return Ok(vec![Change::Named(record.id, step)]);
@@ -129,13 +145,25 @@ impl Location {
             Some(store) => store,
             None => hosts::prepare(run, self, source).await?,
         };
-        let opened = self.open(run, store).await?;
+        let view = run.view();
+        owner::check(&view, self.target(&view)?.1).await?;
+        let opened = Opened { tags: self.tags(&view)?, ..self.open(run, store).await? };
         let lock = RepositoryLock::acquire(Arc::clone(&opened.store), &opened.key, &lock_owner(&run.view())?, is_exclusive).await;
-        Ok(Writer { location: self.clone(), opened, lock: lock.map_err(failed)?, guard })
+        Ok(Writer { location: self.clone(), opened, lock: lock.map_err(failed)?, reads_everything: false, guard })
+    }
+
+    /// Returns the tags that say whose data a new snapshot holds.
+    fn tags(&self, view: &View) -> Result<Vec<String>, ApiError> {
+        let mut tags = vec![format!("{INCARNATION_TAG}{}", require_cluster(view)?.incarnation)];
+        if let Some(named) = self.volume(view) {
+            tags.push(format!("{VOLUME_TAG}{}", named.id));
+            tags.extend(named.content.volume().and_then(|volume| volume.generation).map(|it| format!("{GENERATION_TAG}{it}")));
+        }
+        Ok(tags)
     }
 
     fn bucket(&self, view: &View) -> Result<Option<Arc<dyn Store>>, ApiError> {
-        bucket_store(self.target(view)?.1, &self.subject)
+        Ok(bucket_store(self.target(view)?.1, &self.subject)?.map(|store| Arc::new(store) as _))
     }
 
     async fn open(&self, run: &Run, store: Arc<dyn Store>) -> Result<Opened, ApiError> {
@@ -149,14 +177,13 @@ impl Location {
                 key
             }
         };
-        Ok(Opened { store, key, ca_certificates: ca_certificates(target) })
+        Ok(Opened { store, key, ca_certificates: ca_certificates(target), tags: Vec::new() })
     }
 }
 
 /// Returns the store of a repository, unless the target is the cluster's hosts.
-pub(super) fn bucket_store(target: &BackupTarget, subject: &Subject) -> Result<Option<Arc<dyn Store>>, ApiError> {
-    let store = target.bucket.as_ref().map(|bucket| S3Store::new(bucket, &subject.path())).transpose().map_err(failed)?;
-    Ok(store.map(|store| Arc::new(store) as _))
+pub(super) fn bucket_store(target: &BackupTarget, subject: &Subject) -> Result<Option<S3Store>, ApiError> {
+    target.bucket.as_ref().map(|bucket| S3Store::new(bucket, &subject.path())).transpose().map_err(failed)
 }
 
 /// Returns the name in this cluster's lock files. A recovered cluster has another name, so that it
@@ -174,7 +201,7 @@ fn ca_certificates(target: &BackupTarget) -> String {
 pub(super) async fn unlock(run: &Run, target: &BackupTarget, store: Arc<dyn Store>, create: bool) -> Result<pb::JobResult, ApiError> {
     run.activity("opening the repository");
     let open = pb::OpenJob { passphrase: String::from_utf8_lossy(target.passphrase.bytes()).into_owned(), create };
-    let opened = Opened { store, key: Vec::new(), ca_certificates: ca_certificates(target) };
+    let opened = Opened { store, key: Vec::new(), ca_certificates: ca_certificates(target), tags: Vec::new() };
     run.finish(&mut start(run, run.control.core.node, What::Open(open), &[(&opened, "")], Access::Manage).await?).await
 }
 
@@ -186,7 +213,11 @@ pub(super) async fn start(
     repositories: &[(&Opened, &str)],
     access: Access,
 ) -> Result<Process, ApiError> {
-    let settings = |(opened, snapshot): &(&Opened, &str)| pb::JobRepository { key: opened.key.clone(), snapshot: (*snapshot).to_owned() };
+    let settings = |(opened, snapshot): &(&Opened, &str)| pb::JobRepository {
+        key: opened.key.clone(),
+        snapshot: (*snapshot).to_owned(),
+        tags: opened.tags.clone(),
+    };
     let ca_certificates = repositories.first().map(|(opened, _)| opened.ca_certificates.clone()).unwrap_or_default();
     let job = pb::BackupJob { repositories: repositories.iter().map(settings).collect(), ca_certificates, what: Some(what) };
     let grant = |(opened, _): &(&Opened, &str)| {
@@ -201,7 +232,10 @@ pub(super) async fn start(
 }
 
 pub(super) fn backup_record(snapshot: &pb::JobSnapshot) -> BackupRecord {
+    let tag = |start: &str| snapshot.tags.iter().find_map(|tag| tag.strip_prefix(start));
     BackupRecord {
+        volume: tag(VOLUME_TAG).and_then(|id| id.parse().ok()),
+        generation: tag(GENERATION_TAG).and_then(|id| id.parse().ok()),
         id: snapshot.id.clone(),
         at: Timestamp(snapshot.time_ms),
         method: CaptureMethod::from_name(&snapshot.method).unwrap_or_default(),

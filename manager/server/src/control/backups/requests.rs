@@ -12,6 +12,8 @@ use cluster_decide::backup::{
 };
 use cluster_decide::influence::Target;
 use cluster_decide::validate;
+use cluster_decide::volume::node_of;
+use cluster_decide::volume::swap::plan_swap;
 use cluster_state::View;
 use cluster_types::backup::{POLICY_LABEL, Subject};
 use cluster_types::{Change, Named, NamedContent, NamedId, NamedKind, NodeId, Object, Timestamp, Volume};
@@ -20,6 +22,7 @@ use super::repository::{self, Location};
 use super::run::{self, ProgressStream, Run};
 use super::{capture, cluster_data, failed, restore, verify};
 use crate::control::caller::Requester;
+use crate::control::volume::inventory;
 use crate::control::{ControlService, named, reference, required};
 use crate::core::Core;
 use crate::request::IdempotencyKey;
@@ -41,7 +44,7 @@ pub(crate) async fn back_up(control: &ControlService, request: pb::BackUpVolumeR
         chosen.iter().try_for_each(|target| plan_capture(&run.view(), target.id, volume.id).map(drop).map_err(failed))?;
         let mut failures = Vec::new();
         for target in &chosen {
-            if let Err(error) = capture::back_up_volume(&run, target.id, &volume).await {
+            if let Err(error) = capture::back_up_volume(&run, target.id, &volume, request.accept_size).await {
                 failures.push(ApiError { message: format!("the backup to {} failed: {}", target.name, error.message), ..error });
             } else if let Err(error) = cluster_data::refresh(&run, target.id).await {
                 run.warn(format!("the cluster state or the images were not backed up to {}: {}", target.name, error.message)).await;
@@ -63,25 +66,58 @@ pub(crate) async fn restore(
     request: pb::RestoreVolumeRequest,
 ) -> Result<ProgressStream, ApiError> {
     let view = control.core.read_current().await?;
-    let selector = Selector::parse(&view, request.backup)?;
-    let node = (!request.node.is_empty()).then(|| reference::node(&view, &request.node)).transpose()?.map(|node| node.id);
+    if let Some(wanted) = &request.swap {
+        let ids = [reference::volume(&view, &wanted.volume)?.id, reference::volume(&view, &wanted.source)?.id];
+        return run::stream(control, async move |run| swap(&run, &by, ids, &request).await);
+    }
+    let (mut selector, mut node) = (Selector::parse(&view, request.backup)?, request.node);
+    if let Some(confirmed) = request.confirmed {
+        (selector.choice, node) = (BackupChoice::Confirmed(confirmed.backups), confirmed.node);
+    }
+    let node = (!node.is_empty()).then(|| reference::node(&view, &node)).transpose()?.map(|node| node.id);
     let new_name = Some(request.new_name).filter(|name| !name.is_empty());
     new_name.as_deref().map_or(Ok(()), check_volume_name)?;
-    let options = RestoreOptions { node, new_name, choice: selector.choice.clone() };
     run::stream(control, async move |run| {
-        wait_for_nodes(&run, selector.volume.filter(|_| options.new_name.is_none()), node).await;
-        let selected = selector.select(&run).await?;
+        wait_for_nodes(&run, selector.volume.filter(|_| new_name.is_none()), node).await;
+        let (selected, spare) = (selector.select(&run).await?, inventory::spare_bytes(&run.control.core).await);
+        let options = RestoreOptions { node, new_name, choice: selector.choice.clone(), only: request.only, spare };
         let plan = plan_restore(&run.view(), run.control.core.clock.now(), &selected, &options).map_err(failed)?;
-        by.authorize(&run.view(), plan.volumes.iter().map(|volume| Target::Volume(&volume.name)))?;
+        authorize(&run.view(), &by, plan.volumes.iter().map(|volume| volume.name.as_str()), &plan.emptied)?;
         for warning in plan.warnings.clone() {
             run.warn(warning).await;
         }
         if request.dry_run {
             run.outcome(plan.describe(&run.view(), run.control.core.clock.now())).await;
+            let backups = plan.volumes.iter().map(|volume| volume.source.backup.id.clone()).collect();
+            run.send(pb::BackupProgress { choice: Some(pb::RestoreChoice { node: plan.node.to_string(), backups }), ..Default::default() })
+                .await;
             return Ok(());
         }
         restore::execute(&run, &plan, false).await
     })
+}
+
+/// Gives the first volume the data of the second.
+async fn swap(run: &Run, by: &Requester, ids: [NamedId; 2], request: &pb::RestoreVolumeRequest) -> Result<(), ApiError> {
+    wait_for_nodes(run, Some(ids[0]), run.view().named(ids[1]).and_then(|source| node_of(source))).await;
+    let view = run.view();
+    let (volume, source) = view.named(ids[0]).zip(view.named(ids[1])).ok_or_else(|| failed("the volume was removed"))?;
+    let plan = plan_swap(&view, run.control.core.clock.now(), volume, source, request.only).map_err(failed)?;
+    authorize(&view, by, plan.volumes.iter().flat_map(|volume| [volume.name.as_str(), &volume.scratch.name]), &plan.emptied)?;
+    for warning in plan.warnings.clone() {
+        run.warn(warning).await;
+    }
+    if request.dry_run {
+        run.outcome(plan.describe(&view)).await;
+        return Ok(());
+    }
+    restore::swap(run, plan).await
+}
+
+/// Checks that the caller may change the named volumes, and those that start empty.
+fn authorize<'v>(view: &'v View, by: &Requester, names: impl Iterator<Item = &'v str>, emptied: &[NamedId]) -> Result<(), ApiError> {
+    let emptied = emptied.iter().filter_map(|id| view.named(*id)).map(|named| named.name.as_str());
+    by.authorize(view, names.chain(emptied).map(Target::Volume))
 }
 
 pub(crate) async fn read_file(control: &ControlService, request: pb::ReadBackupFileRequest) -> Result<ProgressStream, ApiError> {

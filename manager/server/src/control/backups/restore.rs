@@ -1,26 +1,32 @@
 //! Restores volumes. The data is restored into scratch volumes first, so the service keeps running
 //! until only the renaming of directories remains.
 
+use std::sync::Arc;
+
 use cluster_api::ApiError;
 use cluster_decide::backup::{
-    BackupChoice, DataVersion, RestoreOptions, RestorePlan, RestoredVolume, SelectedBackup, commit_restore, is_on_lost_node, lost_together,
+    BackupChoice, DataVersion, RestoreOptions, RestorePlan, RestoredVolume, SelectedBackup, commit_empty, commit_restore, is_on_lost_node,
     plan_restore, repositories_of, select_backup, targets,
 };
+use cluster_decide::volume::swap::SwapPlan;
+use cluster_decide::volume::users::mounted_together;
+use cluster_decide::volume::{node_of, require_unchanged, step};
 use cluster_state::View;
 use cluster_types::backup::{Operation, RepositoryStep, Subject};
-use cluster_types::{Change, NamedId, NamedStep, NodeState, VolumeMove, VolumeStep};
+use cluster_types::{Change, Named, NamedContent, NamedId, NodeId, NodeState, VolumeMove, VolumeStep};
 
 use super::repository::Location;
 use super::run::Run;
 use super::{failed, scratch};
 use crate::control::explain::hostname;
+use crate::control::volume::inventory;
 
 /// Reads the lists of backups that the state lacks, for a subject and for the volumes that were lost
 /// with it. A target that fails is skipped if another one has backups.
 pub(super) async fn discover(run: &Run, subject: &Subject, volume: Option<NamedId>) -> Result<(), ApiError> {
     let view = run.view();
     let lost = volume.and_then(|id| view.named(id)).filter(|named| is_on_lost_node(&view, named));
-    let companions = lost.map(|named| lost_together(&view, named)).unwrap_or_default();
+    let companions = lost.map(|named| mounted_together(&view, named)).unwrap_or_default();
     let subjects: Vec<Subject> = companions.iter().map(|named| Subject::Volume(named.key())).chain([subject.clone()]).collect();
     for subject in subjects {
         for target in targets(&view).map(|(target, _)| target.id).collect::<Vec<_>>() {
@@ -34,14 +40,14 @@ pub(super) async fn discover(run: &Run, subject: &Subject, volume: Option<NamedI
     Ok(())
 }
 
-/// Restores a volume whose node is lost from its newest backup, and records a failure.
+/// Restores a volume whose node is lost from its best backup, and records a failure.
 pub(super) async fn automatically(run: &Run, volume: NamedId) -> Result<(), ApiError> {
     let view = run.view();
     let Some((named, (first, _))) = view.named(volume).zip(targets(&view).next()) else { return Ok(()) };
-    let (subject, options) = (Subject::Volume(named.key()), RestoreOptions::default());
+    let (subject, options) = (Subject::Volume(named.key()), RestoreOptions { choice: BackupChoice::Best, ..RestoreOptions::default() });
     let selected = async {
         discover(run, &subject, Some(volume)).await?;
-        select_backup(&run.view(), &subject, None, &BackupChoice::Newest).map_err(failed)
+        select_backup(&run.view(), &subject, None, &options.choice).map_err(failed)
     };
     let selected = Location { target: first.id, subject: subject.clone() }.record_failure(run, Operation::Restore, selected.await).await?;
     let (location, plan) = (Location::from(&selected), |view: &View| plan_restore(view, run.control.core.clock.now(), &selected, &options));
@@ -53,85 +59,156 @@ pub(super) async fn automatically(run: &Run, volume: NamedId) -> Result<(), ApiE
     if !is_needed(&run.view()) {
         return Ok(());
     }
-    let outcome = async { execute(run, &plan(&run.view()).map_err(failed)?, true).await };
+    let options = RestoreOptions { spare: inventory::spare_bytes(&run.control.core).await, ..options.clone() };
+    let outcome =
+        async { execute(run, &plan_restore(&run.view(), run.control.core.clock.now(), &selected, &options).map_err(failed)?, true).await };
     location.record_failure(run, Operation::Restore, outcome.await).await
 }
 
 /// Performs a restore. An automatic one is abandoned if the lost node returns first.
 pub(super) async fn execute(run: &Run, plan: &RestorePlan, is_automatic: bool) -> Result<(), ApiError> {
-    let replaced: Vec<NamedId> = plan.volumes.iter().filter_map(|volume| volume.replaces).collect();
-    let versions = || replaced.iter().map(|id| DataVersion::of(&run.view(), *id)).collect::<Vec<_>>();
-    let before = versions();
-    let check_unchanged = || {
+    let replacement = Replacement::begin(run, plan.node, plan.replaced(), &plan.emptied, is_automatic).await?;
+    let backups: Vec<SelectedBackup> = plan.volumes.iter().map(|volume| volume.source.clone()).collect();
+    let filled = scratch::fill(run, plan.node, &backups).await?;
+    let sources = plan.volumes.iter().zip(&filled);
+    let restored = sources.map(|(to, from)| RestoredVolume { name: to.name.clone(), id: to.replaces, scratch: from.volume.clone() });
+    let records = |view: &View| {
+        let record = |selected: &SelectedBackup| Location::from(selected).changes(view, RepositoryStep::Restored(selected.backup.clone()));
+        backups.iter().map(record).collect::<Result<Vec<_>, _>>().map(|changes| changes.concat())
+    };
+    let origins = backups.iter().map(|selected| format!("backup {}", selected.backup.short_id()));
+    replacement.finish(restored.collect(), origins.collect(), records).await
+}
+
+/// Gives volumes the data of other volumes.
+pub(super) async fn swap(run: &Run, plan: SwapPlan) -> Result<(), ApiError> {
+    let sources: Vec<_> = plan.volumes.iter().map(|volume| Arc::clone(&volume.scratch)).collect();
+    inventory::check_no_containers(&run.control.core, &Vec::from_iter(sources.iter().map(|source| source.id))).await?;
+    let replacement = Replacement::begin(run, plan.node, plan.replaced(), &plan.emptied, false).await?;
+    let origins = sources.iter().map(|source| format!("volume {}", source.name)).collect();
+    let guards = |view: &View| {
+        // A source gets its generation soon after it was set aside, which changes nothing else.
+        let guard = |source: &Arc<Named>| {
+            let (now, node) = (view.named(source.id), Some(plan.node));
+            let now = now.filter(|now| now.content.volume().is_some_and(|it| it.node == node && it.pending.is_none() && !it.is_missing));
+            now.map(require_unchanged).ok_or_else(|| failed(format!("volume {} has changed in the meantime", source.name)))
+        };
+        sources.iter().map(guard).collect()
+    };
+    replacement.finish(plan.volumes.clone(), origins, guards).await
+}
+
+/// The replacement of volumes' directories by others on one node.
+struct Replacement<'r> {
+    run: &'r Run,
+    node: NodeId,
+    replaced: Vec<NamedId>,
+    emptied: &'r [NamedId],
+    /// The versions of the replaced data when the operation began.
+    versions: Vec<DataVersion>,
+    is_automatic: bool,
+}
+
+impl<'r> Replacement<'r> {
+    async fn begin(
+        run: &'r Run,
+        node: NodeId,
+        replaced: Vec<NamedId>,
+        emptied: &'r [NamedId],
+        is_automatic: bool,
+    ) -> Result<Self, ApiError> {
+        let versions = replaced.iter().map(|id| DataVersion::of(&run.view(), *id)).collect();
+        inventory::check_no_containers(&run.control.core, &replaced).await?;
+        Ok(Self { run, node, replaced, emptied, versions, is_automatic })
+    }
+
+    /// Stops the tasks and puts the data in place. `origins` says where each volume's data is from, and
+    /// the changes from `first` are applied in the same entry.
+    async fn finish(
+        &self,
+        mut volumes: Vec<RestoredVolume>,
+        origins: Vec<String>,
+        first: impl Fn(&View) -> Result<Vec<Change>, ApiError>,
+    ) -> Result<(), ApiError> {
+        let (run, core) = (self.run, &self.run.control.core);
+        self.check_unchanged()?;
+        self.stop_users().await?;
+        inventory::check_no_containers(core, &self.replaced).await?;
+        let no_removal = run.control.moves.removals.write().await;
+        let generations = inventory::confirm(core, self.node, &Vec::from_iter(volumes.iter().map(|it| it.scratch.name.as_str()))).await?;
+        for (volume, generation) in volumes.iter_mut().zip(generations) {
+            if let NamedContent::Volume(source) = &mut Arc::make_mut(&mut volume.scratch).content {
+                source.generation = generation;
+            }
+        }
+        self.check_unchanged()?;
         let view = run.view();
-        if is_automatic && !replaced.iter().filter_map(|id| view.named(*id)).all(|named| is_on_lost_node(&view, named)) {
+        let (changes, kept) = commit_restore(&view, core.clock.now(), run.id(), &volumes);
+        run.propose([first(&view)?, changes, commit_empty(&view, run.id(), self.node, self.emptied)].concat()).await?;
+        drop(no_removal);
+        self.wait_for_renames(&volumes).await?;
+        self.report(&volumes, &origins, &kept).await;
+        Ok(())
+    }
+
+    fn check_unchanged(&self) -> Result<(), ApiError> {
+        let view = self.run.view();
+        if self.is_automatic && !self.replaced.iter().filter_map(|id| view.named(*id)).all(|named| is_on_lost_node(&view, named)) {
             return Err(failed("the volume's node came back, so its data was kept"));
         }
-        if versions() == before {
+        if self.replaced.iter().zip(&self.versions).all(|(id, before)| DataVersion::of(&view, *id) == *before) {
             Ok(())
         } else {
             Err(failed("the volume was moved, restored or removed in the meantime, so nothing was changed"))
         }
-    };
-    let backups: Vec<SelectedBackup> = plan.volumes.iter().map(|volume| volume.source.clone()).collect();
-    let filled = scratch::fill(run, plan.node, &backups).await?;
-    check_unchanged()?;
-    stop_users(run, plan, &replaced).await?;
-    check_unchanged()?;
-    let restored = plan.volumes.iter().zip(&filled).map(|(volume, filled)| RestoredVolume {
-        name: volume.name.clone(),
-        id: volume.replaces,
-        scratch: filled.volume.clone(),
-    });
-    let view = run.view();
-    let (mut changes, kept) = commit_restore(&view, run.control.core.clock.now(), run.id(), &restored.collect::<Vec<_>>());
-    for selected in &backups {
-        changes.extend(Location::from(selected).changes(&view, RepositoryStep::Restored(selected.backup.clone()))?);
     }
-    run.propose(changes).await?;
-    wait_for_renames(run, plan).await?;
-    report(run, plan, &kept).await;
-    Ok(())
-}
 
-async fn stop_users(run: &Run, plan: &RestorePlan, volumes: &[NamedId]) -> Result<(), ApiError> {
-    if volumes.is_empty() {
-        return Ok(());
+    async fn stop_users(&self) -> Result<(), ApiError> {
+        let (run, volumes) = (self.run, [&self.replaced, self.emptied].concat());
+        if volumes.is_empty() {
+            return Ok(());
+        }
+        let leave = VolumeStep::Leave(VolumeMove { id: run.id(), to: self.node, is_restore: true });
+        let no_removal = run.control.moves.removals.write().await;
+        run.propose(volumes.iter().map(|id| step(*id, leave.clone())).collect()).await?;
+        drop(no_removal);
+        run.activity("stopping the tasks that use the volume");
+        run.wait_for(|view| volumes.iter().all(|id| view.volume_user(*id).is_none()).then_some(())).await;
+        // If the node is lost, the new data is out of reach.
+        run.control.core.wait_for_reconnects(&[self.node]).await;
+        let view = run.view();
+        let is_ready = view.node(self.node).is_some_and(|node| node.status.state == NodeState::Ready);
+        if is_ready { Ok(()) } else { Err(failed(format!("{} is no longer ready, so nothing was changed", hostname(&view, self.node)))) }
     }
-    let step = NamedStep::Move(VolumeStep::Leave(VolumeMove { id: run.id(), to: plan.node, is_restore: true }));
-    let no_removal = run.control.moves.removals.write().await;
-    run.propose(volumes.iter().map(|id| Change::Named(*id, step.clone())).collect()).await?;
-    drop(no_removal);
-    run.activity("stopping the tasks that use the volume");
-    run.wait_for(|view| volumes.iter().all(|id| view.volume_user(*id).is_none()).then_some(())).await;
-    // If the node is lost, the scratch volumes are out of reach.
-    run.control.core.wait_for_reconnects(&[plan.node]).await;
-    let view = run.view();
-    let is_ready = view.node(plan.node).is_some_and(|node| node.status.state == NodeState::Ready);
-    if is_ready { Ok(()) } else { Err(failed(format!("{} is no longer ready, so nothing was changed", hostname(&view, plan.node)))) }
-}
 
-async fn wait_for_renames(run: &Run, plan: &RestorePlan) -> Result<(), ApiError> {
-    run.activity("moving the restored data into place");
-    let check = |view: &View| {
-        let volumes = plan.volumes.iter().flat_map(|volume| view.volumes_named(&volume.name)).filter_map(|named| named.content.volume());
-        let is_pending = volumes.filter(|volume| volume.node == Some(plan.node)).any(|volume| volume.pending.is_some());
-        let is_down = view.node(plan.node).is_none_or(|node| node.status.state == NodeState::Down);
-        (!is_pending || is_down).then_some(is_pending)
-    };
-    if run.wait_for(check).await {
-        let error = failed(format!("{} went down before it had moved the restored data into place", hostname(&run.view(), plan.node)));
-        return Err(error.hint("the restore completes when that host returns; to restore on another host instead, run the command again"));
+    async fn wait_for_renames(&self, volumes: &[RestoredVolume]) -> Result<(), ApiError> {
+        self.run.activity("moving the restored data into place");
+        let check = |view: &View| {
+            let volumes = volumes.iter().flat_map(|volume| view.volumes_named(&volume.name)).filter_map(|named| named.content.volume());
+            let is_pending = volumes.filter(|volume| volume.node == Some(self.node)).any(|volume| volume.pending.is_some());
+            let is_down = view.node(self.node).is_none_or(|node| node.status.state == NodeState::Down);
+            (!is_pending || is_down).then_some(is_pending)
+        };
+        if self.run.wait_for(check).await {
+            let error =
+                failed(format!("{} went down before it had moved the restored data into place", hostname(&self.run.view(), self.node)));
+            return Err(
+                error.hint("the restore completes when that host returns; to restore on another host instead, run the command again")
+            );
+        }
+        Ok(())
     }
-    Ok(())
-}
 
-async fn report(run: &Run, plan: &RestorePlan, kept: &[String]) {
-    let host = hostname(&run.view(), plan.node);
-    for volume in &plan.volumes {
-        run.outcome(format!("Restored volume {} on {host} from backup {}.", volume.name, volume.source.backup.short_id())).await;
-    }
-    for name in kept {
-        run.outcome(format!("The replaced data is kept as volume {name}. To delete it: cluster volume rm {name}")).await;
+    async fn report(&self, volumes: &[RestoredVolume], origins: &[String], kept: &[String]) {
+        let (view, run) = (self.run.view(), self.run);
+        for (volume, origin) in volumes.iter().zip(origins) {
+            run.outcome(format!("Restored volume {} on {} from {origin}.", volume.name, hostname(&view, self.node))).await;
+        }
+        for named in self.emptied.iter().filter_map(|id| view.named(*id)).filter(|it| node_of(it) == Some(self.node)) {
+            run.outcome(format!("Volume {} has opted out of backups, and starts empty.", named.name)).await;
+        }
+        for name in kept {
+            run.outcome(format!("The replaced data is kept as volume {name}. To delete it: cluster volume rm {name}")).await;
+        }
     }
 }

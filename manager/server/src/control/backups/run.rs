@@ -111,7 +111,7 @@ impl Run {
         self.send(pb::BackupProgress { warning, ..Default::default() }).await;
     }
 
-    async fn send(&self, message: pb::BackupProgress) {
+    pub(super) async fn send(&self, message: pb::BackupProgress) {
         if let Some(client) = &self.client {
             // The operation is canceled if the client has disconnected.
             let _ = client.send(Ok(message)).await;

@@ -1,22 +1,26 @@
 //! Control methods to create, change and remove backup targets.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use cluster_api::convert::backup_target;
 use cluster_api::{ApiError, pb};
-use cluster_backup_store::RepositoryLock;
-use cluster_decide::backup::{check_defaults, repositories, repository, targets};
+use cluster_backup_store::{RepositoryLock, Store};
+use cluster_decide::backup::{check_defaults, repositories, repository, targets, unfinished_recovery};
 use cluster_state::View;
 use cluster_types::backup::{BackupTarget, Recovery, Subject};
 use cluster_types::{Author, Change, FormatVersion, Meta, Named, NamedContent, NamedId, NamedKind, Object, ObjectKey};
 
 use super::repository::{Location, bucket_store, lock_owner, unlock};
 use super::run::{self, ProgressStream, Run};
-use super::{cluster_data, failed};
+use super::{cluster_data, failed, owner};
 use crate::control::caller::Requester;
 use crate::control::{ControlService, named, reference, required};
 use crate::core::{Core, require_cluster};
 use crate::request::IdempotencyKey;
+
+/// How long the confirmation of a recovery waits for the buckets.
+const CLAIM_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Tests a target, and then creates or changes it.
 pub(crate) async fn set(control: &ControlService, by: &Requester, request: pb::SetBackupTargetRequest) -> Result<ProgressStream, ApiError> {
@@ -56,6 +60,7 @@ fn check_new(view: &View, target: &BackupTarget) -> Result<(), ApiError> {
 
 async fn create(run: Run, name: String, author: Author, target: BackupTarget) -> Result<(), ApiError> {
     test_bucket(&run, &target, true).await?;
+    owner::claim(&run.view(), &target).await?;
     let (location, content) = (target.location(), NamedContent::BackupTarget(Box::new(target)));
     let id = run.control.core.upsert_named(IdempotencyKey::random(), None, &name, author, content).await?.id;
     if let Err(error) = cluster_data::back_up(&run, &Location { target: id, subject: Subject::State }).await {
@@ -94,6 +99,7 @@ async fn update(run: Run, known: Arc<Named>, author: Author, target: BackupTarge
 /// is right. Returns the key of the state's repository, or `None` if the target has no bucket.
 async fn test_bucket(run: &Run, target: &BackupTarget, create: bool) -> Result<Option<Vec<u8>>, ApiError> {
     let Some(store) = bucket_store(target, &Subject::State)? else { return Ok(None) };
+    let store: Arc<dyn Store> = Arc::new(store.without_patience());
     let (view, opened) = (run.view(), unlock(run, target, Arc::clone(&store), create).await?);
     if opened.key.is_empty() {
         return Err(failed(format!("there are no backups at {}", target.location())).hint("check the endpoint"));
@@ -117,8 +123,9 @@ pub(crate) async fn remove(core: &Core, key: IdempotencyKey, request: pb::Remove
     let Ok(found) = reference::named(&view, NamedKind::BackupTarget, &request.reference) else {
         return named::remove(core, key, NamedKind::BackupTarget, request).await;
     };
-    if found.content.backup_target().is_some_and(|target| target.recovery.is_some()) {
-        return Err(failed("the cluster is being recovered from this target").hint("finish the recovery first: cluster recover --confirm"));
+    // This ends a rehearsal of a recovery, without having written to the target.
+    if let Some(awaited) = found.content.backup_target().and_then(|target| target.recovery).and_then(|_| unfinished_recovery(&view)) {
+        return Err(failed(format!("the recovery from this target has yet to restore {awaited}")).hint("wait for it: cluster status"));
     }
     core.propose(key, removal(&view, found.id)).await?;
     Ok(pb::RemoveNamedResponse { id: found.id.to_string() })
@@ -133,13 +140,22 @@ fn removal(view: &View, target: NamedId) -> Vec<Change> {
 pub(crate) async fn confirm_recovery(
     core: &Core,
     key: IdempotencyKey,
-    _: pb::ConfirmRecoveryRequest,
+    request: pb::ConfirmRecoveryRequest,
 ) -> Result<pb::ConfirmRecoveryResponse, ApiError> {
     let view = core.read_current().await?;
+    if let Some(awaited) = unfinished_recovery(&view).filter(|_| !request.force) {
+        let error = failed(format!("the recovery has yet to restore {awaited}, which a confirmation would give up"));
+        return Err(
+            error.hint("wait until `cluster status` names no lost volume, or give the restores up: cluster recover --confirm --force")
+        );
+    }
     let recovering = targets(&view).filter(|(_, target)| target.recovery.is_some());
     let changes: Vec<Change> = recovering.filter_map(|(named, _)| with_recovery(named, None)).collect();
     if !changes.is_empty() {
-        core.propose(key, changes).await?;
+        let view = core.propose(key, changes).await?;
+        // If this fails, the first backup takes the bucket over.
+        let claims = futures::future::join_all(targets(&view).map(|(_, target)| owner::check(&view, target)));
+        let _ = tokio::time::timeout(CLAIM_TIMEOUT, claims).await;
     } else if view.request(key.request()).is_none() {
         return Err(failed("there is nothing to confirm: the cluster is not being recovered from a backup target"));
     }

@@ -2,6 +2,7 @@
 
 use cluster_api::ApiError;
 use cluster_decide::backup::{SelectedBackup, TestPlan, plan_test};
+use cluster_types::NodeState;
 use cluster_types::backup::{Operation, RepositoryStep, Verification};
 
 use super::repository::Location;
@@ -9,20 +10,38 @@ use super::run::Run;
 use super::trial::RunningTrial;
 use super::{failed, scratch};
 use crate::control::explain::hostname;
+use crate::control::volume::inventory;
 
 /// Tests a backup, and records the outcome.
 pub(super) async fn verify(run: &Run, selected: &SelectedBackup) -> Result<(), ApiError> {
     let location = Location::from(selected);
     let outcome = async {
-        let plan = plan_test(&run.view(), run.control.core.clock.now(), selected).map_err(failed)?;
+        let spare = inventory::spare_bytes(&run.control.core).await;
+        let plan = plan_test(&run.view(), run.control.core.clock.now(), selected, &spare).map_err(failed)?;
         let filled = scratch::fill(run, plan.node, &plan.backups).await?;
-        let summary = format!("restored on {}; {}", hostname(&run.view(), plan.node), exercise(run, &plan, &filled).await?);
+        let proved = exercise(run, &plan, &filled).await;
+        if proved.is_err() {
+            record_rejection(run, &plan).await;
+        }
+        let summary = format!("restored on {}; {}", hostname(&run.view(), plan.node), proved?);
         let test = Verification { at: run.control.core.clock.now(), summary: summary.clone() };
+        for other in plan.backups.iter().skip(1).filter(|other| other.backup.has_failed_test && plan.service.is_ok()) {
+            Location::from(other).step(run, RepositoryStep::Verified(other.backup.id.clone(), test.clone())).await?;
+        }
         location.step(run, RepositoryStep::Verified(selected.backup.id.clone(), test)).await?;
         run.outcome(format!("Backup {} of {} passed its test: {summary}.", selected.backup.short_id(), selected.subject)).await;
         Ok(())
     };
     location.record_failure(run, Operation::Verify, outcome.await).await
+}
+
+/// Records that the service did not work on the backups, unless the loss of its node explains that.
+async fn record_rejection(run: &Run, plan: &TestPlan) {
+    let is_ready = run.view().node(plan.node).is_some_and(|node| node.status.state == NodeState::Ready);
+    for selected in plan.backups.iter().filter(|other| is_ready && other.backup.at == plan.backups[0].backup.at) {
+        // The next test tries again.
+        let _ = Location::from(selected).step(run, RepositoryStep::FailedTest(selected.backup.id.clone())).await;
+    }
 }
 
 /// Runs the service on the restored data, and returns a description of what that proved.

@@ -21,11 +21,10 @@ use cluster_api::{ApiError, pb};
 use cluster_decide::backup::DataVersion;
 use cluster_decide::influence::Target;
 use cluster_decide::volume::moves::find_blocker;
+use cluster_decide::volume::{node_of, step};
 use cluster_state::View;
 use cluster_types::bytes::format_bytes;
-use cluster_types::{
-    Change, FormatVersion, Named, NamedContent, NamedId, NamedStep, Node, NodeId, NodeState, RequestId, VolumeMove, VolumeStep,
-};
+use cluster_types::{FormatVersion, Named, NamedContent, NamedId, Node, NodeId, NodeState, RequestId, VolumeMove, VolumeStep};
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use tokio::sync::{RwLock, mpsc};
@@ -36,6 +35,7 @@ use tonic::Status;
 use self::precopy::Precopy;
 use super::super::caller::Requester;
 use super::super::{ControlService, connect_back, reference};
+use super::inventory;
 use crate::core::{Core, LeaderTerm};
 use crate::relay;
 use crate::request::IdempotencyKey;
@@ -103,7 +103,7 @@ pub(crate) async fn open(control: &ControlService, by: &Requester, request: pb::
     let view = control.core.read_current().await?;
     let (volumes, to) = resolve(&view, &request)?;
     by.authorize(&view, volumes.iter().map(|named| Target::Volume(&named.name)))?;
-    let nodes: Vec<NodeId> = volumes.iter().filter_map(|named| volume_node(named)).chain([to.id]).collect();
+    let nodes: Vec<NodeId> = volumes.iter().filter_map(|named| node_of(named)).chain([to.id]).collect();
     let ((tell, told), control) = (mpsc::channel(PROGRESS_BUFFER), control.clone());
     cluster_async::spawn(crate::authors::inherited(async move {
         control.core.wait_for_reconnects(&nodes).await;
@@ -165,6 +165,8 @@ struct MoveJob {
 
 impl MoveJob {
     async fn execute(&self, id: RequestId) -> Result<(), ApiError> {
+        let (core, ids) = (&self.control.core, Vec::from_iter(self.volumes.iter().map(|named| named.id)));
+        inventory::check_no_containers(core, &ids).await?;
         self.wait_for_stale_copies().await?;
         let size = self.check_capacity().await?;
         let versions = || self.volumes.iter().map(|named| DataVersion::of(&self.control.core.raft.view(), named.id)).collect::<Vec<_>>();
@@ -179,7 +181,12 @@ impl MoveJob {
             copied = self.copy(started, size) => copied?,
             error = self.wait_for_node_loss() => return Err(error),
         }
-        self.propose_step(VolumeStep::Arrive(id)).await
+        let generations = inventory::confirm(core, self.to.id, &Vec::from_iter(self.volumes.iter().map(|it| it.name.as_str()))).await?;
+        inventory::check_no_containers(core, &ids).await?;
+        let arrive = |(volume, generation): (NamedId, Option<_>)| {
+            [VolumeStep::Arrive(id)].into_iter().chain(generation.map(|_| VolumeStep::Identify(generation))).map(move |it| step(volume, it))
+        };
+        core.propose(IdempotencyKey::random(), ids.into_iter().zip(generations).flat_map(arrive).collect()).await.map(drop)
     }
 
     /// Marks the volumes as moving, which prevents new tasks from using them and prevents their
@@ -191,8 +198,8 @@ impl MoveJob {
     }
 
     /// Applies a step to all volumes atomically.
-    async fn propose_step(&self, step: VolumeStep) -> Result<(), ApiError> {
-        let changes = self.volumes.iter().map(|named| Change::Named(named.id, NamedStep::Move(step.clone()))).collect();
+    async fn propose_step(&self, next: VolumeStep) -> Result<(), ApiError> {
+        let changes = self.volumes.iter().map(|named| step(named.id, next.clone())).collect();
         self.control.core.propose(IdempotencyKey::random(), changes).await.map(drop)
     }
 
@@ -252,7 +259,7 @@ impl MoveJob {
     fn existing_data_error(&self, name: &str) -> ApiError {
         let host = &self.to.description.hostname;
         ApiError::precondition(format!("{host} still has data from an earlier volume named {name}"))
-            .hint(format!("if that data is not needed, delete volumes/{name} in the data directory of {host}"))
+            .hint(format!("see whether that data is listed: cluster status; if it belongs to standalone containers, run `docker volume rm {name}` on {host}"))
     }
 
     /// Copies the volumes while they are in use. Returns no copies if a node cannot do that.
@@ -326,7 +333,7 @@ impl MoveJob {
             let called = connect_back::connect(&self.control, node, what).await;
             called.map_err(|error| ApiError { message: format!("{host}: {}", error.message), ..error })
         };
-        let to = call(&self.to, What::ImportVolume(pb::ImportVolume { name: name.clone(), replace: false })).await?;
+        let to = call(&self.to, What::ImportVolume(pb::ImportVolume { name: name.clone(), ..Default::default() })).await?;
         let from = call(from, What::ExportVolume(pb::ExportVolume { name, ..Default::default() })).await?;
         relay::transfer(from, to, self.counter(&now, &mut copied, size)).await?;
         Ok(copied)
@@ -356,7 +363,7 @@ impl MoveJob {
     /// copy.
     fn current_nodes(&self) -> BTreeMap<NamedId, NodeId> {
         let view = self.control.core.raft.view();
-        self.volumes.iter().filter_map(|named| Some((named.id, volume_node(view.named(named.id)?)?))).collect()
+        self.volumes.iter().filter_map(|named| Some((named.id, node_of(view.named(named.id)?)?))).collect()
     }
 
     /// Rolls the move back and returns `error` with context. Succeeds if the move had in fact
@@ -377,10 +384,6 @@ impl MoveJob {
         let message = format!("failed to move {}, so the move was rolled back{when}: {}", names.join(" and "), error.message);
         Err(ApiError { message, ..error })
     }
-}
-
-fn volume_node(named: &Named) -> Option<NodeId> {
-    named.content.volume()?.node
 }
 
 fn progress(now: &str, copied: u64, size: u64) -> pb::MoveVolumesResponse {

@@ -38,6 +38,7 @@ fn outdated() -> State {
         status: NodeStatus::default(),
         manager: None,
         number: None,
+        found_volumes: [].into(),
         network: NodeNetwork::default(),
     };
     let mut service = Service::new(WEB, ServiceSpec { name: "web".to_owned(), ..ServiceSpec::default() }, Author::default());

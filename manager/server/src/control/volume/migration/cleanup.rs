@@ -10,6 +10,7 @@ use cluster_raft::StateUpdate;
 use cluster_types::{Change, Named, NamedContent, NamedKind, NamedStep, NodeId, NodeState, Object, VolumeMove, VolumeStep};
 
 use super::super::super::{ControlService, connect_back};
+use super::super::inventory;
 use crate::request::IdempotencyKey;
 use crate::usage;
 
@@ -81,12 +82,10 @@ async fn clear_copy(control: &ControlService, named: &Named, home: Option<NodeId
     }
     let own = presence(control, home?, named).await?;
     let copy = if own == Presence::Present { Presence::Unknown } else { presence(control, node, named).await? };
-    if !may_delete(own, copy) {
-        tracing::warn!(
-            volume = named.name,
-            node = holder.description.hostname,
-            "keeping a copy, because the volume's node may lack the data"
-        );
+    let copies = inventory::of_node(&control.core, node).await.ok()?;
+    let is_in_use = copies.is_some_and(|copies| copies.directories.get(&named.name).is_some_and(|copy| !copy.containers.is_empty()));
+    if is_in_use || !may_delete(own, copy) {
+        tracing::warn!(volume = named.name, node = holder.description.hostname, is_in_use, "keeping a copy that may have the only data");
         return propose_kept(control, |keeper| keeper.keep(named, node)).await;
     }
     connect_back::run(control, holder, What::RemoveVolume(named.name.clone())).await.ok()?;
@@ -97,6 +96,10 @@ async fn clear_copy(control: &ControlService, named: &Named, home: Option<NodeId
 async fn presence(control: &ControlService, node: NodeId, named: &Named) -> Option<Presence> {
     if control.core.raft.view().node(node).is_none_or(|node| node.status.state == NodeState::Down) {
         return Some(Presence::Unknown);
+    }
+    let own = named.content.volume().filter(|volume| volume.node == Some(node)).and_then(|volume| volume.generation);
+    if let Some(inventory) = inventory::of_node(&control.core, node).await.ok()?.filter(|_| own.is_some()) {
+        return Some(if inventory.generation(&named.name) == own { Presence::Present } else { Presence::Absent });
     }
     let wanted = pb::UsageWanted { volumes: vec![named.name.clone()], ..Default::default() };
     let response = usage::responses(&control.core, [(node, wanted)].into()).await.pop()?;

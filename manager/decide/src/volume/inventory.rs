@@ -1,0 +1,156 @@
+//! Compares the volume directories that a node reports with what the state says about that node.
+//!
+//! The state learns the generation of each new directory, and notices when one is gone. A directory
+//! that the state does not expect is never deleted or used: it becomes a volume of its own, or is
+//! listed as found if its name is free. See docs/decisions/0044-volume-generations.md.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use cluster_state::View;
+use cluster_types::backup::SCRATCH_LABEL;
+use cluster_types::compose::upload::{COPY_LABEL, COPY_UNCHANGED};
+use cluster_types::volume::{FOUND_LABEL, VolumeInventory};
+use cluster_types::{
+    Change, Generation, IdStream, Meta, Named, NamedContent, NamedId, NamedKind, NamedStep, NodeId, NodeLossPolicy, NodeStep, Object,
+    ObjectKey, PendingRename, Timestamp, Version, Volume, VolumeStep,
+};
+
+use super::users::services_using;
+use super::{file_copies, require_unchanged, step};
+use crate::backup::{awaits_rename, set_aside};
+use crate::validate;
+
+/// The most directories of one node that are listed as found, and the most that are set aside. Further
+/// ones follow when a user has dealt with those.
+const MAX_FOUND: usize = 100;
+
+/// Returns a value that changes whenever the state expects other directories on a node. An inventory
+/// is valid only if this value was the same before it was requested and after it arrived.
+#[must_use]
+pub fn expectations(view: &View, node: NodeId) -> Vec<(NamedId, Version)> {
+    involving(view, node).map(|(named, _)| (named.id, named.meta.version)).collect()
+}
+
+/// Returns the volumes that have a directory on a node, or are about to get or lose one there.
+fn involving(view: &View, node: NodeId) -> impl Iterator<Item = (&Arc<Named>, &Volume)> {
+    let volumes = view.named_of(NamedKind::Volume, "").filter_map(|named| Some((named, named.content.volume()?)));
+    volumes.filter(move |(_, volume)| {
+        volume.node == Some(node) || volume.remains.contains(&node) || volume.moving.as_ref().is_some_and(|moving| moving.to == node)
+    })
+}
+
+/// Returns the changes that a node's inventory requires, in groups that must each be applied
+/// atomically. `seed` generates the IDs of new volumes.
+#[must_use]
+pub fn reconcile(view: &View, now: Timestamp, seed: u128, node: NodeId, inventory: &VolumeInventory) -> Vec<Vec<Change>> {
+    let Some(known) = view.node(node) else { return Vec::new() };
+    let room = MAX_FOUND.saturating_sub(involving(view, node).filter(|(named, _)| named.labels.contains_key(FOUND_LABEL)).count());
+    let mut survey = Survey { view, now, node, ids: IdStream::new(0, seed), new_names: BTreeSet::new(), room };
+    let (mut groups, mut expected) = (Vec::new(), BTreeSet::new());
+    for (named, volume) in involving(view, node).filter(|(_, volume)| volume.options.is_empty()) {
+        expected.insert(&named.name);
+        expected.extend(volume.pending.iter().map(|(PendingRename::SetAside(name) | PendingRename::Adopt(name))| name));
+        let is_settled = volume.node == Some(node) && volume.moving.is_none() && !awaits_rename(view, named);
+        if is_settled && !named.labels.contains_key(SCRATCH_LABEL) {
+            groups.push(survey.compare(named, volume, inventory));
+        }
+    }
+    let mut found = BTreeSet::new();
+    for (name, directory) in inventory.directories.iter().filter(|(name, _)| !expected.contains(name)) {
+        let namesakes: Vec<&Arc<Named>> = view.volumes_named(name).collect();
+        let is_free = |named: &&Arc<Named>| named.content.volume().is_some_and(|it| it.node.is_none() && it.options.is_empty());
+        if let Some(changes) = survey.return_to_volume(&namesakes, directory.generation) {
+            groups.push(changes);
+        } else if directory.is_standalone {
+            // Only `docker volume` manages it.
+        } else if !namesakes.iter().all(is_free) {
+            groups.push(survey.keep_beside(&namesakes));
+        } else if found.len() < MAX_FOUND && validate::content(name, &NamedContent::Volume(Volume::default())).is_empty() {
+            found.insert(name.clone());
+        }
+    }
+    groups.extend((found != known.found_volumes).then(|| vec![Change::Node(node, NodeStep::FoundVolumes(found))]));
+    groups.retain(|group| !group.is_empty());
+    groups
+}
+
+/// The comparison for one node.
+struct Survey<'v> {
+    view: &'v View,
+    now: Timestamp,
+    node: NodeId,
+    ids: IdStream,
+    /// The names of the volumes that this comparison creates.
+    new_names: BTreeSet<String>,
+    /// The number of directories that may still be set aside.
+    room: usize,
+}
+
+impl Survey<'_> {
+    /// Compares a volume of the node with the directory that has its name.
+    fn compare(&mut self, named: &Arc<Named>, volume: &Volume, inventory: &VolumeInventory) -> Vec<Change> {
+        let actual = inventory.generation(&named.name);
+        if actual == volume.generation && !volume.is_missing {
+            return Vec::new();
+        }
+        if actual == volume.generation || volume.generation.is_none() || self.is_disposable(named) {
+            return vec![require_unchanged(named), step(named.id, VolumeStep::Identify(actual))];
+        }
+        let stranger = actual.and_then(|_| self.set_aside(&named.name));
+        let changes: Vec<Change> = (!volume.is_missing).then(|| step(named.id, VolumeStep::Missing)).into_iter().chain(stranger).collect();
+        if changes.is_empty() { changes } else { [require_unchanged(named)].into_iter().chain(changes).collect() }
+    }
+
+    /// Returns whether a volume may start empty: it is an unchanged copy, or all its services allow that.
+    fn is_disposable(&self, named: &Named) -> bool {
+        let policies: Vec<_> = services_using(self.view, &named.name).map(|service| service.spec.task.on_node_lost).collect();
+        file_copies::is_unchanged(named) || (!policies.is_empty() && policies.iter().all(|it| matches!(it, NodeLossPolicy::Fresh { .. })))
+    }
+
+    /// Moves a volume's record here if its node was removed and this is the very directory that it had,
+    /// as on a host that has left and joined again.
+    fn return_to_volume(&mut self, namesakes: &[&Arc<Named>], generation: Option<Generation>) -> Option<Vec<Change>> {
+        let is_orphan = |(_, volume): &(&Arc<Named>, &Volume)| {
+            let is_settled = volume.moving.is_none() && volume.pending.is_none();
+            is_settled && generation.is_some() && volume.generation == generation && volume.node.and_then(|it| self.view.node(it)).is_none()
+        };
+        let (named, volume) = namesakes.iter().filter_map(|named| Some((*named, named.content.volume()?))).find(is_orphan)?;
+        Some(if volume.each_node {
+            let removal = Change::Remove { key: ObjectKey::Named(named.id), expect: Some(named.meta.version) };
+            vec![removal, self.per_node_volume(Named::clone(named), generation)]
+        } else {
+            vec![
+                require_unchanged(named),
+                Change::Named(named.id, NamedStep::Place(self.node)),
+                step(named.id, VolumeStep::Identify(generation)),
+            ]
+        })
+    }
+
+    /// Makes a volume of a directory whose name belongs to volumes with other data.
+    fn keep_beside(&mut self, namesakes: &[&Arc<Named>]) -> Vec<Change> {
+        let Some(namesake) = namesakes.first() else { return Vec::new() };
+        let is_of_other_node = |volume: &Volume| volume.each_node && volume.options.is_empty() && volume.node != Some(self.node);
+        if namesakes.iter().all(|named| named.content.volume().is_some_and(is_of_other_node)) {
+            let mut own = Named::clone(namesake);
+            // A task that uses the copy reports whether it has been changed.
+            own.labels.entry(COPY_LABEL.to_owned()).and_modify(|state| COPY_UNCHANGED.clone_into(state));
+            return vec![self.per_node_volume(own, None)];
+        }
+        self.set_aside(&namesake.name).map(|change| vec![require_unchanged(namesake), change]).unwrap_or_default()
+    }
+
+    fn per_node_volume(&mut self, like: Named, generation: Option<Generation>) -> Change {
+        let content = NamedContent::Volume(Volume { node: Some(self.node), each_node: true, generation, ..Volume::default() });
+        Change::Create(Object::Named(Arc::new(Named { meta: Meta::default(), id: self.ids.next_id(), content, ..like })))
+    }
+
+    fn set_aside(&mut self, name: &str) -> Option<Change> {
+        self.room = self.room.checked_sub(1)?;
+        let mut kept = Arc::unwrap_or_clone(set_aside(self.view, self.now, self.ids.next_id(), (name, self.node), &self.new_names));
+        kept.labels.insert(FOUND_LABEL.to_owned(), String::new());
+        self.new_names.insert(kept.name.clone());
+        Some(Change::Create(Object::Named(Arc::new(kept))))
+    }
+}

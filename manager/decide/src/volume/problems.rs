@@ -1,0 +1,145 @@
+//! Finds what a user must know about the data of volumes: data that is out of reach, and data that
+//! waits for a decision because it was found or set aside.
+
+use std::sync::Arc;
+
+use cluster_state::View;
+use cluster_types::backup::{REPLACED_LABEL, SCRATCH_LABEL, Subject};
+use cluster_types::volume::FOUND_LABEL;
+use cluster_types::{Availability, Named, NamedKind, Node, NodeState, Volume};
+
+use super::users::services_using;
+use super::{file_copies, hostname, node_of};
+use crate::backup::{BackupChoice, BackupProblem, Coverage, is_on_lost_node, repositories_of, select_backup};
+use crate::enforce::is_lost;
+
+/// Returns the problems, the most urgent first.
+pub(crate) fn problems(view: &View, coverage: &Coverage) -> Vec<BackupProblem> {
+    let volumes = || view.named_of(NamedKind::Volume, "").filter(|named| !named.labels.contains_key(SCRATCH_LABEL));
+    let mut all: Vec<BackupProblem> = volumes().filter_map(|named| unreachable_problem(view, named, coverage)).collect();
+    all.extend(view.nodes().filter(|node| node.status.state != NodeState::Down).flat_map(|node| found_problems(view, node)));
+    all.extend(volumes().filter_map(|named| set_aside_problem(view, named)));
+    all.extend(volumes().filter_map(|named| reverted_problem(view, named)));
+    all.extend(volumes().filter_map(|named| drained_problem(view, named)));
+    all
+}
+
+/// Returns whether a volume's node is lost, or lacks the data.
+fn is_unreachable(view: &View, named: &Named) -> bool {
+    is_on_lost_node(view, named) || named.content.volume().is_some_and(|volume| volume.is_missing)
+}
+
+/// Returns the name by which commands refer to a volume.
+fn reference(view: &View, named: &Named) -> String {
+    match named.content.volume() {
+        Some(Volume { each_node: true, node: Some(node), .. }) if view.node(*node).is_some() => {
+            format!("{}@{}", named.name, hostname(view, *node))
+        }
+        _ => named.key(),
+    }
+}
+
+/// Describes a volume whose data is out of reach.
+pub(crate) fn unreachable_problem(view: &View, named: &Named, coverage: &Coverage) -> Option<BackupProblem> {
+    let volume = named.content.volume().filter(|volume| volume.options.is_empty() && is_unreachable(view, named))?;
+    let (node, is_lost) = (view.node(volume.node?), is_on_lost_node(view, named));
+    // A global service needs no volume on a lost node, but the changed copy of a file is the only one.
+    if named.labels.contains_key(REPLACED_LABEL) || (is_lost && volume.each_node && !file_copies::is_changed(named)) {
+        return None;
+    }
+    let name = reference(view, named);
+    let (what, condition) = match node.map(|node| &node.description.hostname) {
+        None => (format!("volume {name} is on a node that was removed"), "if that host will not join again".to_owned()),
+        Some(host) if is_lost => (format!("volume {name} is on {host}, which is down"), "if that node is gone for good".to_owned()),
+        Some(host) => (
+            format!("the data of volume {name} is missing on {host}, so no task can start on it"),
+            format!("if a disk of {host} is not mounted, mount it; if the data is lost"),
+        ),
+    };
+    let fix = match (found_data(view, named), restore_command(view, named, &name)) {
+        (Some(found), _) => {
+            let host = node_of(found).map(|node| hostname(view, node)).unwrap_or_default();
+            format!("to use the data that was found on {host}: cluster volume restore --from {} {name}", found.name)
+        }
+        (None, Some(restore)) => format!("{condition}: {restore}"),
+        (None, None) if coverage.includes(named) || volume.each_node => {
+            format!("{condition}, there is no backup to restore; to start with an empty volume: cluster volume rm --force {name}")
+        }
+        (None, None) => format!("it has opted out of backups; to start with an empty one: cluster volume rm --force {name}"),
+    };
+    Some(BackupProblem { what, fix })
+}
+
+/// Returns the command that restores the best backup of a volume, if it has any.
+fn restore_command(view: &View, named: &Named, name: &str) -> Option<String> {
+    let select = |choice| select_backup(view, &Subject::Volume(named.key()), None, &choice).ok();
+    let is_restorable = !(is_on_lost_node(view, named) && named.content.volume()?.each_node);
+    let newest = select(BackupChoice::Newest).filter(|_| is_restorable)?;
+    let better = select(BackupChoice::Best).filter(|best| best.backup.id != newest.backup.id);
+    Some(format!("cluster volume restore {}{name}", better.map(|best| format!("--at {} ", best.backup.short_id())).unwrap_or_default()))
+}
+
+/// Returns the volume with found data that is most likely to be the unreachable data of `named`.
+fn found_data<'v>(view: &'v View, named: &Named) -> Option<&'v Arc<Named>> {
+    let (own, prefix) = (named.content.volume()?.generation, Volume::replaced_prefix(&named.name));
+    let candidates = view.named_of(NamedKind::Volume, &prefix).take_while(|other| other.name.starts_with(&prefix));
+    let is_usable = |other: &&Arc<Named>| {
+        other.labels.contains_key(FOUND_LABEL) && other.labels.get(REPLACED_LABEL) == Some(&named.name) && !is_unreachable(view, other)
+    };
+    candidates.filter(is_usable).max_by_key(|other| (other.content.volume().is_some_and(|it| it.generation == own), other.meta.created))
+}
+
+fn found_problems(view: &View, node: &Node) -> Vec<BackupProblem> {
+    let host = &node.description.hostname;
+    let problem = |name: &String| BackupProblem {
+        what: format!("{host} has the data of a volume {name}, of which the cluster has no record"),
+        fix: format!("to use, back up or remove it, first run: cluster volume create --node {host} {name}"),
+    };
+    node.found_volumes.iter().filter(|name| view.volumes_named(name).next().is_none()).map(problem).collect()
+}
+
+/// Describes a volume that keeps the earlier or the found data of another, until a user removes or uses it.
+fn set_aside_problem(view: &View, named: &Named) -> Option<BackupProblem> {
+    let (name, origin, id) = (&named.name, named.labels.get(REPLACED_LABEL)?, node_of(named)?);
+    let is_offered = |own: &Arc<Named>| is_unreachable(view, own) && found_data(view, own).is_some_and(|found| found.id == named.id);
+    if view.volumes_named(origin).any(is_offered) || services_using(view, name).next().is_some() {
+        return None;
+    }
+    let (node, host) = (view.node(id), hostname(view, id));
+    let kind = if named.labels.contains_key(FOUND_LABEL) { "other" } else { "the replaced" };
+    let (place, fix) = match node {
+        None => ("a node that was removed".to_owned(), format!("if that host will not join again: cluster volume rm {name}")),
+        Some(_) if is_lost(node) => {
+            (format!("{host}, which is down"), format!("if that node is gone for good: cluster node rm --force {id}"))
+        }
+        Some(_) if is_unreachable(view, named) => {
+            (format!("{host}, where it is missing"), format!("if it is lost: cluster volume rm {name}"))
+        }
+        Some(_) => (
+            host,
+            format!("if it is not needed: cluster volume rm {name}; to use it instead: cluster volume restore --from {name} {origin}"),
+        ),
+    };
+    Some(BackupProblem { what: format!("volume {name} keeps {kind} data of volume {origin}, on {place}"), fix })
+}
+
+/// Reports a return to older data that no other volume bears witness to, until the next backup.
+fn reverted_problem(view: &View, named: &Named) -> Option<BackupProblem> {
+    let (at, subject, name) = (named.content.volume()?.reverted?, Subject::Volume(named.key()), reference(view, named));
+    let mut backups = repositories_of(view, &subject).flat_map(|stored| &stored.backups).peekable();
+    (backups.peek().is_some() && backups.all(|backup| backup.at < at)).then(|| BackupProblem {
+        what: format!("volume {name} was restored, and what was written to it after that backup is not in the cluster"),
+        fix: format!("check the data, then run: cluster volume backup {name}"),
+    })
+}
+
+/// Reports the volume of a service that cannot start again, because its node is drained.
+fn drained_problem(view: &View, named: &Named) -> Option<BackupProblem> {
+    let volume = named.content.volume().filter(|it| !it.each_node && it.options.is_empty() && it.moving.is_none())?;
+    let node = view.node(volume.node?).filter(|node| node.spec.availability == Availability::Drain && !is_unreachable(view, named))?;
+    let (name, host, service) = (&named.name, &node.description.hostname, services_using(view, &named.name).next()?);
+    Some(BackupProblem {
+        what: format!("volume {name} is on {host}, which is drained, so service {} cannot start a task", service.spec.name),
+        fix: format!("end the drain: cluster node update --availability active {host}; or run: cluster volume move --to NODE {name}"),
+    })
+}

@@ -1,0 +1,183 @@
+//! Tests of what the state makes of the nodes' inventories, on a cluster with one database.
+
+use cluster_types::volume::{VolumeDirectory, VolumeInventory};
+use cluster_types::*;
+
+use super::inventory::reconcile;
+use super::swap::plan_swap;
+use super::*;
+use crate::assignment::for_node;
+use crate::backup::{commit_restore, next_renames, problems};
+use crate::testbed::{Testbed, node_id, with_volume};
+
+/// Returns a cluster in which the service `db` runs on the volume `data`, whose generation is 1.
+fn cluster(edit: impl FnOnce(&mut ServiceSpec)) -> (Testbed, ServiceId, NodeId, NodeId) {
+    let (mut bed, mut spec) = (Testbed::new(3), with_volume("db", "data"));
+    edit(&mut spec);
+    let describe = |node: &Arc<Node>| NodeStep::Describe(NodeDescription { format: FormatVersion::NEWEST, ..node.description.clone() });
+    bed.apply(bed.view().nodes().map(|node| Change::Node(node.id, describe(node))).collect());
+    let db = bed.create(1, spec);
+    bed.settle();
+    let home = bed.wanted(db)[0].node.unwrap();
+    report(&mut bed, home, &[("data", 1)]);
+    (bed, db, home, node_id(home.bits() % 3 + 1))
+}
+
+fn inventory(directories: &[(&str, u128)]) -> VolumeInventory {
+    let entry = |(name, bits): &(&str, u128)| {
+        ((*name).to_owned(), VolumeDirectory { generation: Some(Generation::from_bits(*bits)), ..VolumeDirectory::default() })
+    };
+    VolumeInventory { directories: directories.iter().map(entry).collect(), spare_bytes: 0 }
+}
+
+/// Applies what a node's inventory requires, and checks that nothing is left to do.
+fn report(bed: &mut Testbed, node: NodeId, directories: &[(&str, u128)]) {
+    let plan = |bed: &Testbed| reconcile(&bed.view(), bed.now, bed.view().index().0.into(), node, &inventory(directories));
+    plan(bed).into_iter().for_each(|changes| bed.apply(changes));
+    assert_eq!(plan(bed), Vec::<Vec<Change>>::new());
+    bed.settle();
+}
+
+fn finish_renames(bed: &mut Testbed) {
+    while let Some((named, _, pending)) = next_renames(&bed.view()).pop() {
+        bed.apply(vec![step(named.id, VolumeStep::Renamed(pending.clone()))]);
+    }
+    bed.settle();
+}
+
+fn named(bed: &Testbed, name: &str) -> Arc<Named> {
+    Arc::clone(bed.view().volumes_named(name).next().unwrap())
+}
+
+fn names(bed: &Testbed) -> Vec<String> {
+    bed.view().named_of(NamedKind::Volume, "").map(|named| named.name.clone()).collect()
+}
+
+/// Returns the advice for each problem, except that the cluster has no backups.
+fn advice(bed: &Testbed) -> Vec<String> {
+    problems(&bed.view()).into_iter().map(|problem| problem.fix).filter(|fix| !fix.contains("backup-target")).collect()
+}
+
+fn crash(bed: &mut Testbed, db: ServiceId) {
+    bed.end(bed.wanted(db)[0].id, TaskState::Failed);
+    bed.settle();
+}
+
+/// Returns the generation that the running task of `db` requires.
+fn required_generation(bed: &Testbed, db: ServiceId) -> Option<u128> {
+    let task = bed.wanted(db).pop().unwrap();
+    assert_eq!(task.status.state, TaskState::Running);
+    for_node(&bed.view(), task.node.unwrap(), &[].into())[&task.id].generations.get("data").map(|generation| generation.bits())
+}
+
+#[test]
+fn a_task_waits_while_its_directory_is_missing_and_starts_when_it_is_back() {
+    let (mut bed, db, home, _) = cluster(|_| {});
+    assert_eq!((required_generation(&bed, db), advice(&bed).len()), (Some(1), 0));
+    report(&mut bed, home, &[]);
+    crash(&mut bed, db);
+    assert!(bed.wanted(db)[0].unschedulable_reason().unwrap().starts_with("the data of volume data is missing on node-"));
+    assert!(advice(&bed)[0].contains("is not mounted"));
+    let alerts = crate::alerts::overview(&bed.view(), &crate::alerts::Readings::default(), bed.now);
+    assert!(alerts.iter().any(|problem| problem.rule == alert::Rule::VolumeData));
+    report(&mut bed, home, &[("data", 1)]);
+    assert_eq!((required_generation(&bed, db), advice(&bed).len()), (Some(1), 0));
+}
+
+#[test]
+fn a_service_that_allows_a_fresh_volume_starts_without_its_directory() {
+    let (mut bed, db, home, _) = cluster(|spec| spec.task.on_node_lost = "fresh=1m".parse().unwrap());
+    report(&mut bed, home, &[]);
+    crash(&mut bed, db);
+    assert_eq!((required_generation(&bed, db), advice(&bed).len()), (None, 0));
+}
+
+#[test]
+fn a_volume_follows_only_its_own_directory_to_a_host_that_has_joined_again() {
+    for (generation, is_own) in [(1, true), (2, false)] {
+        let (mut bed, db, home, other) = cluster(|_| {});
+        bed.remove(ObjectKey::Node(home));
+        bed.settle();
+        report(&mut bed, other, &[("data", generation)]);
+        assert_eq!((bed.wanted(db)[0].node, names(&bed).len()), if is_own { (Some(other), 1) } else { (None, 2) });
+        assert_eq!(advice(&bed).iter().filter(|fix| fix.contains("restore --from data-replaced-")).count(), usize::from(!is_own));
+    }
+}
+
+#[test]
+fn other_data_under_the_name_of_a_volume_is_set_aside_and_can_be_swapped_in() {
+    for (is_elsewhere, is_own_gone) in [(false, true), (true, true), (true, false)] {
+        let (mut bed, db, home, other) = cluster(|_| {});
+        let finder = if is_elsewhere { other } else { home };
+        (is_own_gone && is_elsewhere).then(|| report(&mut bed, home, &[]));
+        report(&mut bed, finder, &[("data", 2)]);
+        finish_renames(&mut bed);
+        let found = names(&bed).pop().unwrap();
+        report(&mut bed, finder, &[(&found, 2)]);
+        let [fix] = &advice(&bed)[..] else { panic!("{:?}", advice(&bed)) };
+        assert!(fix.ends_with(&format!("cluster volume restore --from {found} data")) && fix.contains("volume rm") != is_own_gone, "{fix}");
+
+        let (owner, volume) = (RequestId::from_bits(7), named(&bed, "data"));
+        let plan = plan_swap(&bed.view(), bed.now, &volume, &named(&bed, &found), false).unwrap();
+        bed.apply(vec![step(volume.id, VolumeStep::Leave(VolumeMove { id: owner, to: plan.node, is_restore: true }))]);
+        bed.settle();
+        bed.apply(commit_restore(&bed.view(), bed.now, owner, &plan.volumes).0);
+        finish_renames(&mut bed);
+        assert_eq!((bed.wanted(db)[0].node, required_generation(&bed, db)), (Some(finder), Some(2)));
+        assert_eq!(names(&bed).len(), if is_own_gone { 1 } else { 2 }, "the replaced data is kept if there is any");
+    }
+}
+
+#[test]
+fn a_volume_of_a_service_cannot_be_given_away() {
+    let (mut bed, ..) = cluster(|_| {});
+    bed.create(2, with_volume("other", "more"));
+    bed.settle();
+    let refusal = |source| plan_swap(&bed.view(), bed.now, &named(&bed, "data"), &named(&bed, source), false).unwrap_err();
+    assert!(refusal("more").contains("belongs to service other") && refusal("data").contains("from itself"));
+}
+
+#[test]
+fn a_directory_with_a_free_name_is_listed_and_attracts_the_service_that_mounts_it() {
+    let (mut bed, _, home, _) = cluster(|_| {});
+    report(&mut bed, home, &[("data", 1), ("orders", 5)]);
+    assert!(advice(&bed)[0].ends_with(&format!("cluster volume create --node node-{} orders", home.bits())));
+    let shop = bed.create(2, with_volume("shop", "orders"));
+    bed.settle();
+    assert_eq!(bed.wanted(shop)[0].node, Some(home));
+    report(&mut bed, home, &[("data", 1), ("orders", 5)]);
+    assert_eq!((advice(&bed).len(), bed.view().node(home).unwrap().found_volumes.len()), (0, 0));
+}
+
+#[test]
+fn the_directories_of_moves_and_of_standalone_containers_are_left_alone() {
+    let (mut bed, _, home, other) = cluster(|_| {});
+    let mut standalone = inventory(&[("data", 2), ("notes", 3)]);
+    standalone.directories.values_mut().for_each(|directory| directory.is_standalone = true);
+    assert!(reconcile(&bed.view(), bed.now, 1, other, &standalone).is_empty());
+    let (id, volume) = (RequestId::from_bits(7), named(&bed, "data").id);
+    for next in [VolumeStep::Leave(VolumeMove { id, to: other, is_restore: false }), VolumeStep::Arrive(id)] {
+        bed.apply(vec![step(volume, next)]);
+        report(&mut bed, other, &[("data", 2)]);
+        report(&mut bed, home, &[("data", 1)]);
+    }
+    assert_eq!((names(&bed).len(), advice(&bed).len()), (1, 0));
+}
+
+#[test]
+fn a_node_cannot_fill_the_state_with_found_directories() {
+    let (mut bed, _, _, other) = cluster(|_| {});
+    let many: Vec<String> = (0..1_000).map(|number| format!("v{number}")).chain(["../x".to_owned()]).collect();
+    report(&mut bed, other, &many.iter().map(|name| (name.as_str(), 2)).collect::<Vec<_>>());
+    let found = bed.view().node(other).unwrap().found_volumes.clone();
+    assert!(found.len() == 100 && !found.contains("../x"));
+}
+
+#[test]
+fn the_volume_of_a_stopped_service_on_a_drained_node_is_a_problem() {
+    let (mut bed, db, home, _) = cluster(|_| {});
+    bed.update(db, |spec| spec.mode = ServiceMode::Replicated { replicas: 0 });
+    bed.update_node(home.bits(), |spec| spec.availability = Availability::Drain);
+    bed.settle();
+    assert!(advice(&bed)[0].ends_with("cluster volume move --to NODE data"));
+}

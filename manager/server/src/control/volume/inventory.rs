@@ -1,0 +1,182 @@
+//! Asks nodes which volume directories they have, and keeps the state in agreement with them. The
+//! decisions are in `cluster_decide::volume::inventory`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster_api::{ApiError, pb};
+use cluster_decide::backup::SpareBytes;
+use cluster_decide::volume::inventory::{expectations, reconcile};
+use cluster_decide::volume::node_of;
+use cluster_raft::StateUpdate;
+use cluster_state::View;
+use cluster_types::volume::VolumeInventory;
+use cluster_types::{Event, EventKind, FormatVersion, Generation, NamedId, NamedKind, Node, NodeId, NodeState, Object, TaskState};
+use tokio::time::{Instant, sleep_until};
+
+use crate::control::ControlService;
+use crate::control::explain::hostname;
+use crate::core::Core;
+use crate::request::IdempotencyKey;
+use crate::usage;
+
+/// The delay after a change, in which further changes can join the same round.
+const GATHERING_DELAY: Duration = Duration::from_millis(100);
+/// The delay before a node is asked again while data is missing, or after a round that failed.
+const RETRY_DELAY: Duration = Duration::from_secs(2);
+/// The interval at which the nodes that have volumes are asked without a cause.
+const ROUTINE_INTERVAL: Duration = Duration::from_secs(60);
+/// The number of times that a node is asked before an operation fails. A busy disk delays the response.
+const MAX_ATTEMPTS: usize = 10;
+
+/// Runs until the future is dropped.
+pub(crate) async fn run(control: &ControlService) {
+    let (_, mut feed) = control.core.raft.subscribe();
+    let all = || control.core.raft.view().nodes().map(|node| node.id).collect::<BTreeSet<_>>();
+    let (mut due, mut next, mut routine) = (all(), Instant::now(), Instant::now() + ROUTINE_INTERVAL);
+    loop {
+        tokio::select! {
+            update = feed.next() => {
+                let affected = match update {
+                    Some(StateUpdate::Applied(applied)) => applied.events.iter().flat_map(|it| affected_nodes(&control.core, it)).collect(),
+                    Some(StateUpdate::Resync) => all(),
+                    None => return,
+                };
+                if !affected.is_empty() {
+                    let soon = Instant::now() + GATHERING_DELAY;
+                    next = if due.is_empty() { soon } else { next.min(soon) };
+                    due.extend(affected);
+                }
+            }
+            () = sleep_until(routine) => {
+                due.extend(nodes_with_data(&control.core.raft.view()));
+                (next, routine) = (Instant::now(), Instant::now() + ROUTINE_INTERVAL);
+            }
+            () = sleep_until(next), if !due.is_empty() => {
+                due = survey(control, due).await;
+                next = Instant::now() + RETRY_DELAY;
+            }
+        }
+    }
+}
+
+fn nodes_with_data(view: &View) -> BTreeSet<NodeId> {
+    let found = view.nodes().filter(|node| !node.found_volumes.is_empty()).map(|node| node.id);
+    view.named_of(NamedKind::Volume, "").filter_map(|named| node_of(named)).chain(found).collect()
+}
+
+/// Returns the nodes whose directories may have changed, or may have another meaning, after an event.
+fn affected_nodes(core: &Core, event: &Event) -> Vec<NodeId> {
+    match (&event.object, &event.before) {
+        (Object::Task(task), Some(Object::Task(before))) => {
+            let has_started = task.status.state != before.status.state && task.status.state >= TaskState::Running;
+            task.node.filter(|_| has_started && !task.volumes.is_empty()).into_iter().collect()
+        }
+        // This may have been the last node that was too old for generations.
+        (Object::Node(node), Some(Object::Node(before)))
+            if (event.kind == EventKind::Removed || node.supports(FormatVersion::GENERATIONS))
+                && !before.supports(FormatVersion::GENERATIONS) =>
+        {
+            core.raft.view().nodes().map(|node| node.id).collect()
+        }
+        (Object::Node(node), Some(Object::Node(before))) if node.status != before.status || node.description != before.description => {
+            vec![node.id]
+        }
+        (Object::Named(named), before) if named.content.volume().is_some() => {
+            let (view, former) = (core.raft.view(), before.as_ref().and_then(Object::object).and_then(node_of));
+            let finders = view.nodes().filter(|node| node.found_volumes.contains(&named.name)).map(|node| node.id);
+            finders.chain(node_of(named)).chain(former).collect()
+        }
+        _ => Vec::new(),
+    }
+}
+
+/// Compares the inventories of nodes with the state, and returns the nodes to ask again.
+async fn survey(control: &ControlService, mut nodes: BTreeSet<NodeId>) -> BTreeSet<NodeId> {
+    let (core, before) = (&control.core, control.core.raft.view());
+    nodes.retain(|node| before.node(*node).is_some_and(|node| has_inventory(node) && node.status.state == NodeState::Ready));
+    if nodes.is_empty() || !before.supports(FormatVersion::GENERATIONS) {
+        return BTreeSet::new();
+    }
+    let inventories = fetch(core, nodes.iter().copied()).await;
+    // A removal deletes the data first, so until it ends, that data would seem to be missing.
+    if control.moves.removals.try_write().is_err() {
+        return nodes;
+    }
+    for (node, inventory) in inventories {
+        let (view, mut is_done) = (core.raft.view(), true);
+        if expectations(&before, node) != expectations(&view, node) {
+            continue;
+        }
+        for changes in inventory.iter().flat_map(|inventory| reconcile(&view, core.clock.now(), rand::random(), node, inventory)) {
+            is_done &= core.propose(IdempotencyKey::random(), changes).await.is_ok();
+        }
+        let mut volumes = view.named_of(NamedKind::Volume, "").filter_map(|named| named.content.volume());
+        if is_done && !volumes.any(|volume| volume.is_missing && volume.node == Some(node)) {
+            nodes.remove(&node);
+        }
+    }
+    nodes
+}
+
+/// A node without a registry has the fake runtime, which has no volumes.
+fn has_inventory(node: &Node) -> bool {
+    node.supports(FormatVersion::GENERATIONS) && node.description.registry.is_some()
+}
+
+/// Returns the result for each node that responds in time. It is `None` if the node cannot list its volumes.
+async fn fetch(core: &Arc<Core>, nodes: impl Iterator<Item = NodeId>) -> BTreeMap<NodeId, Option<VolumeInventory>> {
+    let queries = nodes.map(|node| (node, pb::UsageWanted { inventory: true, ..Default::default() })).collect();
+    let responses = usage::responses(core, queries).await.into_iter();
+    responses.filter_map(|response| Some((response.node.parse().ok()?, response.inventory.map(Into::into)))).collect()
+}
+
+/// Returns the inventory of a node, or `None` if the node is lost or cannot list its volumes.
+pub(crate) async fn of_node(core: &Arc<Core>, node: NodeId) -> Result<Option<VolumeInventory>, ApiError> {
+    for _ in 0..MAX_ATTEMPTS {
+        let next = Instant::now() + RETRY_DELAY / 2;
+        if core.raft.view().node(node).is_none_or(|node| !has_inventory(node) || node.status.state == NodeState::Down) {
+            return Ok(None);
+        }
+        if let Some(inventory) = fetch(core, [node].into_iter()).await.remove(&node) {
+            return Ok(inventory);
+        }
+        sleep_until(next).await;
+    }
+    Err(ApiError::precondition(format!("{} does not respond", hostname(&core.raft.view(), node))).hint("check the nodes: cluster node ls"))
+}
+
+/// Has a node confirm that it holds these new directories. Returns their generations if the state can
+/// record them.
+pub(crate) async fn confirm(core: &Arc<Core>, node: NodeId, names: &[&str]) -> Result<Vec<Option<Generation>>, ApiError> {
+    let (inventory, view) = (of_node(core, node).await?, core.raft.view());
+    let lacks = |name| ApiError::precondition(format!("{} no longer has the data of volume {name}", hostname(&view, node)));
+    let generation = |name: &&str| match inventory.as_ref().map(|inventory| inventory.directories.get(*name)) {
+        Some(None) => Err(lacks((*name).to_owned())),
+        directory => Ok(directory.flatten().and_then(|it| it.generation).filter(|_| view.supports(FormatVersion::GENERATIONS))),
+    };
+    names.iter().map(generation).collect()
+}
+
+/// Fails if a standalone container is running on one of the volumes. What it wrote after their
+/// directories were replaced would be lost.
+pub(crate) async fn check_no_containers(core: &Arc<Core>, volumes: &[NamedId]) -> Result<(), ApiError> {
+    let view = core.raft.view();
+    for (named, node) in volumes.iter().filter_map(|id| view.named(*id)).filter_map(|named| Some((named, view.node(node_of(named)?)?))) {
+        let inventory = if node.status.state == NodeState::Ready { of_node(core, node.id).await? } else { None };
+        if let Some(container) = inventory.as_ref().and_then(|it| it.directories.get(&named.name)?.containers.first()) {
+            let host = &node.description.hostname;
+            let error = ApiError::precondition(format!("volume {} is used by the container {container} on {host}", named.name));
+            return Err(error.hint(format!("stop it first, on {host}: docker stop {container}")));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the space for restores on each ready node that responds in time.
+pub(crate) async fn spare_bytes(core: &Arc<Core>) -> SpareBytes {
+    let view = core.raft.view();
+    let nodes = view.nodes().filter(|node| has_inventory(node) && node.status.state == NodeState::Ready).map(|node| node.id);
+    fetch(core, nodes).await.into_iter().filter_map(|(node, inventory)| Some((node, inventory?.spare_bytes))).collect()
+}

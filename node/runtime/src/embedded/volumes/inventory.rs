@@ -1,0 +1,82 @@
+//! Lists the node's volume directories for the leader, and gives each new one a generation.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io;
+use std::path::Path;
+
+use cluster_types::volume::{VolumeDirectory, VolumeInventory};
+use cluster_types::{ContainerPhase, Generation};
+
+use super::super::EmbeddedRuntime;
+use super::{generation, validate_name};
+use crate::record::private_dir;
+use crate::spec;
+
+impl EmbeddedRuntime {
+    /// Returns the directories that have data, by name. This blocks on the disk.
+    ///
+    /// # Errors
+    /// The directories cannot be listed, or there are too many.
+    pub fn volume_inventory(&self) -> io::Result<BTreeMap<String, VolumeDirectory>> {
+        let mut directories = list(&self.shared.config.volumes_dir)?;
+        for container in self.shared.map().values().filter(|it| it.is_standalone() && it.phase() == ContainerPhase::Running) {
+            let config = &container.record.config;
+            for volume in config.spec.container.volumes() {
+                directories.get_mut(&volume.name).into_iter().for_each(|directory| directory.containers.push(config.name.clone()));
+            }
+        }
+        Ok(directories)
+    }
+
+    /// Gives a volume's directory a generation unless it has one, and creates it if necessary. This
+    /// blocks on the disk.
+    ///
+    /// # Errors
+    /// The name is not valid, or the disk cannot be written.
+    pub fn identify_volume(&self, name: &str, new: Generation) -> io::Result<()> {
+        let path = self.shared.config.volumes_dir.join(validate_name(name).map_err(io::Error::other)?);
+        private_dir(&path)?;
+        generation::ensure(&path, new).map(drop)
+    }
+}
+
+fn list(volumes: &Path) -> io::Result<BTreeMap<String, VolumeDirectory>> {
+    let entries = match fs::read_dir(volumes) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(BTreeMap::new()),
+        entries => entries?.collect::<io::Result<Vec<_>>>()?,
+    };
+    let has_data = |name: &String| spec::is_volume_name(name) && !is_anonymous(name) && volumes.join(name).join("data").is_dir();
+    let names: Vec<String> = entries.iter().filter_map(|entry| entry.file_name().into_string().ok()).filter(has_data).collect();
+    if names.len() > VolumeInventory::MAX_DIRECTORIES {
+        return Err(io::Error::other(format!("the node has more than {} volumes", VolumeInventory::MAX_DIRECTORIES)));
+    }
+    let describe = |name: String| {
+        let generation = generation::ensure(&volumes.join(&name), Generation::from_bits(rand::random()));
+        let generation = generation.inspect_err(|error| tracing::warn!(%error, volume = name, "cannot identify a volume's directory")).ok();
+        (name, VolumeDirectory { generation, ..VolumeDirectory::default() })
+    };
+    Ok(names.into_iter().map(describe).collect())
+}
+
+/// Returns whether this is the kind of name that an anonymous volume of a standalone container has.
+fn is_anonymous(name: &str) -> bool {
+    name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_named_directories_with_data_are_listed_and_a_rename_keeps_the_generation() {
+        let volumes = tempfile::tempdir().unwrap();
+        for path in ["db/data", "unused", ".comes-db-1/data", &format!("{}/data", "a".repeat(64))] {
+            fs::create_dir_all(volumes.path().join(path)).unwrap();
+        }
+        let before = list(volumes.path()).unwrap();
+        assert_eq!(Vec::from_iter(before.keys()), ["db"]);
+        fs::rename(volumes.path().join("db"), volumes.path().join("other")).unwrap();
+        assert_eq!(list(volumes.path()).unwrap()["other"].generation.unwrap(), before["db"].generation.unwrap());
+    }
+}

@@ -1,0 +1,44 @@
+//! Only one cluster writes to a bucket: the original, until the recovery of another is confirmed.
+
+use cluster_lab::Lab;
+use cluster_lab::bucket::{LOCATION, S3};
+
+use super::{MANUAL, assert_fails, create_db, exec, run, try_run};
+
+/// Recovers the cluster from the bucket on a host with an empty disk, and waits for its database.
+fn recover(lab: &mut Lab, host: &str) {
+    lab.power_off(host);
+    lab.replace_disk(host);
+    lab.power_on(host);
+    let recovered = lab.with_credentials(host, &format!("cluster recover --yes --from {LOCATION} --passphrase-file $RESTIC_PASSWORD_FILE"));
+    assert_eq!(recovered.code, 0, "{recovered:?}");
+    assert_fails(&lab.try_run(host, &["recover", "--confirm"]), "has yet to restore");
+    lab.until("the volume is back", || lab.try_run(host, &["volume", "ls"]).out.contains("data-replaced-").then_some(()));
+}
+
+#[test]
+fn a_rehearsal_changes_nothing_and_a_replaced_cluster_stops_writing() {
+    let mut lab = Lab::cluster_with_extra_hosts(&["m1"], &[], &[S3, "n1"]);
+    lab.start("n1");
+    lab.start_s3("garage");
+    lab.create_bucket_target("m1", MANUAL);
+    create_db(&lab, "m1", &[], "");
+    exec(&lab, "m1", "db", "echo original >/data/rows");
+    run(&lab, "volume backup data");
+    // The two sites cannot reach each other.
+    assert_eq!(lab.shell("m1", &format!("ip route add blackhole {}", lab.ip("n1"))).code, 0);
+
+    recover(&mut lab, "n1");
+    assert_eq!(exec(&lab, "n1", "db", "cat /data/rows"), "original\n");
+    lab.run_ok("n1", &["backup-target", "rm", "offsite"]);
+    run(&lab, "volume backup data");
+
+    recover(&mut lab, "n1");
+    lab.run_ok("n1", &["recover", "--confirm"]);
+    exec(&lab, "n1", "db", "echo recovered >/data/rows");
+    lab.run_ok("n1", &["volume", "backup", "data"]);
+    assert_fails(&try_run(&lab, "volume backup data"), "has taken it over");
+    assert!(run(&lab, "status").out.contains("has taken it over"));
+    assert_eq!(lab.restic("volumes/data", "dump latest /data/rows"), "recovered\n");
+    lab.restic("cluster", "--no-lock check");
+}
