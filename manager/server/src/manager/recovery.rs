@@ -12,8 +12,8 @@ use cluster_raft::RecoveredState;
 use cluster_state::{State, View};
 use cluster_types::backup::{BackupTarget, Bucket, Recovery, Repository};
 use cluster_types::{
-    Change, Cluster, Entry, EntryMode, Meta, Named, NamedContent, Node, NodeDescription, NodeId, NodeNetwork, NodeSpec, NodeStatus,
-    NodeStep, Object, RaftMember, RequestId, Role, Timestamp,
+    Change, Cluster, DesiredState, Entry, EntryMode, Meta, Named, NamedContent, Node, NodeDescription, NodeId, NodeNetwork, NodeSpec,
+    NodeStatus, NodeStep, Object, RaftMember, RequestId, Role, TaskState, TaskStep, Timestamp,
 };
 
 use crate::core::require_cluster;
@@ -76,10 +76,18 @@ pub fn recover(
     changes.extend(make_sole_manager(&view, survivor, RaftMember { raft_id, address: survivor.address }));
     changes.extend(source.map(|source| begin_restore(&view, source)).transpose()?.into_iter().flatten());
     changes.extend(Keeper::new(&view, now, rand::random()).after_recovery());
+    changes.extend(retire_pending_tasks(&view));
     let entry = Entry { request: RequestId::from_bits(rand::random()), at: now.max(view.time()), mode: EntryMode::Atomic, changes };
     let applied = state.apply(raft_id, &entry);
     applied.outcomes.into_iter().collect::<Result<(), _>>().map_err(ApiError::from)?;
     Ok(RecoveredCluster { state, raft_id })
+}
+
+/// Removes the tasks that have no node yet, so that new ones replace them. Each may have been scheduled
+/// after this state was saved, and a node does not run the same task twice.
+fn retire_pending_tasks(view: &View) -> impl Iterator<Item = Change> {
+    let pending = view.tasks().filter(|task| task.should_run() && task.status.state < TaskState::Assigned);
+    pending.map(|task| Change::Task(task.id, TaskStep::Desire(DesiredState::Remove)))
 }
 
 /// Marks the target as the source of a recovery. All keys are dropped, so that each repository is

@@ -23,7 +23,7 @@ fn a_recovery_from_a_state_in_the_middle_of_a_move_finds_the_moved_data() {
     lab.run_ok("m1", &["backup", &backup]);
     lab.shell("w1", "touch /var/lib/cluster/volumes/data/data/go");
     assert!(moving.wait_with_output().unwrap().status.success());
-    lab.until_running("m1", "db", 1);
+    let moved = lab.until("the task runs on w2", || lab.running("m1", "db").pop());
     lab.run_ok("m1", &["exec", "db", "sh", "-c", "echo after >>/data/rows"]);
     lab.until("the old copy is deleted", || (!lab.disk("w1").join("volumes/data").exists()).then_some(()));
 
@@ -31,7 +31,7 @@ fn a_recovery_from_a_state_in_the_middle_of_a_move_finds_the_moved_data() {
     lab.replace_disk("m1");
     lab.power_on("m1");
     lab.run_ok("m1", &["recover", "--yes", "--from", &backup]);
-    lab.until("a new task runs", || lab.running("m1", "db").pop());
+    assert_ne!(lab.until("a new task runs", || lab.running("m1", "db").pop())["ID"], moved["ID"], "a task runs only once");
     let rows = lab.until("the task accepts commands", || Some(lab.try_run("m1", &["exec", "db", "ls", "/data"])).filter(|ls| ls.code == 0));
     assert_eq!(rows.out, "go\nrows\n");
     assert_eq!(lab.run_ok("m1", &["exec", "db", "cat", "/data/rows"]).out, "before\nafter\n");
