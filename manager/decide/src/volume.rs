@@ -4,7 +4,7 @@
 pub(crate) mod file_copies;
 pub mod inventory;
 pub mod moves;
-pub(crate) mod problems;
+pub mod problems;
 pub mod stale_copies;
 pub mod swap;
 pub mod users;

@@ -12,6 +12,8 @@ use crate::plan::{Edit, Setup, Storage};
 pub(crate) const PORT: u16 = 8080;
 /// The file that has the records.
 pub(crate) const ROWS: &str = "rows";
+/// The name that this file has in its volume if it is mounted by itself.
+pub(crate) const UPLOADED_FILE: &str = "file";
 /// A file of an uploaded directory that the database reads but never changes, and its only record.
 pub(crate) const TABLE: (&str, u64) = ("table-rows", 0);
 
@@ -41,7 +43,7 @@ pub(crate) fn decode(text: &str) -> Records {
 
 /// Reads the records in a volume's directory on a host's disk.
 pub(crate) fn read_volume(directory: &Path) -> Records {
-    let files = [ROWS, TABLE.0, "file"].map(|name| fs::read_to_string(directory.join("data").join(name)).unwrap_or_default());
+    let files = [ROWS, TABLE.0, UPLOADED_FILE].map(|name| fs::read_to_string(directory.join("data").join(name)).unwrap_or_default());
     decode(&files.join("\n"))
 }
 

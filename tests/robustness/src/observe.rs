@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use crate::database::{self, ROWS, TABLE};
+use crate::database::{self, ROWS, TABLE, UPLOADED_FILE};
 use crate::hosts::{ALL, Host};
 use crate::model::{Observation, Records};
 use crate::plan::{Role, Storage};
@@ -95,7 +95,8 @@ impl Run {
             return Ok(records.clone());
         }
         let mut records = Records::new();
-        for file in [ROWS].into_iter().chain((self.setup.storage == Storage::UploadedDirectory).then_some(TABLE.0)) {
+        let rows = if self.setup.storage == Storage::UploadedFile { UPLOADED_FILE } else { ROWS };
+        for file in [rows].into_iter().chain((self.setup.storage == Storage::UploadedDirectory).then_some(TABLE.0)) {
             let output = self.hosts.query(self.manager(), 10, &format!("cluster volume restore --at {id} --file {file} {volume}"));
             if output.code != 0 && !output.err.contains("has no file") {
                 return Err(format!("backup {id} of {volume}: exit code {}: {}", output.code, output.err.trim()));

@@ -13,6 +13,7 @@ use super::policy::{Policies, is_eligible};
 use super::schedule::Cadence;
 use super::{recovery, repositories, repositories_of, repository, targets};
 use crate::enforce::is_lost;
+use crate::volume::file_copies::can_change_node;
 use crate::volume::node_of;
 use crate::volume::users::{mounted_together, services_using};
 
@@ -156,7 +157,7 @@ fn add_cluster_jobs(agenda: &mut Agenda, view: &View, target: &Named, settings: 
 
 /// Returns when a volume on a lost node is restored without a user's request, if ever.
 fn restore_time(view: &View, named: &Named, policy: &BackupPolicy, recovery: Option<Recovery>) -> Option<Timestamp> {
-    let volume = named.content.volume().filter(|volume| !volume.each_node && volume.moving.is_none())?;
+    let volume = named.content.volume().filter(|volume| volume.moving.is_none() && can_change_node(view, named))?;
     let node = view.node(volume.node?);
     if !is_lost(node) {
         return None;
@@ -185,7 +186,7 @@ pub fn unfinished_recovery(view: &View) -> Option<String> {
     }
     let policies = Policies::of(view);
     let is_awaited = |named: &&Arc<Named>| {
-        let node = named.content.volume().filter(|it| !it.each_node).and_then(|it| it.node).map(|node| view.node(node));
+        let node = named.content.volume().filter(|_| can_change_node(view, named)).and_then(|it| it.node).map(|node| view.node(node));
         let stored: Vec<&Repository> = repositories_of(view, &Subject::Volume(named.key())).collect();
         node.is_some_and(|node| node.is_none_or(|node| node.status.state != NodeState::Ready))
             && policies.volume(named).settings.enabled != Some(false)

@@ -10,6 +10,7 @@ use cluster_types::{Availability, FormatVersion, Named, NamedKind, Node, NodeId,
 use crate::constraint;
 use crate::schedule::failure_after_volume_move;
 use crate::volume::moves::tasks_using;
+use crate::volume::node_of;
 use crate::volume::users::services_using;
 
 /// The number of hosts that store each repository of a `hosts` target.
@@ -78,6 +79,10 @@ fn objection(view: &View, now: Timestamp, volumes: &[Arc<Named>], node: &Node) -
     }
     if states().any(|volume| volume.remains.contains(&node.id)) {
         return Some(format!("{host} is still deleting a stale copy of the volume"));
+    }
+    let mut namesakes = volumes.iter().flat_map(|named| view.volumes_named(&named.name).filter(|other| other.id != named.id));
+    if let Some(copy) = namesakes.find(|other| node_of(other) == Some(node.id) && view.volume_user(other.id).is_some()) {
+        return Some(format!("a task on {host} uses its own copy of volume {}", copy.name));
     }
     let names: Vec<&str> = volumes.iter().map(|named| named.name.as_str()).collect();
     let mut users = names.iter().flat_map(|name| services_using(view, name));

@@ -12,7 +12,7 @@ use cluster_state::View;
 use cluster_types::backup::{BackupRecord, REPLACED_LABEL, Repository, SCRATCH_LABEL, Subject};
 use cluster_types::{
     Author, Change, IdStream, Meta, Named, NamedContent, NamedId, NamedKind, NamedStep, NodeId, NodeState, Object, ObjectKey,
-    PendingRename, RequestId, Timestamp, Volume, VolumeStep, bug,
+    PendingRename, RequestId, Timestamp, Volume, VolumeMove, VolumeStep, bug,
 };
 
 use super::repositories_of;
@@ -105,18 +105,48 @@ pub fn commit_restore(view: &View, now: Timestamp, owner: RequestId, volumes: &[
             changes.push(Change::Create(Object::Named(new_volume(ids.next_id(), name.clone(), BTreeMap::new(), volume))));
             continue;
         };
-        changes.push(step(*id, VolumeStep::Restored(owner, scratch.name.clone())));
-        changes.extend(generation.map(|_| step(*id, VolumeStep::Identify(generation))));
-        let Some(old) = view.named(*id).filter(|_| !bug!(ReplacedDataForgotten)) else { continue };
+        let mut id = *id;
+        let old = view.named(id);
+        if let Some(old) = old.filter(|old| old.content.volume().is_some_and(|it| it.each_node) && node_of(old) != node) {
+            id = ids.next_id();
+            let volume = Volume { node, each_node: true, pending: Some(PendingRename::Adopt(scratch.name.clone())), ..Volume::default() };
+            changes.extend(replace_per_node_volume(view, owner, old, (id, volume)));
+        } else {
+            changes.push(step(id, VolumeStep::Restored(owner, scratch.name.clone())));
+        }
+        changes.extend(generation.map(|_| step(id, VolumeStep::Identify(generation))));
+        let Some(old) = old.filter(|_| !bug!(ReplacedDataForgotten)) else { continue };
         if let Some(old_node) = keeping_node(view, old) {
             let replaced = set_aside(view, now, ids.next_id(), (name, old_node), &kept);
             kept.insert(replaced.name.clone());
             changes.push(Change::Create(Object::Named(replaced)));
         } else if generation.is_some() && node_of(old).is_some() && scratch.labels.contains_key(SCRATCH_LABEL) {
-            changes.push(step(*id, VolumeStep::Reverted(now)));
+            changes.push(step(id, VolumeStep::Reverted(now)));
         }
     }
     (changes, kept.into_iter().collect())
+}
+
+/// Returns the changes that replace the record of a per-node volume with one on another node. If that
+/// node has an unchanged copy, its directory is kept under another name and is then found.
+fn replace_per_node_volume(view: &View, owner: RequestId, old: &Named, (id, volume): (NamedId, Volume)) -> Vec<Change> {
+    let end = old.content.volume().filter(|it| it.moving.is_some()).map(|_| step(old.id, VolumeStep::Stay(owner)));
+    let obsolete = view.volumes_named(&old.name).filter(|other| other.id == old.id || node_of(other) == volume.node);
+    let removals: Vec<Change> = obsolete.map(|other| Change::Remove { key: ObjectKey::Named(other.id), expect: None }).collect();
+    let new = Named { meta: Meta::default(), id, content: NamedContent::Volume(volume), ..old.clone() };
+    end.into_iter().chain(removals).chain([Change::Create(Object::Named(Arc::new(new)))]).collect()
+}
+
+/// Returns the changes that stop the users of volumes for the restore `owner` on `node`.
+#[must_use]
+pub fn begin_restore(view: &View, owner: RequestId, node: NodeId, volumes: &[NamedId]) -> Vec<Change> {
+    let begin = |id: &NamedId| {
+        // The record of a per-node volume never changes its node. If that was removed, its tasks have stopped.
+        let own = view.named(*id).and_then(|named| named.content.volume()).filter(|volume| volume.each_node).and_then(|it| it.node);
+        let to = own.map_or(Some(node), |own| view.node(own).map(|_| own))?;
+        Some(step(*id, VolumeStep::Leave(VolumeMove { id: owner, to, is_restore: true })))
+    };
+    volumes.iter().filter_map(begin).collect()
 }
 
 /// Returns the node on which a volume's data is kept when a restore replaces it.

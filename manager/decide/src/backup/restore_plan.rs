@@ -15,6 +15,7 @@ use super::restore::{BackupChoice, choose_backup, keeping_node};
 use super::shrink::shrunk_from;
 use crate::enforce::is_lost;
 use crate::events::age;
+use crate::volume::file_copies::can_change_node;
 use crate::volume::hostname;
 use crate::volume::moves::tasks_using;
 use crate::volume::users::{mounted_together, written_together};
@@ -175,7 +176,8 @@ fn check_replaceable(view: &View, named: &Named, wanted: Option<NodeId>) -> Resu
     if volume.moving.is_some() || (volume.pending.is_some() && home.is_some()) {
         return Err(format!("volume {} is being moved or restored; wait for that to finish", named.name));
     }
-    if !volume.options.is_empty() || (volume.each_node && (home.is_none() || wanted.is_some_and(|node| Some(node) != home))) {
+    let may_stay = home.is_some() && wanted.is_none_or(|node| Some(node) == home);
+    if !volume.options.is_empty() || (volume.each_node && !may_stay && !(is_on_lost_node(view, named) && can_change_node(view, named))) {
         return Err(format!("volume {} cannot be replaced on that node; restore into a new volume with `--as`", named.name));
     }
     Ok(home)
@@ -197,7 +199,7 @@ impl RestorePlan {
             BackupChoice::Best | BackupChoice::At(_) | BackupChoice::Id(_) => BackupChoice::At(selected.backup.at),
         };
         let mut group = mounted_together(view, named);
-        group.retain(|other| other.content.volume().is_some_and(|volume| !volume.each_node));
+        group.retain(|other| can_change_node(view, other));
         for other in group.iter().filter(|other| other.id != named.id && !options.only) {
             match select_backup(view, &Subject::Volume(other.key()), None, &choice) {
                 Ok(source) if source.backup.is_of(other) || !selected.backup.is_of(named) => self.add(other, source),

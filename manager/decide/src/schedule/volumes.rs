@@ -67,6 +67,9 @@ impl TaskVolumes<'_> {
 
     /// Restricts a task to the nodes on which containers have changed an uploaded file, if any.
     fn copy_affinity(&self, name: &str) -> Option<VolumeAffinity> {
+        if let Some(waiting) = self.transit_affinity(name, self.draft.view.volumes_named(name).filter_map(|it| it.content.volume())) {
+            return Some(waiting);
+        }
         let nodes = Some(file_copies::changed_nodes(self.draft, name)).filter(|nodes| !nodes.is_empty() && !self.spec.mode.is_global())?;
         let names: Vec<String> = nodes.iter().map(|node| self.hostname(node)).collect();
         Some(VolumeAffinity { volume: name.to_owned(), nodes, place: names.join(" and "), returns: false, is_standalone: false })
@@ -77,21 +80,21 @@ impl TaskVolumes<'_> {
         hostname.filter(|name| !name.is_empty()).unwrap_or_else(|| id.short())
     }
 
+    /// Excludes all nodes while one of the volumes with a name is being moved or restored.
+    fn transit_affinity<'v>(&self, name: &str, mut volumes: impl Iterator<Item = &'v Volume>) -> Option<VolumeAffinity> {
+        let to = volumes.find_map(|volume| {
+            let is_renaming = |node: &NodeId| volume.pending.is_some() && !enforce::is_lost(self.draft.node(*node));
+            volume.moving.as_ref().map(|moving| moving.to).or(volume.node.filter(is_renaming))
+        })?;
+        let place = format!("its way to {}", self.hostname(&to));
+        Some(VolumeAffinity { volume: name.to_owned(), nodes: Vec::new(), place, returns: false, is_standalone: false })
+    }
+
     fn affinity(&self, mount: &VolumeMount, name: &str) -> Option<VolumeAffinity> {
         let found = self.volumes_named(name);
         let hostname = |id: &NodeId| self.hostname(id);
-        let destination = |volume: &Volume| {
-            let is_renaming = |node: &NodeId| volume.pending.is_some() && !enforce::is_lost(self.draft.node(*node));
-            volume.moving.as_ref().map(|moving| moving.to).or(volume.node.filter(is_renaming))
-        };
-        if let Some(to) = found.iter().find_map(|(_, volume)| destination(volume)) {
-            return Some(VolumeAffinity {
-                volume: name.to_owned(),
-                nodes: Vec::new(),
-                place: format!("its way to {}", hostname(&to)),
-                returns: false,
-                is_standalone: false,
-            });
+        if let Some(waiting) = self.transit_affinity(name, found.iter().map(|(_, volume)| volume)) {
+            return Some(waiting);
         }
         let is_free =
             |(id, volume): &(NamedId, Volume)| !is_node_local(&volume.options) || volume.node.is_none() || self.may_abandon(*id, volume);

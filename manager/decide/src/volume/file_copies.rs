@@ -10,6 +10,7 @@ use cluster_state::View;
 use cluster_types::compose::upload::{COPY_CHANGED, COPY_LABEL};
 use cluster_types::{Change, Named, NodeId, Object, ServiceMode, ServiceSpec, Task, VolumeMount};
 
+use super::users::services_using;
 use crate::draft::Draft;
 
 /// Marks the copies that tasks have reported as changed. The mark outlives those tasks.
@@ -49,6 +50,14 @@ pub(crate) fn is_changed(volume: &Named) -> bool {
 /// Returns whether a volume is a copy that equals its upload, and so can be created again.
 pub(crate) fn is_unchanged(volume: &Named) -> bool {
     volume.labels.contains_key(COPY_LABEL) && !is_changed(volume)
+}
+
+/// Returns whether a restore may put a volume on another node. Of the per-node volumes, that applies
+/// only to the one changed copy of a file, which its tasks follow.
+pub(crate) fn can_change_node(view: &View, named: &Named) -> bool {
+    let is_only_change = || is_changed(named) && view.volumes_named(&named.name).all(|other| other.id == named.id || !is_changed(other));
+    let is_global = || services_using(view, &named.name).any(|service| service.spec.mode.is_global());
+    named.content.volume().is_some_and(|volume| !volume.each_node || (is_only_change() && !is_global()))
 }
 
 /// Returns the nodes that have a changed copy with this name.

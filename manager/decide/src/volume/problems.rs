@@ -6,12 +6,15 @@ use std::sync::Arc;
 use cluster_state::View;
 use cluster_types::backup::{REPLACED_LABEL, SCRATCH_LABEL, Subject};
 use cluster_types::volume::FOUND_LABEL;
-use cluster_types::{Availability, Named, NamedKind, Node, NodeState, Volume};
+use cluster_types::{Availability, Change, Named, NamedKind, Node, NodeState, Timestamp, Volume, VolumeStep};
 
 use super::users::services_using;
-use super::{file_copies, hostname, node_of};
-use crate::backup::{BackupChoice, BackupProblem, Coverage, is_on_lost_node, repositories_of, select_backup};
+use super::{file_copies, hostname, node_of, step};
+use crate::backup::{BackupChoice, BackupProblem, Coverage, is_on_lost_node, select_backup};
 use crate::enforce::is_lost;
+
+/// Takes the place of the time of a restore once a user has accepted the older data.
+const ACCEPTED: Timestamp = Timestamp(0);
 
 /// Returns the problems, the most urgent first.
 pub(crate) fn problems(view: &View, coverage: &Coverage) -> Vec<BackupProblem> {
@@ -73,8 +76,11 @@ pub(crate) fn unreachable_problem(view: &View, named: &Named, coverage: &Coverag
 /// Returns the command that restores the best backup of a volume, if it has any.
 fn restore_command(view: &View, named: &Named, name: &str) -> Option<String> {
     let select = |choice| select_backup(view, &Subject::Volume(named.key()), None, &choice).ok();
-    let is_restorable = !(is_on_lost_node(view, named) && named.content.volume()?.each_node);
-    let newest = select(BackupChoice::Newest).filter(|_| is_restorable)?;
+    let is_restorable = !is_on_lost_node(view, named) || file_copies::can_change_node(view, named);
+    let newest = select(BackupChoice::Newest)?;
+    if !is_restorable {
+        return Some(format!("cluster volume restore --as NEW-NAME {name}"));
+    }
     let better = select(BackupChoice::Best).filter(|best| best.backup.id != newest.backup.id);
     Some(format!("cluster volume restore {}{name}", better.map(|best| format!("--at {} ", best.backup.short_id())).unwrap_or_default()))
 }
@@ -123,13 +129,22 @@ fn set_aside_problem(view: &View, named: &Named) -> Option<BackupProblem> {
     Some(BackupProblem { what: format!("volume {name} keeps {kind} data of volume {origin}, on {place}"), fix })
 }
 
-/// Reports a return to older data that no other volume bears witness to, until the next backup.
+/// Returns the change with which a user accepts that a volume has gone back to older data, if it has.
+#[must_use]
+pub fn accept_revert(named: &Named) -> Option<Change> {
+    is_reverted(named).then(|| step(named.id, VolumeStep::Reverted(ACCEPTED)))
+}
+
+fn is_reverted(named: &Named) -> bool {
+    named.content.volume().and_then(|volume| volume.reverted).is_some_and(|at| at != ACCEPTED)
+}
+
+/// Reports a return to older data that no `-replaced-` volume shows, until a user requests a backup.
 fn reverted_problem(view: &View, named: &Named) -> Option<BackupProblem> {
-    let (at, subject, name) = (named.content.volume()?.reverted?, Subject::Volume(named.key()), reference(view, named));
-    let mut backups = repositories_of(view, &subject).flat_map(|stored| &stored.backups).peekable();
-    (backups.peek().is_some() && backups.all(|backup| backup.at < at)).then(|| BackupProblem {
+    let name = is_reverted(named).then(|| reference(view, named))?;
+    Some(BackupProblem {
         what: format!("volume {name} was restored, and what was written to it after that backup is not in the cluster"),
-        fix: format!("check the data, then run: cluster volume backup {name}"),
+        fix: format!("check the data, and accept it with a backup: cluster volume backup {name}"),
     })
 }
 

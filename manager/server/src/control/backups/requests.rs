@@ -13,6 +13,7 @@ use cluster_decide::backup::{
 use cluster_decide::influence::Target;
 use cluster_decide::validate;
 use cluster_decide::volume::node_of;
+use cluster_decide::volume::problems::accept_revert;
 use cluster_decide::volume::swap::plan_swap;
 use cluster_state::View;
 use cluster_types::backup::{POLICY_LABEL, Subject};
@@ -51,7 +52,9 @@ pub(crate) async fn back_up(control: &ControlService, request: pb::BackUpVolumeR
             }
         }
         let all = failures.into_iter().reduce(|one, other| ApiError { message: format!("{}; {}", one.message, other.message), ..one });
-        all.map_or(Ok(()), Err)
+        all.map_or(Ok(()), Err)?;
+        let Some(change) = accept_revert(&volume) else { return Ok(()) };
+        run.propose(vec![change]).await.map(drop)
     })
 }
 

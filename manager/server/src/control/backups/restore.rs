@@ -5,15 +5,15 @@ use std::sync::Arc;
 
 use cluster_api::ApiError;
 use cluster_decide::backup::{
-    BackupChoice, DataVersion, RestoreOptions, RestorePlan, RestoredVolume, SelectedBackup, commit_empty, commit_restore, is_on_lost_node,
-    plan_restore, repositories_of, select_backup, targets,
+    BackupChoice, DataVersion, RestoreOptions, RestorePlan, RestoredVolume, SelectedBackup, begin_restore, commit_empty, commit_restore,
+    is_on_lost_node, plan_restore, repositories_of, select_backup, targets,
 };
 use cluster_decide::volume::swap::SwapPlan;
 use cluster_decide::volume::users::mounted_together;
-use cluster_decide::volume::{node_of, require_unchanged, step};
+use cluster_decide::volume::{node_of, require_unchanged};
 use cluster_state::View;
 use cluster_types::backup::{Operation, RepositoryStep, Subject};
-use cluster_types::{Change, Named, NamedContent, NamedId, NodeId, NodeState, VolumeMove, VolumeStep};
+use cluster_types::{Change, Named, NamedContent, NamedId, NodeId, NodeState};
 
 use super::repository::Location;
 use super::run::Run;
@@ -168,9 +168,8 @@ impl<'r> Replacement<'r> {
         if volumes.is_empty() {
             return Ok(());
         }
-        let leave = VolumeStep::Leave(VolumeMove { id: run.id(), to: self.node, is_restore: true });
         let no_removal = run.control.moves.removals.write().await;
-        run.propose(volumes.iter().map(|id| step(*id, leave.clone())).collect()).await?;
+        run.propose(begin_restore(&run.view(), run.id(), self.node, &volumes)).await?;
         drop(no_removal);
         run.activity("stopping the tasks that use the volume");
         run.wait_for(|view| volumes.iter().all(|id| view.volume_user(*id).is_none()).then_some(())).await;

@@ -90,7 +90,8 @@ fn backups_outlive_a_lost_pack_a_shrinking_volume_and_a_namesake() {
 
 #[test]
 fn a_hanging_dump_holds_up_no_other_volume_and_a_written_file_is_backed_up() {
-    let lab = Lab::cluster(&["m1"], &["w1"]);
+    let mut lab = Lab::cluster(&["m1"], &["w1"]);
+    run(&lab, "volume create --node w1 app_rows");
     let project = Project::new(&lab, "app");
     let service = "{image: web, init: true, volumes: [rows:/rows, ./app.db:/app.db], healthcheck: {test: 'true', interval: 200ms}}";
     let dump = "{dump: {command: 'touch /rows/begun; echo; sleep 9999', restore: cat}}";
@@ -108,4 +109,12 @@ fn a_hanging_dump_holds_up_no_other_volume_and_a_written_file_is_backed_up() {
     run(&lab, "volume restore --yes app_app.db.copy");
     assert_eq!(exec(&lab, "m1", "app-db", "cat /app.db"), "orders\n");
     assert!(!hanging.wait().unwrap().success(), "the dump ended with its container");
+
+    // The file is the only volume of the service when its host dies.
+    project.write("compose.yaml", "services: {db: {image: web, init: true, volumes: [./app.db:/app.db]}}\n");
+    project.run_ok(&lab, "m1", "deploy --yes");
+    lab.power_off("w1");
+    until_reported(&lab, "cluster volume restore app_app.db.copy@w1");
+    run(&lab, "volume restore --yes app_app.db.copy@w1");
+    assert_eq!(exec(&lab, "m1", "app-db", "cat /app.db"), "orders\n");
 }

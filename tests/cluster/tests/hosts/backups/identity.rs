@@ -43,7 +43,8 @@ fn a_database_waits_for_a_missing_disk_and_gets_its_newer_data_back_after_a_rest
 
     follow(&lab, &problem, "--yes");
     assert_eq!(exec(&lab, "m1", "db", "cat /data/rows"), "saved\n");
-    until_reported(&lab, "volume data was restored");
+    follow(&lab, &until_reported(&lab, "volume data was restored"), "");
+    until_data_is_safe(&lab);
 
     exchange_disk(&mut lab);
     follow(&lab, &until_reported(&lab, "to use the data that was found on w1"), "--yes");
