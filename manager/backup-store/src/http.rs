@@ -26,9 +26,9 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 const FIRST_RETRY_DELAY: Duration = Duration::from_millis(250);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(15);
 /// How long a request is retried. It must end well within the lifetime of a presigned URL.
-const PATIENCE: Duration = Duration::from_secs(300);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(300);
 /// How long a request is retried if the server has never been reached, which suggests wrong settings.
-const SHORT_PATIENCE: Duration = Duration::from_secs(5);
+const SHORT_RETRY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The size of the pieces in which a body is sent, each of which counts as progress.
 const PIECE_BYTES: usize = 256 << 10;
 const MAX_MESSAGE_CHARS: usize = 200;
@@ -38,7 +38,7 @@ const MAX_MESSAGE_CHARS: usize = 200;
 pub struct Http {
     ca_file: Option<Arc<str>>,
     client: Arc<OnceCell<Client>>,
-    is_patient: bool,
+    has_long_retries: bool,
     /// Whether the server has ever responded.
     was_reached: Arc<AtomicBool>,
 }
@@ -68,13 +68,13 @@ impl Http {
     #[must_use]
     pub fn new(ca_certificates: &str) -> Self {
         let ca_file = Some(ca_certificates).filter(|pem| !pem.is_empty()).map(Arc::from);
-        Self { ca_file, client: Arc::default(), is_patient: true, was_reached: Arc::default() }
+        Self { ca_file, client: Arc::default(), has_long_retries: true, was_reached: Arc::default() }
     }
 
     /// Returns a client that gives up after a few seconds.
     #[must_use]
-    pub fn without_patience(self) -> Self {
-        Self { is_patient: false, ..self }
+    pub fn with_short_retries(self) -> Self {
+        Self { has_long_retries: false, ..self }
     }
 
     /// Returns the client, which is built for the first request.
@@ -105,8 +105,8 @@ impl Http {
                     return Err(format!("the S3 server at {server} did not respond for {} s", STALL_TIMEOUT.as_secs()));
                 }
             };
-            let patience = if self.is_patient && self.was_reached.load(Relaxed) { PATIENCE } else { SHORT_PATIENCE };
-            let Some(left) = patience.checked_sub(began.elapsed()) else { return Err(format!("the S3 server at {server} {reason}")) };
+            let timeout = if self.has_long_retries && self.was_reached.load(Relaxed) { RETRY_TIMEOUT } else { SHORT_RETRY_TIMEOUT };
+            let Some(left) = timeout.checked_sub(began.elapsed()) else { return Err(format!("the S3 server at {server} {reason}")) };
             // The jitter keeps parallel requests from returning together.
             tokio::time::sleep(delay.mul_f64(rand::random_range(0.5..1.0)).max(requested.unwrap_or_default()).min(left)).await;
             delay = (delay * 2).min(MAX_RETRY_DELAY);

@@ -57,8 +57,8 @@ impl S3Store {
 
     /// Returns a store that does not wait for an overloaded server, for a user who is testing settings.
     #[must_use]
-    pub fn without_patience(self) -> Self {
-        Self { http: self.http.without_patience(), ..self }
+    pub fn with_short_retries(self) -> Self {
+        Self { http: self.http.with_short_retries(), ..self }
     }
 
     /// Returns the incarnation of the cluster that may write to the target. Only the repository of the

@@ -46,9 +46,9 @@ fn config() -> File {
 async fn an_upload_has_a_checksum_and_outlasts_a_server_that_is_overloaded() {
     let busy = ("503 Slow Down\r\nretry-after: 2", error("SlowDown", "Reduce your request rate."));
     let script = [vec![busy; 4], vec![("200 OK", String::new())]].concat();
-    let ((patient, requests), (hasty, _)) = (server(script.clone()).await, server(script).await);
-    let (hasty, file) = (hasty.without_patience(), config());
-    let outcomes = tokio::join!(patient.put(&file, "abc".into()), hasty.put(&file, "abc".into()));
+    let ((long, requests), (short, _)) = (server(script.clone()).await, server(script).await);
+    let (short, file) = (short.with_short_retries(), config());
+    let outcomes = tokio::join!(long.put(&file, "abc".into()), short.put(&file, "abc".into()));
     assert_eq!((outcomes.0, outcomes.1.unwrap_err().contains("SlowDown")), (Ok(()), true));
     // This is the sum of `abc` in RFC 1321.
     assert_eq!(requests.lock().unwrap().iter().filter(|head| head.contains("content-md5: kafqmdzst7dwlj99kof/cg==")).count(), 5);

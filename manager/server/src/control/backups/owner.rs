@@ -27,5 +27,5 @@ pub(super) async fn check(view: &View, target: &BackupTarget) -> Result<(), ApiE
 /// Makes this incarnation the owner, whichever one was before.
 pub(super) async fn claim(view: &View, target: &BackupTarget) -> Result<(), ApiError> {
     let Some(store) = bucket_store(target, &Subject::State)? else { return Ok(()) };
-    store.without_patience().set_owner(require_cluster(view)?.incarnation).await.map_err(failed)
+    store.with_short_retries().set_owner(require_cluster(view)?.incarnation).await.map_err(failed)
 }

@@ -99,7 +99,7 @@ async fn update(run: Run, known: Arc<Named>, author: Author, target: BackupTarge
 /// is right. Returns the key of the state's repository, or `None` if the target has no bucket.
 async fn test_bucket(run: &Run, target: &BackupTarget, create: bool) -> Result<Option<Vec<u8>>, ApiError> {
     let Some(store) = bucket_store(target, &Subject::State)? else { return Ok(None) };
-    let store: Arc<dyn Store> = Arc::new(store.without_patience());
+    let store: Arc<dyn Store> = Arc::new(store.with_short_retries());
     let (view, opened) = (run.view(), unlock(run, target, Arc::clone(&store), create).await?);
     if opened.key.is_empty() {
         return Err(failed(format!("there are no backups at {}", target.location())).hint("check the endpoint"));

@@ -7,7 +7,7 @@ use cluster_lab::Lab;
 use super::{MANUAL, assert_fails, backups, create_db, exec, run, try_run, until_data_is_safe, until_identified, until_reported, volumes};
 use crate::docker;
 
-/// Reboots `w1` with another directory in the place of its volumes, as a mount would put it there.
+/// Reboots `w1` with a different volumes directory, which simulates mounting or unmounting a disk.
 fn exchange_disk(lab: &mut Lab) {
     lab.power_off("w1");
     let [mounted, other, third] = ["volumes", "other", "third"].map(|name| lab.disk("w1").join(name));
