@@ -88,7 +88,9 @@ async fn dial_back(core: &Core, address: SocketAddr) -> Result<(), ApiError> {
         ApiError::precondition(format!("the managers cannot reach the new manager at {address}: {why}"))
             .hint("open that port between the managers, or choose another address with --advertise-addr")
     };
-    let mut client = CaClient::new(core.channel(address)?);
+    // A cached channel may still have the failure of a connection to an earlier manager at this address.
+    let channel = cluster_api::tls::connect(&address.to_string(), &core.credentials);
+    let mut client = CaClient::new(channel.map_err(|error| ApiError::internal(error.to_string()))?);
     let answer = tokio::time::timeout(DIAL_BACK_TIMEOUT, client.get_root(pb::GetRootRequest {})).await;
     match answer.map(|answer| answer.map_err(|status| (status.code(), status))) {
         Ok(Err((Code::Unavailable | Code::Unknown | Code::Cancelled, status))) => Err(unreachable(status.message().to_owned())),

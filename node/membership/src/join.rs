@@ -15,8 +15,8 @@ use tonic::transport::Channel;
 
 use crate::host::Host;
 use crate::identity_store::StoredIdentity;
-use crate::managers;
 use crate::member::{Member, credentials};
+use crate::{leave, managers};
 use cluster_host::address::{self, AdvertiseAddress};
 use cluster_host::config::DaemonConfig;
 use cluster_host::error::DaemonError;
@@ -143,6 +143,9 @@ async fn start_member(host: &Host, identity: StoredIdentity) -> Result<Member, D
             if let Err(left) = managers::leave(&identity.managers, &credentials(&identity)?, true).await {
                 tracing::warn!(error = %left, "the managers may still list this node: remove it with `cluster node rm --force`");
             }
+            // The agent may have started, and its VXLAN device would occupy the port for the next attempt.
+            leave::remove_containers(host.engine.runtime.as_ref()).await;
+            leave::reset_data_path(host.engine.data_path.as_ref()).await;
             host.identities.remove().map_err(DaemonError::host("failed to remove this node's identity"))?;
             Err(error)
         }
