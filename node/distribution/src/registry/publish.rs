@@ -101,6 +101,10 @@ impl NodeRegistry {
             request.by_operator = by_operator;
             ask!(self.link, None, publish_image(request))?;
         }
+        if !image.names.is_empty() {
+            // Without the mark, the image only stays on this host for longer.
+            let _ = self.images.mark_as_published(&image.digest).await;
+        }
         Ok(())
     }
 

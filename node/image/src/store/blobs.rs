@@ -134,6 +134,16 @@ impl ImageStore {
         own.filter(|image| !image.names.is_empty()).collect()
     }
 
+    /// Notes that the cluster's registry has an image, so that it may be removed when space is needed.
+    ///
+    /// # Errors
+    /// Fails if the image no longer exists, or the index cannot be saved.
+    pub async fn mark_as_published(&self, digest: &str) -> Result<(), ImageError> {
+        let (inner, digest) = (Arc::clone(&self.inner), digest.to_owned());
+        let marked = cluster_async::spawn_blocking(move || inner.mark_as_published(&digest)).await;
+        marked.map_err(|error| ImageError::io("failed to save the list of images", io::Error::from(error)))?
+    }
+
     /// Fetches a layer blob again from the registry that it was pulled from.
     ///
     /// # Errors
@@ -156,6 +166,18 @@ impl Inner {
         let image = index.image(index.find(digest.as_str())?, &self.disk);
         self.state().index = index;
         Ok(image)
+    }
+
+    fn mark_as_published(&self, digest: &str) -> Result<(), ImageError> {
+        let _building = self.building();
+        let mut index = self.state().index.clone();
+        let record = index.find(digest)?.clone();
+        if !record.published && !record.fetched {
+            index.add(super::index::ImageRecord { published: true, ..record }, &[], &[]);
+            self.save(&index)?;
+            self.state().index = index;
+        }
+        Ok(())
     }
 
     /// Returns the reference of a pulled image that contains this layer.

@@ -192,6 +192,7 @@ impl Inner {
             config: config::parse_section(&built.settings),
             layers,
             fetched: false,
+            published: false,
         };
         let fresh: Vec<(Digest, LayerRecord)> = built.layers.iter().map(|layer| (layer.directory.clone(), layer.record)).collect();
         let mut index = known.clone();

@@ -1,11 +1,12 @@
 //! Garbage-collects unused images when the disk is nearly full.
 //!
 //! Until then, old images are kept so that a rollback needs no download. The build cache is evicted
-//! first, then the least recently used images. Imported images are never removed, because they
-//! cannot be pulled again.
+//! first, then the least recently used images. A built or imported image is removed only if it
+//! has lost its tags and the cluster's registry has it, because it could not be pulled again otherwise.
 
 use cluster_oci::Digest;
 
+use super::index::ImageRecord;
 use super::reclaim::{self, Removed};
 use super::{Inner, State};
 use crate::error::ImageError;
@@ -43,6 +44,9 @@ impl Inner {
 
 /// Returns the least recently used image that is not in use and can be pulled again.
 fn least_recently_used(inner: &Inner, state: &State) -> Option<Digest> {
-    let unused = state.index.records().filter(|record| record.fetched && !state.holds.contains_key(&record.digest));
+    // A name on this host would stop working, but a newer build has taken that of a replaced image.
+    let is_replaced = |record: &ImageRecord| record.published && state.index.names_of(&record.digest).iter().all(|name| name.contains('@'));
+    let unused =
+        state.index.records().filter(|record| (record.fetched || is_replaced(record)) && !state.holds.contains_key(&record.digest));
     unused.min_by_key(|record| inner.disk.last_used(&record.digest)).map(|record| record.digest.clone())
 }

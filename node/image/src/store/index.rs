@@ -40,6 +40,9 @@ pub(crate) struct ImageRecord {
     /// Whether the image came from a registry and can therefore be pulled again.
     #[serde(default)]
     pub(crate) fetched: bool,
+    /// Whether the cluster's registry has received this image, which was made on this host.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) published: bool,
 }
 
 /// A layer of an image.
@@ -176,6 +179,7 @@ impl Index {
         if let Some(known) = self.images.get(&record.digest) {
             record.index = record.index.or_else(|| known.index.clone());
             record.fetched |= known.fetched;
+            record.published |= known.published;
         }
         self.images.insert(record.digest.clone(), record);
     }

@@ -148,7 +148,16 @@ impl Inner {
         let id = manifest.config.digest.clone();
         let index = candidate.index.clone();
         let (created, fetched) = (config.created, candidate.fetched);
-        let record = ImageRecord { id, digest: digest.clone(), index, created, config: config.config, layers: stack.uses, fetched };
+        let record = ImageRecord {
+            id,
+            digest: digest.clone(),
+            index,
+            created,
+            config: config.config,
+            layers: stack.uses,
+            fetched,
+            published: false,
+        };
         let mut index = self.state().index.clone();
         index.add(record, &candidate.names, &layers);
         self.save(&index)?;
