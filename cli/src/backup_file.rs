@@ -119,6 +119,20 @@ impl Passphrase {
         }
     }
 
+    /// Warns if restic would read another passphrase from the file. It takes all lines, and drops a byte order mark.
+    pub(crate) fn warn_if_restic_differs(&self, passphrase: &str) {
+        let Some((file, text)) = self.passphrase_file.as_ref().and_then(|file| Some((file, std::fs::read_to_string(file).ok()?))) else {
+            return;
+        };
+        if text.strip_prefix('\u{feff}').unwrap_or(&text).trim() != passphrase {
+            crate::print::status(&format!(
+                "warning: the passphrase is the first line of {0}, including any byte order mark, but restic's --password-file reads that \
+                 file differently; give restic `--password-command 'head -n 1 {0}'` instead",
+                file.display()
+            ));
+        }
+    }
+
     /// Reads the passphrase from the file, or prompts for it.
     pub(crate) fn read_or_prompt(&self) -> Result<String, Failure> {
         match self.read()? {

@@ -49,6 +49,7 @@ impl Create {
         let server = self.server.settings(if self.location == "hosts" { Environment::Ignored } else { Environment::All })?;
         // restic trims the content of a password file too.
         let passphrase = self.passphrase.read()?.map_or_else(Passphrase::prompt_new, Ok)?.trim().to_owned();
+        self.passphrase.warn_if_restic_differs(&passphrase);
         if !server.session_token.is_empty() {
             print::status("warning: AWS_SESSION_TOKEN is set, so backups will fail when these temporary credentials expire");
         }
