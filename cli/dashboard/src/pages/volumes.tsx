@@ -15,6 +15,7 @@ interface Volume {
   Scope: string;
   Services: string[];
   Standalone: boolean;
+  Found: boolean;
   LastBackup: string | null;
   LastVerifiedBackup: string | null;
 }
@@ -37,8 +38,8 @@ export function VolumesPage(): VNode {
         rows={useList<Volume>("volumes")}
         empty={["A volume is created when a service first mounts it."]}
         columns={{
-          Name: ({ Name, Node, Scope, Standalone }) =>
-            Standalone ? Name : <a href={link("volumes", Scope === "local" ? `${Name}@${Node}` : Name)}>{Name}</a>,
+          Name: ({ Name, Node, Scope, Standalone, Found }) =>
+            Standalone || Found ? Name : <a href={link("volumes", Scope === "local" ? `${Name}@${Node}` : Name)}>{Name}</a>,
           Node: ({ Node }) => Node,
           "Used by": ({ Services }) => Services.join(", "),
           "Last backup": ({ LastBackup }) => relative(LastBackup),
