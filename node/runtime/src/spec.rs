@@ -24,7 +24,7 @@ use crate::record::{ContainerDir, Record};
 
 pub(crate) use devices::{Rule, rules as device_rules};
 pub(crate) use init::{Init, init};
-pub(crate) use mounts::{Mount, MountSource, is_volume_name, requested_mounts as wanted_mounts};
+pub(crate) use mounts::{Mount, MountSource, is_volume_name, isolated_bind, requested_mounts as wanted_mounts};
 pub(crate) use process::{Process, process};
 pub(crate) use resources::{cpu_period, cpu_quota, max_processes, memory_and_swap};
 pub use user::Accounts;

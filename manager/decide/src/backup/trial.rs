@@ -47,7 +47,9 @@ pub fn trial(view: &View, service: &Service, owner: RequestId, node: NodeId, scr
     if container.isolation != Isolation::default() {
         return Err(format!("service {} has access to the host, so a copy of it cannot be isolated", service.spec.name));
     }
-    (container.labels, container.logging, container.readiness) = (BTreeMap::new(), Logging::default(), None);
+    // With this label, the node shows the host's directories in a way that reaches no socket in them.
+    let labels = BTreeMap::from([(SCRATCH_LABEL.to_owned(), owner.to_string())]);
+    (container.labels, container.logging, container.readiness) = (labels.clone(), Logging::default(), None);
     // A health check may use the service's own name. No other name leads anywhere.
     let aliases = service.spec.task.networks.iter().flat_map(|attachment| &attachment.aliases);
     container.hosts = aliases.chain([&service.spec.name]).map(|own| format!("{own}:127.0.0.1")).collect();
@@ -74,7 +76,6 @@ pub fn trial(view: &View, service: &Service, owner: RequestId, node: NodeId, scr
         (compose.network_names, compose.links, compose.traffic_ports) = Default::default();
         (compose.post_start, compose.pre_stop, compose.has_probation) = (Vec::new(), Vec::new(), false);
     }
-    let labels = BTreeMap::from([(SCRATCH_LABEL.to_owned(), owner.to_string())]);
     let spec = ServiceSpec { name, labels, task, mode: ServiceMode::Replicated { replicas: 1 }, ..ServiceSpec::default() };
     match service_host_access(&spec).into_iter().find(|access| !access.starts_with("the bind mount")) {
         Some(access) => Err(format!("service {} has {access}, so a copy of it cannot be isolated", service.spec.name)),
@@ -123,7 +124,7 @@ pub fn trial_state(view: &View, service: ServiceId, now: Timestamp) -> TrialStat
 }
 
 /// Returns whether a mount gives no way to change the host. A socket can be used even through a
-/// read-only mount.
+/// read-only mount, and older nodes do not hide sockets.
 fn is_harmless(mount: &Mount) -> bool {
     match &mount.kind {
         MountKind::Bind { source } => {

@@ -218,6 +218,7 @@ impl Launch<'_> {
         versioned_files::unpack(&self.directory.staged_files(), &contents).map_err(failed("write the container's secrets and configs"))?;
         volumes::stage(self.directory, self.record, root, &contents)?;
         volumes::create_bind_sources(self.record)?;
+        volumes::stage_isolated_binds(self.directory, self.record)?;
         if self.record.docker_socket.is_some() {
             std::os::unix::fs::symlink(docker_socket::container_socket_path(), self.directory.socket_link())
                 .map_err(failed("create the symlink to the Docker socket"))?;

@@ -8,6 +8,7 @@
 
 pub(super) mod copy;
 mod device;
+mod isolated;
 mod late_copy;
 mod tree;
 
@@ -103,6 +104,16 @@ pub(super) fn create_bind_sources(record: &Record) -> Result<(), LaunchError> {
         if record.config.mount_options(&mount.target).is_some_and(|options| options.creates_source) && !Path::new(source).exists() {
             let created = fs::DirBuilder::new().recursive(true).mode(0o755).create(source);
             created.map_err(|error| LaunchError::Rejected(format!("cannot create the bind source path {source}: {error}")))?;
+        }
+    }
+    Ok(())
+}
+
+/// Stages the bind mounts of a restore test.
+pub(super) fn stage_isolated_binds(directory: &ContainerDir, record: &Record) -> Result<(), LaunchError> {
+    for mount in &record.config.spec.container.mounts {
+        if let (MountKind::Bind { source }, Some(at)) = (&mount.kind, spec::isolated_bind(record, directory, mount)) {
+            isolated::stage(Path::new(source), &at).map_err(|error| LaunchError::Rejected(format!("cannot mount {source}: {error}")))?;
         }
     }
     Ok(())

@@ -180,7 +180,11 @@ pub(super) fn container_mounts(record: &Record, directory: &ContainerDir) -> Res
     let mut volumes = (0..).map(|place| directory.volume(place));
     for mount in &requested_mounts(record) {
         let options = record.config.tmpfs_options(&mount.target);
-        all.push(with_tmpfs_options(user_mount(record, mount, &mut volumes)?, options));
+        let wanted = with_tmpfs_options(user_mount(record, mount, &mut volumes)?, options);
+        all.push(match isolated_bind(record, directory, mount) {
+            Some(staged) => Mount { source: MountSource::Path(staged), ..wanted },
+            None => wanted,
+        });
         if is_dev(mount) && spec.isolation.shares_namespace(HostNamespace::Ipc) {
             all.push(host_shm(record));
         }
@@ -199,6 +203,14 @@ pub(super) fn container_mounts(record: &Record, directory: &ContainerDir) -> Res
     let sockets = docker_socket::targets(spec).filter(|_| record.docker_socket.is_some());
     all.extend(sockets.map(|target| Mount::of(target, MountSource::Link(directory.socket_link()), READ_ONLY)));
     Ok(all)
+}
+
+/// Returns where the launcher stages a bind mount if the container is that of a restore test.
+pub(crate) fn isolated_bind(record: &Record, directory: &ContainerDir, mount: &types::Mount) -> Option<PathBuf> {
+    let container = &record.config.spec.container;
+    let is_isolated = matches!(mount.kind, MountKind::Bind { .. }) && container.labels.contains_key(types::backup::SCRATCH_LABEL);
+    let place = container.mounts.iter().position(|other| is_isolated && other == mount)?;
+    Some(directory.staging().join("binds").join(place.to_string()))
 }
 
 fn granted(mount: &BindMount) -> Mount {
