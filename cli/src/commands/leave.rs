@@ -29,9 +29,19 @@ impl Leave {
                     "The cluster was not notified. If it has other managers, run this on one of them: cluster node rm --force HOST",
                 );
             }
-            left => _ = left?,
+            left => warn_about_volumes(left?.volumes),
         }
         print::status("ok  this host has left the cluster, and its service containers were removed");
         Ok(())
+    }
+}
+
+fn warn_about_volumes(mut names: Vec<String>) {
+    names.sort();
+    if !names.is_empty() {
+        print::status(&format!(
+            "warning: these volumes remain on this host, where the cluster cannot use them until it joins again: {}",
+            names.join(", ")
+        ));
     }
 }

@@ -3,6 +3,7 @@
 
 mod agenda;
 mod capture;
+mod pauses;
 mod placement;
 mod policy;
 mod problems;
@@ -11,9 +12,11 @@ mod restore_plan;
 mod retention;
 mod schedule;
 mod shrink;
+mod signs_of_life;
 mod test_plan;
 mod trial;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cluster_state::View;
@@ -22,6 +25,7 @@ use cluster_types::{Named, NamedId, NamedKind, ServiceSpec};
 
 pub use agenda::{Job, Lane, agenda, fingerprint, image_blobs, lane, unfinished_recovery};
 pub use capture::{CapturePlan, DataVersion, is_dumped, plan_capture};
+pub use pauses::long_pause;
 pub(crate) use placement::Placement;
 pub use placement::{SpareBytes, choose_holders};
 pub use policy::{Policies, VolumePolicy, check_defaults, check_policy, is_eligible, parse_policy};
@@ -36,6 +40,7 @@ pub use restore_plan::{
 };
 pub use retention::expired_backups;
 pub use shrink::detect_shrink;
+pub use signs_of_life::{LifeProbe, life_probe};
 pub use test_plan::{TestPlan, plan_test};
 pub use trial::{Trial, TrialState, trial, trial_state};
 
@@ -58,6 +63,13 @@ pub fn repository<'v>(view: &'v View, target: NamedId, subject: &Subject) -> Opt
 /// Returns the repositories of a subject in all targets.
 pub fn repositories_of<'v>(view: &'v View, subject: &Subject) -> impl Iterator<Item = &'v Repository> {
     targets(view).filter_map(|(target, _)| repository(view, target.id, subject))
+}
+
+/// Returns the subjects of the per-node volumes that have had this name, on any node.
+#[must_use]
+pub fn per_node_subjects(view: &View, name: &str) -> BTreeSet<Subject> {
+    let is_named = |subject: &&Subject| matches!(subject, Subject::Volume(key) if key.split_once('@').is_some_and(|(own, _)| own == name));
+    repositories(view).map(|(_, stored)| &stored.subject).filter(is_named).cloned().collect()
 }
 
 /// Returns the progress of a recovery from a target that no user has confirmed yet. The old cluster

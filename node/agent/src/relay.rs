@@ -163,7 +163,7 @@ impl RelayHandler {
                 let (output, input) = self.store.start_backup_process()?.into_split();
                 connect::proxy(output, input, heard, caller).await
             }
-            Some(What::ImportVolume(wanted)) => volume::import(runtime, self.store.as_ref(), wanted, heard, caller).await,
+            Some(What::ImportVolume(wanted)) => volume::import(runtime, wanted, heard, caller).await,
             Some(What::Commit(wanted)) => {
                 let task = task()?;
                 tokio::select! {

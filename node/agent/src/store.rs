@@ -4,8 +4,8 @@
 use async_trait::async_trait;
 use cluster_api::pb;
 use cluster_runtime::Execution;
+use cluster_types::TaskId;
 use cluster_types::volume::VolumeInventory;
-use cluster_types::{Generation, TaskId};
 use tokio::net::UnixStream;
 
 /// The daemon operations that relay requests can invoke.
@@ -55,14 +55,6 @@ pub trait HostStore: Send + Sync {
     /// Returns the host's volume directories, or `None` if it cannot list them.
     async fn volume_inventory(&self) -> Option<VolumeInventory> {
         None
-    }
-
-    /// Gives a volume's directory a generation, unless it has one.
-    ///
-    /// # Errors
-    /// Returns an error message for the client.
-    async fn identify_volume(&self, _name: &str, _generation: Generation) -> Result<(), String> {
-        Ok(())
     }
 }
 

@@ -10,12 +10,13 @@ use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use cluster_api::pb;
 use cluster_backup_store::Process;
-use cluster_runtime::{EmbeddedRuntime, Execution};
+use cluster_runtime::{EmbeddedRuntime, Execution, VolumeDirectories};
 use futures::FutureExt as _;
 use futures::stream::BoxStream;
 use tokio::net::UnixStream;
@@ -23,6 +24,9 @@ use tokio::net::UnixStream;
 pub use cluster_backup_store::spare_bytes;
 
 use crate::protocol::{COPY_DIRECTORY, MEMORY_LIMIT_BYTES, OWN_BINARY, PROCESS_COMMAND, Setup};
+
+/// How long the files of an interrupted restore are kept for another attempt.
+const PARTIAL_RESTORE_LIFETIME: Duration = Duration::from_secs(3_600);
 
 /// Access to the blobs of the cluster's registry. Errors are messages for users.
 #[async_trait]
@@ -47,7 +51,9 @@ impl BackupHost {
     /// host stores its copies of a `hosts` target.
     #[must_use]
     pub fn new(runtime: EmbeddedRuntime, blobs: Arc<dyn BlobAccess>, repositories: PathBuf) -> Self {
-        remove_in_background(runtime.volume_directories().temporary(None));
+        let volumes = runtime.volume_directories();
+        volumes.partial_restores(None).into_iter().for_each(remove_later);
+        clean_up(&volumes, None);
         Self { runtime, blobs, repositories }
     }
 
@@ -74,7 +80,7 @@ impl BackupHost {
             if !status.as_ref().is_ok_and(std::process::ExitStatus::success) {
                 tracing::warn!(?status, limit_bytes = MEMORY_LIMIT_BYTES, "a backup process was killed or ran out of memory");
             }
-            remove_in_background(setup.volumes.temporary(Some(id)));
+            clean_up(&setup.volumes, Some(id));
         });
         Ok(leader)
     }
@@ -102,6 +108,20 @@ fn socket_pair() -> io::Result<(UnixStream, Stdio)> {
     let (ours, theirs) = std::os::unix::net::UnixStream::pair()?;
     ours.set_nonblocking(true)?;
     Ok((UnixStream::from_std(ours)?, OwnedFd::from(theirs).into()))
+}
+
+/// Deletes the temporary files of a process that has ended, or of all processes.
+fn clean_up(volumes: &VolumeDirectories, id: Option<u64>) {
+    let directories = volumes.temporary(id);
+    directories.iter().filter_map(|directory| volumes.keep_partial_restore(directory)).for_each(remove_later);
+    remove_in_background(directories);
+}
+
+fn remove_later(directory: PathBuf) {
+    cluster_async::spawn(async move {
+        tokio::time::sleep(PARTIAL_RESTORE_LIFETIME).await;
+        remove_in_background(vec![directory]);
+    });
 }
 
 fn remove_in_background(directories: Vec<PathBuf>) {

@@ -42,12 +42,14 @@ pub enum Message {
     Writers(Vec<Freezer>),
     /// Resumes the health checks. Fails if another writer has started in the meantime.
     Release,
-    /// Runs a command. It either reads the data that follows, or its output is sent back.
+    /// Runs a command.
     Exec {
         task: String,
         command: Vec<String>,
-        has_input: bool,
+        streams: Streams,
     },
+    /// Says that a command with both streams has closed its output. Its input must still be ended.
+    OutputEnd,
     ReadBlob {
         digest: String,
         size: u64,
@@ -60,6 +62,17 @@ pub enum Message {
     Data(usize),
     /// Ends the input of a command, or a request with its outcome.
     End(Result<(), String>),
+}
+
+/// The standard streams of a command that are connected to the backup process.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Streams {
+    /// The command reads the data that follows the request.
+    Input,
+    /// The command's output is sent back.
+    Output,
+    /// The process and the command take turns.
+    Both,
 }
 
 /// Returns a message as one line.

@@ -5,11 +5,11 @@ use std::io;
 use cluster_runtime::{Exec, Execution, Runtime as _};
 use cluster_types::backup::COMMAND_FAILED;
 use futures::StreamExt as _;
-use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader};
+use tokio::io::{AsyncBufRead, AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader};
 use tokio::net::UnixStream;
 
 use super::BackupHost;
-use crate::protocol::{Message, Setup, encode};
+use crate::protocol::{Message, Setup, Streams, encode};
 
 const CHUNK_BYTES: usize = 256 << 10;
 /// How much of the end of a command's error output is shown if the command fails.
@@ -31,22 +31,22 @@ pub(super) async fn serve(host: &BackupHost, setup: &Setup, stream: UnixStream) 
                 let is_complete = held.take().is_some_and(|writers| writers.are_all(&host.runtime));
                 Message::End(is_complete.then_some(()).ok_or_else(|| "another container started to write during the pause".to_owned()))
             }
-            Message::Exec { task, command, has_input } => Message::End(exec(host, &mut stream, &task, command, has_input).await),
+            Message::Exec { task, command, streams } => Message::End(exec(host, &mut stream, &task, command, streams).await),
             Message::ReadBlob { digest, size } => Message::End(send_blob(host, &mut stream, &digest, size).await),
             Message::AdoptBlob { digest, path } => Message::End(host.blobs.adopt(&digest, &path).await),
-            Message::Writers(_) | Message::Data(_) | Message::End(_) => return Err(io::ErrorKind::InvalidData.into()),
+            Message::Writers(_) | Message::Data(_) | Message::OutputEnd | Message::End(_) => return Err(io::ErrorKind::InvalidData.into()),
         };
         stream.write_all(&encode(&response)?).await?;
     }
 }
 
-async fn receive(stream: &mut Stream) -> io::Result<Message> {
+async fn receive(stream: &mut (impl AsyncBufRead + Unpin)) -> io::Result<Message> {
     let mut line = String::new();
     stream.read_line(&mut line).await?;
     Ok(serde_json::from_str(&line)?)
 }
 
-async fn send_data(stream: &mut Stream, data: &[u8]) -> io::Result<()> {
+async fn send_data(stream: &mut (impl AsyncWrite + Unpin), data: &[u8]) -> io::Result<()> {
     stream.write_all(&encode(&Message::Data(data.len()))?).await?;
     stream.write_all(data).await
 }
@@ -60,23 +60,19 @@ async fn send_blob(host: &BackupHost, stream: &mut Stream, digest: &str, size: u
 }
 
 /// Runs a command, which must exit with code 0.
-async fn exec(host: &BackupHost, stream: &mut Stream, task: &str, command: Vec<String>, has_input: bool) -> Result<(), String> {
+async fn exec(host: &BackupHost, stream: &mut Stream, task: &str, command: Vec<String>, streams: Streams) -> Result<(), String> {
     let started = match task.parse() {
         Ok(task) => host.runtime.exec(task, Exec { command, ..Exec::default() }).await.map_err(|error| error.to_string()),
         Err(_) => Err("the task ID is not valid".to_owned()),
     };
     let Execution { input, output, errors, ended, .. } = match started {
         Ok(execution) => execution,
-        Err(reason) if has_input => return feed(stream, tokio::io::sink()).await.map_err(|error| error.to_string()).and(Err(reason)),
-        Err(reason) => return Err(reason),
-    };
-    let transfer = async {
-        if has_input {
-            return tokio::join!(feed(stream, input), tail(output)).0;
+        Err(reason) => {
+            let skipped = connect(stream, streams, tokio::io::sink(), tokio::io::empty()).await;
+            return skipped.map_err(|error| error.to_string()).and(Err(reason));
         }
-        drop(input);
-        forward(output, stream).await
     };
+    let transfer = connect(stream, streams, input, output);
     let (transferred, errors, code) = tokio::join!(transfer, tail(errors), ended);
     match code.map_err(|error| error.to_string())? {
         0 => transferred.map_err(|error| error.to_string()),
@@ -84,20 +80,46 @@ async fn exec(host: &BackupHost, stream: &mut Stream, task: &str, command: Vec<S
     }
 }
 
+/// Passes data between the process and a command, until both have finished.
+async fn connect(stream: &mut Stream, streams: Streams, input: impl AsyncWrite + Unpin, output: impl AsyncRead + Unpin) -> io::Result<()> {
+    match streams {
+        Streams::Input => tokio::join!(feed(stream, input), tail(output)).0,
+        Streams::Output => {
+            drop(input);
+            forward(output, stream).await
+        }
+        Streams::Both => {
+            // The process sends nothing after its input until it has the response, so no data stays in this buffer.
+            let (reader, mut writer) = tokio::io::split(stream);
+            let mut reader = BufReader::new(reader);
+            let respond = async {
+                forward(output, &mut writer).await?;
+                writer.write_all(&encode(&Message::OutputEnd)?).await
+            };
+            let (fed, forwarded) = tokio::join!(feed(&mut reader, input), respond);
+            fed.and(forwarded)
+        }
+    }
+}
+
 /// Writes the process's data to a command. It reads all of the data even if the command does not.
-async fn feed(stream: &mut Stream, mut input: impl AsyncWrite + Unpin) -> io::Result<()> {
+async fn feed(stream: &mut (impl AsyncBufRead + Unpin), mut input: impl AsyncWrite + Unpin) -> io::Result<()> {
     let mut outcome = Ok(());
     while let Message::Data(length) = receive(stream).await? {
         let mut data = vec![0; length];
         stream.read_exact(&mut data).await?;
         if outcome.is_ok() {
-            outcome = input.write_all(&data).await.map_err(|_| io::Error::other("the command did not read the whole dump"));
+            outcome = input
+                .write_all(&data)
+                .await
+                .and(input.flush().await)
+                .map_err(|_| io::Error::other("the command did not read the whole dump"));
         }
     }
     outcome
 }
 
-async fn forward(mut output: impl AsyncRead + Unpin, stream: &mut Stream) -> io::Result<()> {
+async fn forward(mut output: impl AsyncRead + Unpin, stream: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
     let mut chunk = vec![0; CHUNK_BYTES];
     loop {
         match output.read(&mut chunk).await? {

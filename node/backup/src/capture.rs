@@ -5,11 +5,12 @@
 //! that instant would have left, which is what databases can recover from.
 
 mod btrfs;
+mod focus;
 mod guard;
 mod pause;
 mod staging;
 
-use std::collections::HashSet;
+use std::collections::HashMap;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -18,6 +19,7 @@ use std::time::{Duration, Instant, SystemTime};
 use cluster_types::backup::CaptureMethod;
 
 pub(crate) use btrfs::{snapshot, snapshot_path};
+use focus::Focus;
 pub(crate) use guard::guard_main;
 pub(crate) use pause::{ContainerPause, Pause};
 use staging::Staging;
@@ -31,6 +33,8 @@ const MAX_PAUSES: u32 = 4;
 const ROUNDS: u32 = 2;
 /// The time between two pauses, in which the writers catch up on their work.
 const RECOVERY_TIME: Duration = Duration::from_secs(1);
+/// A volume is scanned during a pause only if the pause is this many times as long as the scan.
+const PAUSE_PER_SCAN: u32 = 4;
 
 /// The capture of one volume.
 pub(crate) struct Capture {
@@ -38,25 +42,44 @@ pub(crate) struct Capture {
     /// The result of the last scan.
     pub(crate) entries: Vec<Entry>,
     /// The files whose content is in the repository, and therefore needs no copy.
-    pub(crate) stored: HashSet<(PathBuf, Stamp)>,
+    pub(crate) stored: HashMap<PathBuf, Stamp>,
     pub(crate) staging: Staging,
+    /// How long the last scan took.
+    scan_time: Duration,
 }
 
 impl Capture {
     /// Scans a volume. `staging` is created when it is first needed.
     pub(crate) fn new(source: Source, staging: PathBuf, now: SystemTime) -> io::Result<Self> {
-        Ok(Self { entries: source.scan(now)?, source: Arc::new(source), stored: HashSet::new(), staging: Staging::new(staging) })
+        let (began, entries) = (Instant::now(), source.scan(now)?);
+        Ok(Self { entries, source: Arc::new(source), stored: HashMap::new(), staging: Staging::new(staging), scan_time: began.elapsed() })
     }
 
-    /// Returns the files whose current content is neither stored nor staged.
+    /// Returns whether the repository has a file with this path and stamp.
+    pub(crate) fn is_stored(&self, entry: &Entry) -> bool {
+        self.stored.get(&entry.path) == Some(&entry.stamp)
+    }
+
+    /// Returns whether this is a file whose current content is neither stored nor staged.
+    fn lacks(&self, entry: &Entry) -> bool {
+        entry.is_file() && !(entry.is_settled && (self.is_stored(entry) || self.staging.is_current(entry)))
+    }
+
     pub(crate) fn missing(&self) -> impl Iterator<Item = &Entry> {
-        let has_content = |entry: &Entry| self.staging.is_current(entry) || self.stored.contains(&(entry.path.clone(), entry.stamp));
-        self.entries.iter().filter(move |entry| entry.is_file() && !(entry.is_settled && has_content(entry)))
+        self.entries.iter().filter(|entry| self.lacks(entry))
+    }
+
+    /// Returns whether the file system has reflinks, with which a pause reads no large file.
+    pub(crate) fn can_clone(&self) -> bool {
+        let smallest = self.entries.iter().filter(|entry| entry.is_file() && entry.stamp.size > 0).min_by_key(|entry| entry.stamp.size);
+        smallest.is_some_and(|entry| self.staging.can_clone(&self.source, entry))
     }
 
     /// Scans again. Returns whether nothing can have changed since the previous scan.
     pub(crate) fn rescan(&mut self) -> io::Result<bool> {
+        let began = Instant::now();
         let before = std::mem::replace(&mut self.entries, self.source.scan(SystemTime::now())?);
+        self.scan_time = began.elapsed();
         Ok(before == self.entries && before.iter().all(|entry| entry.is_settled))
     }
 
@@ -74,9 +97,7 @@ pub(crate) fn converge(captures: &mut [Capture], writers: &dyn Pause, limit: Dur
         if in_background(|| prepare(captures))? {
             return Ok((CaptureMethod::Idle, longest));
         }
-        let paused = writers.during(limit, &mut |deadline| {
-            captures.iter_mut().try_for_each(|capture| capture.rescan().and_then(|_| capture.stage(Some(deadline))))
-        })?;
+        let paused = pause_once(captures, writers, limit)?;
         (longest, pauses) = (longest.max(paused.duration), pauses + 1);
         match paused.shortfall {
             None if paused.duration.is_zero() && longest.is_zero() => return Ok((CaptureMethod::Idle, longest)),
@@ -85,6 +106,24 @@ pub(crate) fn converge(captures: &mut [Capture], writers: &dyn Pause, limit: Dur
             Some(_) => std::thread::park_timeout(RECOVERY_TIME),
         }
     }
+}
+
+/// Pauses the writers, and copies the last changes.
+fn pause_once(captures: &mut [Capture], writers: &dyn Pause, limit: Duration) -> io::Result<pause::Paused> {
+    let focus = |capture: &Capture| (capture.scan_time * PAUSE_PER_SCAN > limit).then(|| Focus::of(capture));
+    let mut focuses: Vec<Option<Focus>> = captures.iter().map(focus).collect();
+    let mut paused = writers.during(limit, &mut |deadline| {
+        captures.iter_mut().zip(&mut focuses).try_for_each(|(capture, focus)| match focus {
+            Some(focus) => focus.examine(capture, deadline),
+            None => capture.rescan().and_then(|_| capture.stage(Some(deadline))),
+        })
+    })?;
+    for (capture, focus) in captures.iter_mut().zip(focuses) {
+        if let Some(focus) = focus.filter(|_| paused.shortfall.is_none()) {
+            paused.shortfall = focus.confirm(capture)?;
+        }
+    }
+    Ok(paused)
 }
 
 /// Copies as much as possible while the writers run. Returns whether that was everything: two scans

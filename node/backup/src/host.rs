@@ -77,7 +77,10 @@ impl Exchange {
 
     /// Waits for the end of the response.
     pub(crate) fn wait(mut self) -> io::Result<()> {
-        io::copy(&mut self, &mut io::sink()).map(drop)
+        while self.remaining.is_some() {
+            io::copy(&mut self, &mut io::sink())?;
+        }
+        Ok(())
     }
 }
 
@@ -86,6 +89,7 @@ impl Read for Exchange {
         while self.remaining == Some(0) {
             self.remaining = match self.receive()? {
                 Message::Data(length) => Some(length),
+                Message::OutputEnd => return Ok(0),
                 Message::End(outcome) => outcome.map(|()| None).map_err(io::Error::other)?,
                 _ => return Err(io::ErrorKind::InvalidData.into()),
             };

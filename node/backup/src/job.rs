@@ -1,8 +1,12 @@
 //! The backup process: receives one job from the leader, and runs it.
 
+mod database;
+mod partial;
+mod postgres;
 mod read;
 mod store;
 mod transfer;
+mod uploads;
 mod volumes;
 
 use std::fs::{self, File};

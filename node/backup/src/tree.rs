@@ -6,11 +6,12 @@ mod scan;
 mod writer;
 
 use std::path::PathBuf;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use cluster_archive::attributes::Attributes;
 use rustix::fs::FileType;
 
-pub(crate) use content::{BLOCK_BYTES, patch, read_block, write_sparse};
+pub(crate) use content::{BLOCK_BYTES, next_data, patch, read_block, write_sparse};
 pub(crate) use long_path::reach;
 pub(crate) use scan::{SETTLE_TIME, Source};
 pub(crate) use writer::TreeWriter;
@@ -52,6 +53,15 @@ impl Entry {
 
     pub(crate) fn is_file(&self) -> bool {
         self.kind() == FileType::RegularFile
+    }
+
+    pub(crate) fn is_directory(&self) -> bool {
+        self.kind() == FileType::Directory
+    }
+
+    pub(crate) fn has_changed_since(&self, time: SystemTime) -> bool {
+        let changed = Duration::new(self.stamp.changed.0.try_into().unwrap_or(0), self.stamp.changed.1);
+        changed >= time.duration_since(UNIX_EPOCH).unwrap_or_default()
     }
 
     /// Returns an entry that only root can use.

@@ -84,7 +84,10 @@ impl pb::local_server::Local for Local {
         let (membership, force) = (Arc::clone(&self.membership), request.into_inner().force);
         let left = cluster_async::spawn(async move { membership.leave(force).await });
         left.await.map_err(|error| Status::internal(error.to_string()))??;
-        Ok(Response::new(pb::LeaveResponse {}))
+        let directory = self.membership.host.config.data_dir.join("volumes");
+        let volumes =
+            cluster_async::spawn_blocking(move || cluster_runtime::volume_names(&directory).unwrap_or_default()).await.unwrap_or_default();
+        Ok(Response::new(pb::LeaveResponse { volumes }))
     }
 
     async fn recover(&self, request: Request<Streaming<pb::RecoverRequest>>) -> Result<Response<pb::RecoverResponse>, Status> {

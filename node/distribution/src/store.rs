@@ -11,7 +11,7 @@ use cluster_image::{DiskUsage, DiskUsageItem};
 use cluster_network::HostNetwork;
 use cluster_runtime::{EmbeddedRuntime, Execution};
 use cluster_types::volume::VolumeInventory;
-use cluster_types::{Generation, ImageRef, TaskId};
+use cluster_types::{ImageRef, TaskId};
 use tokio::net::UnixStream;
 use tonic::async_trait;
 
@@ -78,19 +78,17 @@ impl cluster_agent::HostStore for HostImageStore {
     async fn volume_inventory(&self) -> Option<VolumeInventory> {
         // A volume can be created or removed during the listing.
         let (runtime, before) = (self.runtime.clone(), (self.standalone_volumes)());
-        let list = move || Ok((runtime.volume_inventory()?, cluster_backup_host::spare_bytes(runtime.volumes_dir()).unwrap_or(0)));
+        let list = move || {
+            // A restore uses or deletes what interrupted ones have left.
+            let spare = cluster_backup_host::spare_bytes(runtime.volumes_dir()).unwrap_or(0) + runtime.volume_directories().partial_bytes();
+            Ok((runtime.volume_inventory()?, spare))
+        };
         let listed: std::io::Result<_> = cluster_async::spawn_blocking(list).await.ok()?;
         let (mut directories, spare_bytes) = listed.inspect_err(|error| tracing::warn!(%error, "cannot list the volumes")).ok()?;
         for name in before.union(&(self.standalone_volumes)()) {
             directories.get_mut(name).into_iter().for_each(|directory| directory.is_standalone = true);
         }
         Some(VolumeInventory { directories, spare_bytes })
-    }
-
-    async fn identify_volume(&self, name: &str, generation: Generation) -> Result<(), String> {
-        let (runtime, name) = (self.runtime.clone(), name.to_owned());
-        let stored = cluster_async::spawn_blocking(move || runtime.identify_volume(&name, generation)).await;
-        stored.unwrap_or_else(|error| Err(error.into())).map_err(|error| format!("cannot write the volume: {error}"))
     }
 
     async fn usage(&self) -> Result<pb::DiskUsage, String> {

@@ -55,7 +55,8 @@ pub use crate::cgroup::has_cgroup_v2;
 pub use config::{EmbeddedConfig, ImageSource, LocalImage, ShimCommand};
 pub use freeze::FrozenContainer;
 pub use orphans::kill_orphans;
-pub use volumes::{VolumeDirectories, VolumeWriters, export_directory};
+pub use uploads::{UPLOAD_RECORD, mark_upload_record_as_restored};
+pub use volumes::{VolumeDirectories, VolumeWriters, export_directory, volume_names};
 
 use crate::cgroup::{Layout, scope};
 use crate::log::archive::LogSearch;

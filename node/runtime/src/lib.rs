@@ -34,8 +34,8 @@ pub use cgroup::Freezer;
 pub use cluster_image::remove_tree;
 pub use docker_socket::{DockerSockets, is_docker_socket};
 pub use embedded::{
-    EmbeddedConfig, EmbeddedRuntime, FrozenContainer, ImageSource, LocalImage, ShimCommand, VolumeDirectories, VolumeWriters,
-    export_directory, kill_orphans,
+    EmbeddedConfig, EmbeddedRuntime, FrozenContainer, ImageSource, LocalImage, ShimCommand, UPLOAD_RECORD, VolumeDirectories,
+    VolumeWriters, export_directory, kill_orphans, mark_upload_record_as_restored, volume_names,
 };
 pub use exec::{Control, Exec, Execution, TerminalSize};
 pub use log::LogLimits;

@@ -36,7 +36,7 @@ pub use remove::{plan_removal, remove_stack, remove_volumes, volumes_to_remove};
 use rollback::DEPLOY_LABEL;
 pub use rollback::{StackRollback, plan_rollback};
 pub use select::{retain_services, with_dependencies};
-pub use uploads::upload_images;
+pub use uploads::{request_overwrite, upload_images};
 
 /// The progress of a deploy or a removal.
 #[derive(Debug, Clone, Copy)]
@@ -45,8 +45,13 @@ pub enum DeployEvent<'a> {
     Warning(&'a str),
     /// The named service has completed and is unchanged, so it does not run again.
     NotRunAgain(&'a str),
-    /// The edit of this local path conflicts with what a container has written, so its mount was left as it is.
-    EditSkipped(&'a str),
+    /// A local change was not applied, because it could damage what containers have written.
+    EditSkipped {
+        /// The local path that has changed.
+        path: &'a str,
+        /// The source of its mount.
+        source: &'a str,
+    },
     /// The named volume was kept, with its data, although its stack was removed.
     VolumeKept(&'a str),
     /// A volume's data was kept, because the cluster never deletes what a plugin stores.
@@ -240,7 +245,10 @@ impl Deployment<'_> {
     /// Reports the edits of local files that did not arrive. Call this after [`Deployment::wait`].
     pub async fn report_skipped_edits(&self, observer: DeployObserver<'_>) -> Result<(), Failure> {
         let services = self.stack.services.iter().map(|service| &service.spec);
-        uploads::skipped_edits(self.client, services).await?.iter().for_each(|path| observer(DeployEvent::EditSkipped(path)));
+        uploads::skipped_edits(self.client, services)
+            .await?
+            .iter()
+            .for_each(|(path, source)| observer(DeployEvent::EditSkipped { path, source }));
         Ok(())
     }
 

@@ -3,6 +3,7 @@
 //! A target holds one restic repository for each volume, one for the cluster state and one for the
 //! images. `cluster-decide` determines which work is due, and only its outcome enters the state.
 
+mod database;
 mod policy;
 mod repository;
 
@@ -12,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Payload;
 
+pub use database::{DumpTool, PSQL};
 pub use policy::{
     BackupPolicy, DEFAULT_MAX_PAUSE, DumpCommands, INHERITED_POLICY_LABEL, NEVER, POLICY_LABEL, Retention, parse_interval, parse_max_pause,
 };

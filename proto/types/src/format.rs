@@ -182,6 +182,7 @@ impl ServiceSpec {
         let has_volume = container.mounts.iter().any(|mount| matches!(mount.kind, MountKind::Volume(_)));
         let asks = self.task.sidecar_of().is_some() || self.task.networks.iter().any(|attachment| attachment.address.is_some());
         let words = [
+            (container.uploads().any(|(_, upload)| upload.overwrite_ms > 0), FormatVersion::GENERATIONS),
             (self.is_elastic(), FormatVersion::SCALING),
             (matches!(self.task.on_node_lost, NodeLossPolicy::Restore { .. }), FormatVersion::BACKUPS),
             (container.compose.is_some() || container.mounts.iter().any(Mount::may_cover_kernel_path), FormatVersion::COMPOSE),

@@ -6,7 +6,7 @@ use crate::client::pause;
 use crate::database::{self, NEIGHBOR};
 use crate::model::{BACKUP_INTERVAL, Records};
 use crate::observe::{Volume, text};
-use crate::plan::{Role, Step, Storage};
+use crate::plan::{Edit, Role, Step, Storage};
 use crate::run::Run;
 
 /// How long the database gets to respond after a command that may have restarted it.
@@ -19,6 +19,7 @@ impl Run {
                 self.checkout.edit(edit);
                 self.cluster("deploy --yes");
             }
+            Step::Overwrite => self.overwrite(),
             Step::DeployNeighbor => {
                 self.checkout.write("../neighbor/compose.yaml", NEIGHBOR);
                 self.cluster("deploy --yes --file ../neighbor/compose.yaml");
@@ -38,6 +39,7 @@ impl Run {
             Step::Verify => self.on_volume("verify"),
             Step::RestoreNewest => self.restore(false),
             Step::RestoreOldest => self.restore(true),
+            Step::SwapBack => self.swap_back(),
             Step::RemoveUnusedVolumes => self.remove_unused_volumes(),
             Step::LeaveAndJoin(role) => self.leave_and_join(self.host(role)),
             Step::RunOneOff => self.run_one_off(),
@@ -98,6 +100,30 @@ impl Run {
         let Ok(records) = self.read_backup(backup) else { return };
         self.permit_restore(&records);
         self.on_volume(&if is_oldest { format!("restore --yes --at {}", backup.id) } else { "restore --yes".to_owned() });
+    }
+
+    fn swap_back(&mut self) {
+        let Some(kept) = self.volumes().into_iter().flatten().rfind(|volume| volume.name.contains("-replaced-")) else { return };
+        self.permit_restore(&kept.records);
+        self.on_volume(&format!("restore --yes --from {}", kept.name));
+    }
+
+    /// The operator names the path, which confirms the loss of the records in it and in its backups.
+    fn overwrite(&mut self) {
+        let path = match self.setup.storage {
+            Storage::UploadedDirectory => "data",
+            Storage::UploadedFile => "rows",
+            Storage::Named | Storage::Anonymous => return,
+        };
+        // The loss would come at an unknown later time if the new task could not start now.
+        if self.fault.is_some() || self.write_once().is_empty() {
+            return;
+        }
+        self.remove_importer();
+        self.checkout.edit(Edit::LocalRun);
+        self.model.permit_empty_start();
+        self.model.release_all();
+        self.cluster(&format!("deploy --yes --overwrite {path}"));
     }
 
     /// Allows a start on a backup. Records that only newer backups have may then expire with those.

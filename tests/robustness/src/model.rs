@@ -93,6 +93,10 @@ impl Model {
         self.promised.retain(|record, _| !records.contains(record));
     }
 
+    pub(crate) fn release_all(&mut self) {
+        self.promised.clear();
+    }
+
     pub(crate) fn latest(&self) -> Option<&Response> {
         self.latest.as_ref()
     }

@@ -75,6 +75,8 @@ pub(crate) enum Disaster {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Step {
     Deploy(Edit),
+    /// Deploys the files of a local run, and asks for them to replace what the database has written.
+    Overwrite,
     /// Deploys another stack, which has a volume per replica without backups.
     DeployNeighbor,
     Rollback,
@@ -92,6 +94,8 @@ pub(crate) enum Step {
     Verify,
     RestoreNewest,
     RestoreOldest,
+    /// Continues with the data that a restore has replaced, or that was found.
+    SwapBack,
     RemoveUnusedVolumes,
     LeaveAndJoin(Role),
     RunOneOff,
@@ -157,6 +161,7 @@ fn random_step(rng: &mut SeededRng) -> Step {
     let faults = [PowerCut, Partition, StoppedDaemon, MissingDisk, FullDisk, DestroyedDisk].map(|fault| fault(role));
     let weighted = [
         (7, Step::Deploy(pick(rng, &[Setting, Defect, LocalRun, FreshCheckout, ToggleExternal, ToggleCache]))),
+        (1, Step::Overwrite),
         (1, Step::DeployNeighbor),
         (1, Step::Rollback),
         (1, Step::Down),
@@ -170,6 +175,7 @@ fn random_step(rng: &mut SeededRng) -> Step {
         (1, Step::Verify),
         (2, Step::RestoreNewest),
         (1, Step::RestoreOldest),
+        (1, Step::SwapBack),
         (1, Step::RemoveUnusedVolumes),
         (2, Step::LeaveAndJoin(role)),
         (1, Step::RunOneOff),

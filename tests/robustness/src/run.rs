@@ -63,7 +63,7 @@ impl Run {
             self.step = *number;
             self.hosts.transcript.push(format!("## Step {number} at {} s: {step:?}", self.client.now().as_secs()));
             // A write that races with a deletion could be neither promised nor released.
-            let is_quiet = matches!(step, Step::Idle | Step::DownWithVolumes);
+            let is_quiet = matches!(step, Step::Idle | Step::DownWithVolumes | Step::Overwrite);
             self.client.keep_writing(if is_quiet { Vec::new() } else { self.hosts.entries() });
             self.perform(*step);
             self.import_record();

@@ -3,7 +3,7 @@
 
 use clap::Args;
 use cluster_api::pb::Resolve;
-use cluster_client::deploy::{DeployEvent, DeployPlan, PlanOptions, StackBuildEvent, build_images, upload_images};
+use cluster_client::deploy::{DeployEvent, DeployPlan, PlanOptions, StackBuildEvent, build_images, request_overwrite, upload_images};
 use cluster_client::{Client, Exit, Failure};
 use cluster_compose::stack::Stack;
 
@@ -50,6 +50,9 @@ pub(crate) struct DeployOptions {
     /// Do not build images; use the existing ones
     #[arg(long)]
     no_build: bool,
+    /// Apply the local changes to this mounted path even where containers have written to it
+    #[arg(long, value_name = "PATH")]
+    overwrite: Vec<String>,
     #[command(flatten)]
     resolve: ResolveImage,
     /// Do not prompt for confirmation
@@ -67,6 +70,8 @@ pub(crate) struct DeployOptions {
 pub(crate) struct Settings {
     pub(crate) prune: bool,
     pub(crate) no_build: bool,
+    /// The mounted paths whose local changes win over what containers have written.
+    pub(crate) overwrite: Vec<String>,
     pub(crate) resolve: Resolve,
     pub(crate) yes: bool,
     pub(crate) message: String,
@@ -81,14 +86,14 @@ pub(crate) struct Settings {
 impl Settings {
     /// Returns the settings of a deploy that prunes nothing.
     pub(crate) fn new(wait: WaitFlags) -> Self {
-        let (resolve, message, scale) = (Resolve::Always, String::new(), Vec::new());
-        Self { prune: false, no_build: false, resolve, yes: false, message, recreate: false, scale, is_rollback: false, wait }
+        let (resolve, message, scale, overwrite) = (Resolve::Always, String::new(), Vec::new(), Vec::new());
+        Self { prune: false, no_build: false, overwrite, resolve, yes: false, message, recreate: false, scale, is_rollback: false, wait }
     }
 }
 
 impl From<DeployOptions> for Settings {
-    fn from(DeployOptions { no_prune, no_build, resolve, yes, message, wait }: DeployOptions) -> Self {
-        Self { prune: !no_prune, no_build, resolve: resolve.mode(), yes, message, ..Self::new(wait) }
+    fn from(DeployOptions { no_prune, no_build, overwrite, resolve, yes, message, wait }: DeployOptions) -> Self {
+        Self { prune: !no_prune, no_build, overwrite, resolve: resolve.mode(), yes, message, ..Self::new(wait) }
     }
 }
 
@@ -105,6 +110,7 @@ pub(crate) async fn deploy(client: &Client, mut application: Application, how: &
     if how.no_build {
         application.stack.services.iter_mut().for_each(|service| service.build = None);
     }
+    request_overwrite(&mut application.stack, &how.overwrite)?;
     build(client, &mut application.stack).await?;
     let stack = &application.stack;
     let options = PlanOptions { prune: how.prune && !application.is_partial, resolve: how.resolve, is_rollback: how.is_rollback };
@@ -158,9 +164,9 @@ pub(crate) fn show(event: DeployEvent<'_>) {
         DeployEvent::NotRunAgain(name) => {
             format!("note: {name} has completed and does not run again; to repeat it: cluster restart {name}")
         }
-        DeployEvent::EditSkipped(path) => format!(
-            "warning: your change to {path} was not applied, and neither was any other change to that mount, \
-             because it conflicts with what a container has written; make both sides equal, and restart the service"
+        DeployEvent::EditSkipped { path, source } => format!(
+            "warning: your change to {path} was not applied, because it could damage what containers have written to {source}; \
+             to apply all of your changes to {source} anyway, deploy with `--overwrite {source}`"
         ),
         DeployEvent::Removed { noun, name } => format!("removed {noun} {name}"),
         DeployEvent::Kept { noun, name, users } => format!("kept {noun} {name}: it is used by {}", users.join(", ")),

@@ -166,7 +166,9 @@ fn restore_time(view: &View, named: &Named, policy: &BackupPolicy, recovery: Opt
     let has_backup = repositories_of(view, &subject).any(|stored| stored.backups_of(named).next().is_some());
     // After a recovery, the target may have backups that are newer than the recovered state.
     let may_have_backup = policy.enabled != Some(false) && repositories_of(view, &subject).all(|stored| stored.key.is_none());
-    let delay = if recovery.is_some() && (has_backup || may_have_backup) {
+    // A recovery clears the addresses of the nodes, so one that has an address has survived the loss.
+    let is_lost_for_good = recovery.is_some() && node.is_none_or(|node| node.status.address.is_empty());
+    let delay = if is_lost_for_good && (has_backup || may_have_backup) {
         Duration::ZERO
     } else {
         let users = services_using(view, &named.name).filter(|_| has_backup);
@@ -188,7 +190,7 @@ pub fn unfinished_recovery(view: &View) -> Option<String> {
     let is_awaited = |named: &&Arc<Named>| {
         let node = named.content.volume().filter(|_| can_change_node(view, named)).and_then(|it| it.node).map(|node| view.node(node));
         let stored: Vec<&Repository> = repositories_of(view, &Subject::Volume(named.key())).collect();
-        node.is_some_and(|node| node.is_none_or(|node| node.status.state != NodeState::Ready))
+        node.is_some_and(|node| node.is_none_or(|node| node.status.state != NodeState::Ready && node.status.address.is_empty()))
             && policies.volume(named).settings.enabled != Some(false)
             && stored.iter().all(|stored| stored.failure(Operation::Restore).is_none())
             && (stored.iter().all(|stored| stored.key.is_none()) || stored.iter().any(|stored| stored.backups_of(named).next().is_some()))

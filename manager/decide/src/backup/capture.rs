@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use cluster_state::View;
 use cluster_types::backup::{BackupPolicy, Retention, Subject};
-use cluster_types::{Generation, Named, NamedId, NodeId, NodeState, TaskId, TaskState, Timestamp};
+use cluster_types::{FormatVersion, Generation, Named, NamedId, NodeId, NodeState, ServiceSpec, TaskId, TaskState, Timestamp};
 
 use super::policy::{Policies, is_eligible};
 use super::restore::awaits_rename;
 use super::{repositories_of, repository};
+use crate::volume::moves::tasks_using;
 use crate::volume::node_of;
-use crate::volume::users::mounted_together;
+use crate::volume::users::{may_write_volume, mounted_together};
 
 /// How to back up a volume.
 #[derive(Debug, Clone)]
@@ -26,6 +27,8 @@ pub struct CapturePlan {
     pub max_pause: Option<Duration>,
     /// Whether a missing directory means that a volume was never used, rather than that it was lost.
     pub may_be_unused: bool,
+    /// The running tasks that write to the volumes, and whose databases may be asked for a backup.
+    pub writers: Vec<TaskId>,
 }
 
 /// Plans the backup of a volume to a target.
@@ -53,9 +56,17 @@ pub fn plan_capture(view: &View, target: NamedId, volume: NamedId) -> Result<Cap
         node,
         max_pause: volumes.iter().filter_map(|named| settings(named).pause_limit()).min(),
         may_be_unused: !volumes.iter().any(had_data),
+        writers: if view.supports(FormatVersion::GENERATIONS) { writers(view, &volumes) } else { Vec::new() },
         volumes: volumes.into_iter().map(|named| (Arc::clone(named), settings(named).retention.unwrap_or(Retention::DEFAULT))).collect(),
         dump,
     })
+}
+
+fn writers(view: &View, volumes: &[&Arc<Named>]) -> Vec<TaskId> {
+    let volumes: Vec<Arc<Named>> = volumes.iter().copied().cloned().collect();
+    let writes = |spec: &ServiceSpec| !spec.mode.is_job() && volumes.iter().any(|named| may_write_volume(view, spec, &named.name));
+    let running = tasks_using(view, &volumes).filter(|task| task.status.state == TaskState::Running);
+    running.filter(|task| view.spec_of(task).is_some_and(|spec| writes(spec))).map(|task| task.id).collect()
 }
 
 /// Returns the node from which a volume can be read now, or the reason why there is none.

@@ -7,6 +7,7 @@ use cluster_types::backup::{Operation, Recovery, Repository, Subject};
 use cluster_types::bytes::format_bytes;
 use cluster_types::{Named, NamedKind, NodeState};
 
+use super::pauses::long_pause;
 use super::policy::{Policies, is_eligible};
 use super::restore_plan::is_on_lost_node;
 use super::shrink::shrunk_from;
@@ -14,6 +15,8 @@ use super::{recovery, repositories, repositories_of, targets};
 
 /// The number of volumes that one problem names.
 const MAX_NAMED_VOLUMES: usize = 5;
+/// The number of long pauses in a row that are a problem. A single one may be due to a busy moment.
+const LONG_PAUSES: usize = 3;
 
 /// A problem, and the next step.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -101,7 +104,7 @@ fn repository_problems(view: &View, stored: &Repository) -> Vec<BackupProblem> {
         (Subject::Volume(key), Operation::Restore) => format!("remove the cause, or choose another backup: cluster volume backups {key}"),
         _ => format!("remove the cause; the cluster retries by itself. To test the target: cluster backup-target update {target}"),
     };
-    let mut problems = Vec::from_iter(shrink_problem(view, stored));
+    let mut problems = Vec::from_iter(shrink_problem(view, stored).into_iter().chain(long_pause(view, stored, LONG_PAUSES)));
     // A restore is no longer needed once the volume's node has returned.
     let is_back = |key: &String| view.named_by_name(NamedKind::Volume, key).is_some_and(|named| !is_on_lost_node(view, named));
     let is_moot = |operation| operation == Operation::Restore && matches!(subject, Subject::Volume(key) if is_back(key));

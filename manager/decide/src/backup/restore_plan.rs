@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cluster_state::View;
-use cluster_types::backup::{BackupRecord, Subject};
+use cluster_types::backup::{BackupRecord, DumpTool, Subject};
 use cluster_types::bytes::format_bytes;
 use cluster_types::compose::upload::is_upload_volume;
 use cluster_types::{Named, NamedId, NamedKind, NodeId, NodeState, Service, Timestamp};
@@ -18,7 +18,7 @@ use crate::events::age;
 use crate::volume::file_copies::can_change_node;
 use crate::volume::hostname;
 use crate::volume::moves::tasks_using;
-use crate::volume::users::{mounted_together, written_together};
+use crate::volume::users::{may_write_volume, mounted_together, services_using, written_together};
 
 /// A backup, and where it is stored.
 #[derive(Debug, Clone)]
@@ -44,6 +44,12 @@ impl SelectedBackup {
 
     pub(super) fn volume<'v>(&self, view: &'v View) -> Option<&'v Arc<Named>> {
         view.named_by_name(NamedKind::Volume, self.key())
+    }
+
+    /// Returns the only per-node volume with the name of a removed one, which may be on another node.
+    fn successor<'v>(&self, view: &'v View) -> Option<&'v Arc<Named>> {
+        let mut namesakes = view.volumes_named(self.name()).filter(|named| named.content.volume().is_some_and(|it| it.each_node));
+        namesakes.next().filter(|_| namesakes.next().is_none())
     }
 
     /// Returns the reasons why this may not be the data that a user wants.
@@ -150,7 +156,7 @@ impl<'v> Companions<'v> {
 /// # Errors
 /// Describes why the restore is impossible.
 pub fn plan_restore(view: &View, now: Timestamp, selected: &SelectedBackup, options: &RestoreOptions) -> Result<RestorePlan, String> {
-    let existing = selected.volume(view).filter(|_| options.new_name.is_none());
+    let existing = selected.volume(view).or_else(|| selected.successor(view)).filter(|_| options.new_name.is_none());
     let name = options.new_name.clone().unwrap_or_else(|| selected.name().to_owned());
     let first = PlannedVolume { source: selected.clone(), name: name.clone(), replaces: existing.map(|named| named.id) };
     let mut plan = RestorePlan { node: NodeId::from_bits(0), volumes: vec![first], emptied: Vec::new(), warnings: Vec::new() };
@@ -272,10 +278,26 @@ pub(crate) fn describe_effects(view: &View, replaced: &[NamedId], emptied: &[Nam
 /// No service has such a command any more.
 pub fn dump_loader(view: &View, selected: &SelectedBackup) -> Result<(Arc<Service>, Vec<String>), String> {
     let policies = Policies::of(view);
-    let found = policies.of_service(selected.name()).and_then(|(service, policy)| Some((view.service(service.id)?, policy.dump.as_ref()?)));
-    let (service, dump) = found.ok_or_else(|| {
+    let found = match DumpTool::of(selected.backup.method) {
+        Some(tool) => {
+            let writers = services_using(view, selected.name())
+                .filter(|it| !it.spec.mode.is_job() && may_write_volume(view, &it.spec, selected.name()));
+            let preferred = policies.of_service(selected.name()).map(|(service, _)| service.id);
+            let rank = |it: &Service| {
+                (
+                    tool.is_suggested_by(&it.spec.task.container.image.to_string()),
+                    preferred == Some(it.id),
+                    tool.is_suggested_by(&it.spec.name),
+                )
+            };
+            writers.max_by_key(|service| rank(service)).map(|service| (service, tool.load_command()))
+        }
+        None => (policies.of_service(selected.name()))
+            .and_then(|(service, policy)| Some((view.service(service.id)?, policy.dump.as_ref()?.restore.clone()))),
+    };
+    let (service, command) = found.ok_or_else(|| {
         let fetch = format!("cluster volume restore {} --at {} --file dump", selected.key(), selected.backup.short_id());
         format!("the backup is a dump, and no service has a command to load it; deploy the service, or fetch the dump with `{fetch}`")
     })?;
-    Ok((Arc::clone(service), dump.restore.clone()))
+    Ok((Arc::clone(service), command))
 }

@@ -16,6 +16,7 @@ pub(super) fn shrunk_from<'r>(stored: &'r Repository, volume: &Named) -> Option<
 /// Returns the backup compared with which the `next` one of `volume` has lost most of its data.
 #[must_use]
 pub fn detect_shrink<'r>(stored: &'r Repository, volume: &Named, next: &BackupRecord) -> Option<&'r BackupRecord> {
+    // The dumps that replace a pause have the size of their volumes.
     let is_dump = |backup: &BackupRecord| backup.method == CaptureMethod::Dump;
     let before = shrunk_from(stored, volume).or_else(|| stored.backups_of(volume).rfind(|it| is_dump(it) == is_dump(next)))?;
     if is_dump(before) != is_dump(next) {

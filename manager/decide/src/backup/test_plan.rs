@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cluster_state::View;
-use cluster_types::backup::{CaptureMethod, Subject};
+use cluster_types::backup::Subject;
 use cluster_types::bytes::format_bytes;
 use cluster_types::{Named, NodeId, RequestId, Service, Timestamp};
 
@@ -44,7 +44,7 @@ pub fn plan_test(view: &View, now: Timestamp, selected: &SelectedBackup, spare: 
         select_backup(view, &Subject::Volume(other.key()), Some(selected.target), &BackupChoice::At(selected.backup.at)).ok()
     };
     let mut backups = vec![selected.clone()];
-    backups.extend(others.filter_map(companion).filter(|other| other.backup.method != CaptureMethod::Dump));
+    backups.extend(others.filter_map(companion).filter(|other| !other.backup.method.is_dump()));
     let node = choose_node(view, now, &group, &backups, spare).map_err(|reason| format!("no node can run the test: {reason}"))?;
     let users = services_using(view, selected.name()).filter(|service| !service.spec.mode.is_job());
     // A command runs only in a copy of the service whose label holds it.
@@ -77,8 +77,8 @@ fn choose_node(
     let anywhere = Placement { avoid: group.first().and_then(|named| node_of(named)), space: Some((size, spare)), ..Placement::default() };
     let suitable = Placement { volumes: group, ..anywhere }.choose(view, now).ok().filter(|node| anywhere.shortfall(*node) == 0);
     let node = suitable.map_or_else(|| anywhere.choose(view, now), Ok)?;
-    // A container writes the data of a dump, and nothing keeps it from filling the disk.
-    if backups[0].backup.method == CaptureMethod::Dump && anywhere.shortfall(node) > 0 {
+    // A container writes the data of a dump, so there is no exact check before each write.
+    if backups[0].backup.method.is_dump() && anywhere.shortfall(node) > 0 {
         return Err(format!("{} has the most free space, but not the {} that the dump needs", hostname(view, node), format_bytes(size)));
     }
     Ok(node)

@@ -59,7 +59,10 @@ fn to_json(spec: &ServiceSpec, other: &ServiceSpec) -> Value {
     set(&mut data, "/task/placement/affinities", placement.affinities.iter().map(ToString::to_string).collect());
     set(&mut data, "/routes", spec.routes.iter().map(ToString::to_string).collect());
     set(&mut data, "/task/container/values", values.iter().map(|value| format!("{value} at {}", value.target)).collect());
-    let uploads = spec.task.container.uploads().map(|(target, upload)| format!("{} ({:.12}) at {target}", upload.source, upload.digest));
+    let uploads = spec.task.container.uploads().map(|(target, upload)| {
+        let overwrite = if upload.overwrite_ms == 0 { String::new() } else { format!(", overwrite {}", upload.overwrite_ms) };
+        format!("{} ({:.12}{overwrite}) at {target}", upload.source, upload.digest)
+    });
     set(&mut data, "/task/container/compose/uploads", uploads.collect());
     data
 }

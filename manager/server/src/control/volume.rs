@@ -119,9 +119,10 @@ pub(super) async fn resolve_relay_target(core: &Core, by: &Requester, errand: &m
     if let Some(What::ExportVolume(wanted @ pb::ExportVolume { max_pause_ms: 0, .. })) = &mut errand.what {
         wanted.max_pause_ms = pause_limit(&view, named).as_millis().try_into().unwrap_or(u64::MAX);
     }
-    if let Some(What::ImportVolume(wanted)) = &mut errand.what {
-        // The imported data then takes the place of a directory that is missing.
-        wanted.generation = volume.generation.map(|generation| generation.to_string()).unwrap_or_default();
+    if comes && volume.is_missing {
+        let (name, why) = (&named.name, "and the directory may still come back");
+        let advice = format!("import into a new volume, and then use that: cluster volume restore --from NEW-NAME {name}");
+        return Err(ApiError::precondition(format!("the data of volume {name} is missing, {why}")).hint(advice));
     }
     let node = match volume.node {
         Some(node) => node,

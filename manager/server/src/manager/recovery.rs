@@ -75,12 +75,18 @@ pub fn recover(
     changes.extend(view.nodes().filter(|node| node.id != survivor.node && node.role() == Role::Manager).flat_map(|node| demote(node)));
     changes.extend(make_sole_manager(&view, survivor, RaftMember { raft_id, address: survivor.address }));
     changes.extend(source.map(|source| begin_restore(&view, source)).transpose()?.into_iter().flatten());
+    changes.extend(view.nodes().filter(|node| source.is_some() && node.id != survivor.node).map(|node| forget_session(node)));
     changes.extend(Keeper::new(&view, now, rand::random()).after_recovery());
     changes.extend(retire_pending_tasks(&view));
     let entry = Entry { request: RequestId::from_bits(rand::random()), at: now.max(view.time()), mode: EntryMode::Atomic, changes };
     let applied = state.apply(raft_id, &entry);
     applied.outcomes.into_iter().collect::<Result<(), _>>().map_err(ApiError::from)?;
     Ok(RecoveredCluster { state, raft_id })
+}
+
+/// Clears the address of a node's session. Only the volumes of nodes that do not connect again are restored.
+fn forget_session(node: &Node) -> Change {
+    Change::Node(node.id, NodeStep::Status(NodeStatus { address: String::new(), ..node.status.clone() }))
 }
 
 /// Removes the tasks that have no node yet, so that new ones replace them. Each may have been scheduled

@@ -41,14 +41,10 @@ pub(super) async fn export(
 /// Extracts the archive that a client sends into a volume.
 pub(super) async fn import(
     runtime: &dyn Runtime,
-    store: &dyn HostStore,
-    pb::ImportVolume { name, replace, generation }: pb::ImportVolume,
+    pb::ImportVolume { name, replace }: pb::ImportVolume,
     heard: &mut Streaming<pb::ToNode>,
     caller: &RelaySender,
 ) -> Result<i32, String> {
-    if let Ok(generation) = generation.parse() {
-        store.identify_volume(&name, generation).await?;
-    }
     let (pieces, incoming) = mpsc::channel(MAX_QUEUED_CHUNKS);
     let tar = ChunkReader { pieces: incoming, piece: Bytes::new(), taken: 0, caller: caller.clone(), runtime: Handle::current() };
     tokio::select! {

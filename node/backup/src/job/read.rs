@@ -6,7 +6,7 @@ use std::path::{Component, Path};
 
 use cluster_api::pb;
 use cluster_api::pb::backup_frame::Item;
-use cluster_backup_host::protocol::Message;
+use cluster_backup_host::protocol::{Message, Streams};
 use rustic_core::repofile::Node;
 
 use super::Job;
@@ -17,12 +17,12 @@ const CHUNK_BYTES: usize = 256 << 10;
 
 pub(super) fn restore_volume(job: &Job, name: &str) -> io::Result<()> {
     let snapshot = Snapshot::open(job.repository()?)?;
-    job.create_volume(name, |data| snapshot.restore(data))
+    job.create_volume(name, |data| super::partial::restore(job, &snapshot, data).and_then(|()| super::uploads::restore(&snapshot, data)))
 }
 
 pub(super) fn restore_images(job: &Job) -> io::Result<()> {
     let directory = job.host.work_directory()?.join("blobs");
-    Snapshot::open(job.repository()?)?.restore(&directory)?;
+    Snapshot::open(job.repository()?)?.restore(&directory, None)?;
     for entry in fs::read_dir(&directory)? {
         let entry = entry?;
         let digest = entry.file_name().to_string_lossy().replacen('-', ":", 1);
@@ -59,7 +59,7 @@ pub(super) fn send_file(job: &Job, path: &Path) -> io::Result<()> {
 /// Runs a command in a container, with the dump as its input if the job has a repository.
 pub(super) fn run_command(job: &Job, pb::CommandJob { task, command }: pb::CommandJob) -> io::Result<()> {
     let snapshot = job.repositories.first().map(Snapshot::open).transpose()?;
-    let mut exchange = job.host.request(&Message::Exec { task, command, has_input: true })?;
+    let mut exchange = job.host.request(&Message::Exec { task, command, streams: Streams::Input })?;
     if let Some(snapshot) = snapshot {
         job.leader.begin("loading the dump", 0);
         snapshot.read(&snapshot.root()?, |data| exchange.send_data(&data))?;

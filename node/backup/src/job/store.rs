@@ -1,13 +1,13 @@
 //! The jobs that store a snapshot of something other than a volume's files.
 
 use std::io::{self, Read};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use bytes::{Buf as _, Bytes};
 use cluster_api::pb;
 use cluster_api::pb::backup_frame::Item;
 use cluster_api::pb::store_job::Source;
-use cluster_backup_host::protocol::Message;
+use cluster_backup_host::protocol::{Message, Streams};
 use cluster_types::backup::CaptureMethod;
 use rustix::fs::FileType;
 
@@ -21,7 +21,7 @@ use crate::tree::{Entry, Stamp};
 pub(super) fn run(job: &Job, store: &pb::StoreJob) -> io::Result<Vec<pb::JobSnapshot>> {
     let (noun, content, method) = match store.source.as_ref().ok_or(io::ErrorKind::InvalidInput)? {
         Source::Volumes(source) => return volumes::back_up(job, store, source),
-        Source::Dump(command) => ("dump", dump(job, command.clone(), store.time_ms), CaptureMethod::Dump),
+        Source::Dump(command) => ("dump", dump(job, command.clone(), store.time_ms)?, CaptureMethod::Dump),
         Source::Input(name) => (name.as_str(), single_file(name, store.time_ms, receive_input(&job.leader)?), CaptureMethod::Idle),
         Source::Blobs(blobs) => ("images", images(job, blobs), CaptureMethod::Idle),
     };
@@ -34,17 +34,19 @@ fn single_file(name: &str, time_ms: u64, open: Opener) -> Content {
     Content { root: format!("/{name}").into(), entries: vec![Entry { stamp, ..Entry::private("", FileType::RegularFile) }], open }
 }
 
-fn dump(job: &Job, pb::CommandJob { task, command }: pb::CommandJob, time_ms: u64) -> Content {
-    let (host, request) = (Arc::clone(&job.host), Message::Exec { task, command, has_input: false });
+/// Starts a dump, and returns once the command has written something.
+pub(super) fn dump(job: &Job, pb::CommandJob { task, command }: pb::CommandJob, time_ms: u64) -> io::Result<Content> {
+    let (mut output, mut first) = (job.host.request(&Message::Exec { task, command, streams: Streams::Output })?, [0]);
+    let failed = || crate::context("the dump failed");
+    if output.read(&mut first).map_err(failed())? == 0 {
+        return Err(failed()(io::Error::other("the command wrote nothing to its standard output")));
+    }
+    let output = Mutex::new(Some(output));
     let open: Opener = Arc::new(move |_| {
-        let (mut output, mut first) = (host.request(&request)?, [0]);
-        let failed = || crate::context("the dump failed");
-        if output.read(&mut first).map_err(failed())? == 0 {
-            return Err(failed()(io::Error::other("the command wrote nothing to its standard output")));
-        }
-        Ok(Some(Box::new(Read::chain(io::Cursor::new(first), output))))
+        let rest = crate::lock(&output).take().ok_or_else(|| io::Error::other("a dump can be read only once"))?;
+        Ok(Some(Box::new(Read::chain(io::Cursor::new(first), rest))))
     });
-    single_file("dump", time_ms, open)
+    Ok(single_file("dump", time_ms, open))
 }
 
 /// Returns the blobs as files that are named by their digests. They never change, so only those that

@@ -7,6 +7,7 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::ffi::OsStringExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 use std::time::SystemTime;
 
 use bytes::Bytes;
@@ -18,9 +19,10 @@ use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use super::Job;
 use crate::limits::{check_space, in_background};
-use crate::tree::{BLOCK_BYTES, Entry, Source, Stamp, TreeWriter, patch, read_block};
+use crate::tree::{BLOCK_BYTES, Entry, Source, Stamp, TreeWriter, next_data, patch, read_block};
 
 static ZERO_BLOCK: [u8; BLOCK_BYTES] = [0; BLOCK_BYTES];
+static ZERO_HASH: LazyLock<[u8; 32]> = LazyLock::new(|| sha256(&ZERO_BLOCK));
 
 /// What the receiver has of one file.
 #[derive(Default)]
@@ -84,15 +86,23 @@ impl<F: FnMut(What) -> io::Result<()>> Sender<F> {
     /// Sends the full blocks that differ, and always the shorter last one, which sets the length.
     fn send_file(&mut self, entry: &Entry, file: &File, block: &mut [u8]) -> io::Result<()> {
         let sent = self.files.entry(entry.stamp.inode).or_default();
-        let known = sent.blocks.len();
+        let (known, mut hole_end) = (sent.blocks.len(), 0);
         for number in 0.. {
             let offset = (number * BLOCK_BYTES) as u64;
             // A file that keeps growing is cut off at its scanned size, so that the round ends.
             let wanted = usize::try_from(entry.stamp.size.saturating_sub(offset)).unwrap_or(usize::MAX).min(BLOCK_BYTES);
-            let length = read_block(file, offset, &mut block[..wanted]).map_err(crate::context(format!("cannot read {:?}", entry.path)))?;
-            let (data, hash) = (&block[..length], sha256(&block[..length]));
+            if hole_end <= offset && wanted == BLOCK_BYTES {
+                hole_end = next_data(file, offset);
+            }
+            let (data, hash) = if wanted == BLOCK_BYTES && hole_end >= offset + BLOCK_BYTES as u64 {
+                (&ZERO_BLOCK[..], *ZERO_HASH)
+            } else {
+                let length =
+                    read_block(file, offset, &mut block[..wanted]).map_err(crate::context(format!("cannot read {:?}", entry.path)))?;
+                (&block[..length], sha256(&block[..length]))
+            };
             // The receiver has at most the old last block beyond the known ones, and holes after it.
-            let is_hole = number > known && data == &ZERO_BLOCK[..length];
+            let (length, is_hole) = (data.len(), number > known && hash == *ZERO_HASH);
             if length < BLOCK_BYTES || !(is_hole || sent.blocks.get(number) == Some(&hash)) {
                 (self.send)(What::Block(pb::TransferBlock { file: entry.stamp.inode, offset, data: Bytes::copy_from_slice(data) }))?;
             }

@@ -12,41 +12,97 @@ use cluster_backup_host::protocol::COPY_DIRECTORY;
 use cluster_types::backup::CaptureMethod;
 
 use super::Job;
+use super::database::Fallback;
+use super::uploads::UploadRecord;
 use crate::capture::{self, Capture, ContainerPause};
 use crate::limits::in_background;
 use crate::repository::{Archive, Content, Opener};
 use crate::tree::{BLOCK_BYTES, Entry, SETTLE_TIME, Source, Stamp, TreeWriter};
 
 /// The path of a volume's root in a snapshot.
-const ROOT: &str = "/data";
+pub(super) const ROOT: &str = "/data";
+
+/// The volumes of a job that are not stored yet.
+struct Pending<'j> {
+    captures: Vec<Capture>,
+    /// The position of each in the job, and its repository.
+    archives: Vec<(usize, Archive<'j>)>,
+}
+
 /// Stores a snapshot of each volume in the repository at the same position.
 pub(super) fn back_up(job: &Job, store: &pb::StoreJob, source: &pb::VolumeSource) -> io::Result<Vec<pb::JobSnapshot>> {
     let (names, limit) = (&source.names, Duration::from_millis(source.max_pause_ms));
     let directories = names.iter().map(|name| data_directory(job, name, source.may_be_unused)).collect::<io::Result<Vec<_>>>()?;
-    let mut archives = in_background(|| job.repositories.iter().map(Archive::open).collect::<io::Result<Vec<_>>>())?;
-    let has_writers = || job.host.writers(names, false).map(|writers| !writers.is_empty());
-    let writers = ContainerPause { host: &job.host, volumes: names };
-    let work = has_writers()?.then(|| job.host.work_directory()).transpose()?;
-    let (captures, method, pause) = match work.and_then(|work| capture::snapshot(&directories, &work, &writers, limit)) {
-        Some((captures, pause)) => (captures, CaptureMethod::Snapshot, pause),
-        None => {
-            let mut captures = in_background(|| scan_and_compare(job, &directories, &archives, has_writers()?))?;
-            for ((capture, archive), name) in captures.iter_mut().zip(&mut archives).zip(names) {
-                in_background(|| preload(job, name, capture, archive, has_writers()?))?;
+    let uploads: Vec<_> = directories.iter().map(|data| UploadRecord::read(data).filter(|_| source.may_add_uploads)).collect();
+    let archives = in_background(|| job.repositories.iter().map(Archive::open).collect::<io::Result<Vec<_>>>())?;
+    let (has_writers, mut fallback) = (has_writers(job, names)?, Fallback::new(job, store, source));
+    let work = has_writers.then(|| job.host.work_directory()).transpose()?;
+    let snapshot = work.and_then(|work| capture::snapshot(&directories, &work, &ContainerPause { host: &job.host, volumes: names }, limit));
+    let (captures, pause) = match snapshot {
+        Some((captures, pause)) => (captures, Some(pause)),
+        None => (in_background(|| scan_and_compare(job, &directories, &archives, has_writers))?, None),
+    };
+    let mut pending = Pending { captures, archives: archives.into_iter().enumerate().collect() };
+    let (method, pause) = match pause {
+        Some(pause) => (CaptureMethod::Snapshot, pause),
+        None => pending.capture(job, names, limit, &mut fallback)?,
+    };
+    let mut snapshots = fallback.snapshots;
+    for (capture, (position, archive)) in pending.captures.into_iter().zip(pending.archives) {
+        let changed = capture.entries.iter().filter(|entry| !capture.is_stored(entry));
+        job.leader.begin(format!("storing {}", names[position]), changed.map(|entry| entry.stamp.size).sum());
+        let mut content = content(capture, method);
+        let added = uploads[position].as_ref().map_or(0, |record| record.add_to(&mut content));
+        let snapshot = in_background(|| archive.store(content, store, method))?;
+        let (size, pause_us) = (snapshot.size.saturating_sub(added), u64::try_from(pause.as_micros()).unwrap_or(u64::MAX));
+        snapshots.insert(position, pb::JobSnapshot { size, pause_us, ..snapshot });
+    }
+    Ok(snapshots.into_values().collect())
+}
+
+impl Pending<'_> {
+    /// Captures the volumes with a pause. Those that their databases store instead are taken out.
+    fn capture(
+        &mut self,
+        job: &Job,
+        names: &[String],
+        limit: Duration,
+        fallback: &mut Fallback<'_>,
+    ) -> io::Result<(CaptureMethod, Duration)> {
+        self.ask_databases(fallback, Some(limit))?;
+        for (capture, (position, archive)) in self.captures.iter_mut().zip(&mut self.archives) {
+            in_background(|| preload(job, &names[*position], capture, archive, has_writers(job, names)?))?;
+        }
+        loop {
+            if limit.is_zero() || self.captures.is_empty() {
+                return Ok((CaptureMethod::Live, Duration::ZERO));
             }
             job.leader.begin("capturing the last changes", 0);
-            let captured =
-                if limit.is_zero() { Ok((CaptureMethod::Live, limit)) } else { capture::converge(&mut captures, &writers, limit) };
-            captured.map(|(method, pause)| (captures, method, pause))?
+            let volumes: Vec<String> = self.archives.iter().map(|(position, _)| names[*position].clone()).collect();
+            match capture::converge(&mut self.captures, &ContainerPause { host: &job.host, volumes: &volumes }, limit) {
+                Err(error) if !self.ask_databases(fallback, None)? => return Err(fallback.explain(error)),
+                Err(_) => {}
+                captured => return captured,
+            }
         }
-    };
-    let store_one = |((capture, archive), name): ((Capture, Archive<'_>), &String)| {
-        let changed = capture.entries.iter().filter(|entry| !capture.stored.contains(&(entry.path.clone(), entry.stamp)));
-        job.leader.begin(format!("storing {name}"), changed.map(|entry| entry.stamp.size).sum());
-        let snapshot = archive.store(content(capture, method), store, method)?;
-        Ok(pb::JobSnapshot { pause_us: u64::try_from(pause.as_micros()).unwrap_or(u64::MAX), ..snapshot })
-    };
-    in_background(|| captures.into_iter().zip(archives).zip(names).map(store_one).collect())
+    }
+
+    /// Has databases store their volumes, and returns whether any did. With a `limit`, only those are
+    /// asked that change too much for such a pause.
+    fn ask_databases(&mut self, fallback: &mut Fallback<'_>, limit: Option<Duration>) -> io::Result<bool> {
+        let count = self.captures.len();
+        for at in (0..count).rev() {
+            if let Some(session) = fallback.connect(&self.captures[at], limit) {
+                let (position, archive) = self.archives.remove(at);
+                fallback.store(session, self.captures.remove(at), position, archive)?;
+            }
+        }
+        Ok(self.captures.len() < count)
+    }
+}
+
+fn has_writers(job: &Job, names: &[String]) -> io::Result<bool> {
+    job.host.writers(names, false).map(|writers| !writers.is_empty())
 }
 
 fn data_directory(job: &Job, name: &str, may_be_unused: bool) -> io::Result<PathBuf> {
@@ -76,10 +132,12 @@ fn scan(job: &Job, directories: &[PathBuf], has_writers: bool) -> io::Result<Vec
 /// Scans the volumes, and meanwhile lists the files that their repositories already have.
 fn scan_and_compare(job: &Job, directories: &[PathBuf], archives: &[Archive<'_>], has_writers: bool) -> io::Result<Vec<Capture>> {
     std::thread::scope(|scope| {
-        let listing = scope.spawn(|| Vec::from_iter(archives.iter().map(|archive| archive.stored_files(Path::new(ROOT)))));
-        let captures = scan(job, directories, has_writers)?;
+        let listing =
+            scope.spawn(|| Vec::from_iter(archives.iter().map(|archive| archive.stored_files(Path::new(ROOT)).unwrap_or_default())));
+        let mut captures = scan(job, directories, has_writers)?;
         let listed = listing.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-        Ok(captures.into_iter().zip(listed).map(|(capture, stored)| Capture { stored, ..capture }).collect())
+        captures.iter_mut().zip(listed).for_each(|(capture, stored)| capture.stored = stored);
+        Ok(captures)
     })
 }
 
@@ -96,14 +154,18 @@ fn preload(job: &Job, name: &str, capture: &mut Capture, archive: &mut Archive<'
     }
     let entries = capture.entries.iter().filter(|entry| entry.is_settled || !entry.is_file()).cloned().collect();
     archive.preload(Content { root: ROOT.into(), entries, open: unchecked(Arc::clone(&capture.source)) })?;
-    capture.stored = archive.stored_files(Path::new(ROOT));
+    capture.stored = archive.stored_files(Path::new(ROOT))?;
     Ok(())
 }
 
 /// Opens files that may be changing. A file that no longer exists is left out.
 fn unchecked(source: Arc<Source>) -> Opener {
-    let exactly = |file: File, size: u64| Box::new(buffered(file, size).chain(io::repeat(0)).take(size)) as _;
     Arc::new(move |entry| Ok(source.open_file(entry)?.map(|file| exactly(file, entry.stamp.size))))
+}
+
+/// Reads `size` bytes of a file that may be changing, with zeros beyond its end.
+pub(super) fn exactly(file: File, size: u64) -> Box<dyn Read + Send> {
+    Box::new(buffered(file, size).chain(io::repeat(0)).take(size))
 }
 
 fn buffered<R: Read>(reader: R, size: u64) -> BufReader<R> {
@@ -118,9 +180,9 @@ fn content(mut capture: Capture, method: CaptureMethod) -> Content {
     // No stamp vouches for what was copied during the pause, so the next backup must read it again.
     let unvouched: HashSet<u64> = capture.missing().map(|entry| entry.stamp.inode).collect();
     capture.entries.iter_mut().filter(|entry| unvouched.contains(&entry.stamp.inode)).for_each(|entry| entry.is_settled = false);
-    let Capture { source, entries, stored, staging } = capture;
+    let Capture { source, entries, stored, staging, .. } = capture;
     let open: Opener = Arc::new(move |entry| {
-        if !(entry.is_settled && stored.contains(&(entry.path.clone(), entry.stamp))) {
+        if !(entry.is_settled && stored.get(&entry.path) == Some(&entry.stamp)) {
             return Ok(Some(Box::new(buffered(File::open(staging.path(entry))?, entry.stamp.size))));
         }
         // rustic reads a stored file again only if the repository has lost a part of it.

@@ -3,7 +3,7 @@
 //! rustic logs a file that it cannot read and saves the snapshot without it. Here, such a file fails
 //! the job, and a snapshot is stored only after its files have been counted.
 
-use std::collections::HashSet;
+use std::collections::HashMap;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -16,7 +16,6 @@ use rustic_core::repofile::SnapshotFile;
 use rustic_core::{
     BackupOptions, ErrorKind, IndexedIdsStatus, LsOptions, ReadSource, ReadSourceEntry, ReadSourceOpen, RusticError, RusticResult,
 };
-use rustix::fs::FileType;
 
 use super::node::{to_entry, to_node};
 use super::{METHOD_TAG, Repository, describe};
@@ -30,6 +29,7 @@ pub(crate) type Opener = Arc<dyn Fn(&Entry) -> io::Result<Option<Box<dyn Read + 
 pub(crate) struct Content {
     /// The absolute path of the root entry in the snapshot.
     pub(crate) root: PathBuf,
+    /// The entries, sorted by path. If the last one has an absolute path, it is stored beside the root.
     pub(crate) entries: Vec<Entry>,
     pub(crate) open: Opener,
 }
@@ -54,13 +54,14 @@ impl<'a> Archive<'a> {
     }
 
     /// Returns the files below `root` whose content the parent snapshot has.
-    pub(crate) fn stored_files(&self, root: &Path) -> HashSet<(PathBuf, Stamp)> {
-        let list = |parent: &SnapshotFile| {
-            let nodes = self.indexed.ls(&self.indexed.node_from_path(parent.tree, root).ok()?, &LsOptions::default()).ok()?;
-            let files = nodes.map_while(Result::ok).filter(|(_, node)| node.is_file()).map(|(path, node)| to_entry(path, &node));
-            Some(files.map(|entry| (entry.path, entry.stamp)).collect())
+    pub(crate) fn stored_files(&self, root: &Path) -> io::Result<HashMap<PathBuf, Stamp>> {
+        let Some(parent) = &self.parent else { return Ok(HashMap::new()) };
+        let list = || -> RusticResult<HashMap<PathBuf, Stamp>> {
+            let nodes = self.indexed.ls(&self.indexed.node_from_path(parent.tree, root)?, &LsOptions::default())?;
+            let files = nodes.filter(|found| !found.as_ref().is_ok_and(|(_, node)| !node.is_file()));
+            files.map(|found| found.map(|(path, node)| to_entry(path, &node)).map(|entry| (entry.path, entry.stamp))).collect()
         };
-        self.parent.as_ref().and_then(list).unwrap_or_default()
+        list().map_err(self.repository.explain())
     }
 
     /// Stores the content's data without a snapshot. The next snapshot need not read it again.
@@ -91,10 +92,12 @@ impl<'a> Archive<'a> {
         options.parent_opts.force = self.parent.is_none();
         // Despite its name, this makes rustic compare inode numbers.
         options.parent_opts.ignore_inode = true;
-        let (root, expected) = (content.root.clone(), content.entries.iter().filter(|entry| entry.kind() != FileType::Directory).count());
+        let beside = content.entries.last().map(|entry| entry.path.clone()).filter(|path| path.is_absolute());
+        let roots: Vec<PathBuf> = [content.root.clone()].into_iter().chain(beside).collect();
+        let expected = content.entries.iter().filter(|entry| !entry.is_directory()).count();
         let source =
             Source(Arc::new(Shared { content, leader: Arc::clone(self.repository.backend.leader()), left_out: AtomicU64::new(0) }));
-        let snapshot = self.indexed.archive(&options, &source, snapshot, &[root]).map_err(self.repository.explain())?;
+        let snapshot = self.indexed.archive(&options, &source, snapshot, &roots).map_err(self.repository.explain())?;
         let stored = snapshot.summary.as_ref().map_or(0, |summary| summary.total_files_processed) + source.0.left_out.load(Relaxed);
         if stored != expected as u64 {
             return Err(io::Error::other(format!("only {stored} of {expected} files could be stored")));

@@ -12,12 +12,12 @@ use bytes::Bytes;
 use cluster_backup_store::sha256;
 use rustic_core::repofile::{BlobType, Node};
 use rustic_core::{DataId, Id, IndexedFullStatus, TreeId};
-use rustix::fs::{Advice, fadvise};
+use rustix::fs::{Advice, CWD, RenameFlags, fadvise, renameat_with};
 
 use super::Repository;
 use super::node::to_entry;
 use crate::limits::{check_space, in_parallel};
-use crate::tree::{TreeWriter, reach, write_sparse};
+use crate::tree::{TreeWriter, patch, reach, read_block, write_sparse};
 
 /// The deepest tree that is restored. The kernel's limit for paths allows no deeper one.
 const MAX_DEPTH: usize = 2_048;
@@ -29,6 +29,8 @@ pub(crate) struct Snapshot<'a> {
     repository: &'a Repository,
     indexed: rustic_core::Repository<IndexedFullStatus>,
     tree: TreeId,
+    /// The total size of the files.
+    pub(crate) size: u64,
 }
 
 /// Where the blobs of one pack belong: by offset in the pack, each blob's ID, its stored length, and
@@ -56,7 +58,8 @@ impl<'a> Snapshot<'a> {
     pub(crate) fn open(repository: &'a Repository) -> io::Result<Self> {
         let indexed = repository.open()?.to_indexed().map_err(repository.explain())?;
         let snapshot = indexed.get_snapshots(&[&repository.snapshot]).map_err(repository.explain())?.pop();
-        Ok(Self { repository, tree: snapshot.ok_or(io::ErrorKind::NotFound)?.tree, indexed })
+        let snapshot = snapshot.ok_or(io::ErrorKind::NotFound)?;
+        Ok(Self { repository, tree: snapshot.tree, size: super::describe(&snapshot).size, indexed })
     }
 
     /// Returns the entries of a directory, or of the snapshot itself.
@@ -65,9 +68,10 @@ impl<'a> Snapshot<'a> {
         Ok(self.indexed.get_tree(&tree).map_err(self.repository.explain())?.nodes)
     }
 
-    /// Returns the snapshot's only top-level entry.
+    /// Returns the snapshot's only top-level entry, apart from the record of uploads.
     pub(crate) fn root(&self) -> io::Result<Node> {
         let mut nodes = self.children(None)?;
+        nodes.retain(|node| node.name != cluster_runtime::UPLOAD_RECORD);
         nodes
             .pop()
             .filter(|_| nodes.is_empty())
@@ -85,11 +89,15 @@ impl<'a> Snapshot<'a> {
     }
 
     /// Restores the snapshot as the directory `destination`. A dump becomes a file in that directory.
-    pub(crate) fn restore(&self, destination: &Path) -> io::Result<()> {
+    /// The files of an `earlier` attempt are moved there, and only what they lack is downloaded.
+    pub(crate) fn restore(&self, destination: &Path, earlier: Option<&Path>) -> io::Result<()> {
         let (root, mut plan, mut writer) = (self.root()?, Plan::default(), TreeWriter::new(destination.to_owned()));
         let mut pending = vec![(if root.is_dir() { PathBuf::new() } else { root.name().into_owned().into() }, root.clone())];
         if !root.is_dir() {
             writer.add(crate::tree::Entry::private("", rustix::fs::FileType::Directory), |_| Ok(()))?;
+        }
+        if earlier.is_some() {
+            self.repository.backend.leader().begin("checking the data of the interrupted restore", self.size);
         }
         while let Some((path, node)) = pending.pop() {
             if path.components().count() > MAX_DEPTH {
@@ -97,8 +105,8 @@ impl<'a> Snapshot<'a> {
             }
             let children = if node.is_dir() { self.children(Some(&node))? } else { Vec::new() };
             pending.extend(children.into_iter().rev().map(|child| (path.join(child.name()), child)));
-            let whole = destination.join(&path);
-            writer.add(to_entry(path, &node), |_| self.plan_file(&mut plan, &whole, &node))?;
+            let (whole, kept) = (destination.join(&path), earlier.map(|earlier| earlier.join(&path)));
+            writer.add(to_entry(path, &node), |_| self.plan_file(&mut plan, &whole, &node, kept.as_deref()))?;
         }
         self.repository.backend.leader().begin("downloading the data", plan.bytes);
         let packs: Vec<_> = plan.packs.iter().collect();
@@ -107,18 +115,35 @@ impl<'a> Snapshot<'a> {
     }
 
     /// Adds the content of a file to the plan, and creates the file unless that can be deferred.
-    fn plan_file(&self, plan: &mut Plan, path: &Path, node: &Node) -> io::Result<()> {
+    fn plan_file(&self, plan: &mut Plan, path: &Path, node: &Node, earlier: Option<&Path>) -> io::Result<()> {
+        let is_moved = earlier.is_some_and(|earlier| renameat_with(CWD, earlier, CWD, path, RenameFlags::NOREPLACE).is_ok());
+        let kept = is_moved.then(|| File::options().read(true).write(true).open(path)).transpose()?;
         let mut size = 0;
         for id in node.content.iter().flatten() {
             let found = self.indexed.get_index_entry(id).map_err(|_| io::Error::other("a part of it is missing from the repository"))?;
-            let blobs = plan.packs.entry(*found.pack).or_default();
-            blobs.entry(found.location.offset).or_insert((*id, found.location.length, Vec::new())).2.push((plan.files.len(), size));
+            if !kept.as_ref().map_or(Ok(false), |file| self.has_blob(file, size, found.data_length(), id))? {
+                let blobs = plan.packs.entry(*found.pack).or_default();
+                blobs.entry(found.location.offset).or_insert((*id, found.location.length, Vec::new())).2.push((plan.files.len(), size));
+                plan.bytes += u64::from(found.data_length());
+            }
             size += u64::from(found.data_length());
         }
-        plan.bytes += size;
-        let is_deferred = node.meta.links <= 1 && node.content.as_ref().is_some_and(|blobs| blobs.len() == 1);
+        kept.map_or(Ok(()), |file| file.set_len(size))?;
+        let is_deferred = !is_moved && node.meta.links <= 1 && node.content.as_ref().is_some_and(|blobs| blobs.len() == 1);
         plan.files.push(PlannedFile { path: path.to_owned(), size, is_deferred });
-        if is_deferred { Ok(()) } else { reach(path, |path| File::create_new(path)).map(drop) }
+        if is_deferred || is_moved { Ok(()) } else { reach(path, |path| File::create_new(path)).map(drop) }
+    }
+
+    /// Returns whether a file has a blob at `offset`. Otherwise that part is cleared, because a restore
+    /// does not write zeros.
+    fn has_blob(&self, file: &File, offset: u64, length: u32, id: &DataId) -> io::Result<bool> {
+        let mut data = vec![0; length as usize];
+        read_block(file, offset, &mut data)?;
+        self.repository.backend.leader().advance(data.len());
+        if Id::new(sha256(&data)) == **id {
+            return Ok(true);
+        }
+        patch(file, offset, &vec![0; data.len()], &mut data).map(|()| false)
     }
 
     fn write_pack(&self, pack: &Id, blobs: &PackPlan, files: &[PlannedFile], destination: &Path) -> io::Result<()> {

@@ -22,6 +22,14 @@ pub(crate) fn read_block(file: &File, offset: u64, buffer: &mut [u8]) -> io::Res
     Ok(filled)
 }
 
+/// Returns the first offset from `offset` on that is not in a hole, or `u64::MAX` if there is none.
+pub(crate) fn next_data(file: &File, offset: u64) -> u64 {
+    match rustix::fs::seek(file, rustix::fs::SeekFrom::Data(offset)) {
+        Err(rustix::io::Errno::NXIO) => u64::MAX,
+        found => found.unwrap_or(offset),
+    }
+}
+
 /// Makes the file hold `data` at `offset`, by writing only the pages that differ. The part beyond the
 /// file's end counts as zeros, so the caller must set the final length. `buffer` must be at least as
 /// long as `data`.

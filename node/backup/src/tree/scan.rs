@@ -9,7 +9,7 @@ use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime};
 
 use cluster_archive::attributes;
 use rustix::fs::{FileType, Mode, OFlags, ResolveFlags, fstatfs, llistxattr_query, openat2};
@@ -46,39 +46,60 @@ impl Source {
     /// Lists the tree by name, with each directory before its contents. Entries that disappear during
     /// the scan are left out, and any other error fails it. `now` must not be later than the scan.
     pub(crate) fn scan(&self, now: SystemTime) -> io::Result<Vec<Entry>> {
-        let horizon = (now - SETTLE_TIME).duration_since(UNIX_EPOCH).unwrap_or_default();
-        let mut entries = Vec::new();
-        let mut pending = vec![self.entry(PathBuf::new(), &descriptor_path(&self.root).join("."), &self.root.metadata()?)?];
-        while let Some(next) = pending.pop() {
-            let Some(mut entry) = next else { continue };
-            let changed = Duration::new(entry.stamp.changed.0.try_into().unwrap_or(0), entry.stamp.changed.1);
-            entry.is_settled = self.has_reliable_stamps && changed < horizon;
+        self.scan_from(self.describe(Path::new(""), now)?, now)
+    }
+
+    /// Lists `top` and everything below it, in the same way.
+    pub(crate) fn scan_from(&self, top: Option<Entry>, now: SystemTime) -> io::Result<Vec<Entry>> {
+        let (mut entries, mut pending) = (Vec::new(), Vec::from_iter(top));
+        while let Some(entry) = pending.pop() {
             if entry.kind() == FileType::Directory {
-                pending.extend(self.children(&entry.path).map_err(|error| unreadable(&entry.path, &error))?.into_iter().rev());
+                pending.extend(self.children(&entry.path, now)?.into_iter().rev());
             }
             entries.push(entry);
         }
         Ok(entries)
     }
 
-    fn children(&self, path: &Path) -> io::Result<Vec<Option<Entry>>> {
+    /// Returns the entry at a path, if there is one.
+    pub(crate) fn describe(&self, path: &Path, now: SystemTime) -> io::Result<Option<Entry>> {
+        let describe = || {
+            let Some(parent) = self.resolve(path.parent().unwrap_or(path), OFlags::PATH | OFlags::DIRECTORY)? else { return Ok(None) };
+            let location = descriptor_path(&parent).join(path.file_name().unwrap_or(".".as_ref()));
+            unless_gone(fs::symlink_metadata(&location).and_then(|metadata| self.entry(path.to_owned(), &location, &metadata, now)))
+        };
+        describe().map(Option::flatten).map_err(|error| unreadable(path, &error))
+    }
+
+    /// Returns the stamp of the directory at a path, which changes with its names and its metadata.
+    pub(crate) fn directory_stamp(&self, path: &Path) -> io::Result<Option<Stamp>> {
+        self.resolve(path, OFlags::PATH | OFlags::DIRECTORY)?.map(|handle| Ok(self.stamp(&File::from(handle).metadata()?))).transpose()
+    }
+
+    /// Returns the entries of a directory, by name.
+    pub(crate) fn children(&self, path: &Path, now: SystemTime) -> io::Result<Vec<Entry>> {
+        self.list(path, now).map_err(|error| unreadable(path, &error))
+    }
+
+    fn list(&self, path: &Path, now: SystemTime) -> io::Result<Vec<Entry>> {
         let Some(directory) = self.resolve(path, OFlags::RDONLY | OFlags::DIRECTORY)? else { return Ok(Vec::new()) };
         let location = descriptor_path(&directory);
         let Some(listing) = unless_gone(fs::read_dir(&location))? else { return Ok(Vec::new()) };
         let mut slots = listing.map(|found| Ok((found?, OnceLock::new()))).collect::<io::Result<Vec<_>>>()?;
         slots.sort_by_cached_key(|(found, _)| found.file_name());
         let describe = |(found, slot): &(fs::DirEntry, OnceLock<Option<Entry>>)| {
-            let entry = found.metadata().and_then(|metadata| self.entry(path.join(found.file_name()), &found.path(), &metadata));
+            let entry = found.metadata().and_then(|metadata| self.entry(path.join(found.file_name()), &found.path(), &metadata, now));
             unless_gone(entry).map(|entry| drop(slot.set(entry.flatten())))
         };
         in_parallel(&Vec::from_iter(slots.chunks(ENTRIES_PER_THREAD)), |slots| slots.iter().try_for_each(describe))?;
-        Ok(slots.into_iter().filter_map(|(_, slot)| slot.into_inner()).collect())
+        Ok(slots.into_iter().filter_map(|(_, slot)| slot.into_inner().flatten()).collect())
     }
 
     /// Describes the entry at `location`, whose parent directory is pinned by a descriptor.
-    fn entry(&self, path: PathBuf, location: &Path, found: &fs::Metadata) -> io::Result<Option<Entry>> {
+    fn entry(&self, path: PathBuf, location: &Path, found: &fs::Metadata, now: SystemTime) -> io::Result<Option<Entry>> {
         let (mode, user, group, links) = (found.mode(), found.uid(), found.gid(), found.nlink());
         let mut entry = Entry { path, stamp: self.stamp(found), mode, user, group, links, ..Entry::default() };
+        entry.is_settled = self.has_reliable_stamps && !entry.has_changed_since(now - SETTLE_TIME);
         match entry.kind() {
             FileType::Symlink => entry.link_target = fs::read_link(location)?,
             FileType::Fifo => {}

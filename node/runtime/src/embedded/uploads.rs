@@ -22,6 +22,7 @@ use super::Shared;
 use super::container::Container;
 use crate::record::{LayerSubtree, Record};
 use crate::{ImageLease, RuntimeError, spec};
+pub use manifest::{UPLOAD_RECORD, mark_upload_record_as_restored};
 use merge::Merge;
 use source::Source;
 
@@ -90,6 +91,7 @@ fn merge_one(record: &Record, target: &str, upload: &Upload, directory: &Path, v
         path: Path::new(DATA).iter().chain(Path::new(subpath)).collect(),
         user: format!("{} {target}", record.config.service),
         digest: &upload.digest,
+        overwrite_ms: upload.overwrite_ms,
         source,
         baseline: (!baseline.is_empty()).then(|| Source::archive(baseline)),
     };

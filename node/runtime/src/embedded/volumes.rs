@@ -24,6 +24,7 @@ use crate::{RuntimeError, VolumeSize, disk, spec};
 
 pub use directories::VolumeDirectories;
 pub(super) use generation::check_generations;
+pub use inventory::volume_names;
 pub(super) use rename::rename;
 pub use transfer::export_directory;
 pub(super) use transfer::{export, import};

@@ -104,14 +104,26 @@ impl From<pb::Hook> for Hook {
 }
 
 impl From<Upload> for pb::Upload {
-    fn from(Upload { project, source, digest, image, is_file, read_only, storage, baseline_chunks }: Upload) -> Self {
+    fn from(Upload { project, source, digest, image, is_file, read_only, storage, baseline_chunks, overwrite_ms }: Upload) -> Self {
         let (storage, (directory, subpath)) = match storage {
             UploadStorage::Private => (Storage::Private, Default::default()),
             UploadStorage::PerNode => (Storage::PerNode, Default::default()),
             UploadStorage::Shared => (Storage::Shared, Default::default()),
             UploadStorage::Nested { directory, subpath } => (Storage::Nested, (directory, subpath)),
         };
-        Self { project, source, digest, image, is_file, read_only, storage: storage.into(), directory, subpath, baseline_chunks }
+        Self {
+            project,
+            source,
+            digest,
+            image,
+            is_file,
+            read_only,
+            storage: storage.into(),
+            directory,
+            subpath,
+            baseline_chunks,
+            overwrite_ms,
+        }
     }
 }
 
@@ -119,14 +131,15 @@ impl TryFrom<pb::Upload> for Upload {
     type Error = FieldError;
 
     fn try_from(upload: pb::Upload) -> Result<Self, FieldError> {
-        let pb::Upload { project, source, digest, image, is_file, read_only, storage, directory, subpath, baseline_chunks } = upload;
+        let pb::Upload { project, source, digest, image, is_file, read_only, storage, directory, subpath, baseline_chunks, overwrite_ms } =
+            upload;
         let storage = match Storage::try_from(storage).map_err(|_| FieldError::new("uploads.storage", "is not a known value"))? {
             Storage::Private => UploadStorage::Private,
             Storage::PerNode => UploadStorage::PerNode,
             Storage::Shared => UploadStorage::Shared,
             Storage::Nested => UploadStorage::Nested { directory, subpath },
         };
-        Ok(Self { project, source, digest, image, is_file, read_only, storage, baseline_chunks })
+        Ok(Self { project, source, digest, image, is_file, read_only, storage, baseline_chunks, overwrite_ms })
     }
 }
 

@@ -1,14 +1,16 @@
-//! Uploads the local files that are too large for configs, as images in the cluster's registry.
+//! Uploads the local files that are too large for configs, as images in the cluster's registry, and
+//! deals with the local changes that nodes hold back.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{self, BufWriter};
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 use cluster_api::pb;
 use cluster_compose::stack::Stack;
 use cluster_types::compose::upload::IMAGE_PATH;
-use cluster_types::{ServiceSpec, Upload};
+use cluster_types::{ServiceSpec, Upload, UploadStorage};
 use tempfile::TempDir;
 
 use crate::build::{BuildInput, ImageBuilder};
@@ -59,13 +61,42 @@ fn pack(path: &Path) -> io::Result<TempDir> {
     cluster_archive::pack(path, Path::new(IMAGE_PATH), true, archive).map(|()| context)
 }
 
-/// Returns the local paths whose edits the nodes did not apply for the current tasks of `services`.
-pub(super) async fn skipped_edits(client: &Client, services: impl Iterator<Item = &ServiceSpec>) -> Result<BTreeSet<String>, Failure> {
-    let mut paths = BTreeSet::new();
+/// Makes the local changes to the writable mounts of these paths win over what containers have written.
+///
+/// # Errors
+/// No service mounts one of the paths in that way.
+pub fn request_overwrite(stack: &mut Stack, paths: &[String]) -> Result<(), Failure> {
+    let now = u64::try_from(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis()).unwrap_or(0);
+    let options = stack.services.iter_mut().filter_map(|service| service.spec.task.container.compose.as_mut());
+    let mut uploads: Vec<&mut Upload> =
+        options.flat_map(|it| it.uploads.values_mut()).filter(|it| it.storage != UploadStorage::Private).collect();
+    for path in paths {
+        let is_named = |upload: &Upload| Path::new(".").join(&upload.source) == Path::new(".").join(path);
+        if !uploads.iter().any(|upload| is_named(upload)) {
+            let known = Vec::from_iter(BTreeSet::from_iter(uploads.iter().map(|upload| upload.source.as_str()))).join(", ");
+            let fix = if known.is_empty() { "remove --overwrite".to_owned() } else { format!("name one of these: {known}") };
+            return Err(Failure::usage(format!("{path} is not the source of a mount that containers can write to")).fix(fix));
+        }
+        uploads.iter_mut().filter(|upload| is_named(upload)).for_each(|upload| upload.overwrite_ms = now);
+    }
+    Ok(())
+}
+
+/// Returns the local paths whose edits the nodes did not apply for the current tasks of `services`, each
+/// with the source of its mount.
+pub(super) async fn skipped_edits(
+    client: &Client,
+    services: impl Iterator<Item = &ServiceSpec>,
+) -> Result<BTreeMap<String, String>, Failure> {
+    let mut paths = BTreeMap::new();
     for spec in services.filter(|spec| spec.task.container.uploads().next().is_some()) {
         let service = client.one::<ServiceView>(&spec.name).await?;
         let tasks = client.tasks_of(&service).await?.into_iter().filter(|view| view.task.spec_version == service.service.spec_version);
-        paths.extend(tasks.filter_map(|view| view.task.status.container).flat_map(|container| container.skipped_edits));
+        for path in tasks.filter_map(|view| view.task.status.container).flat_map(|container| container.skipped_edits) {
+            let shared = spec.task.container.uploads().map(|(_, upload)| upload).filter(|upload| upload.storage != UploadStorage::Private);
+            let source = shared.map(|it| &it.source).filter(|source| Path::new(&path).starts_with(source)).max_by_key(|it| it.len());
+            paths.insert(path.clone(), source.unwrap_or(&path).clone());
+        }
     }
     Ok(paths)
 }

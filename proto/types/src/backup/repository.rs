@@ -100,6 +100,12 @@ pub enum CaptureMethod {
     Dump,
     /// The files were read while they were being written, at the user's request.
     Live,
+    /// The files were read during an online backup of PostgreSQL, whose log makes them consistent.
+    Online,
+    /// The backup holds a dump of MySQL or MariaDB, because the files changed too much for a pause.
+    Mysqldump,
+    /// The backup holds a dump of MongoDB, for the same reason.
+    Mongodump,
 }
 
 /// A successful restore test.
@@ -177,7 +183,11 @@ impl RepositoryStep {
     /// Returns the part of the step that nodes of format 20 can read, if there is one.
     #[must_use]
     pub fn for_older_nodes(self) -> Option<Self> {
-        let plain = |backup| BackupRecord { volume: None, generation: None, has_failed_test: false, ..backup };
+        let plain = |backup: BackupRecord| {
+            let older = if backup.method.is_dump() { CaptureMethod::Dump } else { CaptureMethod::Snapshot };
+            let method = if backup.method.is_fallback() { older } else { backup.method };
+            BackupRecord { volume: None, generation: None, has_failed_test: false, method, ..backup }
+        };
         match self {
             Self::FailedTest(_) | Self::ShrunkFrom(_) => None,
             Self::Opened(key, backups) => Some(Self::Opened(key, backups.into_iter().map(plain).collect())),
@@ -189,7 +199,9 @@ impl RepositoryStep {
 }
 
 fn format_of<'b>(backups: impl IntoIterator<Item = &'b BackupRecord>) -> FormatVersion {
-    let is_newer = backups.into_iter().any(|backup| backup.volume.is_some() || backup.generation.is_some() || backup.has_failed_test);
+    let is_newer = backups
+        .into_iter()
+        .any(|backup| backup.volume.is_some() || backup.generation.is_some() || backup.has_failed_test || backup.method.is_fallback());
     if is_newer { FormatVersion::GENERATIONS } else { FormatVersion::BACKUPS }
 }
 
@@ -231,13 +243,29 @@ impl CaptureMethod {
             Self::Snapshot => "snapshot",
             Self::Dump => "dump",
             Self::Live => "live",
+            Self::Online => "online",
+            Self::Mysqldump => "mysqldump",
+            Self::Mongodump => "mongodump",
         }
+    }
+
+    /// Returns whether a service must load the backup, because it does not have the volume's files.
+    #[must_use]
+    pub fn is_dump(self) -> bool {
+        matches!(self, Self::Dump | Self::Mysqldump | Self::Mongodump)
+    }
+
+    /// Returns whether the database made the backup in place of a pause. Format 20 has no such methods.
+    #[must_use]
+    pub fn is_fallback(self) -> bool {
+        matches!(self, Self::Online | Self::Mysqldump | Self::Mongodump)
     }
 
     /// Returns the method with this name.
     #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
-        [Self::Idle, Self::Pause, Self::Snapshot, Self::Dump, Self::Live].into_iter().find(|method| method.as_str() == name)
+        let all = [Self::Idle, Self::Pause, Self::Snapshot, Self::Dump, Self::Live, Self::Online, Self::Mysqldump, Self::Mongodump];
+        all.into_iter().find(|method| method.as_str() == name)
     }
 }
 

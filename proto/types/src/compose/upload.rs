@@ -48,6 +48,10 @@ pub struct Upload {
     /// recorded its files. That archive shows which files containers have changed since.
     #[serde(skip_serializing_if = "is_default")]
     pub baseline_chunks: u32,
+    /// When a user asked for the local changes to win over what containers have written, in
+    /// milliseconds since the epoch, or zero. A node does that once.
+    #[serde(skip_serializing_if = "is_default")]
+    pub overwrite_ms: u64,
 }
 
 /// Where an upload is stored on a node.

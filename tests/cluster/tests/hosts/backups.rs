@@ -10,8 +10,11 @@ mod faults;
 mod format;
 mod hosts_target;
 mod identity;
+mod large;
 mod loss;
 mod ownership;
+mod survivors;
+mod uploads;
 
 use cluster_lab::{CommandOutput, Lab};
 use serde_json::Value;

@@ -183,7 +183,10 @@ fn local_files_keep_their_metadata_and_nesting_and_edits_arrive_unless_a_contain
     assert!(edited.contains("your change to data/b was not applied") && edited.matches("not applied").count() == 1, "{edited}");
     assert_eq!(inside("shop", "cat /data/a /data/b /large/note; ls /data"), "1\nc\n2\na\nb\nc\nmedia\n");
     local("echo c >data/b");
-    assert!(!shop.run_ok("deploy").err.contains("not applied"));
+    let resolved = shop.run_ok("deploy").err;
+    assert!(resolved.contains("your change to data/c was not applied") && resolved.matches("not applied").count() == 1, "{resolved}");
+    assert_eq!(inside("shop", "cat /data/a /data/c"), "2\n1\n");
+    assert!(!shop.run_ok("deploy --overwrite data").err.contains("not applied"));
     assert_eq!(inside("shop", "cat /data/a /data/b /large/note; ls /data"), "2\nc\n2\na\nb\nmedia\n");
     assert_eq!(shop.run_ok("run -T static cat /srv/new /srv/logo").out, "c\n2\n");
 

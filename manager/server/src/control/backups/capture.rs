@@ -9,10 +9,10 @@ use cluster_api::pb::backup_job::What;
 use cluster_api::pb::store_job::Source;
 use cluster_api::{ApiError, pb};
 use cluster_backup_store::Access;
-use cluster_decide::backup::{CapturePlan, DataVersion, detect_shrink, expired_backups, is_dumped, plan_capture};
+use cluster_decide::backup::{CapturePlan, DataVersion, detect_shrink, expired_backups, is_dumped, long_pause, plan_capture};
 use cluster_types::backup::{BackupRecord, CaptureMethod, Operation, RepositoryStep, Retention, Subject};
 use cluster_types::bytes::format_bytes;
-use cluster_types::{Named, NamedId, NodeId};
+use cluster_types::{FormatVersion, Named, NamedId, NodeId};
 use futures::FutureExt as _;
 use futures::future::{OptionFuture, join_all, select_all};
 
@@ -59,6 +59,8 @@ async fn capture(
             names: plan.volumes.iter().map(|(named, _)| named.name.clone()).collect(),
             max_pause_ms: plan.max_pause.map_or(0, |limit| u64::try_from(limit.as_millis()).unwrap_or(u64::MAX)),
             may_be_unused: plan.may_be_unused,
+            writers: plan.writers.iter().map(ToString::to_string).collect(),
+            may_add_uploads: run.view().supports(FormatVersion::GENERATIONS),
         }),
     };
     let backups = store(run, plan.node, writers, source, Bytes::new()).await?;
@@ -134,6 +136,9 @@ pub(super) async fn record(
     }
     for (location, backup, retention) in backups {
         run.outcome(describe(location, location.target(&view)?.0, &backup)).await;
+        if let Some(problem) = long_pause(&view, &location.record(&view), 1) {
+            run.warn(format!("{}; {}", problem.what, problem.fix)).await;
+        }
         // A backup that is being restored or tested must stay, so a later run drops it instead.
         let Ok(_unread) = run.control.backups.readers.get(location.name()).try_write_owned() else { continue };
         let expired = expired_backups(&location.record(&run.view()), location.volume(&view).map(|named| &**named), retention);
@@ -152,6 +157,11 @@ fn describe(location: &Location, target: &str, backup: &BackupRecord) -> String 
         CaptureMethod::Snapshot => ", from a file system snapshot".to_owned(),
         CaptureMethod::Dump => ", as a dump".to_owned(),
         CaptureMethod::Live => ", as a live copy that may be inconsistent".to_owned(),
+        CaptureMethod::Online => ", as an online backup of PostgreSQL, because too much changes for a pause".to_owned(),
+        CaptureMethod::Mysqldump => ", as a dump by mysqldump, because too much changes for a pause".to_owned(),
+        CaptureMethod::Mongodump => {
+            ", as a dump by mongodump that is not from one instant, because too much changes for a pause".to_owned()
+        }
     };
     let (size, added) = (format_bytes(backup.size), format_bytes(backup.added));
     format!("Stored backup {} of {} in {target} ({size}, {added} new{how}).", backup.short_id(), location.subject)

@@ -55,8 +55,10 @@ pub(super) async fn prepare(run: &Run, location: &Location, source: Option<NodeI
                 run.warn(describe_other_repository(run, location, node)).await;
                 continue;
             }
-            // This is an incomplete or outdated copy, whose index may name packs that were pruned.
-            copy.destroy().await.map_err(failed)?;
+            // The index of an outdated copy may name packs that were pruned, so it stays only if it is needed.
+            if found.is_none() || !has_only_copy(copy.as_ref(), &existing, &snapshots).await? {
+                copy.destroy().await.map_err(failed)?;
+            }
         }
         run.activity(format!("completing the copy on {}", hostname(&run.view(), node)));
         existing.complete(copy.as_ref(), &snapshots).await.map_err(failed)?;
@@ -76,6 +78,13 @@ pub(super) async fn prepare(run: &Run, location: &Location, source: Option<NodeI
         }
     }
     Ok(Arc::new(mirror(&wanted)))
+}
+
+/// Returns whether `copy` has one of the recorded snapshots that the `others` lack.
+async fn has_only_copy(copy: &dyn Store, others: &dyn Store, recorded: &BTreeSet<&str>) -> Result<bool, ApiError> {
+    let (own, elsewhere) =
+        tokio::try_join!(copy.list(RepositoryFile::FileSnapshot), others.list(RepositoryFile::FileSnapshot)).map_err(failed)?;
+    Ok(recorded.iter().any(|id| own.contains_key(*id) && !elsewhere.contains_key(*id)))
 }
 
 /// Looks for the recorded backups on all hosts if those that stored them were removed. A host keeps its

@@ -1,7 +1,9 @@
 //! Control methods that list backup targets, backups and their problems.
 
+use std::collections::BTreeSet;
+
 use cluster_api::{ApiError, pb};
-use cluster_decide::backup::{self, Policies, is_eligible, repositories_of};
+use cluster_decide::backup::{self, Policies, is_eligible, per_node_subjects, repositories_of};
 use cluster_state::View;
 use cluster_types::backup::{Repository, Subject};
 use cluster_types::{Named, NamedKind};
@@ -17,16 +19,24 @@ pub(crate) async fn targets(core: &Core, request: pb::ListNamedRequest) -> Resul
 
 pub(crate) async fn backups(core: &Core, request: pb::ListBackupsRequest) -> Result<(pb::ListBackupsResponse, Freshness), ApiError> {
     let (view, freshness) = core.read().await;
-    let only = (!request.volume.is_empty()).then(|| find_subject(&view, &request.volume)).transpose()?;
-    if only.as_ref().is_some_and(|(subject, volume)| volume.is_none() && repositories_of(&view, subject).next().is_none()) {
-        return Err(ApiError::not_found("volume", &request.volume));
-    }
+    let only = (!request.volume.is_empty()).then(|| subjects_named(&view, &request.volume)).transpose()?;
     let records = view
         .named_of(NamedKind::BackupRepository, &request.page_token)
         .filter_map(|named| Some((&named.name, named.content.repository()?)));
-    let wanted = records.filter(|(_, stored)| only.as_ref().is_none_or(|(subject, _)| *subject == stored.subject));
+    let wanted = records.filter(|(_, stored)| only.as_ref().is_none_or(|subjects| subjects.contains(&stored.subject)));
     let page = page::first_page(wanted.filter_map(|(name, stored)| Some((name, message(&view, stored)?))));
     Ok((pb::ListBackupsResponse { repositories: page.items, next_page_token: page.next }, freshness))
+}
+
+/// Returns the subject that a user has named, and those of per-node volumes with that name.
+fn subjects_named(view: &View, text: &str) -> Result<BTreeSet<Subject>, ApiError> {
+    let mut subjects = per_node_subjects(view, text);
+    match find_subject(view, text) {
+        Ok((subject, volume)) if volume.is_some() || repositories_of(view, &subject).next().is_some() => subjects.extend([subject]),
+        _ if !subjects.is_empty() => {}
+        found => return found.and(Err(ApiError::not_found("volume", text))),
+    }
+    Ok(subjects)
 }
 
 fn message(view: &View, stored: &Repository) -> Option<pb::BackupRepository> {

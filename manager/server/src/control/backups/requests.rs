@@ -1,5 +1,6 @@
 //! Control methods that back up, test, restore and read one volume, or change its settings.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cluster_api::pb::backup_job::What;
@@ -7,8 +8,8 @@ use cluster_api::pb::backup_selector::Choice;
 use cluster_api::{ApiError, ApiErrorKind, pb};
 use cluster_backup_store::Access;
 use cluster_decide::backup::{
-    BackupChoice, RestoreOptions, SelectedBackup, parse_policy, plan_capture, plan_restore, recovery, repositories_of, select_backup,
-    targets,
+    BackupChoice, RestoreOptions, SelectedBackup, parse_policy, per_node_subjects, plan_capture, plan_restore, recovery, repositories_of,
+    select_backup, targets,
 };
 use cluster_decide::influence::Target;
 use cluster_decide::validate;
@@ -187,6 +188,8 @@ fn check_volume_name(name: &str) -> Result<(), ApiError> {
 /// A request's choice of a backup.
 struct Selector {
     subject: Subject,
+    /// The per-node volumes that have had the same name. They count if the subject has no such backup.
+    namesakes: BTreeSet<Subject>,
     volume: Option<NamedId>,
     target: Option<NamedId>,
     choice: BackupChoice,
@@ -195,18 +198,26 @@ struct Selector {
 impl Selector {
     fn parse(view: &View, message: Option<pb::BackupSelector>) -> Result<Self, ApiError> {
         let message = required("backup", message)?;
-        let (target, (subject, volume)) = (find_target(view, &message.target)?, find_subject(view, &message.volume)?);
+        let (target, found) = (find_target(view, &message.target)?, find_subject(view, &message.volume));
         let choice = match message.choice {
             None => BackupChoice::Newest,
             Some(Choice::Id(prefix)) => BackupChoice::Id(prefix),
             Some(Choice::AtMs(time)) => BackupChoice::At(Timestamp(time)),
         };
-        Ok(Self { subject, volume, target, choice })
+        let namesakes = per_node_subjects(view, &message.volume);
+        // An ID is unambiguous, even if several nodes have a volume with the name.
+        let (subject, volume) = match found {
+            Err(_) if matches!(choice, BackupChoice::Id(_)) && !namesakes.is_empty() => (Subject::Volume(message.volume), None),
+            found => found?,
+        };
+        Ok(Self { subject, namesakes, volume, target, choice })
     }
 
     async fn select(&self, run: &Run) -> Result<SelectedBackup, ApiError> {
         restore::discover(run, &self.subject, self.volume).await?;
-        select_backup(&run.view(), &self.subject, self.target, &self.choice)
-            .map_err(|why| failed(why).hint("list the backups: cluster volume backups"))
+        let view = run.view();
+        let select = |subject| select_backup(&view, subject, self.target, &self.choice);
+        let of_namesake = || self.namesakes.iter().filter_map(|other| select(other).ok()).max_by_key(|selected| selected.backup.at);
+        select(&self.subject).or_else(|why| of_namesake().ok_or_else(|| failed(why).hint("list the backups: cluster volume backups")))
     }
 }

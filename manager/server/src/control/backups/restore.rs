@@ -2,11 +2,12 @@
 //! until only the renaming of directories remains.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use cluster_api::ApiError;
 use cluster_decide::backup::{
     BackupChoice, DataVersion, RestoreOptions, RestorePlan, RestoredVolume, SelectedBackup, begin_restore, commit_empty, commit_restore,
-    is_on_lost_node, plan_restore, repositories_of, select_backup, targets,
+    is_on_lost_node, life_probe, plan_restore, repositories_of, select_backup, targets,
 };
 use cluster_decide::volume::swap::SwapPlan;
 use cluster_decide::volume::users::mounted_together;
@@ -20,6 +21,9 @@ use super::run::Run;
 use super::{failed, scratch};
 use crate::control::explain::hostname;
 use crate::control::volume::inventory;
+
+/// How long the host of a lost node may take to show that it is alive.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Reads the lists of backups that the state lacks, for a subject and for the volumes that were lost
 /// with it. A target that fails is skipped if another one has backups.
@@ -60,9 +64,20 @@ pub(super) async fn automatically(run: &Run, volume: NamedId) -> Result<(), ApiE
         return Ok(());
     }
     let options = RestoreOptions { spare: inventory::spare_bytes(&run.control.core).await, ..options.clone() };
-    let outcome =
-        async { execute(run, &plan_restore(&run.view(), run.control.core.clock.now(), &selected, &options).map_err(failed)?, true).await };
+    let outcome = async {
+        check_host_is_gone(run, named).await?;
+        execute(run, &plan_restore(&run.view(), run.control.core.clock.now(), &selected, &options).map_err(failed)?, true).await
+    };
     location.record_failure(run, Operation::Restore, outcome.await).await
+}
+
+async fn check_host_is_gone(run: &Run, volume: &Named) -> Result<(), ApiError> {
+    let Some(probe) = life_probe(&run.view(), volume) else { return Ok(()) };
+    match tokio::time::timeout(PROBE_TIMEOUT, tokio::net::TcpStream::connect(probe.address)).await {
+        Ok(Ok(_)) => Err(failed(probe.reason)),
+        Ok(Err(error)) if probe.counts_refusal && error.kind() == std::io::ErrorKind::ConnectionRefused => Err(failed(probe.reason)),
+        Ok(Err(_)) | Err(_) => Ok(()),
+    }
 }
 
 /// Performs a restore. An automatic one is abandoned if the lost node returns first.

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use cluster_api::ApiError;
 use cluster_api::pb::backup_job::What;
 use cluster_backup_store::Access;
 use cluster_decide::backup::{SelectedBackup, dump_loader, scratch_volume};
-use cluster_types::backup::CaptureMethod;
 use cluster_types::{Change, Named, NodeId, Object};
 
 use super::failed;
@@ -15,6 +15,9 @@ use super::repository::{self, Location, Reader};
 use super::run::Run;
 use super::trial::RunningTrial;
 use crate::control::explain::hostname;
+use crate::control::volume::inventory;
+
+const SPACE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A scratch volume with the data of a backup.
 pub(super) struct Scratch {
@@ -32,13 +35,17 @@ pub(super) async fn fill(run: &Run, node: NodeId, backups: &[SelectedBackup]) ->
         let volume = scratch_volume(run.id(), number, node);
         run.propose(vec![Change::Create(Object::Named(Arc::clone(&volume)))]).await?;
         let source = [(&reader.opened, selected.backup.id.as_str())];
-        if selected.backup.method == CaptureMethod::Dump {
+        if selected.backup.method.is_dump() {
             let (service, command) = dump_loader(&run.view(), selected).map_err(failed)?;
             let part = run.part();
             let trial =
                 RunningTrial::start(&part, &service, node, &BTreeMap::from([(selected.name().to_owned(), volume.name.clone())])).await?;
             trial.settle().await?;
-            trial.execute(command, &source).await.map_err(|error| failed(format!("the dump cannot be loaded: {}", error.message)))?;
+            let loaded = tokio::select! {
+                loaded = trial.execute(command, &source) => loaded,
+                error = until_disk_is_full(run, node) => Err(error),
+            };
+            loaded.map_err(|error| failed(format!("the dump cannot be loaded: {}", error.message)))?;
             trial.stop().await?;
         } else {
             let what = What::RestoreVolume(volume.name.clone());
@@ -47,6 +54,14 @@ pub(super) async fn fill(run: &Run, node: NodeId, backups: &[SelectedBackup]) ->
         filled.push(Scratch { volume, _reader: reader });
     }
     Ok(filled)
+}
+
+/// Returns once a node has only its reserve of space left. A container loads a dump without knowing that reserve.
+async fn until_disk_is_full(run: &Run, node: NodeId) -> ApiError {
+    while inventory::of_node(&run.control.core, node).await.ok().flatten().is_none_or(|inventory| inventory.spare_bytes > 0) {
+        tokio::time::sleep(SPACE_CHECK_INTERVAL).await;
+    }
+    failed(format!("the disk of {} is nearly full", hostname(&run.view(), node)))
 }
 
 impl From<&SelectedBackup> for Location {

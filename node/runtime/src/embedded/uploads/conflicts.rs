@@ -1,5 +1,6 @@
 //! Finds the local changes that conflict with what containers have written to a volume.
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fs::Metadata;
 use std::io;
@@ -32,23 +33,70 @@ impl Uploads<'_> {
         Ok(conflicts)
     }
 
+    /// Returns the local changes in and below the directories in which a container has changed an
+    /// uploaded file. Such an upload was the start of a database, and is no configuration.
+    pub(super) fn changes_to_data(&self) -> io::Result<Vec<PathBuf>> {
+        let (changed, mut directories) = (self.unapplied()?, BTreeSet::new());
+        let above: BTreeSet<&Path> = changed.iter().flat_map(|path| path.ancestors().skip(1)).collect();
+        for (path, item) in self.old.iter().filter(|(_, item)| matches!(item.content, Content::File(_))) {
+            let Some(parent) = path.parent().filter(|parent| above.contains(parent) && !directories.contains(parent)) else { continue };
+            let current = inventory::item(self.directory, path)?.map(|current| current.content);
+            if current.is_some_and(|current| current != item.content && Some(&current) != content(self.new, path)) {
+                directories.insert(parent);
+            }
+        }
+        let is_file = |path: &&Path| content(self.new, path).or(content(self.old, path)) != Some(&Content::Directory);
+        let is_in_data = |path: &&Path| path.ancestors().any(|directory| directories.contains(directory));
+        Ok(changed.iter().copied().filter(is_file).filter(is_in_data).map(Path::to_owned).collect())
+    }
+
+    /// Returns the files that were deleted locally, if containers have added data to the mount at `root`.
+    /// That data may refer to them, and a checkout often lacks the files that version control ignores.
+    pub(super) fn deletions_beside_data(&self, root: &Path) -> io::Result<Vec<PathBuf>> {
+        // A file that makes room for another kind of entry is part of an edit.
+        let is_replaced =
+            |path: &Path| path.ancestors().any(|it| content(self.new, it).is_some_and(|new| it == path || *new != Content::Directory));
+        let is_deleted = |path: &&Path| !is_replaced(path) && content(self.old, path) != Some(&Content::Directory);
+        let deleted: Vec<PathBuf> = self.unapplied()?.into_iter().filter(is_deleted).map(Path::to_owned).collect();
+        let is_data = |path: &Path, metadata: &Metadata| has_content(metadata) && !self.new.contains_key(path) && !is_cache(path);
+        Ok(if !deleted.is_empty() && self.has_written(root, is_data)? { deleted } else { Vec::new() })
+    }
+
+    /// Returns an old upload against which all local changes apply, whatever containers have written. A
+    /// database that is replaced also loses its journals.
+    pub(super) fn yielding(&self) -> io::Result<Inventory> {
+        let (mut old, changed) = (self.old.clone(), self.changed());
+        let is_database = |path: &&&Path| !JOURNAL_SUFFIXES.iter().any(|suffix| path.as_os_str().as_bytes().ends_with(suffix.as_bytes()));
+        let journals = changed.iter().filter(is_database).flat_map(|path| files_of_same_database(path));
+        for path in changed.iter().map(PathBuf::from).chain(journals.filter(|journal| !self.new.contains_key(journal))) {
+            match inventory::item(self.directory, &path)? {
+                Some(current) => old.insert(path, current),
+                None => old.remove(&path),
+            };
+        }
+        Ok(old)
+    }
+
     /// Returns the new files if the mount at `root` started without any and containers have filled
     /// it. Such a directory holds data, which a local directory of the same name is unrelated to. Files
     /// that are already equal on both sides are left out.
     pub(super) fn additions_to_data(&self, root: &Path) -> io::Result<Vec<PathBuf>> {
-        // Mount points are empty, so they do not count.
-        let has_content = |metadata: &Metadata| !metadata.is_dir() && metadata.len() > 0;
-        if has_visible_files(self.old) || !has_visible_files(self.new) || !self.has_written(root, has_content)? {
+        if has_visible_files(self.old) || !has_visible_files(self.new) || !self.has_written(root, |_, metadata| has_content(metadata))? {
             return Ok(Vec::new());
         }
         let is_file = |path: &&Path| content(self.new, path).is_some_and(|content| *content != Content::Directory);
-        let mut additions = Vec::new();
-        for path in self.changed().into_iter().filter(is_file) {
+        Ok(self.unapplied()?.into_iter().filter(is_file).map(Path::to_owned).collect())
+    }
+
+    /// Returns the local changes that the volume does not have already.
+    fn unapplied(&self) -> io::Result<Vec<&Path>> {
+        let mut paths = Vec::new();
+        for path in self.changed() {
             if inventory::item(self.directory, path)?.map(|item| item.content).as_ref() != content(self.new, path) {
-                additions.push(path.to_owned());
+                paths.push(path);
             }
         }
-        Ok(additions)
+        Ok(paths)
     }
 
     /// Returns the paths that were added, edited or deleted locally, in order.
@@ -69,7 +117,7 @@ impl Uploads<'_> {
         }
         if current == Some(Content::Directory) && self.new.contains_key(path) {
             // A file can replace a directory only if containers have put nothing into it.
-            return self.has_written(path, |_| true);
+            return self.has_written(path, |_, _| true);
         }
         for other in files_of_same_database(path) {
             let current = inventory::item(self.directory, &other)?.map(|item| item.content);
@@ -82,7 +130,7 @@ impl Uploads<'_> {
 
     /// Returns whether there is a matching entry below `root` that no upload has put there. No file is
     /// read, because they may be large.
-    fn has_written(&self, root: &Path, matches: impl Fn(&Metadata) -> bool) -> io::Result<bool> {
+    fn has_written(&self, root: &Path, matches: impl Fn(&Path, &Metadata) -> bool) -> io::Result<bool> {
         let mut pending = vec![root.to_owned()];
         while let Some(path) = pending.pop() {
             let metadata = match self.directory.join(&path).symlink_metadata() {
@@ -90,7 +138,7 @@ impl Uploads<'_> {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(true),
                 metadata => metadata?,
             };
-            if matches(&metadata) && !self.old.contains_key(&path) {
+            if matches(&path, &metadata) && !self.old.contains_key(&path) {
                 return Ok(true);
             }
             if metadata.is_dir() {
@@ -107,6 +155,16 @@ impl Uploads<'_> {
 pub(super) fn has_visible_files(upload: &Inventory) -> bool {
     let is_hidden = |path: &Path| path.file_name().is_some_and(|name| name.as_bytes().starts_with(b"."));
     upload.iter().any(|(path, item)| item.content != Content::Directory && !is_hidden(path))
+}
+
+/// Returns whether an entry is a file that is not empty. Mount points are empty, so they do not count.
+fn has_content(metadata: &Metadata) -> bool {
+    !metadata.is_dir() && metadata.len() > 0
+}
+
+/// Returns whether a file is one that Python writes beside any source code that it runs.
+fn is_cache(path: &Path) -> bool {
+    path.parent().is_some_and(|parent| parent.ends_with("__pycache__"))
 }
 
 fn content<'a>(upload: &'a Inventory, path: &Path) -> Option<&'a Content> {

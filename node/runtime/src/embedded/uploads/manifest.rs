@@ -5,14 +5,16 @@ use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::io;
 use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 
 use cluster_archive::inventory::{Inventory, Item};
 use serde::{Deserialize, Serialize};
 
 use crate::record;
+use crate::usage::now_ns;
 
-const FILE_NAME: &str = "uploads.json";
+/// The name of the record's file.
+pub const UPLOAD_RECORD: &str = "uploads.json";
 /// The number of mounts whose last upload is remembered. Each one-off container is a new one.
 const MAX_USERS: usize = 256;
 
@@ -27,6 +29,9 @@ pub(super) struct Manifest {
     pub(super) mounted: BTreeSet<PathBuf>,
     /// The digest that each mount last applied, oldest first.
     applied: Vec<(String, String)>,
+    /// A request to overwrite counts only if it is later than this time. It therefore works once, and
+    /// not on data that was restored after it.
+    pub(super) settled_ms: u64,
 }
 
 /// The stored form. Each character of a path stands for one byte, because JSON strings must be Unicode.
@@ -36,28 +41,54 @@ struct Stored {
     recorded: Vec<String>,
     mounted: Vec<String>,
     applied: Vec<(String, String)>,
+    #[serde(default)]
+    settled_ms: u64,
+}
+
+/// Checks the record that a restore has written, and makes it ignore earlier requests to overwrite.
+///
+/// # Errors
+/// The file is not a valid record, or cannot be written.
+pub fn mark_upload_record_as_restored(file: &Path) -> io::Result<()> {
+    let manifest = Manifest { settled_ms: now_ms(), ..Manifest::read(file)? };
+    let is_inside = |path: &PathBuf| path.starts_with(super::DATA) && path.components().all(|part| matches!(part, Component::Normal(_)));
+    if !manifest.items.keys().all(is_inside) {
+        return Err(io::Error::other("it names a file outside the volume"));
+    }
+    manifest.save(file.parent().unwrap_or(file))
+}
+
+fn now_ms() -> u64 {
+    now_ns() / 1_000_000
 }
 
 impl Manifest {
     pub(super) fn load(directory: &Path) -> io::Result<Self> {
-        Self::read(&directory.join(FILE_NAME))
+        Self::read(&directory.join(UPLOAD_RECORD))
     }
 
     pub(super) fn read(file: &Path) -> io::Result<Self> {
-        let Some(Stored { items, recorded, mounted, applied }) = record::load(file)? else { return Ok(Self::default()) };
+        let Some(Stored { items, recorded, mounted, applied, settled_ms }) = record::load(file)? else {
+            return Ok(Self { settled_ms: now_ms(), ..Self::default() });
+        };
         let items = items.into_iter().map(|(path, item)| (decode(path), item)).collect();
         Ok(Self {
             items,
             recorded: recorded.into_iter().map(decode).collect(),
             mounted: mounted.into_iter().map(decode).collect(),
             applied,
+            settled_ms,
         })
     }
 
     pub(super) fn save(&self, directory: &Path) -> io::Result<()> {
         let items = self.items.iter().map(|(path, item)| (encode(path), item.clone())).collect();
         let [recorded, mounted] = [&self.recorded, &self.mounted].map(|paths| paths.iter().map(|path| encode(path)).collect());
-        record::save(&directory.join(FILE_NAME), &Stored { items, recorded, mounted, applied: self.applied.clone() }, true)
+        record::save(
+            &directory.join(UPLOAD_RECORD),
+            &Stored { items, recorded, mounted, applied: self.applied.clone(), settled_ms: self.settled_ms },
+            true,
+        )
     }
 
     pub(super) fn is_recorded(&self, path: &Path) -> bool {

@@ -1,5 +1,6 @@
 //! Merges an upload into a volume. If any local change conflicts with what a container has written,
-//! none is applied, because the files of a database are valid only together.
+//! none is applied, because the files of a database are valid only together. Nothing is deleted from a
+//! mount that containers have written to. A user can override both rules for one deploy.
 //!
 //! Each file is replaced atomically, and the manifest is saved last. A merge that was interrupted
 //! can therefore be repeated.
@@ -33,10 +34,21 @@ pub(super) struct Merge<'a> {
     /// with older files does not undo what another service has applied since.
     pub(super) user: String,
     pub(super) digest: &'a str,
+    /// When the user asked for the local changes to win over those of containers, or zero.
+    pub(super) overwrite_ms: u64,
     /// The content, or `None` if the local path does not exist.
     pub(super) source: Option<Source<'a>>,
     /// The content that populated the volume, in case the manifest does not know it.
     pub(super) baseline: Option<Source<'a>>,
+}
+
+/// The local changes that a merge has not applied.
+#[derive(Default)]
+struct Skipped {
+    /// Changes that the next container tries again, so that the user can resolve them.
+    conflicts: Vec<PathBuf>,
+    /// Deleted files that stay in the volume.
+    deletions: Vec<PathBuf>,
 }
 
 /// What to do with one entry of an upload.
@@ -78,20 +90,24 @@ impl Merge<'_> {
         let tree = Tree(File::open(self.directory)?);
         flock(&tree.0, FlockOperation::LockExclusive)?;
         let mut manifest = self.load_manifest(&tree)?;
-        if tree.exists(&self.path) && manifest.has_applied(&self.user, self.digest) {
+        if tree.exists(&self.path) && manifest.has_applied(&self.user, self.digest) && !self.overwrites(&manifest) {
             return Ok(Vec::new());
         }
         let skipped = self.merge(&tree, &mut manifest);
         self.clear_staging()?;
-        let skipped = skipped?;
+        let Skipped { conflicts, deletions } = skipped?;
         manifest.mounted.insert(self.path.clone());
-        // After a conflict, the next container tries again, so that the user can resolve it.
-        if skipped.is_empty() {
+        if conflicts.is_empty() {
             manifest.set_applied(&self.user, self.digest);
         }
+        manifest.settled_ms = manifest.settled_ms.max(self.overwrite_ms);
         tree.sync()?;
         manifest.save(self.directory)?;
-        Ok(skipped.iter().filter_map(|path| Some(path.strip_prefix(&self.path).ok()?.to_owned())).collect())
+        Ok(conflicts.iter().chain(&deletions).filter_map(|path| Some(path.strip_prefix(&self.path).ok()?.to_owned())).collect())
+    }
+
+    fn overwrites(&self, manifest: &Manifest) -> bool {
+        self.overwrite_ms > manifest.settled_ms
     }
 
     fn load_manifest(&self, tree: &Tree) -> io::Result<Manifest> {
@@ -103,7 +119,7 @@ impl Merge<'_> {
         manifest.save(self.directory).map(|()| manifest)
     }
 
-    fn merge(&self, tree: &Tree, manifest: &mut Manifest) -> io::Result<Vec<PathBuf>> {
+    fn merge(&self, tree: &Tree, manifest: &mut Manifest) -> io::Result<Skipped> {
         let exists = tree.exists(&self.path);
         let mut needed: Vec<&Path> = self.path.ancestors().filter(|path| !path.as_os_str().is_empty()).collect();
         for path in needed.drain(usize::from(self.source.is_some())..).rev() {
@@ -114,23 +130,33 @@ impl Merge<'_> {
         if exists && !manifest.is_recorded(&self.path) && !tree.is_empty_directory(&self.path) {
             // The volume was moved or is older than manifests. Without a baseline, every difference
             // from the upload counts as the work of a container.
-            let Some(baseline) = self.baseline.as_ref().or(self.source.as_ref()) else { return Ok(Vec::new()) };
+            let Some(baseline) = self.baseline.as_ref().or(self.source.as_ref()) else { return Ok(Skipped::default()) };
             let items: Vec<_> = self.stage(baseline)?.into_iter().filter(|(path, _)| !manifest.is_recorded(path)).collect();
             manifest.items.extend(items);
         }
         manifest.recorded.insert(self.path.clone());
-        let Some(source) = &self.source else { return Ok(Vec::new()) };
+        let Some(source) = &self.source else { return Ok(Skipped::default()) };
         let new = self.stage(source)?;
         tree.sync()?;
         let old = Some(manifest.take(&self.path)).filter(|_| exists).unwrap_or_default();
-        if let Some(conflicts) = self.obstacle(manifest, &old, &new, exists)? {
+        self.apply(tree, manifest, old, new, exists)
+    }
+
+    fn apply(&self, tree: &Tree, manifest: &mut Manifest, mut old: Inventory, new: Inventory, exists: bool) -> io::Result<Skipped> {
+        let (uploads, mut deletions) = (Uploads { directory: self.directory, old: &old, new: &new }, Vec::new());
+        if self.overwrites(manifest) {
+            old = uploads.yielding()?;
+        } else if let Some(conflicts) = self.obstacle(manifest, &old, &new, exists)? {
             manifest.items.extend(old);
-            return Ok(conflicts);
+            return Ok(Skipped { conflicts, deletions });
+        } else {
+            deletions = uploads.deletions_beside_data(&self.path)?;
+            manifest.items.extend(deletions.iter().filter_map(|path| old.remove_entry(path)));
         }
         self.remove_deleted(tree, manifest, &old, &new)?;
-        let skipped = self.apply_changed(tree, &old, &new)?;
+        let conflicts = self.apply_changed(tree, &old, &new)?;
         manifest.items.extend(new);
-        Ok(skipped)
+        Ok(Skipped { conflicts, deletions })
     }
 
     /// Returns the conflicts to report if the volume must stay as it is.
@@ -140,6 +166,9 @@ impl Merge<'_> {
         }
         let uploads = Uploads { directory: self.directory, old, new };
         let mut conflicts = uploads.conflicts()?;
+        if conflicts.is_empty() {
+            conflicts = uploads.changes_to_data()?;
+        }
         if conflicts.is_empty() && manifest.mounted.contains(&self.path) {
             conflicts = uploads.additions_to_data(&self.path)?;
         }

@@ -1,5 +1,6 @@
 //! Tests of merging uploads into a volume that containers write to.
 
+use std::cell::Cell;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
@@ -7,13 +8,14 @@ use std::path::{Path, PathBuf};
 use cluster_archive::inventory::{self, Content};
 use tempfile::TempDir;
 
-use super::manifest::Manifest;
+use super::manifest::{Manifest, UPLOAD_RECORD, mark_upload_record_as_restored};
 use super::merge::{Merge, is_changed};
 use super::source::Source;
 
 type Files<'a> = &'a [(&'a str, &'a str)];
 
-struct Volume(TempDir);
+/// A volume's directory, and the time of the request to overwrite that its uploads carry.
+struct Volume(TempDir, Cell<u64>);
 
 fn write(root: &Path, files: Files<'_>) {
     for (name, text) in files {
@@ -31,7 +33,7 @@ fn local(files: Files<'_>) -> TempDir {
 
 impl Volume {
     fn new() -> Self {
-        Self(tempfile::tempdir().unwrap())
+        Self(tempfile::tempdir().unwrap(), Cell::new(0))
     }
 
     fn data(&self) -> PathBuf {
@@ -41,7 +43,17 @@ impl Volume {
     fn merge(&self, user: &str, path: &str, source: Option<&Path>, baseline: Option<&Path>) -> Vec<PathBuf> {
         let digest = source.map(|source| inventory::digest(&inventory::inventory(source).unwrap())).unwrap_or_default();
         let [source, baseline] = [source, baseline].map(|path| path.map(|path| Source::Layer(path.to_owned())));
-        Merge { directory: self.0.path(), path: path.into(), user: user.to_owned(), digest: &digest, source, baseline }.run().unwrap()
+        Merge {
+            directory: self.0.path(),
+            path: path.into(),
+            user: user.to_owned(),
+            digest: &digest,
+            overwrite_ms: self.1.get(),
+            source,
+            baseline,
+        }
+        .run()
+        .unwrap()
     }
 
     fn upload(&self, files: Files<'_>) -> Vec<PathBuf> {
@@ -56,15 +68,57 @@ impl Volume {
 }
 
 #[test]
-fn edits_arrive_beside_the_files_that_a_container_has_changed() {
+fn edits_arrive_unless_a_container_has_changed_a_file_in_their_directory_or_above() {
     let volume = Volume::new();
-    volume.upload(&[("edited", "1"), ("erased", "1"), ("gone/a", "1"), ("same", "1"), ("turns", "1"), ("written", "1")]);
-    write(&volume.data(), &[("own", "c"), ("same", "2"), ("written", "c")]);
+    volume.upload(&[("edited", "1"), ("erased", "1"), ("same", "1"), ("turns", "1"), ("db/written", "1"), ("db/sub/a", "1")]);
+    write(&volume.data(), &[("own", "c"), ("same", "2"), ("db/written", "c")]);
     fs::remove_file(volume.data().join("erased")).unwrap();
-    let next = [("edited", "2"), ("erased", "1"), ("new/a", "2"), ("same", "2"), ("turns/a", "2"), ("written", "1")];
+    let next = [("edited", "2"), ("erased", "1"), ("new/a", "2"), ("same", "2"), ("turns/a", "2"), ("db/written", "1")];
+    let before = volume.files();
+    for change in [&[("db/sub/a", "2")][..], &[("db/sub/a", "1"), ("db/sub/b", "2")], &[]] {
+        assert_eq!((volume.upload(&[&next, change].concat()).len(), volume.files()), (1, before.clone()));
+    }
+    assert!(volume.upload(&[&next[..], &[("db/sub/a", "1")]].concat()).is_empty());
+    assert_eq!(volume.files(), "db/sub/a=1 db/written=c edited=2 new/a=2 own=c same=2 turns/a=2");
+}
+
+#[test]
+fn a_deletion_arrives_only_if_containers_have_added_no_data() {
+    for (written, expected) in [("__pycache__/a.pyc", "__pycache__/a.pyc=c edited=2"), ("log/own", "edited=2 log/own=c tables/a=1")] {
+        let volume = Volume::new();
+        volume.upload(&[("edited", "1"), ("tables/a", "1")]);
+        write(&volume.data(), &[(written, "c")]);
+        assert_eq!(volume.upload(&[("edited", "2")]).len(), usize::from(expected.contains("tables")));
+        assert_eq!((volume.files().as_str(), volume.data().join("tables").exists()), (expected, expected.contains("tables")));
+    }
+}
+
+#[test]
+fn a_request_to_overwrite_applies_only_the_local_changes_and_only_once() {
+    let volume = Volume::new();
+    volume.upload(&[("app.db", "1"), ("gone", "1"), ("kept", "1")]);
+    write(&volume.data(), &[("app.db", "c"), ("app.db-wal", "c"), ("kept", "c"), ("own", "c")]);
+    let next = [("app.db", "2"), ("kept", "1")];
+    assert!(!volume.upload(&next).is_empty());
+    volume.1.set(7);
     assert!(volume.upload(&next).is_empty());
-    assert_eq!(volume.files(), "edited=2 new/a=2 own=c same=2 turns/a=2 written=c");
-    assert!(!volume.data().join("gone").exists());
+    assert_eq!(volume.files(), "app.db=2 kept=c own=c");
+    write(&volume.data(), &[("app.db", "d")]);
+    assert_eq!(volume.upload(&[("app.db", "3"), ("kept", "1")]), [Path::new("app.db")]);
+
+    // A restore outdates even a request that its record has not seen.
+    volume.1.set(8);
+    mark_upload_record_as_restored(&volume.0.path().join(UPLOAD_RECORD)).unwrap();
+    assert_eq!(volume.upload(&[("app.db", "3"), ("kept", "1")]), [Path::new("app.db")]);
+}
+
+#[test]
+fn a_restored_record_must_not_name_files_outside_the_volume() {
+    let volume = Volume::new();
+    volume.upload(&[("name", "1")]);
+    let file = volume.0.path().join(UPLOAD_RECORD);
+    fs::write(&file, fs::read_to_string(&file).unwrap().replace("data/name", "data/../../name")).unwrap();
+    assert!(mark_upload_record_as_restored(&file).unwrap_err().to_string().contains("outside the volume"));
 }
 
 #[test]
@@ -74,8 +128,8 @@ fn a_file_in_place_of_a_directory_that_a_container_uses_is_a_conflict_until_it_i
     write(&volume.data(), &[("sub/own", "c")]);
     assert_eq!(volume.upload(&[("edited", "2"), ("sub", "2")]), [Path::new("sub")]);
     assert_eq!(volume.files(), "edited=1 sub/a=1 sub/own=c");
-    assert!(volume.upload(&[("edited", "3")]).is_empty());
-    assert_eq!(volume.files(), "edited=3 sub/own=c");
+    assert_eq!(volume.upload(&[("edited", "3")]), [Path::new("sub/a")]);
+    assert_eq!(volume.files(), "edited=3 sub/a=1 sub/own=c");
 }
 
 #[test]
@@ -168,10 +222,10 @@ fn nested_uploads_can_arrive_in_any_order() {
 
 #[test]
 fn a_volume_without_a_manifest_is_compared_with_its_baseline_or_left_alone() {
-    let (first, next) = (local(&[("a", "1"), ("b", "1"), ("erased", "1")]), local(&[("a", "2"), ("b", "1"), ("erased", "1")]));
-    for (baseline, expected) in [(Some(first.path()), "a=2 b=c"), (None, "a=1 b=c")] {
+    let (first, next) = (local(&[("a", "1"), ("db/b", "1"), ("erased", "1")]), local(&[("a", "2"), ("db/b", "1"), ("erased", "1")]));
+    for (baseline, expected) in [(Some(first.path()), "a=2 db/b=c"), (None, "a=1 db/b=c")] {
         let volume = Volume::new();
-        write(&volume.data(), &[("a", "1"), ("b", "c")]);
+        write(&volume.data(), &[("a", "1"), ("db/b", "c")]);
         volume.merge("web", "data", Some(next.path()), baseline);
         assert_eq!(volume.files(), expected);
     }

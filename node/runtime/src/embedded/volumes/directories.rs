@@ -3,7 +3,8 @@
 use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::time::Instant;
 
 use serde::{Deserialize, Serialize};
 
@@ -11,6 +12,8 @@ use super::{IMPORTING_PREFIX, transfer, validate_name};
 
 /// The name prefix of the directories for the temporary files of a backup process.
 const WORK_PREFIX: &str = ".work-";
+/// The name prefix of the directory with the files of an unfinished restore, which the snapshot's ID follows.
+const PARTIAL_PREFIX: &str = ".partial-";
 
 /// The directory that holds a node's volumes.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -47,8 +50,35 @@ impl VolumeDirectories {
             Some(id) => [WORK_PREFIX, IMPORTING_PREFIX].iter().any(|prefix| name.starts_with(prefix)) && name.ends_with(&format!("-{id}")),
             None => name.starts_with(WORK_PREFIX),
         };
-        let entries = fs::read_dir(&self.0).into_iter().flatten().flatten();
-        entries.filter(|entry| entry.file_name().to_str().is_some_and(is_wanted)).map(|entry| entry.path()).collect()
+        matching(&self.0, is_wanted)
+    }
+
+    /// Returns the name under which a process restores a snapshot in its work directory.
+    #[must_use]
+    pub fn restore_name(snapshot: &str) -> String {
+        format!("{PARTIAL_PREFIX}{}", snapshot.replace('/', ""))
+    }
+
+    /// Moves an unfinished restore out of a work directory, and returns its new place.
+    #[must_use]
+    pub fn keep_partial_restore(&self, work: &Path) -> Option<PathBuf> {
+        let found = matching(work, |name| name.starts_with(PARTIAL_PREFIX)).pop()?;
+        let kept = self.0.join(format!("{}{}", found.file_name()?.to_str()?, work.file_name()?.to_str()?));
+        fs::rename(found, &kept).ok().map(|()| kept)
+    }
+
+    /// Returns the kept directories of the unfinished restores of a snapshot, or of all.
+    #[must_use]
+    pub fn partial_restores(&self, snapshot: Option<&str>) -> Vec<PathBuf> {
+        let start = Self::restore_name(snapshot.unwrap_or_default());
+        matching(&self.0, |name| name.starts_with(&start))
+    }
+
+    /// Returns the size of those directories, as far as it can be measured in a short time.
+    #[must_use]
+    pub fn partial_bytes(&self) -> u64 {
+        let until = Instant::now() + super::MEASURE_TIMEOUT / 4;
+        self.partial_restores(None).iter().map(|directory| crate::disk::size(directory, until).bytes).sum()
     }
 
     /// Returns the inode of a volume's data directory, if it exists.
@@ -61,4 +91,9 @@ impl VolumeDirectories {
         }
         Ok(fs::metadata(self.data(name)?).ok().map(|data| data.ino()))
     }
+}
+
+fn matching(directory: &Path, is_wanted: impl Fn(&str) -> bool) -> Vec<PathBuf> {
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+    entries.filter(|entry| entry.file_name().to_str().is_some_and(&is_wanted)).map(|entry| entry.path()).collect()
 }

@@ -9,8 +9,7 @@ use cluster_types::volume::{VolumeDirectory, VolumeInventory};
 use cluster_types::{ContainerPhase, Generation};
 
 use super::super::EmbeddedRuntime;
-use super::{generation, validate_name};
-use crate::record::private_dir;
+use super::generation;
 use crate::spec;
 
 impl EmbeddedRuntime {
@@ -28,26 +27,23 @@ impl EmbeddedRuntime {
         }
         Ok(directories)
     }
-
-    /// Gives a volume's directory a generation unless it has one, and creates it if necessary. This
-    /// blocks on the disk.
-    ///
-    /// # Errors
-    /// The name is not valid, or the disk cannot be written.
-    pub fn identify_volume(&self, name: &str, new: Generation) -> io::Result<()> {
-        let path = self.shared.config.volumes_dir.join(validate_name(name).map_err(io::Error::other)?);
-        private_dir(&path)?;
-        generation::ensure(&path, new).map(drop)
-    }
 }
 
-fn list(volumes: &Path) -> io::Result<BTreeMap<String, VolumeDirectory>> {
+/// Returns the names of the volumes that have data in a node's directory of volumes. This blocks on the disk.
+///
+/// # Errors
+/// The directory cannot be listed.
+pub fn volume_names(volumes: &Path) -> io::Result<Vec<String>> {
     let entries = match fs::read_dir(volumes) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(BTreeMap::new()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         entries => entries?.collect::<io::Result<Vec<_>>>()?,
     };
     let has_data = |name: &String| spec::is_volume_name(name) && !is_anonymous(name) && volumes.join(name).join("data").is_dir();
-    let names: Vec<String> = entries.iter().filter_map(|entry| entry.file_name().into_string().ok()).filter(has_data).collect();
+    Ok(entries.iter().filter_map(|entry| entry.file_name().into_string().ok()).filter(has_data).collect())
+}
+
+fn list(volumes: &Path) -> io::Result<BTreeMap<String, VolumeDirectory>> {
+    let names = volume_names(volumes)?;
     if names.len() > VolumeInventory::MAX_DIRECTORIES {
         return Err(io::Error::other(format!("the node has more than {} volumes", VolumeInventory::MAX_DIRECTORIES)));
     }

@@ -53,8 +53,8 @@ fn cgroup() -> BoxedStrategy<CgroupOptions> {
 fn upload() -> BoxedStrategy<Upload> {
     let nested = (text(), text()).prop_map(|(directory, subpath)| UploadStorage::Nested { directory, subpath });
     let storage = prop_oneof![Just(UploadStorage::Private), Just(UploadStorage::PerNode), Just(UploadStorage::Shared), nested];
-    ((text(), text(), text(), text()), any::<(bool, bool, u32)>(), storage)
-        .prop_map(|((project, source, digest, image), (is_file, read_only, baseline_chunks), storage)| Upload {
+    ((text(), text(), text(), text()), any::<(bool, bool, u32, u64)>(), storage)
+        .prop_map(|((project, source, digest, image), (is_file, read_only, baseline_chunks, overwrite_ms), storage)| Upload {
             project,
             source,
             digest,
@@ -63,6 +63,7 @@ fn upload() -> BoxedStrategy<Upload> {
             read_only,
             storage,
             baseline_chunks,
+            overwrite_ms,
         })
         .boxed()
 }

@@ -38,6 +38,7 @@ fn a_database_waits_for_a_missing_disk_and_gets_its_newer_data_back_after_a_rest
     let problem = until_reported(&lab, "the data of volume data is missing on w1, so");
     assert_fails(&try_run(&lab, "volume backup data"), "is missing on w1");
     assert_fails(&try_run(&lab, "volume move --to m1 data"), "is missing on w1");
+    assert_fails(&try_run(&lab, &format!("volume import --replace data {}", lab.image().display())), "restore --from NEW-NAME data");
     lab.until("the task says why it waits", || run(&lab, "service ps --no-trunc db").out.contains("is missing on w1").then_some(()));
     assert!(!lab.disk("w1").join("volumes/data").exists());
 

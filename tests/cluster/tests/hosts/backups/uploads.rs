@@ -1,0 +1,76 @@
+//! Backups of the files that a deploy uploads, and of services with files of their hosts.
+
+use std::os::unix::net::UnixListener;
+
+use cluster_lab::{Lab, Project};
+
+use super::{MANUAL, backups, exec, run, until_identified};
+
+#[test]
+fn edits_arrive_after_a_restore_and_a_restore_undoes_an_overwrite() {
+    let lab = Lab::cluster(&["m1"], &["w1"]);
+    let project = Project::new(&lab, "app");
+    project.write("compose.yaml", "services:\n  db: {image: web, init: true, volumes: [./conf:/conf]}\n");
+    let deploy = |text: &str, flags: &str| {
+        project.write("conf/a", text);
+        let deployed = project.run_ok(&lab, "m1", &format!("deploy --yes {flags}"));
+        (deployed.err.contains("--overwrite conf"), exec(&lab, "m1", "app-db", "cat /conf/a"))
+    };
+    deploy("1", "");
+    lab.create_hosts_target("m1", MANUAL);
+    run(&lab, "volume backup app_conf.folder");
+    deploy("2", "");
+    run(&lab, "volume restore --yes app_conf.folder");
+    assert_eq!(deploy("3", ""), (false, "3".to_owned()));
+
+    exec(&lab, "m1", "app-db", "printf written >/conf/a");
+    assert_eq!(deploy("4", ""), (true, "written".to_owned()));
+    run(&lab, "volume backup app_conf.folder");
+    assert!(project.try_run(&lab, "m1", "deploy --yes --overwrite other").err.contains("name one of these: conf"));
+    assert_eq!(deploy("4", "--overwrite ./conf/"), (false, "4".to_owned()));
+    run(&lab, "volume restore --yes app_conf.folder");
+    assert_eq!(exec(&lab, "m1", "app-db", "cat /conf/a"), "written");
+}
+
+#[test]
+fn the_backups_of_a_changed_file_are_found_by_its_name_after_it_was_removed() {
+    let lab = Lab::cluster(&["m1"], &["w1"]);
+    let project = Project::new(&lab, "app");
+    project.write("compose.yaml", "services:\n  db: {image: web, init: true, volumes: [./rows:/rows]}\n");
+    project.write("rows", "");
+    project.run_ok(&lab, "m1", "deploy --yes");
+    lab.create_hosts_target("m1", MANUAL);
+    exec(&lab, "m1", "app-db", "echo written >/rows");
+    lab.until("the copy is backed up", || (lab.try_run("m1", &["volume", "backup", "app_rows.copy"]).code == 0).then_some(()));
+    let node = lab.running("m1", "app-db")[0]["Node"].as_str().unwrap().to_owned();
+    project.run_ok(&lab, "m1", "down --yes --volumes");
+    assert_eq!(backups(&lab, "m1", "app_rows.copy").len(), 1);
+
+    run(&lab, &format!("node update --availability pause {node}"));
+    project.run_ok(&lab, "m1", "deploy --yes");
+    run(&lab, "volume restore --yes app_rows.copy");
+    assert_eq!(exec(&lab, "m1", "app-db", "cat /rows"), "written\n");
+}
+
+#[test]
+fn a_restore_test_reads_the_files_of_its_host_but_reaches_no_socket() {
+    let lab = Lab::cluster(&["m1"], &["w1"]);
+    let (project, shared) = (Project::new(&lab, "app"), lab.directory().join("shared"));
+    std::fs::create_dir(&shared).and_then(|()| std::fs::write(shared.join("file"), "text")).unwrap();
+    let _listener = UnixListener::bind(shared.join("agent")).unwrap();
+    // A FIFO is reached through its inode, as a socket is, and the image has a program that can write to one.
+    assert_eq!(lab.shell("m1", &format!("mkfifo {}/pipe", shared.display())).code, 0);
+    let _reader = std::fs::File::options().read(true).write(true).open(shared.join("pipe")).unwrap();
+    let (source, write) = (shared.display(), "timeout 2 sh -c 'echo request >/host/pipe'");
+    let check = format!("grep -q text /host/file && grep -q text /file && test ! -S /agent && ! {write}");
+    let mounts = format!("data:/data, {source}:/host:ro, {source}/file:/file:ro, {source}/agent:/agent:ro");
+    let volumes = format!("volumes:\n  data: {{x-backup: {{verify_command: \"{check}\"}}}}\n");
+    project.write("compose.yaml", &format!("services:\n  db: {{image: web, init: true, volumes: [{mounts}]}}\n{volumes}"));
+    project.run_ok(&lab, "m1", "deploy --yes");
+    lab.create_hosts_target("m1", MANUAL);
+    exec(&lab, "m1", "app-db", &format!("test -S /agent; {write}"));
+    until_identified(&lab, "app_data");
+    run(&lab, "volume backup app_data");
+    let verified = run(&lab, "volume verify app_data");
+    assert!(format!("{verified:?}").contains("`verify_command` succeeded"), "{verified:?}");
+}
