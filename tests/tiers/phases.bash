@@ -114,6 +114,12 @@ features() {
   run_hosts "$(feature_filter)"
 }
 
+robustness() {
+  say "A few short sequences of random commands and faults, with real daemons"
+  tests/backups/tools >/dev/null
+  CLUSTER_BIN=$target/debug/cluster unshare --mount "$target/debug/robustness" --seed 1 --seeds 3 --steps 8 --shrink 0 2>&1 | tee -a "$log"
+}
+
 hosts() {
   say "The other tests on several hosts"
   local -x CLUSTER_DEMO_BIN=$target/debug/cluster-demo

@@ -122,6 +122,8 @@ async fn run_build(
     (place, incoming): (ContextSource, BuildRequests),
     tell: &ResponseSender,
 ) -> Result<Image, Status> {
+    // A series of builds can fill the disk between two periodic checks. If this fails, the build may still fit.
+    let _ = builder.images.free_space().await;
     let workshop = builder.images.build_dir().map_err(|error| Status::from(images::to_api_error(&error)))?;
     let built = run_build_in(workshop.path(), builder, order, (place, incoming), tell).await;
     // Deleting a large context takes too long for an async worker.

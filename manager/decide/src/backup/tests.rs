@@ -346,4 +346,24 @@ fn an_unconfirmed_recovery_is_an_alert_and_waits_for_its_restores() {
     assert_eq!(unfinished_recovery(&bed.view()), None);
     bed.set_node(home(&bed).bits(), NodeState::Unknown);
     assert_eq!(unfinished_recovery(&bed.view()).as_deref(), Some("volume data"));
+
+    // A node has an address only if it has connected since the recovery.
+    for (address, is_restored) in [("", true), ("10.0.0.1", false)] {
+        let status = NodeStatus { state: NodeState::Down, address: address.to_owned(), ..NodeStatus::default() };
+        bed.apply(vec![Change::Node(home(&bed), NodeStep::Status(status))]);
+        assert_eq!(due_in(&bed, &Job::Restore(volume(&bed).id)).is_some(), is_restored);
+    }
+}
+
+#[test]
+fn three_pauses_in_a_row_near_the_limit_are_a_problem() {
+    let (mut bed, _) = cluster(|_| {});
+    let counts = [900, 900, 500, 900, 700, 900].map(|milliseconds| {
+        let (id, pause) = (bed.view().index().0.to_string(), Duration::from_millis(milliseconds));
+        let backup = BackupRecord { id, at: bed.now, method: CaptureMethod::Pause, pause, ..BackupRecord::default() };
+        step(&mut bed, RepositoryStep::Stored(backup));
+        problems(&bed.view()).len()
+    });
+    assert_eq!(counts, [0, 0, 0, 0, 0, 1]);
+    assert!(problems(&bed.view())[0].fix.ends_with("cluster volume update --max-pause 2s data"));
 }

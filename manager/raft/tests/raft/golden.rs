@@ -151,3 +151,11 @@ fn generations_and_the_quality_of_backups_are_stored_with_format_21() {
     assert_eq!((changes.len(), again), (10, bytes));
     assert!(changes.iter().all(|change| change.format() == cluster_types::FormatVersion::GENERATIONS));
 }
+
+#[test]
+fn the_methods_of_databases_and_a_request_to_overwrite_keep_their_stored_encoding() {
+    use cluster_types::backup::CaptureMethod::{Mongodump, Mysqldump, Online};
+    let (upload, mut bytes) = (cluster_types::Upload { overwrite_ms: 7, ..Default::default() }, Vec::new());
+    codec::write(&mut bytes, &(vec![Online, Mysqldump, Mongodump], upload)).unwrap();
+    assert_eq!(bytes, fs::read(cluster_golden::golden_paths("methods-and-overwrite").remove(0)).unwrap());
+}

@@ -18,8 +18,12 @@ use cluster_backup_store::sha256;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use super::Job;
+use super::uploads::{self, UploadRecord};
 use crate::limits::{check_space, in_background};
 use crate::tree::{BLOCK_BYTES, Entry, Source, Stamp, TreeWriter, next_data, patch, read_block};
+
+/// The largest record of uploads that moves with its volume. It must fit into a frame.
+const MAX_RECORD_BYTES: usize = 32 << 20;
 
 static ZERO_BLOCK: [u8; BLOCK_BYTES] = [0; BLOCK_BYTES];
 static ZERO_HASH: LazyLock<[u8; 32]> = LazyLock::new(|| sha256(&ZERO_BLOCK));
@@ -50,7 +54,8 @@ pub(super) fn send(job: &Job, name: &str) -> io::Result<()> {
     job.leader.send(Item::PhaseEnd(pb::PhaseEnd {}))?;
     job.leader.receive()?;
     let before = volumes.stable_inode(name)?;
-    sender.finish(&open()?)?;
+    let uploads = UploadRecord::read(&data).map(|record| record.bytes).filter(|bytes| bytes.len() <= MAX_RECORD_BYTES);
+    sender.finish(&open()?, uploads)?;
     if volumes.stable_inode(name)? == before { Ok(()) } else { Err(io::Error::other("the volume's data was replaced during the move")) }
 }
 
@@ -79,8 +84,9 @@ impl<F: FnMut(What) -> io::Result<()>> Sender<F> {
     }
 
     /// Sends the last changes and the tree. Nothing may write to the volume any more.
-    pub(super) fn finish(&mut self, source: &Source) -> io::Result<()> {
-        self.round(source, false)?.into_iter().try_for_each(|entry| (self.send)(What::Entry(to_message(entry))))
+    pub(super) fn finish(&mut self, source: &Source, mut uploads: Option<Bytes>) -> io::Result<()> {
+        let message = |entry| pb::TransferEntry { uploads: uploads.take().unwrap_or_default().into(), ..to_message(entry) };
+        self.round(source, false)?.into_iter().map(message).try_for_each(|message| (self.send)(What::Entry(message)))
     }
 
     /// Sends the full blocks that differ, and always the shorter last one, which sets the length.
@@ -133,6 +139,7 @@ pub(super) fn receive(job: &Job, name: &str) -> io::Result<()> {
 /// Assembles a tree from the items of a [`Sender`].
 pub(super) struct Receiver {
     files: PathBuf,
+    destination: PathBuf,
     writer: TreeWriter,
     buffer: Vec<u8>,
 }
@@ -140,7 +147,7 @@ pub(super) struct Receiver {
 impl Receiver {
     /// `files` is a directory for the content, on the same file system as `destination`.
     pub(super) fn new(files: PathBuf, destination: &Path) -> Self {
-        Self { files, writer: TreeWriter::new(destination.to_owned()), buffer: vec![0; BLOCK_BYTES] }
+        Self { files, destination: destination.to_owned(), writer: TreeWriter::new(destination.to_owned()), buffer: vec![0; BLOCK_BYTES] }
     }
 
     pub(super) fn take(&mut self, what: What) -> io::Result<()> {
@@ -155,6 +162,9 @@ impl Receiver {
                 if data.len() < BLOCK_BYTES { file.set_len(offset + data.len() as u64) } else { Ok(()) }
             }
             What::Entry(message) => {
+                if !message.uploads.is_empty() {
+                    uploads::write(&self.destination, &message.uploads)?;
+                }
                 let (content, size) = (self.files.join(message.file.to_string()), message.size);
                 self.writer.add(from_message(message), |path| match fs::metadata(&content)?.len() == size {
                     true => Ok(renameat_with(CWD, &content, CWD, path, RenameFlags::NOREPLACE)?),
@@ -182,6 +192,7 @@ fn to_message(entry: Entry) -> pb::TransferEntry {
         modified_nanoseconds: stamp.modified.1,
         link_target: link_target.into_os_string().into_vec(),
         attributes: attributes.into_iter().map(|(name, value)| pb::TransferAttribute { name: name.into_vec(), value }).collect(),
+        ..Default::default()
     }
 }
 

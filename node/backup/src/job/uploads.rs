@@ -1,4 +1,4 @@
-//! Backs up and restores the record of what uploads have put into a volume. Without it, a node would
+//! Backs up, restores and moves the record of what uploads have put into a volume. Without it, a node would
 //! take each difference between the restored files and the deployed ones for the work of a container.
 
 use std::fs;
@@ -19,7 +19,7 @@ const MAX_BYTES: usize = 256 << 20;
 /// The record, as it was before its volume was captured.
 pub(super) struct UploadRecord {
     path: PathBuf,
-    bytes: Bytes,
+    pub(super) bytes: Bytes,
 }
 
 impl UploadRecord {
@@ -52,6 +52,11 @@ pub(super) fn restore(snapshot: &Snapshot<'_>, data: &Path) -> io::Result<()> {
         record.extend_from_slice(&part);
         if record.len() <= MAX_BYTES { Ok(()) } else { Err(io::Error::other("the record of the uploads is too large")) }
     })?;
+    write(data, &record)
+}
+
+/// Writes a record from another host beside a volume's data.
+pub(super) fn write(data: &Path, record: &[u8]) -> io::Result<()> {
     let path = data.with_file_name(UPLOAD_RECORD);
     fs::write(&path, record)?;
     mark_upload_record_as_restored(&path).map_err(crate::context("the record of the uploads is not valid"))

@@ -333,6 +333,23 @@ async fn unused_images_are_evicted_first_when_the_disk_fills_up() {
 }
 
 #[tokio::test]
+async fn a_local_image_is_evicted_only_if_it_is_published_and_has_lost_its_tag() {
+    let disk = SmallDisk::new();
+    let store = ImageStore::open_with(&disk.path().join("images"), StoreConfig::default()).unwrap();
+    let mut digests = Vec::new();
+    for (number, is_published) in [(1, false), (2, true), (3, true)] {
+        let archive = crate::fixture::docker_archive("app", &[Tar::new().file("big", noise(number, 10_000)).finish()]);
+        store.import(std::io::Cursor::new(archive), None).await.unwrap();
+        digests.push(store.resolve("app").unwrap().digest);
+        if is_published {
+            store.mark_as_published(digests.last().unwrap()).await.unwrap();
+        }
+    }
+    store.inner.free_space(u64::MAX).unwrap();
+    assert_eq!(Vec::from_iter(digests.iter().map(|digest| store.resolve(digest).is_some())), [true, false, true]);
+}
+
+#[tokio::test]
 async fn a_full_disk_is_reported_and_the_space_is_freed() {
     let noise = noise(1, 3 << 20);
     let server = Server::start(registry(&image_blobs(&[layer("base"), Tar::new().file("big", noise).finish()]))).await;

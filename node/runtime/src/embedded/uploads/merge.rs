@@ -128,7 +128,7 @@ impl Merge<'_> {
             }
         }
         if exists && !manifest.is_recorded(&self.path) && !tree.is_empty_directory(&self.path) {
-            // The volume was moved or is older than manifests. Without a baseline, every difference
+            // The volume came without a manifest, or is older than those. Without a baseline, every difference
             // from the upload counts as the work of a container.
             let Some(baseline) = self.baseline.as_ref().or(self.source.as_ref()) else { return Ok(Skipped::default()) };
             let items: Vec<_> = self.stage(baseline)?.into_iter().filter(|(path, _)| !manifest.is_recorded(path)).collect();

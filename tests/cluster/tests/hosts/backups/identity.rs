@@ -66,7 +66,7 @@ fn a_host_that_joins_again_keeps_its_volumes_and_the_backups_that_it_stores() {
     exec(&lab, "m1", "db", "echo unsaved >/data/rows");
 
     assert!(run(&lab, "node rm --force w1").err.contains("these volumes remain on w1: data;"));
-    lab.run_ok("w1", &["leave", "--force"]);
+    assert!(lab.run_ok("w1", &["leave", "--force"]).err.contains("until it joins again: data"));
     assert_fails(&try_run(&lab, "volume backup files"), "no other host is ready");
     lab.join("m1", "worker", &["w1"]);
     assert_eq!(exec(&lab, "m1", "db", "cat /data/rows"), "unsaved\n");

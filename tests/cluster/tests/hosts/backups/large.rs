@@ -3,9 +3,9 @@
 use std::fs;
 use std::path::PathBuf;
 
-use cluster_lab::Lab;
+use cluster_lab::{Lab, Project};
 
-use super::{MANUAL, assert_consistent, backups, create_db, exec, run, try_run, until_tidy};
+use super::{MANUAL, assert_consistent, assert_fails, backups, create_db, exec, run, try_run, until_tidy};
 
 /// Returns the large packs of the volume `data` on `m1`, in the order in which a restore reads them.
 fn packs(lab: &Lab) -> Vec<PathBuf> {
@@ -31,6 +31,26 @@ fn an_interrupted_restore_downloads_only_what_it_lacks() {
     fs::remove_file(first).unwrap();
     run(&lab, "volume restore --yes data");
     assert_eq!(exec(&lab, "m1", "db", "cat /data/* | md5sum"), sum);
+    until_tidy(&lab, "m1", &["w1"]);
+}
+
+#[test]
+fn a_dump_that_would_fill_the_disk_is_stopped() {
+    let mut lab = Lab::boot(&["m1", "w1"]);
+    assert_eq!(lab.shell("w1", "mount -t tmpfs -o size=200m tmpfs /var/lib/cluster").code, 0);
+    lab.start("m1");
+    lab.start("w1");
+    lab.form(&["m1"], &["w1"]);
+    lab.import("m1");
+    lab.create_hosts_target("m1", MANUAL);
+    let project = Project::new(&lab, "app");
+    let dump = "{command: echo small, restore: 'while head -c 200000 /dev/zero >>/data/large; do usleep 20000; done; sleep 30'}";
+    let service = "{image: web, init: true, volumes: [data:/data]}";
+    project.write("compose.yaml", &format!("services:\n  db: {service}\nvolumes:\n  data: {{x-backup: {{dump: {dump}}}}}\n"));
+    run(&lab, "volume create --node m1 app_data");
+    project.run_ok(&lab, "m1", "deploy --yes");
+    run(&lab, "volume backup app_data");
+    assert_fails(&try_run(&lab, "volume verify app_data"), "the disk of w1 is nearly full");
     until_tidy(&lab, "m1", &["w1"]);
 }
 

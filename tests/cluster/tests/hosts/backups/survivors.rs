@@ -39,7 +39,8 @@ fn a_recovery_waits_for_a_worker_that_is_still_running() {
     let recovered = lab.with_credentials("n1", &format!("cluster recover --yes --from {LOCATION} --passphrase-file $RESTIC_PASSWORD_FILE"));
     assert_eq!(recovered.code, 0, "{recovered:?}");
     let status = || lab.try_run("n1", &["status"]).out;
-    lab.until("the old nodes are down", || status().contains("w1, which is down").then_some(()));
+    lab.until("the old manager is down", || status().contains("node m1 is down").then_some(()));
+    lab.until("the worker is down", || status().contains("w1, which is down").then_some(()));
     lab.until("status names the worker", || status().contains("w1 is still running").then_some(()));
     lab.join("n1", "worker", &["w1"]);
     assert_eq!(exec(&lab, "n1", "db", "cat /data/rows"), "unsaved\n");
