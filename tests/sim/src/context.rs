@@ -1,13 +1,14 @@
 //! The state that all parts of a simulation share: time, randomness, the event queue, the network
 //! and the invariant checker.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use cluster_seeds::{SeededRng, Trace};
 
 use crate::event::Event;
 use crate::fault::{Class, Fired, NetworkConditions};
+use crate::host::Records;
 use crate::inbox::Inbox;
 use crate::invariants::Checker;
 use crate::link::Links;
@@ -22,8 +23,10 @@ pub(crate) struct Context {
     pub(crate) queue: Queue,
     pub(crate) links: Links,
     pub(crate) errands: Relays,
-    /// The IDs of the backups that are stored.
-    pub(crate) bucket: BTreeSet<String>,
+    /// The backups that are stored, by ID.
+    pub(crate) bucket: BTreeMap<String, Records>,
+    /// The number of records that containers have written.
+    pub(crate) records: u64,
     pub(crate) inbox: Inbox,
     /// The node whose disk is nearly full.
     pub(crate) full_disk: Option<cluster_types::NodeId>,

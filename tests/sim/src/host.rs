@@ -23,7 +23,7 @@ pub(crate) use self::runtime::Runtime;
 pub(crate) use self::task_store::StoredTask;
 use self::task_store::TaskStore;
 use self::volumes::Volumes;
-pub(crate) use self::volumes::directory_of;
+pub(crate) use self::volumes::{Content, Records, directory_of};
 use crate::clock::{SlewedClock, WallClock};
 use crate::context::Context;
 use crate::event::Event;

@@ -268,6 +268,11 @@ impl Checker {
         self.record("volumes", found);
     }
 
+    /// Records that a host renamed a directory.
+    pub(crate) fn renamed(&mut self, host: usize, from: &str, to: &str) {
+        self.volumes.renamed(host, from, to);
+    }
+
     /// Records that a container wrote to a volume.
     pub(crate) fn written(&mut self, (host, node): (usize, NodeId), task: TaskId, name: &str, data: u64) {
         let volume = self.events.volume(task, name).filter(|_| self.events.has_node(node));

@@ -3,12 +3,15 @@
 //! This mirrors the I/O layer that `cluster-manager` puts around the pure planning code. It runs
 //! one step at a time, and leadership can end between any two steps.
 
+mod agenda;
 mod alerts;
 mod autoscaling;
 mod backups;
+mod captures;
 mod cleanup;
 mod control;
 mod decide;
+mod inventory;
 mod moves;
 mod relay;
 mod reports;
@@ -26,7 +29,7 @@ use cluster_decide::prefetch::PrefetchPlan;
 use cluster_state::Applied;
 use cluster_types::{Event as Changed, NamedContent, NodeId, Object, Rejection, RequestId, Timestamp, Version};
 
-use self::backups::Capture;
+use self::captures::Capture;
 use self::cleanup::Cleanup;
 use self::control::Removal;
 pub(crate) use self::control::{resolved, true_blobs, value_changes};
@@ -79,9 +82,12 @@ pub(crate) struct Leader {
     removals: BTreeMap<usize, Removal>,
     /// The volume moves in progress.
     moves: BTreeMap<RequestId, Move>,
-    /// The backups in progress, by client.
-    captures: BTreeMap<usize, Capture>,
+    /// The backups in progress.
+    captures: BTreeMap<RequestId, Capture>,
     restores: BTreeMap<RequestId, Restore>,
+    /// The virtual time at which the agenda of backups is next computed.
+    next_agenda: u64,
+    surveys: inventory::Surveys,
     tidy: Cleanup,
     alerting: alerts::Alerting,
     autoscaling: autoscaling::Autoscaling,
@@ -103,6 +109,8 @@ enum WaiterKind {
     Move(RequestId, RequestId),
     /// A restore, with the entry's idempotency key.
     Restore(RequestId, RequestId),
+    Capture(RequestId),
+    Survey(NodeId),
     Cleanup,
     /// A client whose deployment is planned once the entry is applied.
     QueuedDeploy(Origin, Arc<Request>),
@@ -132,6 +140,8 @@ impl Leader {
             moves: BTreeMap::new(),
             captures: BTreeMap::new(),
             restores: BTreeMap::new(),
+            next_agenda: 0,
+            surveys: inventory::Surveys::default(),
             tidy: Cleanup::default(),
             alerting: alerts::Alerting::default(),
             autoscaling: autoscaling::Autoscaling::default(),
@@ -153,10 +163,16 @@ impl Leader {
         self.feed.len() + self.noted.len() + self.waiters.len() + self.reports.len()
     }
 
+    /// Returns whether a move or a restore is in a step during which no volume may be removed.
+    fn excludes_removals(&self) -> bool {
+        self.moves.values().any(Move::is_starting) || self.restores.values().any(Restore::excludes_removals)
+    }
+
     /// Returns whether no work is in progress.
     pub(crate) fn is_idle(&self) -> bool {
         let has_callers = !self.called.is_empty() || !self.moves.is_empty() || !self.restores.is_empty() || !self.tidy.is_idle();
         !has_callers
+            && self.surveys.is_idle()
             && self.waiters.is_empty()
             && self.feed.is_empty()
             && matches!(self.deciding, LoopState::Idle(_))
@@ -179,7 +195,8 @@ impl Manager {
         self.time_out_relays(context);
         self.poll_captures(context);
         self.poll_restores(context);
-        self.start_due_restores(context);
+        self.run_agenda(context);
+        self.run_surveys(context);
         self.watch_decider(context);
         self.run_alerting(context);
         self.run_autoscaling(context);
@@ -189,6 +206,7 @@ impl Manager {
     pub(crate) fn on_applied(&mut self, index: u64, applied: Applied, context: &mut Context) {
         let Some(leader) = &mut self.leader else { return };
         leader.feed.extend(applied.events.iter().cloned());
+        leader.surveys.note(&self.state.view(), &applied.events, context.now);
         leader.noted_index = applied.index;
         if leader.fabric.is_some() {
             leader.noted.extend(applied.events.iter().cloned());
@@ -212,6 +230,8 @@ impl Manager {
             Some(WaiterKind::Restore(id, entry)) => {
                 self.restore_stepped(id, rejection_reason(&applied.outcomes).map_or(Ok((index, entry)), Err), context);
             }
+            Some(WaiterKind::Capture(id)) => self.end_capture(id, rejection_reason(&applied.outcomes).map_or(Ok(index), Err), context),
+            Some(WaiterKind::Survey(node)) => self.survey_stepped(node, rejection_reason(&applied.outcomes).is_none(), context),
             Some(WaiterKind::Cleanup) => self.end_cleanup_action(true, context),
             Some(WaiterKind::QueuedDeploy(origin, request)) => self.deploy(origin, &request, context),
             None => {}
@@ -226,6 +246,8 @@ impl Manager {
             WaiterKind::Client(origin) | WaiterKind::QueuedDeploy(origin, _) => self.reply(origin, Reply::Unknown, context),
             WaiterKind::Move(id, _) => self.stepped(id, Err("it is not known whether the managers have it".to_owned()), context),
             WaiterKind::Restore(id, _) => self.end_restore(id, Err("it is not known whether the managers have it"), context),
+            WaiterKind::Capture(id) => self.end_capture(id, Err("it is not known whether the managers have it".to_owned()), context),
+            WaiterKind::Survey(node) => self.survey_stepped(node, false, context),
             WaiterKind::Cleanup => self.end_cleanup_action(false, context),
         }
     }
@@ -255,7 +277,8 @@ impl Manager {
             }
         }
         leader.moves.into_values().for_each(|job| send_reply(job.origin, Reply::Unknown, context));
-        leader.restores.into_values().filter_map(|job| job.origin).for_each(|origin| send_reply(origin, Reply::Unknown, context));
+        let origins = leader.restores.values().map(|job| job.origin).chain(leader.captures.values().map(|job| job.origin));
+        origins.flatten().for_each(|origin| send_reply(origin, Reply::Unknown, context));
         for (stream, session) in leader.sessions {
             context.send_to_agent(stream, session.stamp, crate::link::ManagerItem::NotLeading(None));
         }

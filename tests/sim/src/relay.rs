@@ -7,9 +7,11 @@
 use std::collections::BTreeMap;
 
 use cluster_types::PendingRename;
+use cluster_types::volume::VolumeInventory;
 
 use crate::context::Context;
 use crate::event::Event;
+use crate::host::{Content, Records};
 
 /// The id of a relay request, unique within a simulation.
 pub(crate) type RelayId = u64;
@@ -27,8 +29,12 @@ pub(crate) enum VolumeAction {
     Delete(String),
     Export(String),
     Import(String),
-    /// Restores a backup as a new directory.
-    Download(String),
+    /// Lists all directories.
+    List,
+    /// Reads directories at one instant. If the flag is set, a missing one counts as empty.
+    Capture(Vec<String>, bool),
+    /// Creates the directory with this name from the backup with this ID.
+    Download(String, String),
     /// Performs the pending rename of the volume with this name.
     Rename(PendingRename, String),
 }
@@ -41,11 +47,21 @@ pub(crate) enum RelayMessage {
     /// The manager is still waiting, so the node may start.
     Start,
     /// The complete contents of a directory.
-    Data(u64),
+    Data(Content),
+    Listed(VolumeInventory),
+    /// The records of each directory of a backup.
+    Captured(Vec<Records>),
     Done,
     Failed(String),
     /// The peer has disconnected.
     Disconnected,
+}
+
+impl RelayMessage {
+    /// Returns whether this message ends the request.
+    pub(crate) fn is_last(&self) -> bool {
+        !matches!(self, Self::Connected | Self::Start | Self::Data(_))
+    }
 }
 
 /// The two ends of a relay connection, each with the generation of the process that holds it.

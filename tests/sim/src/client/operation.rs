@@ -53,13 +53,19 @@ pub(crate) enum Operation {
 }
 
 /// An action on the backups of a volume.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub(crate) enum BackupAction {
     BackUp,
+    /// Backs up a volume, and confirms that it was meant to shrink.
+    AcceptSize,
     Verify,
     Prune,
     /// Restores the newest backup, on this node or on one that the leader chooses.
     Restore(Option<NodeId>),
+    /// Restores the backup whose ID starts with this text.
+    RestoreAt(String),
+    /// Gives the volume the data of the volume with this name.
+    RestoreFrom(String),
 }
 
 /// An action on a secret or config.

@@ -1,7 +1,7 @@
 //! Models how the agent and the runtime handle relay requests for volumes.
 
 use super::Host;
-use super::volumes::new_directory;
+use super::volumes::{Content, Records};
 use crate::context::Context;
 use crate::event::Event;
 use crate::fault::Class;
@@ -10,11 +10,13 @@ use crate::relay::{RelayId, RelayMessage, VolumeAction};
 /// A volume transfer in progress.
 pub(super) enum Transfer {
     /// The directory is being read.
-    Exporting(String, u64),
+    Exporting(String, Content),
+    /// The directories are being stored in the bucket.
+    Capturing(Vec<Records>),
     /// The import is waiting for data.
     AwaitingData(String),
     /// The data is being written to a temporary directory.
-    Importing(String, u64),
+    Importing(String, Content),
 }
 
 impl Host {
@@ -41,7 +43,11 @@ impl Host {
                 }
             }
             RelayMessage::Disconnected => self.close_relay(errand, context),
-            RelayMessage::Connected | RelayMessage::Done | RelayMessage::Failed(_) => {}
+            RelayMessage::Connected
+            | RelayMessage::Done
+            | RelayMessage::Failed(_)
+            | RelayMessage::Listed(_)
+            | RelayMessage::Captured(_) => {}
         }
     }
 
@@ -72,13 +78,24 @@ impl Host {
                 return Ok(());
             }
             VolumeAction::Export(name) => {
-                let data = self.volumes.get(&name).ok_or("it has no data of the volume")?;
+                let data = self.volumes.content(&name).ok_or("it has no data of the volume")?.clone();
                 self.schedule_copy(errand, 5..=4_000, context);
                 Transfer::Exporting(name, data)
             }
-            VolumeAction::Download(name) => {
+            VolumeAction::List => {
+                context.send_relay(errand, false, RelayMessage::Listed(self.volumes.inventory()));
+                return Ok(());
+            }
+            VolumeAction::Capture(names, may_be_unused) => {
+                let read = |name: &String| self.volumes.content(name).map(|it| it.records.clone()).or(may_be_unused.then(Records::new));
+                let contents = names.iter().map(read).collect::<Option<_>>().ok_or("it has no data of the volume")?;
+                self.schedule_copy(errand, 5..=4_000, context);
+                Transfer::Capturing(contents)
+            }
+            VolumeAction::Download(name, backup) => {
+                let records = context.bucket.get(&backup).ok_or("the backup was pruned")?.clone();
                 self.schedule_copy(errand, 1..=4_000, context);
-                Transfer::Importing(name, new_directory(context))
+                Transfer::Importing(name, Content::new(records, context))
             }
             VolumeAction::Import(name) => {
                 self.check_importable(&name)?;
@@ -110,8 +127,9 @@ impl Host {
     pub(crate) fn copied(&mut self, errand: RelayId, context: &mut Context) {
         let Some(job) = self.agent.as_mut().and_then(|agent| agent.jobs.remove(&errand)) else { return };
         let word = match job {
-            Transfer::Exporting(name, data) if self.volumes.is_same_directory(&name, data) => RelayMessage::Data(data),
+            Transfer::Exporting(name, data) if self.volumes.is_same_directory(&name, data.number) => RelayMessage::Data(data),
             Transfer::Exporting(..) => RelayMessage::Failed("its data was removed or replaced meanwhile".to_owned()),
+            Transfer::Capturing(contents) => RelayMessage::Captured(contents),
             Transfer::AwaitingData(_) => return,
             Transfer::Importing(name, data) => match self.finish_import(&name, data, context) {
                 Ok(()) => RelayMessage::Done,
@@ -121,15 +139,15 @@ impl Host {
         context.send_relay(errand, false, word);
     }
 
-    fn finish_import(&mut self, name: &str, data: u64, context: &mut Context) -> Result<(), String> {
+    fn finish_import(&mut self, name: &str, data: Content, context: &mut Context) -> Result<(), String> {
         if !context.conditions.is_fair && context.chance.percent(8) {
             context.fired(Class::DiskFull);
             return Err("there is no space left".to_owned());
         }
         self.check_importable(name)?;
-        self.volumes.put(name, data);
         context.log(&format!("host {} has all of volume {name}", self.index));
-        context.watch.copied(self.index, self.node, name, data);
+        context.watch.copied(self.index, self.node, name, data.number);
+        self.volumes.put(name, data, context);
         Ok(())
     }
 

@@ -167,6 +167,10 @@ impl Host {
     }
 
     fn start_container(&mut self, task: TaskId, now: Timestamp, all_good: bool, context: &mut Context) -> Outcome {
+        if let Err(reason) = self.check_generations(task) {
+            context.log(&format!("host {} refuses to start {}: {reason}", self.index, task.short()));
+            return Outcome::Failed(reason);
+        }
         let (outcome, fate) = self.runtime.start(task, all_good, now, &mut context.chance);
         let started = self.runtime.starts(task);
         if fate.is_some()

@@ -1,9 +1,10 @@
 //! A machine's simulated volume directories. They survive container removal and power loss, and are
 //! lost only with the disk.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use cluster_types::{ContainerPhase, PendingRename, TaskId};
+use cluster_types::volume::{VolumeDirectory, VolumeInventory};
+use cluster_types::{ContainerPhase, Generation, PendingRename, TaskId};
 
 use super::Host;
 use crate::context::Context;
@@ -13,14 +14,38 @@ use crate::relay::RelayId;
 /// directory.
 const WRITE_COUNTER_RANGE: u64 = 1 << 20;
 
-/// The directories by name. Each content is a number that only its copies share, and that increases
-/// with each write.
-#[derive(Debug, Default)]
-pub(crate) struct Volumes(BTreeMap<String, u64>);
+/// The numbers of records. Each write of a simulation has its own number.
+pub(crate) type Records = BTreeSet<u64>;
 
-/// Returns the content of a new directory.
-pub(super) fn new_directory(context: &mut Context) -> u64 {
-    directory_of(context.chance.next_u64()) * WRITE_COUNTER_RANGE
+/// What a copy of a directory has in common with the original.
+#[derive(Debug, Clone)]
+pub(crate) struct Content {
+    /// A number that only the directory's copies share, and that increases with each write.
+    pub(crate) number: u64,
+    pub(crate) records: Records,
+}
+
+#[derive(Debug)]
+struct Directory {
+    generation: Generation,
+    content: Content,
+}
+
+/// The directories of one disk, by name.
+#[derive(Debug, Default)]
+pub(crate) struct Volumes(BTreeMap<String, Directory>);
+
+impl Content {
+    /// Returns the content of a new directory with these records.
+    pub(super) fn new(records: Records, context: &mut Context) -> Self {
+        Self { number: directory_of(context.chance.next_u64()) * WRITE_COUNTER_RANGE, records }
+    }
+}
+
+impl Directory {
+    fn empty(context: &mut Context) -> Self {
+        Self { generation: context.chance.id(), content: Content::new(Records::new(), context) }
+    }
 }
 
 /// Returns the number that identifies the directory with this content.
@@ -34,29 +59,52 @@ impl Volumes {
         self.0.clear();
     }
 
+    pub(crate) fn content(&self, name: &str) -> Option<&Content> {
+        self.0.get(name).map(|directory| &directory.content)
+    }
+
+    /// Returns the number of a directory's content.
     pub(crate) fn get(&self, name: &str) -> Option<u64> {
-        self.0.get(name).copied()
+        self.content(name).map(|content| content.number)
+    }
+
+    pub(crate) fn generation(&self, name: &str) -> Option<Generation> {
+        self.0.get(name).map(|directory| directory.generation)
     }
 
     pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
         self.0.keys().map(String::as_str)
     }
 
-    pub(super) fn put(&mut self, name: &str, data: u64) {
-        self.0.insert(name.to_owned(), data);
+    /// Stores a copy, which gets a generation of its own.
+    pub(super) fn put(&mut self, name: &str, content: Content, context: &mut Context) {
+        self.0.insert(name.to_owned(), Directory { generation: context.chance.id(), content });
     }
 
     /// Returns whether the directory is the one that held `data`, regardless of later writes.
     pub(super) fn is_same_directory(&self, name: &str, data: u64) -> bool {
         self.get(name).is_some_and(|now| directory_of(now) == directory_of(data))
     }
+
+    pub(super) fn inventory(&self) -> VolumeInventory {
+        let describe = |name: &str| (name.to_owned(), VolumeDirectory { generation: self.generation(name), ..VolumeDirectory::default() });
+        VolumeInventory { directories: self.names().map(describe).collect(), spare_bytes: u64::MAX }
+    }
 }
 
 impl Host {
+    /// Checks that the host has the directories that a container's assignment named when it was prepared.
+    pub(super) fn check_generations(&self, task: TaskId) -> Result<(), String> {
+        let prepared = self.runtime.get(task).filter(|container| container.observed.phase == ContainerPhase::Prepared);
+        let mut expected = prepared.into_iter().flat_map(|container| &container.assignment.generations);
+        let absent = expected.find(|(name, generation)| self.volumes.generation(name) != Some(**generation));
+        absent.map_or(Ok(()), |(name, _)| Err(format!("the data of volume {name} is missing")))
+    }
+
     /// Mounts a container's volumes, creating missing directories, and writes to them.
     pub(super) fn open_volumes(&mut self, task: TaskId, context: &mut Context) {
         for name in self.volumes_of(task) {
-            let data = *self.volumes.0.entry(name.clone()).or_insert_with(|| new_directory(context));
+            let data = self.volumes.0.entry(name.clone()).or_insert_with(|| Directory::empty(context)).content.number;
             let others: Vec<TaskId> = self.runtime.running().map(|(other, _)| other).filter(|other| *other != task).collect();
             let beside = others.into_iter().find(|other| self.volumes_of(*other).contains(&name));
             context.log(&format!("host {}: container {} has volume {name}", self.index, task.short()));
@@ -65,13 +113,14 @@ impl Host {
         self.write(task, context);
     }
 
-    /// Simulates a container's writes to its volumes, which happen at its start and before it
-    /// exits.
+    /// Writes a record to each of a container's volumes, as happens at its start and before it exits.
     pub(super) fn write(&mut self, task: TaskId, context: &mut Context) {
         for name in self.volumes_of(task) {
-            if let Some(data) = self.volumes.0.get_mut(&name) {
-                *data += 1;
-                context.watch.written((self.index, self.node), task, &name, *data);
+            if let Some(Directory { content, .. }) = self.volumes.0.get_mut(&name) {
+                context.records += 1;
+                content.number += 1;
+                content.records.insert(context.records);
+                context.watch.written((self.index, self.node), task, &name, content.number);
             }
         }
     }
@@ -81,9 +130,9 @@ impl Host {
         if self.uses(name) {
             return Err("a container uses it".to_owned());
         }
-        if let Some(data) = self.volumes.0.remove(name) {
+        if let Some(Directory { content, .. }) = self.volumes.0.remove(name) {
             context.log(&format!("host {} deletes volume {name}", self.index));
-            context.watch.deleted(self.index, (name, data), Some(errand));
+            context.watch.deleted(self.index, (name, content.number), Some(errand));
         }
         Ok(())
     }
@@ -98,18 +147,19 @@ impl Host {
         if self.uses(from) || self.uses(to) {
             return Err("a container uses it".to_owned());
         }
-        let data = self.volumes.0.remove(from).or_else(|| is_replaced.then(|| new_directory(context))).ok_or("it has no such directory")?;
-        context.log(&format!("host {} renames volume {from} to {to}", self.index));
-        if let Some(found) = self.volumes.0.insert(to.to_owned(), data) {
-            self.volumes.put(&format!("{to}-found-{}", context.now), found);
+        let directory = self.volumes.0.remove(from).or_else(|| is_replaced.then(|| Directory::empty(context)));
+        if let Some(found) = self.volumes.0.insert(to.to_owned(), directory.ok_or("it has no such directory")?) {
+            self.volumes.0.insert(format!("{to}-found-{}", context.now), found);
         }
+        context.log(&format!("host {} renames volume {from} to {to}", self.index));
+        context.watch.renamed(self.index, from, to);
         Ok(())
     }
 
     /// Deletes a container's volumes. Only a planted bug does this.
     pub(super) fn delete_volumes_of(&mut self, task: TaskId, context: &mut Context) {
         for name in self.volumes_of(task) {
-            let data = self.volumes.0.remove(&name).unwrap_or_default();
+            let data = self.volumes.0.remove(&name).map(|directory| directory.content.number).unwrap_or_default();
             context.watch.deleted(self.index, (&name, data), None);
         }
     }

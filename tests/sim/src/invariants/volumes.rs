@@ -105,6 +105,13 @@ impl Volumes {
         self.copies.insert((node, name.to_owned()), (host, data));
     }
 
+    /// Records that a directory was set aside. It is still orphaned data that no client has asked to delete.
+    pub(super) fn renamed(&mut self, host: usize, from: &str, to: &str) {
+        if self.left.remove(&(host, from.to_owned())) {
+            self.left.insert((host, to.to_owned()));
+        }
+    }
+
     /// Checks that a host was allowed to delete a volume's directory.
     pub(super) fn deleted(&mut self, host: usize, name: &str, errand: Option<RelayId>) -> CheckResult {
         let asked = self.asked_for(errand);

@@ -1,5 +1,5 @@
 //! Models the leader's cleanup after volume moves and restores. It rolls back abandoned ones, renames
-//! restored directories, and deletes stale copies and scratch volumes.
+//! restored directories, and deletes scratch volumes and the stale copies whose volumes are confirmed.
 //!
 //! Each round takes its actions from the state at its start, and performs them one at a time.
 
@@ -7,7 +7,10 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use cluster_decide::backup::{awaits_rename, next_renames};
+use cluster_decide::volume::node_of;
+use cluster_decide::volume::stale_copies::{Keeper, Presence, may_delete};
 use cluster_types::backup::SCRATCH_LABEL;
+use cluster_types::volume::VolumeInventory;
 use cluster_types::{
     Change, Entry, EntryMode, Named, NamedId, NamedKind, NamedStep, NodeId, NodeState, ObjectKey, PendingRename, RequestId, VolumeStep, bug,
 };
@@ -47,6 +50,12 @@ enum State {
 
 enum CleanupAction {
     AbortMove(NamedId, RequestId),
+    /// Asks the volume's own node for its data, before the stale copy on this node is deleted.
+    CheckHome(Arc<Named>, NodeId),
+    /// Asks the node for its stale copy, given what the volume's own node has.
+    CheckCopy(Arc<Named>, NodeId, Presence),
+    /// Turns the stale copy into a volume of its own.
+    Keep(Arc<Named>, NodeId),
     Delete(NamedId, String, NodeId),
     Rename(NamedId, String, NodeId, PendingRename),
     /// Commits an empty entry, after which the state includes the last entry of each ended restore.
@@ -86,7 +95,7 @@ impl Manager {
             let Some(volume) = volume(named) else { continue };
             match &volume.moving {
                 Some(moving) => chores.push_back(CleanupAction::AbortMove(named.id, moving.id)),
-                None => chores.extend(volume.remains.iter().map(|node| CleanupAction::Delete(named.id, named.name.clone(), *node))),
+                None => chores.extend(volume.remains.iter().map(|node| CleanupAction::CheckHome(Arc::clone(named), *node))),
             }
         }
         let rename = |(named, node, pending): (&Arc<Named>, _, &PendingRename)| {
@@ -134,11 +143,55 @@ impl Manager {
                 let (action, node) = (VolumeAction::Rename(pending.clone(), name.clone()), *node);
                 self.ask_node(node, action, context);
             }
-            CleanupAction::Barrier => self.record_cleanup(context),
+            CleanupAction::CheckHome(named, node) => {
+                let (named, node) = (Arc::clone(named), *node);
+                self.check_home(named, node, context);
+            }
+            CleanupAction::CheckCopy(_, node, _) => {
+                let node = *node;
+                self.ask_node(node, VolumeAction::List, context);
+            }
+            CleanupAction::Barrier | CleanupAction::Keep(..) => self.record_cleanup(context),
             CleanupAction::DeleteScratch(id) => match view.named(*id).and_then(|named| Some((named.name.clone(), volume(named)?.node?))) {
                 Some((name, node)) => self.ask_node(node, VolumeAction::Delete(name), context),
                 None => self.end_cleanup_action(true, context),
             },
+        }
+    }
+
+    fn check_home(&mut self, named: Arc<Named>, node: NodeId, context: &mut Context) {
+        let view = self.state.view();
+        let home = node_of(&named).and_then(|home| view.node(home)).filter(|home| home.status.state != NodeState::Down);
+        match (view.node(node).map(|node| node.status.state), home) {
+            (None, _) => self.record_cleanup(context),
+            (Some(NodeState::Ready), Some(home)) => self.ask_node(home.id, VolumeAction::List, context),
+            (Some(NodeState::Ready), None) => self.continue_with(CleanupAction::CheckCopy(named, node, Presence::Unknown), context),
+            (Some(_), _) => self.end_cleanup_action(false, context),
+        }
+    }
+
+    /// Decides the next step for a stale copy from a node's inventory.
+    fn on_cleanup_inventory(&mut self, inventory: &VolumeInventory, context: &mut Context) {
+        let presence = |is_there| if is_there { Presence::Present } else { Presence::Absent };
+        let next = match self.leader.as_ref().and_then(|leader| leader.tidy.chores.front()) {
+            Some(CleanupAction::CheckHome(named, node)) => {
+                let (expected, actual) = (volume(named).and_then(|volume| volume.generation), inventory.generation(&named.name));
+                CleanupAction::CheckCopy(Arc::clone(named), *node, presence(actual.is_some() && expected.or(actual) == actual))
+            }
+            Some(CleanupAction::CheckCopy(named, node, own)) if may_delete(*own, presence(inventory.generation(&named.name).is_some())) => {
+                CleanupAction::Delete(named.id, named.name.clone(), *node)
+            }
+            Some(CleanupAction::CheckCopy(named, node, _)) => CleanupAction::Keep(Arc::clone(named), *node),
+            _ => return,
+        };
+        self.continue_with(next, context);
+    }
+
+    /// Replaces the current action with its next step.
+    fn continue_with(&mut self, next: CleanupAction, context: &mut Context) {
+        if let Some(current) = self.leader.as_mut().and_then(|leader| leader.tidy.chores.front_mut()) {
+            *current = next;
+            self.next_cleanup_action(context);
         }
     }
 
@@ -154,14 +207,19 @@ impl Manager {
     /// Proposes the change that records the current action.
     fn record_cleanup(&mut self, context: &mut Context) {
         let step = |volume: &NamedId, step| vec![Change::Named(*volume, NamedStep::Move(step))];
+        let (view, at) = (self.state.view(), self.now(context));
         let changes = match self.leader.as_ref().and_then(|leader| leader.tidy.chores.front()) {
             Some(CleanupAction::AbortMove(volume, id)) => step(volume, VolumeStep::Stay(*id)),
             Some(CleanupAction::Delete(volume, _, node)) => step(volume, VolumeStep::Clear(*node)),
+            Some(CleanupAction::CheckHome(named, node) | CleanupAction::CheckCopy(named, node, _)) => {
+                step(&named.id, VolumeStep::Clear(*node))
+            }
+            Some(CleanupAction::Keep(named, node)) => Keeper::new(&view, at, context.chance.next_u64().into()).keep(named, *node),
             Some(CleanupAction::Rename(volume, _, _, pending)) => step(volume, VolumeStep::Renamed(pending.clone())),
             Some(CleanupAction::DeleteScratch(volume)) => vec![Change::Remove { key: ObjectKey::Named(*volume), expect: None }],
             Some(CleanupAction::Barrier) | None => Vec::new(),
         };
-        let entry = Entry { request: context.chance.id(), at: self.now(context), mode: EntryMode::Each, changes };
+        let entry = Entry { request: context.chance.id(), at, mode: EntryMode::Atomic, changes };
         match self.propose(entry, context) {
             Some(index) => self.wait_for(index, WaiterKind::Cleanup, context),
             None => self.end_cleanup_action(false, context),
@@ -173,7 +231,8 @@ impl Manager {
         match word {
             RelayMessage::Done => self.record_cleanup(context),
             RelayMessage::Failed(_) | RelayMessage::Disconnected => self.end_cleanup_action(false, context),
-            RelayMessage::Connected | RelayMessage::Start | RelayMessage::Data(_) => {}
+            RelayMessage::Listed(inventory) => self.on_cleanup_inventory(&inventory, context),
+            _ => {}
         }
     }
 

@@ -39,7 +39,7 @@ impl Manager {
         match &request.desired {
             Operation::Deploy(_) => return self.queue_deploy(origin, request, context),
             Operation::MoveVolumes(names, to) => return self.begin_move(origin, (names, *to), context),
-            Operation::Backups(name, action) => return self.serve_backups(origin, request.key, (name, *action), context),
+            Operation::Backups(name, action) => return self.serve_backups(origin, request, (name, action), context),
             Operation::RemoveVolume(name, only_forget) => return self.remove_volume(origin, request, (name, *only_forget), context),
             _ => {}
         }

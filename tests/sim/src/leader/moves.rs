@@ -7,8 +7,9 @@
 use std::sync::Arc;
 
 use cluster_decide::volume::moves::find_blocker;
+use cluster_decide::volume::step;
 use cluster_state::View;
-use cluster_types::{Change, Entry, EntryMode, Named, NamedStep, NodeId, NodeState, RequestId, Volume, VolumeMove, VolumeStep, bug};
+use cluster_types::{Change, Entry, EntryMode, Named, NodeId, NodeState, RequestId, Volume, VolumeMove, VolumeStep, bug};
 
 use super::relay::RelayOwner;
 use super::{WaiterKind, send_reply};
@@ -46,6 +47,8 @@ enum Stage {
     StoppingTasks,
     /// Copying the volume at this index, through this relay connection.
     Copying(usize, RelayId),
+    /// Waiting for the destination to confirm that it has the copies.
+    Confirming,
     Committing,
     /// Rolling back, for this reason.
     RollingBack(String),
@@ -95,7 +98,7 @@ impl Manager {
                 }
             }
             Stage::StoppingTasks | Stage::Copying(..) => {}
-            Stage::CheckingDestination(_) | Stage::Starting | Stage::Committing | Stage::RollingBack(_) => return,
+            Stage::CheckingDestination(_) | Stage::Starting | Stage::Confirming | Stage::Committing | Stage::RollingBack(_) => return,
         }
         self.schedule_move_poll(id, POLL_INTERVAL_MS / 2..=POLL_INTERVAL_MS, context);
     }
@@ -120,7 +123,7 @@ impl Manager {
             RelayMessage::Done => self.check_destination(id, place + 1, context),
             RelayMessage::Failed(reason) => self.abort_move(id, &reason, context),
             RelayMessage::Disconnected => self.abort_move(id, "its node is gone", context),
-            RelayMessage::Connected | RelayMessage::Start | RelayMessage::Data(_) => {}
+            _ => {}
         }
     }
 
@@ -137,11 +140,14 @@ impl Manager {
     }
 
     /// Proposes the step for all volumes in one atomic entry.
-    fn step_move(&mut self, id: RequestId, step: &VolumeStep, context: &mut Context) {
-        let at = self.now(context);
+    fn step_move(&mut self, id: RequestId, next: &VolumeStep, context: &mut Context) {
         let Some(job) = self.leader.as_ref().and_then(|leader| leader.moves.get(&id)) else { return };
-        let changes = job.volumes.iter().map(|named| Change::Named(named.id, NamedStep::Move(step.clone()))).collect();
-        let entry = Entry { request: context.chance.id(), at, mode: EntryMode::Atomic, changes };
+        let changes = job.volumes.iter().map(|named| step(named.id, next.clone())).collect();
+        self.propose_for_move(id, changes, context);
+    }
+
+    fn propose_for_move(&mut self, id: RequestId, changes: Vec<Change>, context: &mut Context) {
+        let entry = Entry { request: context.chance.id(), at: self.now(context), mode: EntryMode::Atomic, changes };
         let request = entry.request;
         match self.propose(entry, context) {
             Some(index) => self.wait_for(index, WaiterKind::Move(id, request), context),
@@ -167,13 +173,17 @@ impl Manager {
         }
     }
 
-    /// Starts copying the volume at index `place`, or records the new location if all volumes have
-    /// been copied.
+    /// Starts copying the volume at index `place`, or asks the destination for its directories if all
+    /// volumes have been copied.
     fn copy_volume(&mut self, id: RequestId, place: usize, context: &mut Context) {
         let Some(job) = self.leader.as_mut().and_then(|leader| leader.moves.get_mut(&id)) else { return };
         let Some(named) = job.volumes.get(place) else {
-            job.stage = Stage::Committing;
-            return self.step_move(id, &VolumeStep::Arrive(id), context);
+            job.stage = Stage::Confirming;
+            let to = job.to;
+            if let Err(reason) = self.open_relay(to, VolumeAction::List, RelayOwner::Confirm(id), context) {
+                self.abort_move(id, &reason, context);
+            }
+            return;
         };
         let (to, deed) = (job.to, VolumeAction::Import(named.name.clone()));
         match self.open_relay(to, deed, RelayOwner::Import(id), context) {
@@ -187,6 +197,21 @@ impl Manager {
                 }
             }
         }
+    }
+
+    /// Records the new location and the new generations, if the destination has all copies.
+    pub(super) fn on_copies_listed(&mut self, id: RequestId, word: RelayMessage, context: &mut Context) {
+        let Some(job) = self.leader.as_mut().and_then(|leader| leader.moves.get_mut(&id)).filter(|_| word.is_last()) else { return };
+        let RelayMessage::Listed(inventory) = word else { return self.abort_move(id, "the destination does not respond", context) };
+        let arrive = |named: &Arc<Named>| {
+            let identify = VolumeStep::Identify(Some(inventory.generation(&named.name)?));
+            Some([step(named.id, VolumeStep::Arrive(id)), step(named.id, identify)])
+        };
+        let Some(changes) = job.volumes.iter().map(arrive).collect::<Option<Vec<_>>>() else {
+            return self.abort_move(id, "the destination no longer has the data", context);
+        };
+        job.stage = Stage::Committing;
+        self.propose_for_move(id, changes.concat(), context);
     }
 
     /// Handles a message from the destination node.
@@ -205,7 +230,7 @@ impl Manager {
             RelayMessage::Done => self.copy_volume(id, place + 1, context),
             RelayMessage::Failed(reason) => self.abort_move(id, &reason, context),
             RelayMessage::Disconnected => self.abort_move(id, &format!("the node of errand {errand} is gone"), context),
-            RelayMessage::Start | RelayMessage::Data(_) => {}
+            _ => {}
         }
     }
 
@@ -220,13 +245,14 @@ impl Manager {
             }
             RelayMessage::Failed(reason) => self.abort_move(id, &reason, context),
             RelayMessage::Disconnected => self.abort_move(id, "the node that has the data is gone", context),
-            RelayMessage::Connected | RelayMessage::Start | RelayMessage::Done => {}
+            _ => {}
         }
     }
 
     /// Rolls back a move. The cleanup handles whatever cannot be rolled back now.
     pub(super) fn abort_move(&mut self, id: RequestId, reason: &str, context: &mut Context) {
-        self.close_relays(|by| [RelayOwner::CheckAbsent(id), RelayOwner::Import(id), RelayOwner::Export(id)].contains(&by), context);
+        let owners = [RelayOwner::CheckAbsent, RelayOwner::Import, RelayOwner::Export, RelayOwner::Confirm].map(|owner| owner(id));
+        self.close_relays(|by| owners.contains(&by), context);
         let Some(leader) = &mut self.leader else { return };
         let Some(job) = leader.moves.get_mut(&id) else { return };
         context.log(&format!("a move of {} is taken back: {reason}", job.names()));

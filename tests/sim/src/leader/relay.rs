@@ -30,9 +30,12 @@ pub(super) enum RelayOwner {
     CheckAbsent(RequestId),
     Import(RequestId),
     Export(RequestId),
-    /// A backup for this client.
-    Capture(usize),
+    /// A volume move, which has the destination confirm the copies.
+    Confirm(RequestId),
+    Capture(RequestId),
     Restore(RequestId),
+    /// The comparison of this node's directories with the state.
+    Survey(NodeId),
 }
 
 impl Manager {
@@ -67,7 +70,7 @@ impl Manager {
             called.has_come = true;
             context.send_relay(errand, true, RelayMessage::Start);
         }
-        if let RelayMessage::Done | RelayMessage::Failed(_) | RelayMessage::Disconnected = word {
+        if word.is_last() {
             self.close_relay(errand, context);
         }
         match by {
@@ -76,7 +79,9 @@ impl Manager {
             RelayOwner::CheckAbsent(id) => self.on_destination_checked(id, word, context),
             RelayOwner::Import(id) => self.on_import_message(id, errand, word, context),
             RelayOwner::Export(id) => self.on_export_message(id, word, context),
-            RelayOwner::Capture(client) => self.on_capture_message(client, word, context),
+            RelayOwner::Confirm(id) => self.on_copies_listed(id, word, context),
+            RelayOwner::Survey(node) => self.on_survey_message(node, word, context),
+            RelayOwner::Capture(id) => self.on_capture_message(id, word, context),
             RelayOwner::Restore(id) => self.on_restore_message(id, word, context),
         }
     }

@@ -1,13 +1,21 @@
-//! Models how the leader restores volumes: it fills scratch volumes, stops the users of the real
-//! ones, and swaps them in one entry. A restore that fails simply ends, and the cleanup does the rest.
+//! Models how the leader gives volumes other data, from backups or from other volumes. It fills scratch
+//! volumes, stops the users of the real ones, has the node confirm the new directories, and swaps them
+//! in one entry. A restore that fails simply ends, and the cleanup does the rest.
+
+use std::sync::Arc;
 
 use cluster_decide::backup::{
-    BackupChoice, DataVersion, RestoreOptions, RestorePlan, RestoredVolume, commit_restore, is_on_lost_node, plan_restore, scratch_volume,
-    select_backup,
+    BackupChoice, DataVersion, RestoreOptions, RestoredVolume, SelectedBackup, begin_restore, commit_empty, commit_restore,
+    is_on_lost_node, plan_restore, scratch_volume, select_backup,
 };
+use cluster_decide::volume::require_unchanged;
+use cluster_decide::volume::swap::plan_swap;
 use cluster_state::View;
-use cluster_types::backup::{RepositoryStep, Subject};
-use cluster_types::{Change, Entry, EntryMode, NamedId, NamedStep, NodeId, NodeState, Object, RequestId, VolumeMove, VolumeStep, bug};
+use cluster_types::backup::{Operation, RepositoryStep, Subject};
+use cluster_types::volume::VolumeInventory;
+use cluster_types::{
+    Change, Entry, EntryMode, Named, NamedContent, NamedId, NamedKind, NodeId, NodeState, Object, RequestId, Timestamp, bug,
+};
 
 use super::backups::record;
 use super::relay::RelayOwner;
@@ -21,25 +29,41 @@ use crate::relay::{RelayMessage, VolumeAction};
 pub(super) struct Restore {
     /// The client, or `None` for an automatic restore.
     pub(super) origin: Option<Origin>,
-    plan: RestorePlan,
+    node: NodeId,
+    volumes: Vec<RestoredVolume>,
+    /// The backup of each volume. It is empty if the data comes from other volumes.
+    backups: Vec<SelectedBackup>,
+    emptied: Vec<NamedId>,
     versions: Vec<DataVersion>,
     stage: Stage,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
 enum Stage {
     /// Creating the scratch volume with this number, and then filling it.
-    Filling(u64),
+    Filling(usize),
     /// Waiting for the removals of volumes to finish.
+    #[default]
     Filled,
     Starting,
     StoppingTasks,
+    /// Waiting for the node to confirm that it has the new directories.
+    Confirming,
     Committing,
 }
 
 impl Restore {
+    fn new(origin: Option<Origin>, node: NodeId, volumes: Vec<RestoredVolume>, emptied: Vec<NamedId>) -> Self {
+        Self { origin, node, volumes, backups: Vec::new(), emptied, versions: Vec::new(), stage: Stage::default() }
+    }
+
     fn replaced(&self) -> impl Iterator<Item = NamedId> {
-        self.plan.volumes.iter().filter_map(|volume| volume.replaces)
+        self.volumes.iter().filter_map(|volume| volume.id)
+    }
+
+    /// Returns the volumes whose users must stop.
+    fn affected(&self) -> Vec<NamedId> {
+        self.replaced().chain(self.emptied.iter().copied()).collect()
     }
 
     fn current_versions(&self, view: &View) -> Vec<DataVersion> {
@@ -48,31 +72,78 @@ impl Restore {
 
     fn is_still_wanted(&self, view: &View) -> bool {
         let is_lost = || self.replaced().filter_map(|id| view.named(id)).all(|named| is_on_lost_node(view, named));
-        let is_ready = view.node(self.plan.node).is_some_and(|node| node.status.state == NodeState::Ready);
+        let is_ready = view.node(self.node).is_some_and(|node| node.status.state == NodeState::Ready);
         is_ready && self.versions == self.current_versions(view) && (self.origin.is_some() || is_lost())
     }
 
-    /// Returns whether the first step is being proposed. No volume may be removed during that time.
-    pub(super) fn is_starting(&self) -> bool {
-        self.stage == Stage::Starting
+    /// Returns whether the restore is in a step during which no volume may be removed.
+    pub(super) fn excludes_removals(&self) -> bool {
+        matches!(self.stage, Stage::Starting | Stage::Confirming | Stage::Committing)
+    }
+
+    /// Returns the changes that put the confirmed directories in place.
+    fn commit(&mut self, view: &View, now: Timestamp, id: RequestId, inventory: &VolumeInventory) -> Result<Vec<Change>, &'static str> {
+        let mut changes = Vec::new();
+        for source in self.volumes.iter_mut().map(|volume| &mut volume.scratch) {
+            if self.backups.is_empty() {
+                let is_intact = |now: &&Arc<Named>| {
+                    now.content.volume().is_some_and(|it| it.node == Some(self.node) && it.pending.is_none() && !it.is_missing)
+                };
+                changes.push(require_unchanged(view.named(source.id).filter(is_intact).ok_or("the source has changed")?));
+            }
+            let generation = inventory.generation(&source.name).ok_or("the node no longer has the data")?;
+            if let NamedContent::Volume(volume) = &mut Arc::make_mut(source).content {
+                volume.generation = Some(generation);
+            }
+        }
+        for source in &self.backups {
+            changes.extend(record(view, &source.subject, [RepositoryStep::Restored(source.backup.clone())], id));
+        }
+        Ok([changes, commit_restore(view, now, id, &self.volumes).0, commit_empty(view, id, self.node, &self.emptied)].concat())
     }
 }
 
 impl Manager {
-    /// Plans a restore from the newest backup, and starts it.
+    /// Plans a restore from a backup, and starts it.
     pub(super) fn begin_restore(
         &mut self,
         origin: Option<Origin>,
         subject: &Subject,
-        node: Option<NodeId>,
+        options: &RestoreOptions,
         context: &mut Context,
     ) -> Result<(), String> {
         let (view, id) = (self.state.view(), context.chance.id());
-        let selected = select_backup(&view, subject, None, &BackupChoice::Newest)?;
-        let plan = plan_restore(&view, self.now(context), &selected, &RestoreOptions { node, ..RestoreOptions::default() })?;
-        context.log(&format!("restore {} brings {subject} to node {}", RequestId::short(id), plan.node.short()));
-        let mut restore = Restore { origin, plan, versions: Vec::new(), stage: Stage::Filled };
-        restore.versions = restore.current_versions(&view);
+        let plan = plan_restore(&view, self.now(context), &select_backup(&view, subject, None, &options.choice)?, options)?;
+        let volumes = (0..).zip(&plan.volumes).map(|(number, to)| RestoredVolume {
+            name: to.name.clone(),
+            id: to.replaces,
+            scratch: scratch_volume(id, number, plan.node),
+        });
+        let backups = plan.volumes.iter().map(|volume| volume.source.clone()).collect();
+        self.launch(id, Restore { backups, ..Restore::new(origin, plan.node, volumes.collect(), plan.emptied.clone()) }, context)
+    }
+
+    /// Restores a volume whose node is lost from its best backup, unless another restore is running.
+    pub(super) fn begin_automatic_restore(&mut self, volume: &Named, context: &mut Context) -> Result<(), String> {
+        if self.leader.as_ref().is_none_or(|leader| !leader.restores.is_empty()) {
+            return Err("another restore is running".to_owned());
+        }
+        let options = RestoreOptions { choice: BackupChoice::Best, ..RestoreOptions::default() };
+        self.begin_restore(None, &Subject::Volume(volume.key()), &options, context)
+    }
+
+    /// Plans to give a volume the data of another one, and starts to do so.
+    pub(super) fn begin_swap(&mut self, origin: Origin, volume: &str, source: &str, context: &mut Context) -> Result<(), String> {
+        let view = self.state.view();
+        let find = |name| view.named_by_name(NamedKind::Volume, name).ok_or("there is no such volume");
+        let plan = plan_swap(&view, self.now(context), find(volume)?, find(source)?, false)?;
+        self.launch(context.chance.id(), Restore::new(Some(origin), plan.node, plan.volumes, plan.emptied), context)
+    }
+
+    fn launch(&mut self, id: RequestId, mut restore: Restore, context: &mut Context) -> Result<(), String> {
+        let names: Vec<&str> = restore.volumes.iter().map(|volume| volume.name.as_str()).collect();
+        context.log(&format!("restore {} brings {} to node {}", id.short(), names.join(" and "), restore.node.short()));
+        restore.versions = restore.current_versions(&self.state.view());
         self.leader.as_mut().ok_or("it leads no longer")?.restores.insert(id, restore);
         self.fill(id, 0, context);
         Ok(())
@@ -82,17 +153,13 @@ impl Manager {
         self.leader.as_mut()?.restores.get_mut(&id)
     }
 
-    fn fill(&mut self, id: RequestId, number: u64, context: &mut Context) {
+    fn fill(&mut self, id: RequestId, number: usize, context: &mut Context) {
         let Some(restore) = self.restore(id) else { return };
-        match (0..).zip(&restore.plan.volumes).find(|(place, _)| *place == number) {
-            None => restore.stage = Stage::Filled,
-            Some((_, volume)) if !context.bucket.contains(&volume.source.backup.id) => {
-                self.end_restore(id, Err("the backup was pruned"), context)
-            }
-            Some(_) => {
-                let create = Change::Create(Object::Named(scratch_volume(id, number, restore.plan.node)));
-                self.step_restore(id, Stage::Filling(number), vec![create], context);
-            }
+        if number < restore.backups.len() {
+            let create = Change::Create(Object::Named(Arc::clone(&restore.volumes[number].scratch)));
+            self.step_restore(id, Stage::Filling(number), vec![create], context);
+        } else {
+            restore.stage = Stage::Filled;
         }
     }
 
@@ -106,31 +173,46 @@ impl Manager {
         }
     }
 
+    /// Asks the restore's node to perform an action, in this stage.
+    fn ask_for_restore(&mut self, id: RequestId, stage: Stage, action: VolumeAction, context: &mut Context) {
+        let Some(restore) = self.restore(id) else { return };
+        restore.stage = stage;
+        let node = restore.node;
+        if let Err(reason) = self.open_relay(node, action, RelayOwner::Restore(id), context) {
+            self.end_restore(id, Err(&reason), context);
+        }
+    }
+
     /// Handles a step that was applied, was rejected or has an unknown outcome.
     pub(super) fn restore_stepped(&mut self, id: RequestId, step: Result<(u64, RequestId), String>, context: &mut Context) {
         let Some(restore) = self.restore(id) else { return };
         match (restore.stage, step) {
             (_, Err(reason)) => self.end_restore(id, Err(&reason), context),
-            (Stage::Filling(number), Ok(_)) => {
-                let node = restore.plan.node;
-                let download = VolumeAction::Download(scratch_volume(id, number, node).name.clone());
-                if let Err(reason) = self.open_relay(node, download, RelayOwner::Restore(id), context) {
-                    self.end_restore(id, Err(&reason), context);
-                }
+            (stage @ Stage::Filling(number), Ok(_)) => {
+                let (name, backup) = (restore.volumes[number].scratch.name.clone(), restore.backups[number].backup.id.clone());
+                self.ask_for_restore(id, stage, VolumeAction::Download(name, backup), context);
             }
             (Stage::Committing, Ok(entry)) => self.end_restore(id, Ok(entry), context),
-            (Stage::Filled | Stage::Starting | Stage::StoppingTasks, Ok(_)) => restore.stage = Stage::StoppingTasks,
+            (Stage::Filled | Stage::Starting | Stage::StoppingTasks | Stage::Confirming, Ok(_)) => restore.stage = Stage::StoppingTasks,
         }
     }
 
-    /// Handles a message from the node that fills a scratch volume.
+    /// Handles a message from the node that gets the data.
     pub(super) fn on_restore_message(&mut self, id: RequestId, message: RelayMessage, context: &mut Context) {
-        let Some(Stage::Filling(number)) = self.restore(id).map(|restore| restore.stage) else { return };
-        match message {
-            RelayMessage::Done => self.fill(id, number + 1, context),
-            RelayMessage::Failed(reason) => self.end_restore(id, Err(&reason), context),
-            RelayMessage::Disconnected => self.end_restore(id, Err("its node is gone"), context),
-            RelayMessage::Connected | RelayMessage::Start | RelayMessage::Data(_) => {}
+        let (view, now) = (self.state.view(), self.now(context));
+        let Some(restore) = self.restore(id) else { return };
+        match (restore.stage, message) {
+            (Stage::Filling(number), RelayMessage::Done) => self.fill(id, number + 1, context),
+            (Stage::Confirming, RelayMessage::Listed(inventory)) if restore.is_still_wanted(&view) => {
+                match restore.commit(&view, now, id, &inventory) {
+                    Ok(changes) => self.step_restore(id, Stage::Committing, changes, context),
+                    Err(reason) => self.end_restore(id, Err(reason), context),
+                }
+            }
+            (_, RelayMessage::Listed(_)) => self.end_restore(id, Err("the volume or the node has changed"), context),
+            (_, RelayMessage::Failed(reason)) => self.end_restore(id, Err(&reason), context),
+            (_, RelayMessage::Disconnected) => self.end_restore(id, Err("its node is gone"), context),
+            _ => {}
         }
     }
 
@@ -141,32 +223,21 @@ impl Manager {
     }
 
     fn poll_restore(&mut self, id: RequestId, context: &mut Context) {
-        let (view, now) = (self.state.view(), self.now(context));
-        let may_start = self.leader.as_ref().is_some_and(|leader| leader.removals.is_empty());
+        let view = self.state.view();
+        let is_alone = self.leader.as_ref().is_some_and(|leader| leader.removals.is_empty() && !leader.excludes_removals());
         let Some(restore) = self.restore(id) else { return };
-        let (node, is_unused) = (restore.plan.node, restore.replaced().all(|volume| view.volume_user(volume).is_none()));
+        let is_unused = restore.affected().iter().all(|volume| view.volume_user(*volume).is_none());
         match restore.stage {
             Stage::Starting | Stage::Committing => {}
             _ if !restore.is_still_wanted(&view) => self.end_restore(id, Err("the volume or the node has changed"), context),
-            Stage::Filled if may_start => {
-                let step = NamedStep::Move(VolumeStep::Leave(VolumeMove { id, to: node, is_restore: true }));
-                let changes = restore.replaced().map(|volume| Change::Named(volume, step.clone())).collect();
+            Stage::Filled if is_alone => {
+                let changes = begin_restore(&view, id, restore.node, &restore.affected());
                 self.step_restore(id, Stage::Starting, changes, context);
             }
-            Stage::StoppingTasks if is_unused || bug!(RestoreWaitsForNobody) => {
-                let volumes = (0..).zip(&restore.plan.volumes);
-                let restored = volumes.map(|(number, to)| RestoredVolume {
-                    name: to.name.clone(),
-                    id: to.replaces,
-                    scratch: scratch_volume(id, number, node),
-                });
-                let (mut changes, _) = commit_restore(&view, now, id, &restored.collect::<Vec<_>>());
-                for source in restore.plan.volumes.iter().map(|volume| &volume.source) {
-                    changes.extend(record(&view, &source.subject, [RepositoryStep::Restored(source.backup.clone())], id));
-                }
-                self.step_restore(id, Stage::Committing, changes, context);
+            Stage::StoppingTasks if is_alone && (is_unused || bug!(RestoreWaitsForNobody)) => {
+                self.ask_for_restore(id, Stage::Confirming, VolumeAction::List, context);
             }
-            Stage::Filling(_) | Stage::Filled | Stage::StoppingTasks => {}
+            Stage::Filling(_) | Stage::Filled | Stage::StoppingTasks | Stage::Confirming => {}
         }
     }
 
@@ -175,7 +246,14 @@ impl Manager {
         self.close_relays(|by| by == RelayOwner::Restore(id), context);
         let Some(restore) = self.leader.as_mut().and_then(|leader| leader.restores.remove(&id)) else { return };
         context.log(&format!("restore {} ends: {}", id.short(), outcome.err().unwrap_or("committed")));
-        let reply = outcome.map_or_else(|reason| Reply::Refused(reason.to_owned()), |entry| Reply::Moved(Some(entry)));
-        restore.origin.into_iter().for_each(|origin| send_reply(origin, reply.clone(), context));
+        match (restore.origin, outcome, restore.backups.first()) {
+            (Some(origin), Ok(entry), _) => send_reply(origin, Reply::Moved(Some(entry)), context),
+            (Some(origin), Err(reason), _) => send_reply(origin, Reply::Refused(reason.to_owned()), context),
+            (None, Err(reason), Some(source)) => {
+                let step = RepositoryStep::Failed(Operation::Restore, reason.to_owned());
+                self.propose_unawaited(record(&self.state.view(), &source.subject, [step], id), context);
+            }
+            (None, ..) => {}
+        }
     }
 }

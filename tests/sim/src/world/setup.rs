@@ -58,6 +58,7 @@ impl World {
             links: Links::default(),
             errands: Relays::default(),
             bucket: [].into(),
+            records: 0,
             inbox: crate::inbox::Inbox::default(),
             full_disk: None,
             trace,

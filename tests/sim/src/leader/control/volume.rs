@@ -9,13 +9,12 @@ use cluster_types::{Change, NamedId, NodeId, ObjectKey, RequestId};
 use crate::client::{Origin, Reply, Request};
 use crate::context::Context;
 use crate::event::Event;
-use crate::leader::moves::{Move, volume};
+use crate::leader::moves::volume;
 use crate::leader::relay::RelayOwner;
-use crate::leader::restores::Restore;
 use crate::manager::Manager;
 use crate::relay::{RelayMessage, VolumeAction};
 
-/// The delay before retrying a removal that is waiting for a move to start.
+/// The delay before retrying a removal that is waiting for a step of a move or a restore.
 const RETRY_DELAY_MS: u64 = 20;
 
 /// A volume removal in progress.
@@ -38,7 +37,7 @@ impl Manager {
         context: &mut Context,
     ) {
         let Some(leader) = &self.leader else { return };
-        if leader.moves.values().any(Move::is_starting) || leader.restores.values().any(Restore::is_starting) {
+        if leader.excludes_removals() {
             let Origin { client, attempt } = origin;
             let request = Arc::clone(request);
             return context.after(RETRY_DELAY_MS, Event::Request { manager: self.id, client, attempt, request });
@@ -94,7 +93,7 @@ impl Manager {
             RelayMessage::Done => self.delete_next(client, context),
             RelayMessage::Failed(reason) => self.reply(origin, Reply::Refused(reason), context),
             RelayMessage::Disconnected => self.reply(origin, Reply::Refused("its node went before it was done".to_owned()), context),
-            RelayMessage::Connected | RelayMessage::Start | RelayMessage::Data(_) => {}
+            _ => {}
         }
     }
 }
