@@ -54,6 +54,8 @@ pub fn reconcile(view: &View, now: Timestamp, seed: u128, node: NodeId, inventor
         let is_settled = volume.node == Some(node) && volume.moving.is_none() && !awaits_rename(view, named);
         if is_settled && !named.labels.contains_key(SCRATCH_LABEL) {
             groups.push(survey.compare(named, volume, inventory));
+        } else if volume.node == Some(node) && volume.moving.is_none() {
+            groups.extend(end_impossible_rename(named, volume, inventory));
         }
     }
     let mut found = BTreeSet::new();
@@ -75,6 +77,15 @@ pub fn reconcile(view: &View, now: Timestamp, seed: u128, node: NodeId, inventor
     groups
 }
 
+/// Returns the changes that end a restore whose new directory was lost before its rename. The volume is
+/// then missing like any other, so `status` reports it, and a user can restore or remove it.
+fn end_impossible_rename(named: &Arc<Named>, volume: &Volume, inventory: &VolumeInventory) -> Option<Vec<Change>> {
+    let Some(pending @ PendingRename::Adopt(source)) = &volume.pending else { return None };
+    let is_lost = !inventory.directories.contains_key(source) && inventory.generation(&named.name) != Some(volume.generation?);
+    is_lost
+        .then(|| vec![require_unchanged(named), step(named.id, VolumeStep::Renamed(pending.clone())), step(named.id, VolumeStep::Missing)])
+}
+
 /// The comparison for one node.
 struct Survey<'v> {
     view: &'v View,
@@ -94,8 +105,14 @@ impl Survey<'_> {
         if actual == volume.generation && !volume.is_missing {
             return Vec::new();
         }
-        if actual == volume.generation || volume.generation.is_none() || self.is_disposable(named) {
+        let is_replaceable = self.is_disposable(named) && (actual.is_some() || file_copies::is_unchanged(named));
+        if actual == volume.generation || volume.generation.is_none() || is_replaceable {
             return vec![require_unchanged(named), step(named.id, VolumeStep::Identify(actual))];
+        }
+        // A task that may start empty creates a directory. Without one, the loss must be reported, or the
+        // volume's backups would fail forever.
+        if self.is_disposable(named) && self.view.volume_user(named.id).is_some() {
+            return Vec::new();
         }
         let stranger = actual.and_then(|_| self.set_aside(&named.name));
         let changes: Vec<Change> = (!volume.is_missing).then(|| step(named.id, VolumeStep::Missing)).into_iter().chain(stranger).collect();

@@ -60,10 +60,7 @@ pub(crate) fn unreachable_problem(view: &View, named: &Named, coverage: &Coverag
         ),
     };
     let fix = match (found_data(view, named), restore_command(view, named, &name)) {
-        (Some(found), _) => {
-            let host = node_of(found).map(|node| hostname(view, node)).unwrap_or_default();
-            format!("to use the data that was found on {host}: cluster volume restore --from {} {name}", found.name)
-        }
+        (Some(found), _) => found_data_advice(view, found, volume, &name),
         (None, Some(restore)) => format!("{condition}: {restore}"),
         (None, None) if coverage.includes(named) || volume.each_node => {
             format!("{condition}, there is no backup to restore; to start with an empty volume: cluster volume rm --force {name}")
@@ -71,6 +68,20 @@ pub(crate) fn unreachable_problem(view: &View, named: &Named, coverage: &Coverag
         (None, None) => format!("it has opted out of backups; to start with an empty one: cluster volume rm --force {name}"),
     };
     Some(BackupProblem { what, fix })
+}
+
+/// Returns how to give a volume the data in `found`. A volume cannot move to a node that takes no tasks.
+fn found_data_advice(view: &View, found: &Named, volume: &Volume, name: &str) -> String {
+    let (node, restore) = (node_of(found), format!("cluster volume restore --from {} {name}", found.name));
+    let host = node.map(|node| hostname(view, node)).unwrap_or_default();
+    let is_closed = node.and_then(|node| view.node(node)).is_some_and(|node| node.spec.availability != Availability::Active);
+    if is_closed && node != volume.node {
+        format!(
+            "to use the data that was found on {host}, first run: cluster node update --availability active {host}; then run: {restore}"
+        )
+    } else {
+        format!("to use the data that was found on {host}: {restore}")
+    }
 }
 
 /// Returns the command that restores the best backup of a volume, if it has any.

@@ -93,6 +93,20 @@ fn a_service_that_allows_a_fresh_volume_starts_without_its_directory() {
 }
 
 #[test]
+fn a_volume_that_may_start_empty_is_missing_only_while_no_task_creates_it() {
+    let (mut bed, db, home, _) = cluster(|spec| spec.task.on_node_lost = "fresh=1m".parse().unwrap());
+    report(&mut bed, home, &[]);
+    bed.update(db, |spec| spec.mode = ServiceMode::Replicated { replicas: 0 });
+    bed.settle();
+    report(&mut bed, home, &[]);
+    assert!(advice(&bed)[0].contains("is not mounted"));
+    bed.update(db, |spec| spec.mode = ServiceMode::Replicated { replicas: 1 });
+    bed.settle();
+    report(&mut bed, home, &[("data", 2)]);
+    assert_eq!((required_generation(&bed, db), advice(&bed).len()), (None, 0));
+}
+
+#[test]
 fn a_volume_follows_only_its_own_directory_to_a_host_that_has_joined_again() {
     for (generation, is_own) in [(1, true), (2, false)] {
         let (mut bed, db, home, other) = cluster(|_| {});
@@ -180,4 +194,31 @@ fn the_volume_of_a_stopped_service_on_a_drained_node_is_a_problem() {
     bed.update_node(home.bits(), |spec| spec.availability = Availability::Drain);
     bed.settle();
     assert!(advice(&bed)[0].ends_with("cluster volume move --to NODE data"));
+}
+
+#[test]
+fn a_restore_whose_new_directory_is_lost_before_its_rename_leaves_a_missing_volume() {
+    for (directories, is_lost) in [(&[][..], true), (&[("scratch", 2)], false), (&[("data", 2)], false)] {
+        let (mut bed, _, home, _) = cluster(|_| {});
+        let (owner, volume) = (RequestId::from_bits(7), named(&bed, "data").id);
+        bed.apply(vec![step(volume, VolumeStep::Leave(VolumeMove { id: owner, to: home, is_restore: true }))]);
+        bed.settle();
+        let commit = [VolumeStep::Restored(owner, "scratch".to_owned()), VolumeStep::Identify(Some(Generation::from_bits(2)))];
+        bed.apply(commit.map(|next| step(volume, next)).into());
+        report(&mut bed, home, directories);
+        let state = named(&bed, "data").content.volume().map(|volume| (volume.is_missing, volume.pending.is_none()));
+        assert_eq!(state, Some((is_lost, is_lost)), "{directories:?}");
+        assert_eq!(advice(&bed).iter().any(|fix| fix.contains("is not mounted")), is_lost);
+    }
+}
+
+#[test]
+fn the_advice_for_data_on_a_drained_node_ends_the_drain_first() {
+    let (mut bed, _, home, other) = cluster(|_| {});
+    report(&mut bed, home, &[]);
+    report(&mut bed, other, &[("data", 2)]);
+    finish_renames(&mut bed);
+    bed.update_node(other.bits(), |spec| spec.availability = Availability::Drain);
+    let activate = format!("cluster node update --availability active node-{}; then run: cluster volume restore --from", other.bits());
+    assert!(advice(&bed)[0].contains(&activate), "{:?}", advice(&bed));
 }
