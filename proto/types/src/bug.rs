@@ -5,19 +5,26 @@
 
 use std::cell::Cell;
 
-/// Declares the bugs: first those for the cluster simulator, then those for the Raft simulator.
+/// Declares the bugs: those for the cluster simulator, for its data scenario, and for the Raft simulator.
 macro_rules! bugs {
-    ($($(#[doc = $text:literal])+ $name:ident,)*; $($(#[doc = $log_text:literal])+ $log_name:ident,)*) => {
+    (
+        $($(#[doc = $text:literal])+ $name:ident,)*;
+        $($(#[doc = $data_text:literal])+ $data_name:ident,)*;
+        $($(#[doc = $log_text:literal])+ $log_name:ident,)*
+    ) => {
         /// A planted bug.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Bug {
             $($(#[doc = $text])+ $name,)*
+            $($(#[doc = $data_text])+ $data_name,)*
             $($(#[doc = $log_text])+ $log_name,)*
         }
 
         impl Bug {
             /// The bugs that the cluster simulator, which runs on a model of Raft, can detect.
-            pub const ALL: &[Self] = &[$(Self::$name,)*];
+            pub const ALL: &[Self] = &[$(Self::$name,)* $(Self::$data_name,)*];
+            /// Those among them that need the commands and faults of the data simulator.
+            pub const DATA: &[Self] = &[$(Self::$data_name,)*];
             /// The bugs that the Raft simulator can detect.
             pub const LOG: &[Self] = &[$(Self::$log_name,)*];
         }
@@ -109,6 +116,23 @@ bugs! {
     DependencyIgnored,
     /// A sidecar keeps running after the task whose network namespace it shares has exited.
     SidecarStays,
+    ;
+    /// A directory that the state does not expect is neither listed nor set aside.
+    FoundDataIgnored,
+    /// A node starts a container on a directory with another generation, or creates a missing one.
+    GenerationUnchecked,
+    /// The data that a restore has replaced is not reported.
+    ReplacedDataUnreported,
+    /// A volume that has one backup gets no further ones, and they are not marked as overdue.
+    ScheduleForgotten,
+    /// The advice for a volume whose data is out of reach names no command that helps.
+    AdviceUseless,
+    /// A move copies the directory with the volume's name, whatever its generation is.
+    MoveSourceUnchecked,
+    /// A backup reads the directory with the volume's name, whatever its generation is.
+    BackupSourceUnchecked,
+    /// A node that reconnects without a change of its status is not asked for its directories.
+    ReconnectUnnoticed,
     ;
     /// The log reports entries as durable before it has written them.
     LogAckBeforeSync,

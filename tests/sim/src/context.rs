@@ -25,6 +25,7 @@ pub(crate) struct Context {
     pub(crate) errands: Relays,
     /// The backups that are stored, by ID.
     pub(crate) bucket: BTreeMap<String, Records>,
+    pub(crate) is_bucket_down: bool,
     /// The number of records that containers have written.
     pub(crate) records: u64,
     pub(crate) inbox: Inbox,

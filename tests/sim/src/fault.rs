@@ -56,6 +56,9 @@ pub(crate) enum Repair {
     Disk(usize),
     Agent(usize),
     Registry(usize),
+    /// Mounts the disk with the volumes of this host.
+    Mount(usize),
+    Bucket,
 }
 
 /// One kind of network fault, affecting some or all machines.

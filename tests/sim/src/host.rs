@@ -22,8 +22,7 @@ pub(crate) use self::agent::Agent;
 pub(crate) use self::runtime::Runtime;
 pub(crate) use self::task_store::StoredTask;
 use self::task_store::TaskStore;
-use self::volumes::Volumes;
-pub(crate) use self::volumes::{Content, Records, directory_of};
+pub(crate) use self::volumes::{Content, Records, Volumes, directory_of};
 use crate::clock::{SlewedClock, WallClock};
 use crate::context::Context;
 use crate::event::Event;
@@ -45,6 +44,8 @@ pub(crate) struct Host {
     pub(crate) ledger: TaskStore,
     pub(crate) runtime: Runtime,
     pub(crate) volumes: Volumes,
+    /// The disk of the volumes, while the host runs without it.
+    pub(crate) unmounted: Option<Volumes>,
     /// The network view that is applied to the kernel.
     pub(crate) view: ViewItems,
     pub(crate) agent: Option<Agent>,
@@ -68,6 +69,7 @@ impl Host {
             ledger: TaskStore::default(),
             runtime: Runtime::default(),
             volumes: Volumes::default(),
+            unmounted: None,
             view: ViewItems::new(),
             agent: None,
             slowness: 0,

@@ -21,6 +21,7 @@ mod nodes;
 mod overlay;
 mod plans;
 mod prefetch;
+pub(crate) mod records;
 mod removals;
 mod replicas;
 mod runs;
@@ -50,7 +51,8 @@ use cluster_types::{FileContent, ImagePrefetch, NamedId, NodeId, RequestId, Sess
 use crate::client::Operation;
 use crate::clock::WallClock;
 use crate::event::SessionId;
-use crate::host::{Host, StoredTask};
+use crate::fact::Fact;
+use crate::host::{Content, Host, StoredTask};
 use crate::manager::LogEntry;
 use crate::relay::RelayId;
 
@@ -65,6 +67,9 @@ pub(crate) struct Checker {
     /// The index and term of an entry that was just committed. It triggers the checks that need the
     /// whole world.
     pub(crate) committed: Option<(u64, u64)>,
+    /// What has happened to data in this step, in a run of the data simulator. Its [model](records) then
+    /// judges the directories, because [`volumes`] and [`backups`] assume disks that never fail.
+    pub(crate) facts: Option<Vec<Fact>>,
     acknowledged: acknowledged::Acknowledged,
     versions: versions::Versions,
     events: events::Events,
@@ -97,6 +102,13 @@ impl Checker {
     fn record(&mut self, invariant: &'static str, found: CheckResult) {
         if let Err(text) = found {
             self.fail(invariant, text);
+        }
+    }
+
+    /// Passes a fact to the data simulator, if that is running.
+    pub(crate) fn note(&mut self, fact: impl FnOnce() -> Fact) {
+        if let Some(facts) = &mut self.facts {
+            facts.push(fact());
         }
     }
 
@@ -159,11 +171,16 @@ impl Checker {
         self.record("events", found);
         let found = self.stacks.follow(entry, applied, &view, &self.events);
         self.record("atomicity", found);
+        if !applied.events.is_empty() {
+            self.note(|| Fact::Applied(entry.request, applied.events.to_vec(), Box::new(view.clone())));
+        }
         for event in &applied.events {
-            let found = self.volumes.follow(event, &view);
-            self.record("volumes", found);
-            let found = self.backups.follow(event, &view);
-            self.record("backups", found);
+            if self.facts.is_none() || event.object.object().is_some_and(|named| named.content.repository().is_some()) {
+                let found = self.volumes.follow(event, &view);
+                self.record("volumes", found);
+                let found = self.backups.follow(event, &view);
+                self.record("backups", found);
+            }
             self.record("task states", forward::follow(event));
             self.record("assignment", nodes::follow(event));
             self.record("removed", removals::follow(event, &view));
@@ -259,9 +276,13 @@ impl Checker {
 
     /// Records that a host deleted a volume's directory, with the relay request that asked for it,
     /// if any.
-    pub(crate) fn deleted(&mut self, host: usize, (name, data): (&str, u64), errand: Option<RelayId>) {
+    pub(crate) fn deleted(&mut self, host: usize, (name, content): (&str, &Content), errand: Option<RelayId>) {
+        if let Some(facts) = &mut self.facts {
+            let asked = self.volumes.asked_for(errand);
+            return facts.push(Fact::Deleted { host, volume: name.to_owned(), records: content.records.clone(), asked });
+        }
         if backups::is_restorable(name) {
-            let found = self.backups.deleted(host, name, data, self.volumes.asked_for(errand));
+            let found = self.backups.deleted(host, name, content.number, self.volumes.asked_for(errand));
             return self.record("backups", found);
         }
         let found = self.volumes.deleted(host, name, errand);
@@ -275,6 +296,9 @@ impl Checker {
 
     /// Records that a container wrote to a volume.
     pub(crate) fn written(&mut self, (host, node): (usize, NodeId), task: TaskId, name: &str, data: u64) {
+        if self.facts.is_some() {
+            return;
+        }
         let volume = self.events.volume(task, name).filter(|_| self.events.has_node(node));
         if backups::is_restorable(name) {
             let found = volume.map_or(Ok(()), |volume| self.backups.written(host, task, &volume, data));
@@ -287,12 +311,15 @@ impl Checker {
     /// Checks that, once the cluster has settled, each volume's data is only on the node that the
     /// state records.
     pub(crate) fn check_volumes_settled(&self, hosts: &[Host], view: &View) -> CheckResult {
+        if self.facts.is_some() {
+            return volumes::check_no_moves(view).and_then(|()| backups::check_no_restores(view));
+        }
         self.volumes.check_settled(hosts, view).and_then(|()| self.backups.check_settled(hosts, view))
     }
 
     /// Records that a container mounted a volume, possibly while another container was using it.
     pub(crate) fn opened(&mut self, host: (usize, NodeId), tasks: (TaskId, Option<TaskId>), name: &str, data: u64) {
-        let Some(volume) = self.events.volume(tasks.0, name) else { return };
+        let Some(volume) = self.events.volume(tasks.0, name).filter(|_| self.facts.is_none()) else { return };
         let found = self.volumes.opened(host, tasks, &volume, data);
         self.record("volumes", found);
     }

@@ -18,6 +18,7 @@ mod client;
 mod clock;
 mod context;
 mod event;
+mod fact;
 mod fault;
 mod host;
 mod inbox;
@@ -42,3 +43,6 @@ pub const SIMULATOR: Simulator = Simulator {
 
 /// The same simulated cluster with one lasting fault or none, which checks the notifications.
 pub const ALERT_SIMULATOR: Simulator = Simulator { name: "cluster-sim-alerts", seconds: 60, run: world::incidents::run, ..SIMULATOR };
+
+/// A small simulated cluster with two databases and an operator, which checks that no data is lost.
+pub const DATA_SIMULATOR: Simulator = Simulator { name: "cluster-sim-data", seconds: 3 * 60, run: world::data::run, ..SIMULATOR };

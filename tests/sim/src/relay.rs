@@ -6,8 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use cluster_types::PendingRename;
 use cluster_types::volume::VolumeInventory;
+use cluster_types::{Generation, PendingRename};
 
 use crate::context::Context;
 use crate::event::Event;
@@ -21,18 +21,21 @@ const PEER_TIMEOUT_MS: std::ops::RangeInclusive<u64> = 5_000..=15_000;
 /// The delay before the kernel retransmits a lost message.
 const RETRANSMIT_DELAY_MS: std::ops::RangeInclusive<u64> = 200..=1_500;
 
+/// The name of a directory, and the generation that it must have if the state knows one.
+pub(crate) type Expected = (String, Option<Generation>);
+
 /// An action on a volume's directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum VolumeAction {
     /// Checks that the directory does not exist.
     CheckAbsent(String),
     Delete(String),
-    Export(String),
+    Export(Expected),
     Import(String),
     /// Lists all directories.
     List,
     /// Reads directories at one instant. If the flag is set, a missing one counts as empty.
-    Capture(Vec<String>, bool),
+    Capture(Vec<Expected>, bool),
     /// Creates the directory with this name from the backup with this ID.
     Download(String, String),
     /// Performs the pending rename of the volume with this name.

@@ -1,6 +1,7 @@
 //! The simulated world of one seed, with its machines, managers and clients, and the main event
 //! loop.
 
+pub(crate) mod data;
 mod faults;
 pub(crate) mod incidents;
 mod machines;
@@ -38,6 +39,8 @@ pub(crate) struct World {
     /// The removed hosts, with the times at which they rejoin.
     rejoins: Vec<(u64, usize)>,
     healed_in: u64,
+    /// The operator and the model, if this is a run of the data simulator.
+    scenario: Option<Box<data::Scenario>>,
 }
 
 impl World {
@@ -179,7 +182,10 @@ impl World {
 
     fn client_step(&mut self, client: usize, attempt: u64) {
         let view = self.newest().state.view();
-        self.clients[client].on_timer(attempt, &mut self.context, |context| random_wish(&view, &mut context.chance));
+        self.clients[client].on_timer(attempt, &mut self.context, |context| match &mut self.scenario {
+            Some(scenario) => scenario.operator.next(&view, &mut context.chance),
+            None => random_wish(&view, &mut context.chance),
+        });
     }
 
     /// Returns the manager with the newest state.
@@ -189,6 +195,7 @@ impl World {
 
     /// Runs the checks that need the whole world, if the last step may have affected them.
     fn check_step(&mut self) {
+        self.observe();
         if let Some((index, term)) = self.context.watch.committed.take() {
             self.check_quorum(index, term);
             self.track_removed_hosts();

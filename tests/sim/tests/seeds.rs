@@ -6,7 +6,7 @@
 
 #![cfg(feature = "bugs")]
 
-use cluster_sim::{ALERT_SIMULATOR, SIMULATOR};
+use cluster_sim::{ALERT_SIMULATOR, DATA_SIMULATOR, SIMULATOR};
 use cluster_types::bug::Bug;
 
 /// The default number of seeds. Each has 3 virtual minutes of faults (the command's default is 8),
@@ -16,6 +16,13 @@ const SEEDS: u64 = 300;
 /// The planted bugs that these seeds do not find. Any other miss fails the test.
 const KNOWN_MISSES: &[(Bug, &str)] =
     &[(Bug::NodeBelieved, "a node must push a manifest that a user pushed before, which is rare among the simulated operations")];
+
+/// The planted bugs that the data simulator needs more seeds for.
+const RARE_DATA_BUGS: &[(Bug, &str)] = &[
+    (Bug::MoveSourceUnchecked, "a disk must be mounted again during a move"),
+    (Bug::BackupSourceUnchecked, "a backup must start between the mount of a disk and the next inventory"),
+    (Bug::ReconnectUnnoticed, "a host without listed volumes must reboot quickly, and with another disk"),
+];
 
 #[test]
 fn whole_clusters_survive_their_faults() {
@@ -29,11 +36,23 @@ fn a_lasting_fault_and_its_repair_each_send_one_message() {
 }
 
 #[test]
+fn no_sequence_of_commands_loses_data() {
+    DATA_SIMULATOR.assert_invariants(100, DATA_SIMULATOR.seconds);
+}
+
+#[test]
 fn the_same_seed_gives_the_same_run() {
     SIMULATOR.assert_deterministic(4, 60);
+    DATA_SIMULATOR.assert_deterministic(2, 60);
 }
 
 #[test]
 fn planted_bugs_are_found() {
-    SIMULATOR.assert_finds_bugs(Bug::ALL, 25, 3 * 60, KNOWN_MISSES);
+    let general: Vec<Bug> = Bug::ALL.iter().copied().filter(|bug| !Bug::DATA.contains(bug)).collect();
+    SIMULATOR.assert_finds_bugs(&general, 25, 3 * 60, KNOWN_MISSES);
+}
+
+#[test]
+fn planted_losses_of_data_are_found() {
+    DATA_SIMULATOR.assert_finds_bugs(Bug::DATA, 25, DATA_SIMULATOR.seconds, RARE_DATA_BUGS);
 }

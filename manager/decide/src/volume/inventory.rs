@@ -13,7 +13,7 @@ use cluster_types::compose::upload::{COPY_LABEL, COPY_UNCHANGED};
 use cluster_types::volume::{FOUND_LABEL, VolumeInventory};
 use cluster_types::{
     Change, Generation, IdStream, Meta, Named, NamedContent, NamedId, NamedKind, NamedStep, NodeId, NodeLossPolicy, NodeStep, Object,
-    ObjectKey, PendingRename, Timestamp, Version, Volume, VolumeStep,
+    ObjectKey, PendingRename, Timestamp, Version, Volume, VolumeStep, bug,
 };
 
 use super::users::services_using;
@@ -64,7 +64,7 @@ pub fn reconcile(view: &View, now: Timestamp, seed: u128, node: NodeId, inventor
         let is_free = |named: &&Arc<Named>| named.content.volume().is_some_and(|it| it.node.is_none() && it.options.is_empty());
         if let Some(changes) = survey.return_to_volume(&namesakes, directory.generation) {
             groups.push(changes);
-        } else if directory.is_standalone {
+        } else if directory.is_standalone || bug!(FoundDataIgnored) {
             // Only `docker volume` manages it.
         } else if !namesakes.iter().all(is_free) {
             groups.push(survey.keep_beside(&namesakes));

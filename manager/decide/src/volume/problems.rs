@@ -6,7 +6,7 @@ use std::sync::Arc;
 use cluster_state::View;
 use cluster_types::backup::{REPLACED_LABEL, SCRATCH_LABEL, Subject};
 use cluster_types::volume::FOUND_LABEL;
-use cluster_types::{Availability, Change, Named, NamedKind, Node, NodeState, Timestamp, Volume, VolumeStep};
+use cluster_types::{Availability, Change, Named, NamedKind, Node, NodeState, Timestamp, Volume, VolumeStep, bug};
 
 use super::users::services_using;
 use super::{file_copies, hostname, node_of, step};
@@ -60,6 +60,7 @@ pub(crate) fn unreachable_problem(view: &View, named: &Named, coverage: &Coverag
         ),
     };
     let fix = match (found_data(view, named), restore_command(view, named, &name)) {
+        _ if bug!(AdviceUseless) => condition,
         (Some(found), _) => found_data_advice(view, found, volume, &name),
         (None, Some(restore)) => format!("{condition}: {restore}"),
         (None, None) if coverage.includes(named) || volume.each_node => {
@@ -119,7 +120,7 @@ fn found_problems(view: &View, node: &Node) -> Vec<BackupProblem> {
 fn set_aside_problem(view: &View, named: &Named) -> Option<BackupProblem> {
     let (name, origin, id) = (&named.name, named.labels.get(REPLACED_LABEL)?, node_of(named)?);
     let is_offered = |own: &Arc<Named>| is_unreachable(view, own) && found_data(view, own).is_some_and(|found| found.id == named.id);
-    if view.volumes_named(origin).any(is_offered) || services_using(view, name).next().is_some() {
+    if bug!(ReplacedDataUnreported) || view.volumes_named(origin).any(is_offered) || services_using(view, name).next().is_some() {
         return None;
     }
     let (node, host) = (view.node(id), hostname(view, id));

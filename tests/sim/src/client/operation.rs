@@ -36,6 +36,8 @@ pub(crate) enum Operation {
     File(FileKind, String, FileAction),
     /// Acts on the cluster's images.
     Image(ImageAction),
+    /// Creates a volume, on this node or on that of its first task.
+    CreateVolume(String, Option<NodeId>),
     /// Removes a volume. If the flag is set, only its record is removed and the data stays.
     RemoveVolume(String, bool),
     /// Moves volumes, and the tasks that use them, to another node.
@@ -44,6 +46,10 @@ pub(crate) enum Operation {
     Backups(String, BackupAction),
     /// Deploys a stack.
     Deploy(Box<stack::StackSpec>),
+    /// Adds the backup target, with a short schedule.
+    AddBackupTarget,
+    /// Sends an HTTP request to a service that has scaled to zero.
+    Wake(String),
     /// Adds the notification channel.
     AddChannel,
     /// Silences all alerts for this long.
@@ -197,6 +203,9 @@ impl fmt::Display for Operation {
             Self::Create(spec) => write!(f, "create {} {:?} {}", spec.name, spec.mode, spec.task.container.image),
             Self::Update(name, edit) => write!(f, "update {name} {edit:?}"),
             Self::EncryptOverlay(is_on) => write!(f, "overlay encryption: {is_on}"),
+            Self::CreateVolume(name, node) => write!(f, "create volume {name} on node {:?}", node.map(NodeId::short)),
+            Self::AddBackupTarget => f.write_str("add a backup target"),
+            Self::Wake(name) => write!(f, "wake {name}"),
             Self::AddChannel => f.write_str("add a channel"),
             Self::Silence(duration) => write!(f, "silence alerts for {duration:?}"),
             Self::Remove(name) => write!(f, "remove {name}"),

@@ -77,17 +77,20 @@ impl Host {
                 context.send_relay(errand, false, RelayMessage::Done);
                 return Ok(());
             }
-            VolumeAction::Export(name) => {
-                let data = self.volumes.content(&name).ok_or("it has no data of the volume")?.clone();
+            VolumeAction::Export(expected) => {
+                let data = self.volumes.read(&expected).ok_or("it has no data of the volume")?.clone();
                 self.schedule_copy(errand, 5..=4_000, context);
-                Transfer::Exporting(name, data)
+                Transfer::Exporting(expected.0, data)
             }
             VolumeAction::List => {
                 context.send_relay(errand, false, RelayMessage::Listed(self.volumes.inventory()));
                 return Ok(());
             }
+            VolumeAction::Capture(..) | VolumeAction::Download(..) if context.is_bucket_down => {
+                return Err("the bucket is unreachable".to_owned());
+            }
             VolumeAction::Capture(names, may_be_unused) => {
-                let read = |name: &String| self.volumes.content(name).map(|it| it.records.clone()).or(may_be_unused.then(Records::new));
+                let read = |expected| self.volumes.read(expected).map(|it| it.records.clone()).or(may_be_unused.then(Records::new));
                 let contents = names.iter().map(read).collect::<Option<_>>().ok_or("it has no data of the volume")?;
                 self.schedule_copy(errand, 5..=4_000, context);
                 Transfer::Capturing(contents)

@@ -12,6 +12,7 @@ use super::runtime::Behavior;
 use super::task_store::Record;
 use crate::context::Context;
 use crate::event::Event;
+use crate::fact::Fact;
 use crate::fault::Class;
 
 /// The delay before retrying a start that had to wait.
@@ -169,6 +170,7 @@ impl Host {
     fn start_container(&mut self, task: TaskId, now: Timestamp, all_good: bool, context: &mut Context) -> Outcome {
         if let Err(reason) = self.check_generations(task) {
             context.log(&format!("host {} refuses to start {}: {reason}", self.index, task.short()));
+            context.watch.note(|| Fact::RefusedStart);
             return Outcome::Failed(reason);
         }
         let (outcome, fate) = self.runtime.start(task, all_good, now, &mut context.chance);

@@ -4,11 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_types::volume::{VolumeDirectory, VolumeInventory};
-use cluster_types::{ContainerPhase, Generation, PendingRename, TaskId};
+use cluster_types::{ContainerPhase, Generation, PendingRename, TaskId, bug};
 
 use super::Host;
 use crate::context::Context;
-use crate::relay::RelayId;
+use crate::fact::Fact;
+use crate::relay::{Expected, RelayId};
 
 /// The part of a directory's content number below this value counts writes. The rest identifies the
 /// directory.
@@ -18,7 +19,7 @@ const WRITE_COUNTER_RANGE: u64 = 1 << 20;
 pub(crate) type Records = BTreeSet<u64>;
 
 /// What a copy of a directory has in common with the original.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Content {
     /// A number that only the directory's copies share, and that increases with each write.
     pub(crate) number: u64,
@@ -72,8 +73,18 @@ impl Volumes {
         self.0.get(name).map(|directory| directory.generation)
     }
 
+    /// Returns the content of a directory, unless it has another generation than the expected one.
+    pub(super) fn read(&self, (name, generation): &Expected) -> Option<&Content> {
+        self.content(name).filter(|_| generation.is_none() || *generation == self.generation(name))
+    }
+
     pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
         self.0.keys().map(String::as_str)
+    }
+
+    /// Returns the records in all directories.
+    pub(crate) fn records(&self) -> impl Iterator<Item = u64> {
+        self.0.values().flat_map(|directory| &directory.content.records).copied()
     }
 
     /// Stores a copy, which gets a generation of its own.
@@ -97,7 +108,7 @@ impl Host {
     pub(super) fn check_generations(&self, task: TaskId) -> Result<(), String> {
         let prepared = self.runtime.get(task).filter(|container| container.observed.phase == ContainerPhase::Prepared);
         let mut expected = prepared.into_iter().flat_map(|container| &container.assignment.generations);
-        let absent = expected.find(|(name, generation)| self.volumes.generation(name) != Some(**generation));
+        let absent = expected.find(|(name, generation)| self.volumes.generation(name) != Some(**generation) && !bug!(GenerationUnchecked));
         absent.map_or(Ok(()), |(name, _)| Err(format!("the data of volume {name} is missing")))
     }
 
@@ -109,18 +120,26 @@ impl Host {
             let beside = others.into_iter().find(|other| self.volumes_of(*other).contains(&name));
             context.log(&format!("host {}: container {} has volume {name}", self.index, task.short()));
             context.watch.opened((self.index, self.node), (task, beside), &name, data);
+            let records = || self.volumes.content(&name).map(|content| content.records.clone()).unwrap_or_default();
+            context.watch.note(|| Fact::Started {
+                host: self.index,
+                volume: name.clone(),
+                records: records(),
+                is_shared: beside.is_some(),
+            });
         }
         self.write(task, context);
     }
 
     /// Writes a record to each of a container's volumes, as happens at its start and before it exits.
-    pub(super) fn write(&mut self, task: TaskId, context: &mut Context) {
+    pub(crate) fn write(&mut self, task: TaskId, context: &mut Context) {
         for name in self.volumes_of(task) {
             if let Some(Directory { content, .. }) = self.volumes.0.get_mut(&name) {
                 context.records += 1;
                 content.number += 1;
                 content.records.insert(context.records);
                 context.watch.written((self.index, self.node), task, &name, content.number);
+                context.watch.note(|| Fact::Wrote { host: self.index, volume: name, record: context.records });
             }
         }
     }
@@ -132,7 +151,7 @@ impl Host {
         }
         if let Some(Directory { content, .. }) = self.volumes.0.remove(name) {
             context.log(&format!("host {} deletes volume {name}", self.index));
-            context.watch.deleted(self.index, (name, content.number), Some(errand));
+            context.watch.deleted(self.index, (name, &content), Some(errand));
         }
         Ok(())
     }
@@ -159,8 +178,8 @@ impl Host {
     /// Deletes a container's volumes. Only a planted bug does this.
     pub(super) fn delete_volumes_of(&mut self, task: TaskId, context: &mut Context) {
         for name in self.volumes_of(task) {
-            let data = self.volumes.0.remove(&name).map(|directory| directory.content.number).unwrap_or_default();
-            context.watch.deleted(self.index, (&name, data), None);
+            let content = self.volumes.0.remove(&name).map(|directory| directory.content).unwrap_or_default();
+            context.watch.deleted(self.index, (&name, &content), None);
         }
     }
 
@@ -168,6 +187,11 @@ impl Host {
     pub(super) fn uses(&self, name: &str) -> bool {
         let is_used = |task: &TaskId| matches!(self.runtime.observe(*task).phase, ContainerPhase::Prepared | ContainerPhase::Running);
         self.runtime.tasks().filter(is_used).any(|task| self.volumes_of(task).iter().any(|used| used == name))
+    }
+
+    /// Returns whether a running container uses the volume.
+    pub(crate) fn has_writer(&self, name: &str) -> bool {
+        self.runtime.running().any(|(task, _)| self.volumes_of(task).iter().any(|used| used == name))
     }
 
     fn volumes_of(&self, task: TaskId) -> Vec<String> {

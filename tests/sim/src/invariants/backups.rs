@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_state::View;
-use cluster_types::backup::Repository;
+use cluster_types::backup::{Repository, SCRATCH_LABEL};
 use cluster_types::{Event, EventKind, Named, NamedId, NamedKind, NodeId, NodeState, Object, PendingRename, TaskId, Volume};
 
 use super::CheckResult;
@@ -18,6 +18,14 @@ use crate::host::{Host, directory_of};
 /// Returns whether these invariants apply to a directory, instead of those of other volumes.
 pub(super) fn is_restorable(name: &str) -> bool {
     name.starts_with("kept") || name.starts_with("restore-")
+}
+
+/// Checks that no restore has left a scratch volume, or a rename that a node could perform.
+pub(super) fn check_no_restores(view: &View) -> CheckResult {
+    let awaits_node = |volume: &Volume| volume.pending.is_some() && volume.node.is_some_and(|node| view.node(node).is_some());
+    let mut volumes = view.named_of(NamedKind::Volume, "");
+    let unfinished = volumes.find(|named| named.labels.contains_key(SCRATCH_LABEL) || named.content.volume().is_some_and(awaits_node));
+    unfinished.map_or(Ok(()), |named| Err(format!("volume {} is left from an unfinished restore", named.name)))
 }
 
 /// The history of restorable volumes. A directory is identified by a number that its copies share.
@@ -120,12 +128,8 @@ impl Backups {
 
     /// Checks that no restore is unfinished, and that a volume refers to each directory that must stay.
     pub(super) fn check_settled(&self, hosts: &[Host], view: &View) -> CheckResult {
-        let is_unfinished = |name: &str, volume: &Volume| {
-            name.starts_with("restore-") || (volume.pending.is_some() && volume.node.is_some_and(|node| view.node(node).is_some()))
-        };
-        if let Some(named) =
-            view.named_of(NamedKind::Volume, "").find(|named| named.content.volume().is_some_and(|it| is_unfinished(&named.name, it)))
-        {
+        check_no_restores(view)?;
+        if let Some(named) = view.named_of(NamedKind::Volume, "").find(|named| named.name.starts_with("restore-")) {
             return Err(format!("volume {} is left from an unfinished restore", named.name));
         }
         for (directory, host) in self.homes.iter().map(|(directory, host)| (*directory, &hosts[*host])) {

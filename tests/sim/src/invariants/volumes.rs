@@ -182,12 +182,7 @@ impl Volumes {
     /// Checks that, once the cluster has settled, no volume is moving, all data is present and no
     /// other data is left.
     pub(super) fn check_settled(&self, hosts: &[Host], view: &View) -> CheckResult {
-        for named in view.named_of(cluster_types::NamedKind::Volume, "") {
-            let NamedContent::Volume(volume) = &named.content else { continue };
-            if volume.moving.is_some() || !volume.remains.is_empty() {
-                return Err(format!("volume {} is still moving, or nodes have stale copies of it: {:?}", named.name, volume.remains));
-            }
-        }
+        check_no_moves(view)?;
         let is_there = |data: &Data| hosts[data.host].volumes.get(&data.name) == Some(data.data);
         if let Some(lost) = self.data.values().find(|data| !is_there(data)) {
             return Err(format!("host {} no longer has the data of volume {}", lost.host, lost.name));
@@ -206,6 +201,17 @@ impl Volumes {
             Err(format!("host {} still has a copy of volume {name}", host.index))
         }
     }
+}
+
+/// Checks that every move has ended and has left no stale copy.
+pub(super) fn check_no_moves(view: &View) -> CheckResult {
+    for named in view.named_of(cluster_types::NamedKind::Volume, "") {
+        let NamedContent::Volume(volume) = &named.content else { continue };
+        if volume.moving.is_some() || !volume.remains.is_empty() {
+            return Err(format!("volume {} is still moving, or nodes have stale copies of it: {:?}", named.name, volume.remains));
+        }
+    }
+    Ok(())
 }
 
 fn volume(object: &Object) -> Option<&Volume> {

@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use cluster_decide::backup::{Job, Policies, agenda};
+use cluster_decide::backup::{Job, Policies, agenda, repositories_of};
 use cluster_types::backup::{RepositoryStep, Subject};
-use cluster_types::{Change, Entry, EntryMode, Named, Object};
+use cluster_types::{Change, Entry, EntryMode, Named, Object, bug};
 
 use super::backups::{prune, record, verify};
 use crate::context::Context;
@@ -30,6 +30,10 @@ impl Manager {
     /// Starts a job, or returns its changes if it takes no time. A job that fails stays on the agenda.
     fn perform(&mut self, job: Job, context: &mut Context) -> Option<Vec<Change>> {
         let (view, key) = (self.state.view(), context.chance.id());
+        let has_backup = |subject| repositories_of(&view, subject).any(|stored| !stored.backups.is_empty());
+        if bug!(ScheduleForgotten) && matches!(&job, Job::BackUp(_, subject) | Job::MarkOverdue(_, subject) if has_backup(subject)) {
+            return None;
+        }
         match job {
             Job::BackUp(_, Subject::Volume(name)) => self.begin_capture(None, key, (&name, false), context).ok().map(|()| Vec::new()),
             Job::Restore(volume) => self.begin_automatic_restore(view.named(volume)?, context).ok().map(|()| Vec::new()),

@@ -1,6 +1,8 @@
-//! Models the leader's autoscaling. Every container is busy for the first 20 seconds of each minute.
+//! Models the leader's autoscaling. Every container is busy for the first 20 seconds of each minute,
+//! and the routers count no requests.
 
 use cluster_decide::autoscale::{self, Autoscaler, Counters};
+use cluster_types::scaling::RouterLoad;
 
 use crate::context::Context;
 use crate::manager::Manager;
@@ -21,7 +23,10 @@ impl Manager {
         let (view, busy_ms) = (self.state.view(), context.now / 60_000 * 20_000 + (context.now % 60_000).min(20_000));
         let reachable = leader.sessions.values().flat_map(|session| view.tasks_on_node(session.node));
         let tasks = reachable.map(|task| (task.id, (context.now * 1_000_000, busy_ms * 1_000_000))).collect();
-        let decisions = leader.autoscaling.autoscaler.step(&view, &Counters { tasks, ..Counters::default() }, now);
+        let idle = RouterLoad { at_us: context.now * 1_000, ..RouterLoad::default() };
+        let sleepers = || view.services().filter(|service| service.spec.starts_on_request());
+        let routers = leader.sessions.values().flat_map(|it| sleepers().map(move |service| ((it.node, service.id), idle))).collect();
+        let decisions = leader.autoscaling.autoscaler.step(&view, &Counters { tasks, routers, ..Counters::default() }, now);
         autoscale::changes(&view, &decisions).into_iter().for_each(|change| self.report_node(change, context));
     }
 }

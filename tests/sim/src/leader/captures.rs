@@ -5,13 +5,14 @@ use cluster_decide::backup::{self, CapturePlan, DataVersion, detect_shrink, expi
 use cluster_decide::volume::problems::accept_revert;
 use cluster_state::View;
 use cluster_types::backup::{BackupRecord, Operation, Repository, RepositoryStep, Retention, Subject};
-use cluster_types::{Change, Entry, EntryMode, Named, NamedKind, RequestId, Timestamp};
+use cluster_types::{Change, Entry, EntryMode, Named, NamedKind, RequestId, Timestamp, bug};
 
 use super::backups::{TARGET, record};
 use super::relay::RelayOwner;
 use super::{WaiterKind, send_reply};
 use crate::client::{Origin, Reply};
 use crate::context::Context;
+use crate::fact::Fact;
 use crate::host::Records;
 use crate::manager::Manager;
 use crate::relay::{RelayMessage, VolumeAction};
@@ -58,8 +59,12 @@ impl Manager {
         }
         let (view, at) = (self.state.view(), self.now(context));
         let plan = plan_capture(&view, TARGET, view.named_by_name(NamedKind::Volume, volume).ok_or("there is no such volume")?.id)?;
-        let names: Vec<String> = plan.volumes.iter().map(|(named, _)| named.name.clone()).collect();
+        let generation = |named: &Named| named.content.volume()?.generation.filter(|_| !bug!(BackupSourceUnchecked));
+        let names: Vec<_> = plan.volumes.iter().map(|(named, _)| (named.name.clone(), generation(named))).collect();
         let backups: Vec<String> = names.iter().map(|_| format!("{:016x}", context.chance.next_u64())).collect();
+        for ((volume, _), backup) in names.iter().zip(&backups) {
+            context.watch.note(|| Fact::BackupBegan { volume: volume.clone(), backup: backup.clone() });
+        }
         self.open_relay(plan.node, VolumeAction::Capture(names, plan.may_be_unused), RelayOwner::Capture(id), context)?;
         let (volume, versions) = (volume.to_owned(), versions(&view, &plan));
         let capture = Capture { origin, volume, accepts_size, at, plan, versions, backups, is_stored: false };

@@ -16,14 +16,14 @@ use cluster_types::alert::Silence;
 use cluster_types::route::ResponseStats;
 use cluster_types::{
     Author, Change, Entry, EntryMode, IdStream, Meta, Named, NamedContent, Network, NetworkId, NetworkSpec, Node, NodeDescription, NodeId,
-    NodeNetwork, NodeStatus, Object, ObjectKey, RequestId, RolloutAction, Service, ServiceStep, Timestamp,
+    NodeNetwork, NodeStatus, Object, ObjectKey, RequestId, RolloutAction, Service, ServiceStep, Timestamp, Volume,
 };
 
 pub(crate) use self::image::true_blobs;
 pub(crate) use self::versioned_file::{changes as value_changes, resolved};
 pub(super) use self::volume::Removal;
 use super::{WaiterKind, send_reply};
-use crate::client::{Operation, Origin, Reply, Request};
+use crate::client::{Operation, Origin, Reply, Request, SpecEdit};
 use crate::context::Context;
 use crate::manager::Manager;
 
@@ -81,18 +81,7 @@ fn changes(view: &View, request: &Request, now: Timestamp) -> Result<Vec<Change>
             }
             Ok(vec![Change::Create(Object::Service(Arc::new(Service::new(id, spec, author()))))])
         }
-        Operation::Update(name, edit) => {
-            let service = view.service_by_name(name).ok_or("there is no such service")?;
-            let mut next = Service::clone(service);
-            edit.apply(Arc::make_mut(&mut next.spec));
-            cluster_decide::autoscale::keep_count(Some(&service.spec), Arc::make_mut(&mut next.spec));
-            next.spec = Arc::new(versioned_file::resolved(view, &next.spec)?);
-            next.author = author();
-            let mut problems = validate::update(&service.spec, &next.spec);
-            problems.extend(validate::service_in_cluster(view, &next.spec, Some(service.id)));
-            problems.first().map_or(Ok(()), |problem| Err(problem.to_string()))?;
-            Ok(vec![Change::Update { object: Object::Service(Arc::new(next)), expect: service.meta.version }])
-        }
+        Operation::Update(name, edit) => update_service(view, name, edit),
         Operation::Remove(name) => {
             let id = view.service_by_name(name).map(|service| service.id);
             let id = id.or(view.request(request.key).map(|_| IdStream::new(0, 0).next_id())).ok_or("there is no such service")?;
@@ -127,22 +116,42 @@ fn changes(view: &View, request: &Request, now: Timestamp) -> Result<Vec<Change>
             Ok(vec![Change::Update { object: Object::Node(Arc::new(next)), expect: node.meta.version }])
         }
         Operation::EncryptOverlay(is_on) => overlay::changes(view, *is_on, now),
-        Operation::AddChannel => Ok(create_named(request.key, NamedContent::Channel(Box::default()))),
-        Operation::Silence(duration) => {
-            Ok(create_named(request.key, NamedContent::Silence(Silence { target: None, rule: None, until: now.plus(*duration) })))
+        Operation::CreateVolume(name, node) => {
+            Ok(create_named(request.key, name, NamedContent::Volume(Volume { node: *node, ..Volume::default() })))
         }
+        Operation::AddBackupTarget => Ok(vec![super::backups::create_target("15s")]),
+        Operation::Wake(name) => Ok(Vec::from_iter(cluster_decide::autoscale::wake(view, name))),
+        Operation::AddChannel => Ok(create_named(request.key, &request.key.short(), NamedContent::Channel(Box::default()))),
+        Operation::Silence(duration) => Ok(create_named(
+            request.key,
+            &request.key.short(),
+            NamedContent::Silence(Silence { target: None, rule: None, until: now.plus(*duration) }),
+        )),
         Operation::Rebalance => Ok(rebalance::plan(view, now, None).iter().map(rebalance::Move::change).collect()),
         Operation::RemoveNode(id) => Ok(vec![Change::Remove { key: ObjectKey::Node(*id), expect: None }]),
         Operation::Join(id, description) => Ok(vec![Change::Create(Object::Node(Arc::new(new_node(*id, description))))]),
     }
 }
 
-fn create_named(key: RequestId, content: NamedContent) -> Vec<Change> {
+fn update_service(view: &View, name: &str, edit: &SpecEdit) -> Result<Vec<Change>, String> {
+    let service = view.service_by_name(name).ok_or("there is no such service")?;
+    let mut next = Service::clone(service);
+    edit.apply(Arc::make_mut(&mut next.spec));
+    cluster_decide::autoscale::keep_count(Some(&service.spec), Arc::make_mut(&mut next.spec));
+    next.spec = Arc::new(versioned_file::resolved(view, &next.spec)?);
+    next.author = author();
+    let mut problems = validate::update(&service.spec, &next.spec);
+    problems.extend(validate::service_in_cluster(view, &next.spec, Some(service.id)));
+    problems.first().map_or(Ok(()), |problem| Err(problem.to_string()))?;
+    Ok(vec![Change::Update { object: Object::Service(Arc::new(next)), expect: service.meta.version }])
+}
+
+fn create_named(key: RequestId, name: &str, content: NamedContent) -> Vec<Change> {
     let id = IdStream::new(0, key.bits()).next_id();
     vec![Change::Create(Object::Named(Arc::new(Named {
         meta: Meta::default(),
         id,
-        name: key.short(),
+        name: name.to_owned(),
         labels: BTreeMap::new(),
         author: author(),
         content,

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cluster_decide::volume::inventory::{expectations, reconcile};
 use cluster_decide::volume::node_of;
 use cluster_state::View;
-use cluster_types::{Entry, EntryMode, Event, NamedId, NamedKind, NodeId, NodeState, Object, TaskState, Version};
+use cluster_types::{Entry, EntryMode, Event, NamedId, NamedKind, NodeId, NodeState, Object, TaskState, Version, bug};
 
 use super::WaiterKind;
 use super::relay::RelayOwner;
@@ -45,6 +45,13 @@ impl Surveys {
 
     fn schedule(&mut self, node: NodeId, at: u64) {
         self.due.entry(node).and_modify(|due| *due = at.min(*due)).or_insert(at);
+    }
+
+    /// Schedules a request to a node that has opened a session, because it may have booted with other disks.
+    pub(super) fn connected(&mut self, node: NodeId, now: u64) {
+        if !bug!(ReconnectUnnoticed) {
+            self.schedule(node, now + GATHERING_DELAY_MS);
+        }
     }
 
     /// Schedules requests to the nodes whose directories may have changed, or may have another meaning.

@@ -222,7 +222,8 @@ impl Manager {
         let Some((named, from)) = job.volumes.get(place).and_then(|named| Some((named, volume_node(&view, named)?))) else { return };
         match word {
             RelayMessage::Connected => {
-                let deed = VolumeAction::Export(named.name.clone());
+                let generation = view.named(named.id).and_then(|named| volume(named)?.generation);
+                let deed = VolumeAction::Export((named.name.clone(), generation.filter(|_| !bug!(MoveSourceUnchecked))));
                 if let Err(reason) = self.open_relay(from, deed, RelayOwner::Export(id), context) {
                     self.abort_move(id, &reason, context);
                 }

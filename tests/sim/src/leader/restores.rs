@@ -8,13 +8,13 @@ use cluster_decide::backup::{
     BackupChoice, DataVersion, RestoreOptions, RestoredVolume, SelectedBackup, begin_restore, commit_empty, commit_restore,
     is_on_lost_node, plan_restore, scratch_volume, select_backup,
 };
-use cluster_decide::volume::require_unchanged;
 use cluster_decide::volume::swap::plan_swap;
+use cluster_decide::volume::{node_of, require_unchanged};
 use cluster_state::View;
 use cluster_types::backup::{Operation, RepositoryStep, Subject};
 use cluster_types::volume::VolumeInventory;
 use cluster_types::{
-    Change, Entry, EntryMode, Named, NamedContent, NamedId, NamedKind, NodeId, NodeState, Object, RequestId, Timestamp, bug,
+    Change, Entry, EntryMode, Named, NamedContent, NamedId, NamedKind, NodeId, NodeState, Object, RequestId, Timestamp, Volume, bug,
 };
 
 use super::backups::record;
@@ -22,6 +22,7 @@ use super::relay::RelayOwner;
 use super::{WaiterKind, send_reply};
 use crate::client::{Origin, Reply};
 use crate::context::Context;
+use crate::fact::{Fact, Replacement, Source};
 use crate::manager::Manager;
 use crate::relay::{RelayMessage, VolumeAction};
 
@@ -79,6 +80,23 @@ impl Restore {
     /// Returns whether the restore is in a step during which no volume may be removed.
     pub(super) fn excludes_removals(&self) -> bool {
         matches!(self.stage, Stage::Starting | Stage::Confirming | Stage::Committing)
+    }
+
+    fn describe(&self, view: &View) -> Replacement {
+        let source = |(number, volume): (usize, &RestoredVolume)| match self.backups.get(number) {
+            Some(selected) => (volume.name.clone(), Source::Backup(selected.backup.id.clone())),
+            None => (volume.name.clone(), Source::Directory(self.node, volume.scratch.name.clone())),
+        };
+        let emptied = self.emptied.iter().filter_map(|id| view.named(*id)).map(|named| (named.name.clone(), node_of(named))).collect();
+        let is_unreachable = |volume: &Volume| volume.is_missing || volume.node.is_some_and(|node| view.node(node).is_none());
+        let replaced = self.replaced().filter_map(|id| view.named(id));
+        let unreachable = replaced.filter(|named| named.content.volume().is_some_and(is_unreachable)).map(|it| it.name.clone()).collect();
+        Replacement {
+            is_automatic: self.origin.is_none(),
+            unreachable,
+            volumes: self.volumes.iter().enumerate().map(source).collect(),
+            emptied,
+        }
     }
 
     /// Returns the changes that put the confirmed directories in place.
@@ -166,7 +184,10 @@ impl Manager {
     fn step_restore(&mut self, id: RequestId, stage: Stage, changes: Vec<Change>, context: &mut Context) {
         self.restore(id).into_iter().for_each(|restore| restore.stage = stage);
         let entry = Entry { request: context.chance.id(), at: self.now(context), mode: EntryMode::Atomic, changes };
-        let request = entry.request;
+        let (request, view) = (entry.request, self.state.view());
+        if let Some(restore) = self.restore(id).filter(|_| stage == Stage::Committing) {
+            context.watch.note(|| Fact::Proposed(request, restore.describe(&view)));
+        }
         match self.propose(entry, context) {
             Some(index) => self.wait_for(index, WaiterKind::Restore(id, request), context),
             None => self.end_restore(id, Err("another manager leads"), context),

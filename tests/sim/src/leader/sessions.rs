@@ -92,6 +92,7 @@ impl Manager {
             leader.holding.remove(&old);
         }
         sessions.open = Some(stream);
+        leader.surveys.connected(node, context.now);
         // Sessions that are waiting for this node must now track what it applies in the new
         // session.
         leader.holding.values_mut().for_each(|seen| *seen = Version(0));

@@ -16,6 +16,9 @@ impl World {
         let millis = if self.context.chance.percent(30) { 20..=400 } else { 400..=12_000 };
         self.context.after_random(millis, Event::Fault);
         self.rejoin();
+        if self.scenario.is_some() && self.context.chance.percent(25) {
+            return self.inject_data_fault();
+        }
         let host = self.context.chance.index(self.hosts.len());
         let manager = self.context.chance.index(self.managers.len());
         match self.context.chance.below(19) {
@@ -45,7 +48,8 @@ impl World {
                 let millis = self.context.chance.within(6_000..=45_000);
                 self.lose_power(host, millis, Class::NodeLoss);
             }
-            15 => self.jump_clock(host),
+            // The model of the data simulator measures the age of a backup in virtual time.
+            15 if self.scenario.is_none() => self.jump_clock(host),
             16 => self.crash_containers(host),
             17 => self.make_containers_unhealthy(host),
             _ => self.close_registry(host),
@@ -189,6 +193,8 @@ impl World {
             Repair::Disk(manager) => self.managers[manager].sync_millis = 1,
             Repair::Agent(host) => self.hosts[host].slowness = 0,
             Repair::Registry(host) => self.hosts[host].runtime.has_no_images = false,
+            Repair::Mount(host) => self.mount_disk(host),
+            Repair::Bucket => self.context.is_bucket_down = false,
         }
     }
 

@@ -63,7 +63,7 @@ impl World {
         }
     }
 
-    /// Makes a removed host rejoin as a new node with an empty disk.
+    /// Makes a removed host rejoin as a new node. Only in the data simulator does it keep its volumes.
     pub(super) fn rejoin(&mut self) {
         let now = self.context.now;
         let Some(place) = self.rejoins.iter().position(|(at, host)| *at <= now && self.hosts[*host].is_on) else { return };
@@ -76,7 +76,9 @@ impl World {
             self.context.watch.stopped(host, task);
         }
         machine.runtime.clear();
-        machine.volumes.clear();
+        if self.scenario.is_none() {
+            machine.volumes.clear();
+        }
         machine.ledger.clear();
         machine.view.clear();
         machine.node = self.context.chance.id();

@@ -40,7 +40,7 @@ impl World {
     }
 
     /// Schedules another join for a host whose join request was lost.
-    fn retry_joins(&mut self) {
+    pub(super) fn retry_joins(&mut self) {
         if self.rejoins.is_empty()
             && !self.clients.iter().any(crate::client::Client::is_waiting)
             && let Some(lost) = self.hosts.iter().find(|host| !host.is_member)

@@ -58,6 +58,7 @@ impl World {
             links: Links::default(),
             errands: Relays::default(),
             bucket: [].into(),
+            is_bucket_down: false,
             records: 0,
             inbox: crate::inbox::Inbox::default(),
             full_disk: None,
@@ -69,7 +70,8 @@ impl World {
         let hosts = nodes.into_iter().enumerate().map(|(index, (node, about))| Host::new(index, managers, node, about)).collect();
         let managers = (0..managers).map(|id| Manager::new(id, managers, state.clone())).collect();
         let (rejoins, clients) = (Vec::new(), Vec::new());
-        let mut world = Self { seed, seconds: config.seconds, steps: 0, context, managers, hosts, clients, rejoins, healed_in: 0 };
+        let mut world =
+            Self { seed, seconds: config.seconds, steps: 0, context, managers, hosts, clients, rejoins, healed_in: 0, scenario: None };
         world.managers.iter_mut().for_each(|manager| manager.start(&mut world.context));
         world.hosts.iter_mut().for_each(|host| host.start(&mut world.context));
         world
