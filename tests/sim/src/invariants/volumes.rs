@@ -56,6 +56,10 @@ impl Volumes {
         let Some(before) = event.before.as_ref().and_then(volume) else { return Ok(()) };
         let Some(left) = before.node.filter(|_| before.node != now.node) else { return Ok(()) };
         if let Some(moving) = before.moving.as_ref().filter(|moving| now.node == Some(moving.to)) {
+            // An inventory would list an unrecorded copy as found data, which no later check objects to.
+            if !now.remains.contains(&left) {
+                return Err(format!("volume {} has moved, but its stale copy on node {} is not recorded", named.name, left.short()));
+            }
             // A volume that was placed back on a node reuses its old directory there, and the move
             // has copied that directory.
             if let Some(host) = self.hosts.get(&left) {
