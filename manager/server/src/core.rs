@@ -41,6 +41,8 @@ use crate::view_rounds::ViewRounds;
 const BARRIER_TIMEOUT: Duration = Duration::from_millis(800);
 /// The maximum number of cached channels to other managers.
 const MAX_CACHED_CHANNELS: usize = 64;
+/// The number of new sessions that a slow listener can lag behind.
+const MAX_QUEUED_ARRIVALS: usize = 256;
 
 /// The shared state of one manager.
 pub(crate) struct Core {
@@ -53,6 +55,8 @@ pub(crate) struct Core {
     /// The time that agents may need to reconnect. See [`ManagerConfig`].
     pub(crate) search: Duration,
     pub(crate) sessions: Sessions,
+    /// Announces each node that opens a session.
+    pub(crate) arrivals: tokio::sync::broadcast::Sender<NodeId>,
     pub(crate) looks: ViewRounds,
     ahead: Mutex<PrefetchPlan>,
     readings: Mutex<Readings>,
@@ -115,6 +119,7 @@ impl Core {
             leading: leadership::CurrentTerm::default(),
             vain: no_leader_cache::NoLeaderCache::default(),
             channels: Mutex::default(),
+            arrivals: tokio::sync::broadcast::Sender::new(MAX_QUEUED_ARRIVALS),
         }
     }
 

@@ -60,6 +60,8 @@ impl Dispatcher for DispatcherService {
             .open(node, arrival, silence, self.core.clock.now())
             .map_err(|verdict| duplicate_identity_error(node, verdict))?;
         tracing::info!(%node, address = peer.address, "session opened");
+        // There is no listener for a moment after an election.
+        let _ = self.core.arrivals.send(node);
         let (outbox, messages) = mpsc::channel(OUTBOX_CAPACITY);
         let session = Session::new(Arc::clone(&self.core), term, handle, outbox, peer, &hello);
         cluster_async::spawn(session.run(hello.description, inbox));

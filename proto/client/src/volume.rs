@@ -157,7 +157,12 @@ impl VolumeView {
     /// volume.
     #[must_use]
     pub fn reference(&self) -> String {
-        if self.volume.each_node { format!("{}@{}", self.named.name, self.node_hostname) } else { self.named.name.clone() }
+        match (self.volume.each_node, self.node_hostname.as_str()) {
+            (false, _) => self.named.name.clone(),
+            // The node was removed.
+            (true, "") => self.named.id.to_string(),
+            (true, host) => format!("{}@{host}", self.named.name),
+        }
     }
 
     /// Returns the name of the volume's plugin, or `local`.

@@ -41,8 +41,6 @@ pub(crate) enum Fact {
 pub(crate) struct Replacement {
     pub(crate) is_automatic: bool,
     pub(crate) volumes: Vec<(String, Source)>,
-    /// The volumes among them whose data is missing, or is on a node that was removed.
-    pub(crate) unreachable: Vec<String>,
     /// The volumes that start empty, each with the node that has its data.
     pub(crate) emptied: Vec<(String, Option<NodeId>)>,
 }

@@ -166,7 +166,7 @@ pub(crate) fn show(event: DeployEvent<'_>) {
         }
         DeployEvent::EditSkipped { path, source } => format!(
             "warning: your change to {path} was not applied, because it could damage what containers have written to {source}; \
-             to apply all of your changes to {source} anyway, deploy with `--overwrite {source}`"
+             to apply all of your changes to {source} anyway, deploy the services that write there with `--overwrite {source}`"
         ),
         DeployEvent::Removed { noun, name } => format!("removed {noun} {name}"),
         DeployEvent::Kept { noun, name, users } => format!("kept {noun} {name}: it is used by {}", users.join(", ")),

@@ -12,6 +12,7 @@ use super::policy::{Policies, is_eligible};
 use super::restore_plan::is_on_lost_node;
 use super::shrink::shrunk_from;
 use super::{recovery, repositories, repositories_of, targets};
+use crate::volume::{hostname, node_of};
 
 /// The number of volumes that one problem names.
 const MAX_NAMED_VOLUMES: usize = 5;
@@ -34,6 +35,7 @@ pub fn problems(view: &View) -> Vec<BackupProblem> {
     let coverage = Coverage::of(view);
     problems.extend(crate::volume::problems::problems(view, &coverage));
     problems.extend(coverage.repositories(view).flat_map(|stored| repository_problems(view, stored)));
+    problems.extend(coverage.0.iter().filter_map(|key| exposed_problem(view, key)));
     problems.extend(unprotected_problem(view, &coverage.unprotected(view)));
     problems
 }
@@ -122,6 +124,19 @@ fn repository_problems(view: &View, stored: &Repository) -> Vec<BackupProblem> {
         problems.push(BackupProblem { what, fix: "start one of them, or give up those backups: cluster node rm --force HOST".to_owned() });
     }
     problems
+}
+
+/// Describes a volume whose backups would be lost with its own node, after a move or a node's removal.
+fn exposed_problem(view: &View, key: &str) -> Option<BackupProblem> {
+    let named = view.named_by_name(NamedKind::Volume, key).filter(|named| !is_on_lost_node(view, named))?;
+    let (home, subject) = (node_of(named)?, Subject::Volume(key.to_owned()));
+    let is_elsewhere =
+        |stored: &Repository| stored.holders.is_empty() || stored.holders.iter().any(|it| *it != home && view.node(*it).is_some());
+    let mut with_backups = repositories_of(view, &subject).filter(|stored| stored.backups_of(named).next().is_some()).peekable();
+    (with_backups.peek().is_some() && !with_backups.any(is_elsewhere)).then(|| BackupProblem {
+        what: format!("volume {key} is on {}, and no other host has a backup of it", hostname(view, home)),
+        fix: format!("cluster volume backup {key}"),
+    })
 }
 
 fn unprotected_problem(view: &View, volumes: &[&str]) -> Option<BackupProblem> {

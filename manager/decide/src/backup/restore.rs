@@ -55,7 +55,9 @@ pub(super) fn choose_backup<'v>(
         BackupChoice::Best => !backup.has_failed_test && volume.is_some_and(|volume| backup.is_of(volume)),
         BackupChoice::Confirmed(ids) => ids.contains(&backup.id),
     };
-    match (choice, all.iter().filter(matches).max_by_key(|(_, backup)| backup.at)) {
+    // A backup whose hosts are all lost is chosen only if there is no other.
+    let is_readable = |stored: &Repository| stored.holders.is_empty() || stored.holders.iter().any(|node| !is_lost(view.node(*node)));
+    match (choice, all.iter().filter(matches).max_by_key(|(stored, backup)| (is_readable(stored), backup.at))) {
         (BackupChoice::Id(prefix), _) if all.iter().filter(matches).count() > 1 => Err(format!("several backups start with `{prefix}`")),
         (_, Some(found)) => Ok(*found),
         (BackupChoice::At(_), None) if !all.is_empty() => Err(format!("{subject} has no backup from that time or earlier")),
@@ -120,8 +122,8 @@ pub fn commit_restore(view: &View, now: Timestamp, owner: RequestId, volumes: &[
             let replaced = set_aside(view, now, ids.next_id(), (name, old_node), &kept);
             kept.insert(replaced.name.clone());
             changes.push(Change::Create(Object::Named(replaced)));
-        } else if generation.is_some() && node_of(old).is_some() && scratch.labels.contains_key(SCRATCH_LABEL) {
-            changes.push(step(id, VolumeStep::Reverted(now)));
+        } else if generation.is_some() && node_of(old).is_some() && generation != old.content.volume().and_then(|it| it.generation) {
+            changes.push(step(id, VolumeStep::Reverted(Some(now))));
         }
     }
     (changes, kept.into_iter().collect())

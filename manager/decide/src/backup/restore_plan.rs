@@ -10,9 +10,9 @@ use cluster_types::{Named, NamedId, NamedKind, NodeId, NodeState, Service, Times
 
 use super::placement::{Placement, SpareBytes};
 use super::policy::Policies;
-use super::repository;
 use super::restore::{BackupChoice, choose_backup, keeping_node};
 use super::shrink::shrunk_from;
+use super::{repositories, repository};
 use crate::enforce::is_lost;
 use crate::events::age;
 use crate::volume::file_copies::can_change_node;
@@ -167,6 +167,8 @@ pub fn plan_restore(view: &View, now: Timestamp, selected: &SelectedBackup, opti
         only = only.or(home);
     } else if view.volumes_named(&name).next().is_some() {
         return Err(format!("a volume named {name} exists; choose another name with `--as`"));
+    } else if options.new_name.is_none() && !options.only {
+        plan.add_removed(view);
     }
     let space = Some((plan.volumes.iter().map(|volume| volume.source.backup.size).sum(), &options.spare));
     let node = Placement { volumes: &group, avoid: None, only, space }.choose(view, now);
@@ -194,6 +196,18 @@ impl RestorePlan {
         self.volumes.push(PlannedVolume { source, name: named.name.clone(), replaces: Some(named.id) });
     }
 
+    /// Adds the removed volumes that were captured together with the requested one, which was removed too.
+    fn add_removed(&mut self, view: &View) {
+        let selected = self.volumes[0].source.clone();
+        for (_, stored) in repositories(view).filter(|(_, it)| it.target == selected.target && it.subject != selected.subject) {
+            let Some(backup) = stored.backups.iter().find(|backup| backup.at == selected.backup.at) else { continue };
+            let source = SelectedBackup { target: stored.target, subject: stored.subject.clone(), backup: backup.clone() };
+            if !source.key().is_empty() && source.key() == source.name() && view.volumes_named(source.name()).next().is_none() {
+                self.volumes.push(PlannedVolume { name: source.name().to_owned(), source, replaces: None });
+            }
+        }
+    }
+
     /// Adds the volumes that were lost with `named`, and returns all that the new node must have.
     fn add_lost(&mut self, view: &View, named: &Named, options: &RestoreOptions) -> Vec<Arc<Named>> {
         let (selected, companions) = (self.volumes[0].source.clone(), Companions::of(view, named));
@@ -207,7 +221,9 @@ impl RestorePlan {
         let mut group = mounted_together(view, named);
         group.retain(|other| can_change_node(view, other));
         for other in group.iter().filter(|other| other.id != named.id && !options.only) {
-            match select_backup(view, &Subject::Volume(other.key()), None, &choice) {
+            // The same target has the backup of the same instant.
+            let select = |target| select_backup(view, &Subject::Volume(other.key()), target, &choice);
+            match select(Some(selected.target)).or_else(|_| select(None)) {
                 Ok(source) if source.backup.is_of(other) || !selected.backup.is_of(named) => self.add(other, source),
                 _ if companions.may_start_empty(other) => self.emptied.push(other.id),
                 outcome => {

@@ -367,3 +367,27 @@ fn three_pauses_in_a_row_near_the_limit_are_a_problem() {
     assert_eq!(counts, [0, 0, 0, 0, 0, 1]);
     assert!(problems(&bed.view())[0].fix.ends_with("cluster volume update --max-pause 2s data"));
 }
+
+#[test]
+fn backups_on_lost_hosts_are_chosen_last_and_those_on_the_own_node_protect_nothing() {
+    let (mut bed, _) = cluster(|_| {});
+    let (home, bucket) = (home(&bed), NamedId::from_bits(3));
+    let other = (1..=3).map(node_id).find(|node| *node != home).unwrap();
+    step(&mut bed, RepositoryStep::Holder(home, true));
+    store(&mut bed, "newer");
+    assert!(problems(&bed.view())[0].what.ends_with("no other host has a backup of it"));
+    step(&mut bed, RepositoryStep::Holder(other, true));
+    step(&mut bed, RepositoryStep::Holder(home, false));
+    assert_eq!(problems(&bed.view()), []);
+
+    let older = BackupRecord { id: "older".to_owned(), at: Timestamp(bed.now.0 - 1), ..BackupRecord::default() };
+    let record = Repository { backups: vec![older], ..Repository::new(bucket, subject()) };
+    let target = bed.view().named(TARGET).unwrap().content.clone();
+    bed.apply(vec![
+        create(bucket, "offsite".to_owned(), target),
+        create(NamedId::from_bits(4), subject().record_name(bucket), NamedContent::BackupRepository(Box::new(record))),
+    ]);
+    assert_eq!(newest(&bed).backup.id, "newer");
+    bed.set_node(other.bits(), NodeState::Down);
+    assert_eq!(newest(&bed).backup.id, "older");
+}

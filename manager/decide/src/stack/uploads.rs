@@ -183,7 +183,7 @@ fn keep_content(old: &ContainerSpec, new: &mut ContainerSpec, target: &str) -> R
         return if is_missing && was_file { Err(reason) } else { Ok(()) };
     };
     let storage = if is_missing { &kept.storage } else { &upload.storage }.clone();
-    *upload = Upload { storage, read_only: upload.read_only, overwrite_ms: upload.overwrite_ms.max(kept.overwrite_ms), ..kept.clone() };
+    *upload = Upload { storage, read_only: upload.read_only, overwrite_ms: upload.overwrite_ms, ..kept.clone() };
     new.values.retain(|value| value.target != target);
     new.values.extend(values_at(old, target).cloned());
     Ok(())

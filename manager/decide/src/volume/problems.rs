@@ -6,15 +6,12 @@ use std::sync::Arc;
 use cluster_state::View;
 use cluster_types::backup::{REPLACED_LABEL, SCRATCH_LABEL, Subject};
 use cluster_types::volume::FOUND_LABEL;
-use cluster_types::{Availability, Change, Named, NamedKind, Node, NodeState, Timestamp, Volume, VolumeStep, bug};
+use cluster_types::{Availability, Change, Named, NamedKind, Node, NodeState, Volume, VolumeStep, bug};
 
 use super::users::services_using;
 use super::{file_copies, hostname, node_of, step};
-use crate::backup::{BackupChoice, BackupProblem, Coverage, is_on_lost_node, select_backup};
+use crate::backup::{BackupChoice, BackupProblem, Coverage, is_on_lost_node, select_backup, targets};
 use crate::enforce::is_lost;
-
-/// Takes the place of the time of a restore once a user has accepted the older data.
-const ACCEPTED: Timestamp = Timestamp(0);
 
 /// Returns the problems, the most urgent first.
 pub(crate) fn problems(view: &View, coverage: &Coverage) -> Vec<BackupProblem> {
@@ -144,18 +141,19 @@ fn set_aside_problem(view: &View, named: &Named) -> Option<BackupProblem> {
 /// Returns the change with which a user accepts that a volume has gone back to older data, if it has.
 #[must_use]
 pub fn accept_revert(named: &Named) -> Option<Change> {
-    is_reverted(named).then(|| step(named.id, VolumeStep::Reverted(ACCEPTED)))
+    is_reverted(named).then(|| step(named.id, VolumeStep::Reverted(None)))
 }
 
 fn is_reverted(named: &Named) -> bool {
-    named.content.volume().and_then(|volume| volume.reverted).is_some_and(|at| at != ACCEPTED)
+    named.content.volume().is_some_and(|volume| volume.reverted.is_some())
 }
 
 /// Reports a return to older data that no `-replaced-` volume shows, until a user requests a backup.
 fn reverted_problem(view: &View, named: &Named) -> Option<BackupProblem> {
-    let name = is_reverted(named).then(|| reference(view, named))?;
+    // Without a target, there would be no way to accept the data.
+    let name = (is_reverted(named) && targets(view).next().is_some()).then(|| reference(view, named))?;
     Some(BackupProblem {
-        what: format!("volume {name} was restored, and what was written to it after that backup is not in the cluster"),
+        what: format!("volume {name} was restored, and the data that it had before, which may be newer, is not in the cluster"),
         fix: format!("check the data, and accept it with a backup: cluster volume backup {name}"),
     })
 }

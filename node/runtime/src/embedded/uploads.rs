@@ -4,6 +4,7 @@
 mod conflicts;
 mod manifest;
 mod merge;
+mod open_files;
 mod source;
 #[cfg(test)]
 mod tests;
@@ -21,6 +22,7 @@ use cluster_types::{ContainerPhase, ContainerSpec, Mount, MountKind, Payload, Up
 use super::Shared;
 use super::container::Container;
 use crate::record::{LayerSubtree, Record};
+use crate::usage::now_ns;
 use crate::{ImageLease, RuntimeError, spec};
 pub use manifest::{UPLOAD_RECORD, mark_upload_record_as_restored};
 use merge::Merge;
@@ -30,6 +32,8 @@ use source::Source;
 const DATA: &str = "data";
 /// How often the per-node copies of a running container are checked for writes.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a request to overwrite is valid. The spec that has it can return much later, through a rollback.
+const OVERWRITE_LIFETIME: Duration = Duration::from_secs(15 * 60);
 /// The number of skipped edits that a task reports.
 const MAX_REPORTED_EDITS: usize = 10;
 
@@ -86,12 +90,13 @@ fn merge_one(record: &Record, target: &str, upload: &Upload, directory: &Path, v
         (None, chunks) => Some(Source::archive(chunks)),
     };
     let subpath = record.config.mount_options(target).map_or("", |options| &options.subpath);
+    let is_recent = Duration::from_nanos(now_ns()).saturating_sub(Duration::from_millis(upload.overwrite_ms)) < OVERWRITE_LIFETIME;
     let merge = Merge {
         directory,
         path: Path::new(DATA).iter().chain(Path::new(subpath)).collect(),
         user: format!("{} {target}", record.config.service),
         digest: &upload.digest,
-        overwrite_ms: upload.overwrite_ms,
+        overwrite_ms: if is_recent { upload.overwrite_ms } else { 0 },
         source,
         baseline: (!baseline.is_empty()).then(|| Source::archive(baseline)),
     };

@@ -56,8 +56,8 @@ pub enum VolumeStep {
     Identify(Option<Generation>),
     /// Records that the volume's node lacks that directory.
     Missing,
-    /// Records the time of a restore that could not keep the replaced data.
-    Reverted(Timestamp),
+    /// Records the time of a restore that could not keep the replaced data, or that a user has accepted it.
+    Reverted(Option<Timestamp>),
 }
 
 impl VolumeStep {
@@ -121,7 +121,7 @@ impl Volume {
             }
             VolumeStep::Identify(generation) => (self.generation, self.is_missing) = (*generation, false),
             VolumeStep::Missing => self.is_missing = self.generation.is_some(),
-            VolumeStep::Reverted(at) => self.reverted = Some(*at),
+            VolumeStep::Reverted(at) => self.reverted = *at,
             VolumeStep::Renamed(done) => drop(self.pending.take_if(|pending| pending == done)),
             VolumeStep::Clear(node) => drop(self.remains.remove(node)),
         }

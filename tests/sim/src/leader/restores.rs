@@ -14,7 +14,7 @@ use cluster_state::View;
 use cluster_types::backup::{Operation, RepositoryStep, Subject};
 use cluster_types::volume::VolumeInventory;
 use cluster_types::{
-    Change, Entry, EntryMode, Named, NamedContent, NamedId, NamedKind, NodeId, NodeState, Object, RequestId, Timestamp, Volume, bug,
+    Change, Entry, EntryMode, Named, NamedContent, NamedId, NamedKind, NodeId, NodeState, Object, RequestId, Timestamp, bug,
 };
 
 use super::backups::record;
@@ -88,15 +88,7 @@ impl Restore {
             None => (volume.name.clone(), Source::Directory(self.node, volume.scratch.name.clone())),
         };
         let emptied = self.emptied.iter().filter_map(|id| view.named(*id)).map(|named| (named.name.clone(), node_of(named))).collect();
-        let is_unreachable = |volume: &Volume| volume.is_missing || volume.node.is_some_and(|node| view.node(node).is_none());
-        let replaced = self.replaced().filter_map(|id| view.named(id));
-        let unreachable = replaced.filter(|named| named.content.volume().is_some_and(is_unreachable)).map(|it| it.name.clone()).collect();
-        Replacement {
-            is_automatic: self.origin.is_none(),
-            unreachable,
-            volumes: self.volumes.iter().enumerate().map(source).collect(),
-            emptied,
-        }
+        Replacement { is_automatic: self.origin.is_none(), volumes: self.volumes.iter().enumerate().map(source).collect(), emptied }
     }
 
     /// Returns the changes that put the confirmed directories in place.

@@ -7,8 +7,8 @@ use cluster_state::View;
 use cluster_types::compose::upload::{COPY_LABEL, is_upload_volume, object_name, shared_volume_name};
 use cluster_types::{ContainerSpec, FileKind, Named, NamedKind, ServiceSpec, Upload, stack_of};
 
-use super::{copy_location, outer_directories};
-use crate::volume::file_copies;
+use super::{copy_location, location_at, outer_directories};
+use crate::volume::{file_copies, node_of};
 
 /// Returns a warning for each such volume. `specs` are the services of `stack` after the deploy.
 pub(in crate::stack) fn warnings(view: &View, stack: &str, specs: &[&ServiceSpec]) -> BTreeSet<String> {
@@ -28,6 +28,24 @@ pub(in crate::stack) fn warnings(view: &View, stack: &str, specs: &[&ServiceSpec
         ))
     };
     unused.filter_map(|volume| warning(volume)).collect()
+}
+
+/// Returns a warning for each mount that gets another volume, and leaves its data in one that nothing mounts.
+pub(in crate::stack) fn exchanged(view: &View, specs: &[&ServiceSpec]) -> Vec<String> {
+    let is_mounted = |name: &str| specs.iter().any(|spec| spec.task.container.volumes().any(|volume| volume.name == name));
+    let has_data = |name: &str| view.volumes_named(name).any(|it| node_of(it).is_some() && !file_copies::is_unchanged(it));
+    let of_service = |new: &ServiceSpec| {
+        let old = view.services().find(|service| service.spec.name == new.name).map(|service| &service.spec.task.container);
+        let written = old.into_iter().flat_map(|old| old.mounts.iter().filter(|it| !it.read_only).map(move |it| (old, &it.target)));
+        let warning = |(old, target): (&ContainerSpec, &String)| {
+            let (from, to) = (location_at(old, target)?.volume, location_at(&new.task.container, target)?.volume);
+            (has_data(&from) && !is_mounted(&from)).then(|| {
+                format!("{target} of service {} will show volume {to}; what containers have written there stays in volume {from}", new.name)
+            })
+        };
+        written.filter_map(warning).collect::<Vec<_>>()
+    };
+    specs.iter().flat_map(|spec| of_service(spec)).collect()
 }
 
 /// Returns where a container mounts the file that a volume stores, if it does so read-only. Such a

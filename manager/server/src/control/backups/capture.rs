@@ -19,6 +19,7 @@ use futures::future::{OptionFuture, join_all, select_all};
 use super::repository::{self, Location, Writer, backup_record};
 use super::run::Run;
 use super::{failed, repair};
+use crate::control::volume::inventory;
 use crate::core::require_cluster;
 
 const INPUT_CHUNK_BYTES: usize = 256 << 10;
@@ -63,6 +64,7 @@ async fn capture(
             may_add_uploads: run.view().supports(FormatVersion::GENERATIONS),
         }),
     };
+    inventory::check_generations(&run.control.core, &Vec::from_iter(plan.volumes.iter().map(|(named, _)| named.id))).await?;
     let backups = store(run, plan.node, writers, source, Bytes::new()).await?;
     if versions() != before {
         return Err(failed("the volume was moved, restored or removed during the backup"));

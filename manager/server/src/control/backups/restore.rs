@@ -55,6 +55,7 @@ pub(super) async fn automatically(run: &Run, volume: NamedId) -> Result<(), ApiE
     };
     let selected = Location { target: first.id, subject: subject.clone() }.record_failure(run, Operation::Restore, selected.await).await?;
     let (location, plan) = (Location::from(&selected), |view: &View| plan_restore(view, run.control.core.clock.now(), &selected, &options));
+    location.record_failure(run, Operation::Restore, check_host_is_gone(run, named).await).await?;
     // The failure is recorded once, and the restore starts as soon as a suitable node joins.
     let _ = location.record_failure(run, Operation::Restore, plan(&run.view()).map_err(failed)).await;
     let is_needed = |view: &View| view.named(volume).is_some_and(|named| is_on_lost_node(view, named));

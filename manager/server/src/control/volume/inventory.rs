@@ -33,6 +33,7 @@ const MAX_ATTEMPTS: usize = 10;
 /// Runs until the future is dropped.
 pub(crate) async fn run(control: &ControlService) {
     let (_, mut feed) = control.core.raft.subscribe();
+    let mut arrivals = control.core.arrivals.subscribe();
     let all = || control.core.raft.view().nodes().map(|node| node.id).collect::<BTreeSet<_>>();
     let (mut due, mut next, mut routine) = (all(), Instant::now(), Instant::now() + ROUTINE_INTERVAL);
     loop {
@@ -48,6 +49,11 @@ pub(crate) async fn run(control: &ControlService) {
                     next = if due.is_empty() { soon } else { next.min(soon) };
                     due.extend(affected);
                 }
+            }
+            // A host can boot with other disks so quickly that its status never changes.
+            arrival = arrivals.recv() => {
+                next = if due.is_empty() { Instant::now() + GATHERING_DELAY } else { next };
+                due.extend(arrival.map_or_else(|_| all(), |node| [node].into()));
             }
             () = sleep_until(routine) => {
                 due.extend(nodes_with_data(&control.core.raft.view()));
@@ -157,6 +163,20 @@ pub(crate) async fn confirm(core: &Arc<Core>, node: NodeId, names: &[&str]) -> R
         directory => Ok(directory.flatten().and_then(|it| it.generation).filter(|_| view.supports(FormatVersion::GENERATIONS))),
     };
     names.iter().map(generation).collect()
+}
+
+/// Fails if the directory of one of the volumes is not the one that the state records. The state may not
+/// have learned that yet, and the directory's data would be taken for the volume's.
+pub(crate) async fn check_generations(core: &Arc<Core>, volumes: &[NamedId]) -> Result<(), ApiError> {
+    let view = core.raft.view();
+    for named in volumes.iter().filter_map(|id| view.named(*id)) {
+        let Some((node, expected)) = named.content.volume().and_then(|volume| volume.node.zip(volume.generation)) else { continue };
+        if of_node(core, node).await?.is_some_and(|inventory| inventory.generation(&named.name) != Some(expected)) {
+            let error = ApiError::precondition(format!("the data of volume {} is missing on {}", named.name, hostname(&view, node)));
+            return Err(error.hint("check the host's disks, and see `cluster status`"));
+        }
+    }
+    Ok(())
 }
 
 /// Fails if a standalone container is running on one of the volumes. What it wrote after their

@@ -167,6 +167,7 @@ impl MoveJob {
     async fn execute(&self, id: RequestId) -> Result<(), ApiError> {
         let (core, ids) = (&self.control.core, Vec::from_iter(self.volumes.iter().map(|named| named.id)));
         inventory::check_no_containers(core, &ids).await?;
+        inventory::check_generations(core, &ids).await?;
         self.wait_for_stale_copies().await?;
         let size = self.check_capacity().await?;
         let versions = || self.volumes.iter().map(|named| DataVersion::of(&self.control.core.raft.view(), named.id)).collect::<Vec<_>>();
@@ -183,6 +184,7 @@ impl MoveJob {
         }
         let generations = inventory::confirm(core, self.to.id, &Vec::from_iter(self.volumes.iter().map(|it| it.name.as_str()))).await?;
         inventory::check_no_containers(core, &ids).await?;
+        inventory::check_generations(core, &ids).await?;
         let arrive = |(volume, generation): (NamedId, Option<_>)| {
             [VolumeStep::Arrive(id)].into_iter().chain(generation.map(|_| VolumeStep::Identify(generation))).map(move |it| step(volume, it))
         };

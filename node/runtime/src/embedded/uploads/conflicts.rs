@@ -9,6 +9,8 @@ use std::path::{Path, PathBuf};
 
 use cluster_archive::inventory::{self, Content, Inventory};
 
+use super::open_files::open_for_writing;
+
 /// The endings of the files that SQLite and DuckDB keep beside a database and apply to it.
 const JOURNAL_SUFFIXES: [&str; 4] = ["-wal", "-shm", "-journal", ".wal"];
 
@@ -60,6 +62,11 @@ impl Uploads<'_> {
         let deleted: Vec<PathBuf> = self.unapplied()?.into_iter().filter(is_deleted).map(Path::to_owned).collect();
         let is_data = |path: &Path, metadata: &Metadata| has_content(metadata) && !self.new.contains_key(path) && !is_cache(path);
         Ok(if !deleted.is_empty() && self.has_written(root, is_data)? { deleted } else { Vec::new() })
+    }
+
+    /// Returns the local changes to files that a running container has open for writing.
+    pub(super) fn changes_to_open_files(&self) -> io::Result<Vec<PathBuf>> {
+        Ok(open_for_writing(self.directory, &self.unapplied()?))
     }
 
     /// Returns an old upload against which all local changes apply, whatever containers have written. A

@@ -99,8 +99,8 @@ impl Merge<'_> {
         manifest.mounted.insert(self.path.clone());
         if conflicts.is_empty() {
             manifest.set_applied(&self.user, self.digest);
+            manifest.settled_ms = manifest.settled_ms.max(self.overwrite_ms);
         }
-        manifest.settled_ms = manifest.settled_ms.max(self.overwrite_ms);
         tree.sync()?;
         manifest.save(self.directory)?;
         Ok(conflicts.iter().chain(&deletions).filter_map(|path| Some(path.strip_prefix(&self.path).ok()?.to_owned())).collect())
@@ -144,7 +144,11 @@ impl Merge<'_> {
 
     fn apply(&self, tree: &Tree, manifest: &mut Manifest, mut old: Inventory, new: Inventory, exists: bool) -> io::Result<Skipped> {
         let (uploads, mut deletions) = (Uploads { directory: self.directory, old: &old, new: &new }, Vec::new());
-        if self.overwrites(manifest) {
+        let open = uploads.changes_to_open_files()?;
+        if !open.is_empty() {
+            manifest.items.extend(old);
+            return Ok(Skipped { conflicts: open, deletions });
+        } else if self.overwrites(manifest) {
             old = uploads.yielding()?;
         } else if let Some(conflicts) = self.obstacle(manifest, &old, &new, exists)? {
             manifest.items.extend(old);

@@ -113,6 +113,22 @@ fn a_request_to_overwrite_applies_only_the_local_changes_and_only_once() {
 }
 
 #[test]
+fn a_file_is_not_replaced_while_it_is_open_for_writing() {
+    let volume = Volume::new();
+    volume.upload(&[("db", "1"), ("read", "1")]);
+    let _reader = fs::File::open(volume.data().join("read")).unwrap();
+    let writer = fs::File::options().append(true).open(volume.data().join("db")).unwrap();
+    for overwrite_ms in [0, 7] {
+        volume.1.set(overwrite_ms);
+        assert_eq!(volume.upload(&[("db", "2"), ("read", "2")]), [Path::new("db")]);
+    }
+    drop(writer);
+    write(&volume.data(), &[("db", "c")]);
+    assert!(volume.upload(&[("db", "2"), ("read", "2")]).is_empty());
+    assert_eq!(volume.files(), "db=2 read=2");
+}
+
+#[test]
 fn a_restored_record_must_not_name_files_outside_the_volume() {
     let volume = Volume::new();
     volume.upload(&[("name", "1")]);

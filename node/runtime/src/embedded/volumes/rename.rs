@@ -8,9 +8,9 @@ use std::path::Path;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use super::{Shared, container_using, failed, validate_name};
-use crate::RuntimeError;
 use crate::record::private_dir;
 use crate::usage::now_ns;
+use crate::{RuntimeError, UPLOAD_RECORD, mark_upload_record_as_restored};
 
 /// Gives the directory of volume `from` the name `to`. `is_replaced` says whether it holds the data
 /// that a restore has replaced, or the restored data.
@@ -34,6 +34,11 @@ fn set_aside(source: &Path, destination: &Path) -> io::Result<()> {
 }
 
 fn adopt(source: &Path, destination: &Path) -> io::Result<()> {
+    // An earlier request to overwrite uploaded files was not meant for this data.
+    let record = source.join(UPLOAD_RECORD);
+    if record.exists() {
+        mark_upload_record_as_restored(&record)?;
+    }
     if source.exists() && destination.exists() {
         let mut aside = destination.as_os_str().to_owned();
         aside.push(format!("-found-{}", now_ns() / 1_000_000_000));

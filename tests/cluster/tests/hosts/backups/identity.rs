@@ -50,7 +50,25 @@ fn a_database_waits_for_a_missing_disk_and_gets_its_newer_data_back_after_a_rest
     exchange_disk(&mut lab);
     follow(&lab, &until_reported(&lab, "to use the data that was found on w1"), "--yes");
     assert_eq!(exec(&lab, "m1", "db", "cat /data/rows"), "saved\nunsaved\n");
+    follow(&lab, &until_reported(&lab, "volume data was restored"), "");
     until_data_is_safe(&lab);
+}
+
+#[test]
+fn a_directory_that_has_taken_the_place_of_a_volume_is_neither_backed_up_nor_moved() {
+    let lab = Lab::cluster(&["m1"], &["w1"]);
+    create_db(&lab, "w1", &[], "");
+    lab.create_hosts_target("m1", MANUAL);
+    until_identified(&lab, "data");
+    run(&lab, "volume backup data");
+    // Nothing tells the leader of this change, as when a disk is unmounted.
+    let volumes = lab.disk("w1").join("volumes");
+    fs::rename(volumes.join("data"), lab.directory().join("unmounted")).unwrap();
+    fs::create_dir_all(volumes.join("data/data")).unwrap();
+    for command in ["volume backup data", "volume move --to m1 data"] {
+        assert_ne!(try_run(&lab, command).code, 0, "{command}");
+    }
+    assert_eq!(backups(&lab, "m1", "data").len(), 1);
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::os::unix::net::UnixListener;
 
 use cluster_lab::{Lab, Project};
 
-use super::{MANUAL, backups, exec, run, until_identified};
+use super::{MANUAL, backups, exec, run, until_identified, until_reported, volumes};
 
 #[test]
 fn edits_arrive_after_a_restore_and_a_restore_undoes_an_overwrite() {
@@ -30,6 +30,55 @@ fn edits_arrive_after_a_restore_and_a_restore_undoes_an_overwrite() {
     assert_eq!(deploy("4", "--overwrite ./conf/"), (false, "4".to_owned()));
     run(&lab, "volume restore --yes app_conf.folder");
     assert_eq!(exec(&lab, "m1", "app-db", "cat /conf/a"), "written");
+
+    // Data that was set aside before a request to overwrite is not affected by it.
+    let replaced = || Vec::from_iter(volumes(&lab, "m1").into_iter().map(|(name, _)| name).filter(|name| name.contains("-replaced-")));
+    exec(&lab, "m1", "app-db", "printf unsaved >/conf/a");
+    let before = replaced();
+    run(&lab, "volume restore --yes app_conf.folder");
+    let kept = replaced().into_iter().find(|name| !before.contains(name)).unwrap();
+    assert_eq!(deploy("5", "--overwrite conf").1, "5");
+    run(&lab, &format!("volume restore --yes --from {kept} app_conf.folder"));
+    assert_eq!(exec(&lab, "m1", "app-db", "cat /conf/a"), "unsaved");
+
+    project.write("compose.yaml", "services:\n  db: {image: web, init: true, volumes: [./renamed:/conf]}\n");
+    assert!(project.run_ok(&lab, "m1", "deploy --yes").err.contains("stays in volume app_conf.folder"));
+}
+
+#[test]
+fn a_changed_file_and_a_volume_are_swapped_back_together_and_restored_together_after_their_removal() {
+    let mut lab = Lab::cluster(&["m1"], &["w1", "w2"]);
+    let project = Project::new(&lab, "app");
+    let db =
+        "{image: web, init: true, volumes: [data:/data, log:/log, ./rows:/rows], deploy: {placement: {constraints: [node.role==worker]}}}";
+    project.write("compose.yaml", &format!("services:\n  db: {db}\nvolumes: {{data: , log: }}\n"));
+    project.write("rows", "");
+    project.run_ok(&lab, "m1", "deploy --yes");
+    lab.create_hosts_target("m1", MANUAL);
+    let write = |lab: &Lab, text: &str| exec(lab, "m1", "app-db", &format!("printf {text} | tee /data/a /log/a /rows"));
+    write(&lab, "1");
+    lab.until("the copy is backed up", || (lab.try_run("m1", &["volume", "backup", "app_rows.copy"]).code == 0).then_some(()));
+    write(&lab, "2");
+    let host = lab.running("m1", "app-db")[0]["Node"].as_str().unwrap().to_owned();
+    lab.power_off(&host);
+    until_reported(&lab, &format!("volume app_data is on {host}, which is down"));
+    run(&lab, "volume restore --yes app_data");
+    assert_eq!(exec(&lab, "m1", "app-db", "cat /data/a /log/a /rows"), "111");
+
+    lab.power_on(&host);
+    let kept = volumes(&lab, "m1").into_iter().map(|(name, _)| name).find(|name| name.starts_with("app_data-replaced-")).unwrap();
+    let swap = ["volume", "restore", "--yes", "--from", &kept, "app_data"];
+    lab.until("the data is set aside", || {
+        let listed = lab.shell(&host, "ls /var/lib/cluster/volumes").out;
+        (listed.lines().all(|name| name.contains("-replaced-")) && lab.try_run("m1", &swap).code == 0).then_some(())
+    });
+    assert_eq!(exec(&lab, "m1", "app-db", "cat /data/a /log/a /rows"), "222");
+
+    run(&lab, "volume backup app_data");
+    project.run_ok(&lab, "m1", "down --yes --volumes");
+    run(&lab, &format!("volume restore --yes --node {host} app_data"));
+    project.run_ok(&lab, "m1", "deploy --yes");
+    assert_eq!(exec(&lab, "m1", "app-db", "cat /data/a /log/a"), "22");
 }
 
 #[test]

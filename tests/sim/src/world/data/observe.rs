@@ -205,12 +205,7 @@ impl Scenario {
             });
             if self.model.replace(volume, records, world.context.now) {
                 self.counts.add(Class::Rollback);
-                match check_rollback(volume, &status(view)) {
-                    Err(_) if matches!(source, Source::Directory(..)) && replacement.unreachable.contains(volume) => {
-                        self.counts.add(Class::UnreportedSwap);
-                    }
-                    verdict => verdict?,
-                }
+                check_rollback(volume, &status(view))?;
             }
         }
         Ok(())

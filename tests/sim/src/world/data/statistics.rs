@@ -50,7 +50,6 @@ cluster_seeds::classes! {
     Hidden => "data hidden by a mount",
     // Each of the rest is a known fault of the product, which docs/testing.md describes.
     UnidentifiedStart => "known: no generation",
-    UnreportedSwap => "known: silent --from",
     MistakenCopy => "known: wrong copy",
     Reunited => "known: split volumes",
 }
