@@ -115,6 +115,10 @@ fn check_damaged_packs(lab: &Lab) {
     assert_eq!(exec(lab, "m1", "db", "cat /data/note"), "first\n");
     let status = lab.run_ok("m1", &["status"]).out;
     assert!(status.contains("the last restore test of volume data in target offsite failed"), "{status}");
+    // The files of a failed restore are kept for an hour, so that another attempt can continue with them.
+    for host in ["m1", "w1"] {
+        lab.until("the files are kept", || (lab.shell(host, "rm -r /var/lib/cluster/volumes/.partial-*").code == 0).then_some(()));
+    }
     until_tidy(lab, "m1", &["m1", "w1"]);
 }
 
