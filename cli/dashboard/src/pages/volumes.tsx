@@ -39,7 +39,11 @@ export function VolumesPage(): VNode {
         empty={["A volume is created when a service first mounts it."]}
         columns={{
           Name: ({ Name, Node, Scope, Standalone, Found }) =>
-            Standalone || Found ? Name : <a href={link("volumes", Scope === "local" ? `${Name}@${Node}` : Name)}>{Name}</a>,
+            Standalone || Found ? (
+              Name
+            ) : (
+              <a href={link("volumes", Scope === "local" ? `${Name}@${Node}` : Name)}>{Name}</a>
+            ),
           Node: ({ Node }) => Node,
           "Used by": ({ Services }) => Services.join(", "),
           "Last backup": ({ LastBackup }) => relative(LastBackup),
