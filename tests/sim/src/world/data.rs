@@ -46,7 +46,7 @@ pub(super) struct Scenario {
     restores: BTreeMap<RequestId, observe::Restore>,
     /// The names of the volumes that were removed.
     removed: BTreeSet<String>,
-    /// The records in the directories that a mount has put in the place of a move's copy.
+    /// The records in directories that the cluster mistakes for stale copies, because a disk was mounted during a move.
     mistaken: Records,
     /// The term of the current leader, and the time at which it was first seen.
     leader: (u64, u64),
