@@ -128,8 +128,9 @@ fn a_run_is_replaced_by_the_next_one(lab: &Lab, shared: &SharedDirectory) {
     let mount = shared.mount();
     let clock =
         ["--mode", "replicated-job", "--schedule", "* * * * * *", "--overlap", "replace", "--stop-signal", "KILL", "--mount", &mount];
-    let mark = shared.0.path().display().to_string();
-    let script = format!("echo begun >>/shared/again; sleep 1000; echo done >>/shared/again # {mark}");
+    // The shell must not fork, because its child would briefly have the same command line.
+    let mark = format!("1000.{}", std::process::id());
+    let script = format!("echo begun >>/shared/again; exec sleep {mark}");
     lab.run_ok("m1", &job("again", &clock, &script));
     let mut most = 0;
     lab.until("it started three times", || {
@@ -141,5 +142,5 @@ fn a_run_is_replaced_by_the_next_one(lab: &Lab, shared: &SharedDirectory) {
     assert_eq!(most, 1, "a running task was observed");
     let status = status(lab, "m1", "again").unwrap();
     let replaced = status["Runs"].as_array().unwrap().iter().filter(|run| run["Outcome"] == "replaced").count();
-    assert!(replaced >= 2 && shared.lines("again").len() == 1, "{status} {:?}", shared.lines("again"));
+    assert!(replaced >= 2, "{status}");
 }
