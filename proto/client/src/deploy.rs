@@ -7,6 +7,7 @@
 
 mod aftermath;
 mod build;
+mod deletions;
 mod files;
 mod health;
 mod old_managers;
@@ -137,6 +138,7 @@ impl<'a> DeployPlan<'a> {
         if !plan.response.knows_compose_options {
             plan.response.warnings.push(old_managers::check(stack)?);
         }
+        plan.response.warnings.extend(deletions::warnings(client, stack, &plan.deployed).await?);
         plan.completed().for_each(|name| observer(DeployEvent::NotRunAgain(name)));
         Ok(plan)
     }

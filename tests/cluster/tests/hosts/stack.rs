@@ -181,6 +181,7 @@ fn local_files_keep_their_metadata_and_nesting_and_edits_arrive_unless_a_contain
     local("echo 2 | tee data/a data/b data/media/logo large/note settings.ini && rm data/c");
     let edited = shop.run_ok("deploy").err;
     assert!(edited.contains("your change to data/b was not applied") && edited.matches("not applied").count() == 1, "{edited}");
+    assert!(edited.contains("deleted from the volume of data, unless containers have written there: c\n"), "{edited}");
     assert_eq!(inside("shop", "cat /data/a /data/b /large/note; ls /data"), "1\nc\n2\na\nb\nc\nmedia\n");
     local("echo c >data/b");
     let resolved = shop.run_ok("deploy").err;
