@@ -51,7 +51,7 @@ pub(crate) fn node(view: &NodeView, now: Timestamp) -> String {
     lines.push(("available", node_availability(node.spec.availability).to_owned()));
     let manager = view.manager_status().to_lowercase();
     lines.push(("role", if manager.is_empty() { "worker".to_owned() } else { format!("manager, {manager}") }));
-    push_nonempty(&mut lines, "address", node.status.address.clone());
+    push_nonempty(&mut lines, "address", node.address());
     lines.push(("platform", format!("{}/{}", description.platform.os, description.platform.arch)));
     push_nonempty(&mut lines, "resources", amounts(description.capacity.nano_cpus, description.capacity.memory));
     lines.push(("version", description.version.clone()));

@@ -36,6 +36,14 @@ pub struct Node {
 }
 
 impl Node {
+    /// Returns the address from which the node connects. A recovered cluster knows only the advertised
+    /// one until the node has connected again.
+    #[must_use]
+    pub fn address(&self) -> String {
+        let advertised = self.description.data_address.filter(|_| self.status.address.is_empty());
+        advertised.map_or_else(|| self.status.address.clone(), |address| address.to_string())
+    }
+
     /// The prefix of the warning about a service with tasks on nodes whose network is failing.
     /// Clients recognize the warning by this text.
     pub const FAULT_WARNING: &str = "the network is failing";

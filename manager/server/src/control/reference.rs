@@ -93,7 +93,7 @@ pub(crate) fn unambiguous_node<'v>(view: &'v View, reference: &str) -> Result<&'
     if let Some(node) = reference.text.parse().ok().and_then(|id| view.node(id)) {
         return Ok(node);
     }
-    let candidate = |node: &Arc<Node>| format!("{} ({} at {})", node.id.short(), node.description.hostname, node.status.address);
+    let candidate = |node: &Arc<Node>| format!("{} ({} at {})", node.id.short(), node.description.hostname, node.address());
     match reference.single_match(view.nodes_by_hostname(reference.text), candidate) {
         Err(error) if error.kind == ApiErrorKind::NotFound => reference.single_match(view.nodes_by_prefix(reference.prefix()?), candidate),
         found => found,

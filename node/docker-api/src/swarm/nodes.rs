@@ -59,7 +59,7 @@ fn to_json(view: &NodeView, tls: &Value) -> Value {
         node["Spec"]["Name"] = json!(name);
     }
     node["Description"]["TLSInfo"] = tls.clone();
-    node["Status"]["Addr"] = json!(without_port(&view.node.status.address));
+    node["Status"]["Addr"] = json!(without_port(&view.node.address()));
     node
 }
 

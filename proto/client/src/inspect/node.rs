@@ -37,7 +37,7 @@ impl NodeView {
         let mut status = Map::new();
         insert_nonempty(&mut status, "State", json!(node.status.state));
         insert_nonempty(&mut status, "Message", json!(node.status.message));
-        insert_nonempty(&mut status, "Addr", json!(node.status.address));
+        insert_nonempty(&mut status, "Addr", json!(node.address()));
         insert_nonempty(&mut status, "Since", json!(rfc3339(node.status.since)));
         object.insert("Status".to_owned(), Value::Object(status));
         if let Some(seat) = &node.manager {
