@@ -3,6 +3,7 @@
 
 mod agenda;
 mod capture;
+mod lost_images;
 mod pauses;
 mod placement;
 mod policy;

@@ -16,6 +16,7 @@ use cluster_types::{
 };
 
 pub use overview::{TagOverview, overview};
+pub(crate) use unused::pinned_digests;
 pub use unused::{prune, unused};
 
 /// A request to store a manifest.

@@ -81,6 +81,10 @@ impl Run {
             self.hosts.power_on(host);
             self.join(host);
         }
+        if !self.setup.has_bucket {
+            // The manual says that only a bucket protects the images from the loss of two hosts.
+            self.cluster(&format!("image import {}", self.hosts.lab.image().display()));
+        }
     }
 
     fn replace_site(&mut self) {

@@ -11,7 +11,7 @@ use cluster_types::{Blob, Named, NamedId, NamedKind, NodeId, NodeLossPolicy, Nod
 use super::capture::is_dumped;
 use super::policy::{Policies, is_eligible};
 use super::schedule::Cadence;
-use super::{recovery, repositories, repositories_of, repository, targets};
+use super::{lost_images, recovery, repositories, repositories_of, repository, targets};
 use crate::enforce::is_lost;
 use crate::volume::file_copies::can_change_node;
 use crate::volume::node_of;
@@ -37,7 +37,7 @@ pub enum Job {
     Prune(NamedId, Subject),
     /// Records that the backups of a subject are overdue.
     MarkOverdue(NamedId, Subject),
-    /// Restores the images after a recovery.
+    /// Restores the images, after a recovery or the loss of a layer.
     RestoreImages(NamedId),
     /// Restores the volume with this ID, whose node is lost.
     Restore(NamedId),
@@ -94,10 +94,11 @@ pub fn agenda(view: &View) -> Agenda {
         }
     }
     for (target, settings) in targets(view) {
-        if settings.recovery == Some(Recovery::RestoringImages) {
-            let images = repository(view, target.id, &Subject::Images);
-            agenda.push((retry_time(images, Operation::Restore), Job::RestoreImages(target.id)));
-        } else if recovery.is_none() {
+        let images = repository(view, target.id, &Subject::Images);
+        let is_recovering = settings.recovery == Some(Recovery::RestoringImages);
+        let due = is_recovering.then(Timestamp::default).or_else(|| lost_images::restore_time(view, images?));
+        agenda.extend(due.map(|at| (at.max(retry_time(images, Operation::Restore)), Job::RestoreImages(target.id))));
+        if recovery.is_none() {
             add_cluster_jobs(&mut agenda, view, target, settings);
         }
     }

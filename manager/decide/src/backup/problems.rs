@@ -9,6 +9,7 @@ use cluster_types::{Named, NamedKind, NodeState};
 
 use super::pauses::long_pause;
 use super::policy::{Policies, is_eligible};
+use super::restore::is_given_up;
 use super::restore_plan::is_on_lost_node;
 use super::shrink::shrunk_from;
 use super::{recovery, repositories, repositories_of, targets};
@@ -119,7 +120,7 @@ fn repository_problems(view: &View, stored: &Repository) -> Vec<BackupProblem> {
         problems.push(BackupProblem { what, fix: "check the volume's node: cluster volume ls, cluster node ls".to_owned() });
     }
     let is_up = |id: &&_| view.node(**id).is_some_and(|node| node.status.state != NodeState::Down);
-    if !stored.holders.is_empty() && !stored.holders.iter().any(|id| is_up(&id)) {
+    if !stored.holders.is_empty() && !stored.holders.iter().any(|id| is_up(&id)) && !is_given_up(view, stored) {
         let what = format!("all hosts that store the backups of {subject} in target {target} are down");
         problems.push(BackupProblem { what, fix: "start one of them, or give up those backups: cluster node rm --force HOST".to_owned() });
     }

@@ -45,7 +45,8 @@ pub(super) fn choose_backup<'v>(
     target: Option<NamedId>,
     choice: &BackupChoice,
 ) -> Result<(&'v Repository, &'v BackupRecord), String> {
-    let stored = repositories_of(view, subject).filter(|stored| target.is_none_or(|target| target == stored.target));
+    let is_wanted = |stored: &&Repository| target.is_none_or(|target| target == stored.target) && !is_given_up(view, stored);
+    let stored = repositories_of(view, subject).filter(is_wanted);
     let all: Vec<_> = stored.flat_map(|stored| stored.backups.iter().map(move |backup| (stored, backup))).collect();
     let volume = if let Subject::Volume(key) = subject { view.named_by_name(NamedKind::Volume, key) } else { None };
     let matches = |(_, backup): &&(&Repository, &BackupRecord)| match choice {
@@ -68,6 +69,11 @@ pub(super) fn choose_backup<'v>(
         (BackupChoice::Confirmed(_), None) => Err(format!("{subject} does not have the backup that was confirmed")),
         (_, None) => Err(format!("{subject} has no backups")),
     }
+}
+
+/// Returns whether all hosts that stored a repository have been removed from the cluster.
+pub(super) fn is_given_up(view: &View, stored: &Repository) -> bool {
+    !stored.holders.is_empty() && stored.holders.iter().all(|node| view.node(*node).is_none())
 }
 
 /// Returns a new scratch volume for the operation `owner`. `number` distinguishes its volumes.

@@ -391,3 +391,15 @@ fn backups_on_lost_hosts_are_chosen_last_and_those_on_the_own_node_protect_nothi
     bed.set_node(other.bits(), NodeState::Down);
     assert_eq!(newest(&bed).backup.id, "older");
 }
+
+#[test]
+fn no_advice_refers_to_backups_whose_hosts_were_all_removed() {
+    let (mut bed, _) = cluster(|_| {});
+    let (home, holder) = (home(&bed), node_id(home(&bed).bits() % 3 + 1));
+    step(&mut bed, RepositoryStep::Holder(holder, true));
+    store(&mut bed, "only");
+    [home, holder].into_iter().for_each(|node| bed.remove(ObjectKey::Node(node)));
+    bed.settle();
+    let [problem] = &problems(&bed.view())[..] else { panic!("{:?}", problems(&bed.view())) };
+    assert!(problem.fix.ends_with("cluster volume rm --force data"), "{problem:?}");
+}

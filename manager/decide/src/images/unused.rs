@@ -12,7 +12,7 @@ const GRACE_MS: u64 = 60 * 60 * 1000;
 const MAX_PRUNE_BATCH: usize = 1_000;
 
 /// Returns the digests that a service is pinned to: of its image, and of its large local files.
-pub(super) fn pinned_digests(spec: &ServiceSpec) -> impl Iterator<Item = &str> {
+pub(crate) fn pinned_digests(spec: &ServiceSpec) -> impl Iterator<Item = &str> {
     let container = &spec.task.container;
     let images = container.uploads().map(|(_, upload)| &upload.image).chain([&container.image]);
     images.filter_map(|image| Some(image.split_once('@')?.1))

@@ -60,7 +60,10 @@ impl Registry {
         let here = self.blob_store.read(&manifest.digest).await?;
         let blob = if here.is_some() { here } else { self.open_blob(at, &manifest.digest).await? };
         let lost = || {
-            let why = format!("manifest {} is not available on any reachable node", manifest.digest);
+            let why = format!(
+                "manifest {} is not available on any reachable node; if its nodes are lost, push or import it again",
+                manifest.digest
+            );
             RegistryError::new(StatusCode::SERVICE_UNAVAILABLE, "UNAVAILABLE", why)
         };
         blob.ok_or_else(lost)

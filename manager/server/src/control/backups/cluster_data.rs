@@ -1,4 +1,4 @@
-//! Backs up the cluster state and the images, and restores the images after a recovery.
+//! Backs up the cluster state and the images, and restores the images.
 
 use std::sync::Arc;
 

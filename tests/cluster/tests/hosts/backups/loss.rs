@@ -3,7 +3,7 @@
 use cluster_lab::bucket::{LOCATION, S3};
 use cluster_lab::{Lab, Project};
 
-use super::{MANUAL, assert_fails, backups, create_db, exec, until_tidy, volumes};
+use super::{MANUAL, assert_fails, backups, create_db, exec, run, until_tidy, volumes};
 
 const STACK: &str = "
 services:
@@ -118,4 +118,19 @@ fn lose_all_hosts(lab: &mut Lab) {
     let elsewhere = if node_of(lab, "m1", "data") == "w2" { "w1" } else { "w2" };
     lab.run_ok("m1", &["volume", "move", "--to", elsewhere, "data"]);
     until_tidy(lab, "m1", &["m1", "w1", "w2"]);
+}
+
+#[test]
+fn an_image_whose_copies_are_all_lost_comes_back_from_the_bucket() {
+    let mut lab = Lab::cluster_with_extra_hosts(&["m1"], &[], &[S3]);
+    lab.start_s3("garage");
+    lab.create_bucket_target("m1", MANUAL);
+    create_db(&lab, "m1", &[], "");
+    exec(&lab, "m1", "db", "echo saved >/data/rows");
+    run(&lab, "volume backup data");
+
+    lab.power_off("m1");
+    ["images", "registry"].into_iter().for_each(|name| std::fs::remove_dir_all(lab.disk("m1").join(name)).unwrap());
+    lab.power_on("m1");
+    assert_eq!(exec(&lab, "m1", "db", "cat /data/rows"), "saved\n");
 }
