@@ -10,12 +10,12 @@ use std::sync::Arc;
 
 use cluster_state::View;
 use cluster_types::{
-    Assignments, ContainerSpec, DesiredState, Generation, MountKind, NamedContent, NodeId, NodeLossPolicy, ServiceId, ServiceSpec, Task,
-    TaskAssignment, TaskId, TaskSpec, TaskState, Version, bug,
+    Assignments, ContainerSpec, DesiredState, Event, EventKind, FormatVersion, MountKind, NamedContent, NamedKind, NodeId, Object,
+    ServiceId, ServiceSpec, Task, TaskAssignment, TaskId, TaskSpec, TaskState, Version, bug,
 };
 
 use crate::template::{self, TemplateContext};
-use crate::volume::file_copies;
+use crate::volume::{generations, node_of};
 
 /// Returns a node's current assignments, which are empty if the node does not exist. The tasks in
 /// `held` are not told to stop yet; see [`crate::drain`].
@@ -44,9 +44,31 @@ pub fn for_node(view: &View, node: NodeId, held: &BTreeSet<TaskId>) -> Assignmen
         };
         let desired =
             if waits_for_predecessor(view, task, spec, held) { DesiredState::Ready } else { desired(task, held.contains(&task.id)) };
-        Some((task.id, Arc::new(TaskAssignment { generations: generations(view, task, spec), ..assignment(task, desired, spec, own) })))
+        Some((
+            task.id,
+            Arc::new(TaskAssignment { generations: generations::required_by(view, task), ..assignment(task, desired, spec, own) }),
+        ))
     };
     if told.is_none() { Assignments::new() } else { sent.filter_map(assign).collect() }
+}
+
+/// Returns the nodes whose assignments an event may have changed. A status report alone changes none.
+#[must_use]
+pub fn affected_nodes(view: &View, event: &Event) -> Vec<NodeId> {
+    let before = event.before.as_ref().filter(|_| event.kind == EventKind::Updated);
+    match &event.object {
+        Object::Task(task) => {
+            // A task of a global service has a node before it is assigned.
+            let sent = |task: &Task| (task.node, task.desired, task.status.state >= TaskState::Assigned);
+            task.node.filter(|_| before.and_then(Object::task).is_none_or(|before| sent(before) != sent(task))).into_iter().collect()
+        }
+        Object::Named(named) => node_of(named).into_iter().collect(),
+        // While such a node is in the cluster, no task may wait for a generation.
+        Object::Node(node) if !node.supports(FormatVersion::GENERATIONS) && event.kind == EventKind::Created => {
+            view.named_of(NamedKind::Volume, "").filter_map(|named| node_of(named)).collect()
+        }
+        _ => Vec::new(),
+    }
 }
 
 /// Sets each mount's volume name and options from the replicated state, which overrides the options
@@ -63,13 +85,6 @@ fn resolve_volumes(view: &View, task: &Task, container: &mut ContainerSpec) {
             mount.options.clone_from(&volume.options);
         }
     }
-}
-
-/// Returns the generation of each volume that the task must not start without.
-fn generations(view: &View, task: &Task, spec: &ServiceSpec) -> BTreeMap<String, Generation> {
-    let may_start_empty = matches!(spec.task.on_node_lost, NodeLossPolicy::Fresh { .. });
-    let volumes = task.volumes.iter().filter_map(|id| view.named(*id)).filter(|it| !may_start_empty && !file_copies::is_unchanged(it));
-    volumes.filter_map(|named| Some((named.name.clone(), named.content.volume()?.generation?))).collect()
 }
 
 /// Returns whether a task must wait because its predecessor is in `held` and still writes to a

@@ -2,10 +2,12 @@
 //! scheduler places new volumes, and [`crate::backup`] plans their backups.
 
 pub(crate) mod file_copies;
+pub mod generations;
 pub mod inventory;
 pub mod moves;
 pub mod problems;
 pub mod stale_copies;
+pub mod surveys;
 pub mod swap;
 pub mod users;
 

@@ -26,6 +26,7 @@ use cluster_api::pb::from_node::Item as Say;
 use cluster_runtime::Runtime;
 use cluster_types::TaskId;
 use cluster_types::limits::MAX_MESSAGE_BYTES;
+use cluster_types::volume::Deletion;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
@@ -154,7 +155,10 @@ impl RelayHandler {
                 let digest = Some(digest.as_str()).filter(|digest| !digest.is_empty());
                 exec::relay_streams(self.successor.start_upgrade(digest).await, heard, caller).await
             }
-            Some(What::RemoveVolume(name)) => runtime.remove_volume(&name).await.map(|()| 0).map_err(|error| error.to_string()),
+            Some(What::RemoveVolume(name)) => volume::remove(runtime, &name, Deletion::ByName).await,
+            Some(What::RemoveGeneration(pb::RemoveGeneration { name, generation })) => {
+                volume::remove(runtime, &name, generation.parse().map_or(Deletion::Transfers, Deletion::Only)).await
+            }
             Some(What::RenameVolume(pb::RenameVolume { from, to, is_replaced })) => {
                 runtime.rename_volume(&from, &to, is_replaced).await.map(|()| 0).map_err(|error| error.to_string())
             }

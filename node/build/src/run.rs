@@ -187,7 +187,6 @@ fn config(step: usize, settings: &ImageConfig, (run, lent): (&Run, &RunMounts), 
         addresses: Vec::new(),
         generic: Default::default(),
         beside: None,
-        generations: [].into(),
         counts_ports: false,
         standalone: None,
     }

@@ -298,7 +298,6 @@ fn config(number: u128, spec: &ContainerSpec) -> ContainerConfig {
         addresses: Vec::new(),
         generic: Default::default(),
         beside: None,
-        generations: [].into(),
         counts_ports: false,
         standalone: None,
     }

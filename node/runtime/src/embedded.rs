@@ -46,7 +46,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use async_trait::async_trait;
 use cluster_async::compile_once;
-use cluster_types::{CheckKind, ObservedContainer, Payload, TaskId};
+use cluster_types::volume::Deletion;
+use cluster_types::{CheckKind, Generation, ObservedContainer, Payload, TaskId};
 use rustix::fs::{IFlags, ioctl_getflags, ioctl_setflags};
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedMutexGuard, broadcast};
@@ -221,6 +222,15 @@ impl Runtime for EmbeddedRuntime {
         prepare::prepare(&self.shared, config).await
     }
 
+    async fn create_volumes(&self, task: TaskId, names: &[String], values: &[Payload]) -> Result<(), RuntimeError> {
+        let _one = self.shared.lock(task).await;
+        start::create_volumes(&self.shared, task, names, values).await
+    }
+
+    fn check_generation(&self, name: &str, expected: Generation) -> Result<(), RuntimeError> {
+        volumes::check_generation(&self.shared.config.volumes_dir, name, expected)
+    }
+
     async fn start(&self, task: TaskId, values: &[Payload]) -> Result<(), RuntimeError> {
         let _one = self.shared.lock(task).await;
         start::start(&self.shared, task, values).await
@@ -283,8 +293,8 @@ impl Runtime for EmbeddedRuntime {
         volumes::sizes(&self.shared, names).await
     }
 
-    async fn remove_volume(&self, name: &str) -> Result<(), RuntimeError> {
-        volumes::remove(&self.shared, name).await
+    async fn remove_volume(&self, name: &str, deletion: Deletion) -> Result<(), RuntimeError> {
+        volumes::remove(&self.shared, name, deletion).await
     }
 
     async fn rename_volume(&self, from: &str, to: &str, is_replaced: bool) -> Result<(), RuntimeError> {

@@ -9,8 +9,9 @@ use std::io::Read;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use cluster_types::volume::Deletion;
 use cluster_types::{
-    CheckKind, GenericGrant, MountOptions, ObservedContainer, Payload, PublishedPort, ServiceId, TaskAddress, TaskId, TaskSpec,
+    CheckKind, Generation, GenericGrant, MountOptions, ObservedContainer, Payload, PublishedPort, ServiceId, TaskAddress, TaskId, TaskSpec,
 };
 use futures::stream::BoxStream;
 use serde::{Deserialize, Serialize};
@@ -44,9 +45,6 @@ pub struct ContainerConfig {
     /// The network parent: the task whose network namespace this container shares.
     #[serde(default)]
     pub beside: Option<TaskId>,
-    /// The generation that each named volume must have. A volume that is not listed may be created.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub generations: BTreeMap<String, cluster_types::Generation>,
     /// Whether to report [`ObservedContainer::open_ports`] until the checks pass. This is not stored.
     #[serde(skip)]
     pub counts_ports: bool,
@@ -198,6 +196,17 @@ pub trait Runtime: Send + Sync + 'static {
     /// Creates a container in the `Prepared` phase, pulling its image if necessary.
     async fn prepare(&self, config: &ContainerConfig) -> Result<(), RuntimeError>;
 
+    /// Creates the volumes with these names for a prepared container, and gives each a generation.
+    /// Existing data is kept. `values` are as for [`Runtime::start`].
+    async fn create_volumes(&self, _: TaskId, _names: &[String], _values: &[Payload]) -> Result<(), RuntimeError> {
+        Ok(())
+    }
+
+    /// Fails unless the directory of the volume with this name has this generation.
+    fn check_generation(&self, _name: &str, _: Generation) -> Result<(), RuntimeError> {
+        Ok(())
+    }
+
     /// Starts a prepared container. On return its phase is `Running`, or `Exited` if it was
     /// short-lived. `values` are the contents of its secrets and configs, in spec order; they are
     /// never written to disk.
@@ -254,8 +263,8 @@ pub trait Runtime: Send + Sync + 'static {
     }
 
     /// Deletes a volume's data. Fails if a container uses the volume, and succeeds if the volume
-    /// does not exist.
-    async fn remove_volume(&self, _: &str) -> Result<(), RuntimeError> {
+    /// does not exist or the deletion does not cover its directory.
+    async fn remove_volume(&self, _: &str, _: Deletion) -> Result<(), RuntimeError> {
         Ok(())
     }
 

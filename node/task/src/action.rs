@@ -6,6 +6,8 @@
 pub enum Action {
     /// Pull the image and create the root file system.
     Prepare,
+    /// Create the directories of the container's new volumes, so that the managers can record them.
+    CreateVolumes,
     /// Start the prepared container.
     Start,
     /// Ask the container to stop.
@@ -16,14 +18,19 @@ pub enum Action {
 
 impl Action {
     /// Returns whether the task's [`TaskMemory`](crate::TaskMemory) must be on disk before the
-    /// action runs. Only `Prepare` may run unrecorded, because pulling the image and creating the
-    /// root file system again is harmless.
+    /// action runs. The others may run unrecorded, because repeating them is harmless.
     #[must_use]
     pub fn needs_memory_saved(self) -> bool {
         match self {
-            Self::Prepare => false,
+            Self::Prepare | Self::CreateVolumes => false,
             Self::Start | Self::Stop | Self::Remove => true,
         }
+    }
+
+    /// Returns whether the action uses the container's volumes, secrets and configs.
+    #[must_use]
+    pub fn opens_volumes(self) -> bool {
+        matches!(self, Self::CreateVolumes | Self::Start)
     }
 
     /// Returns the action's name for log messages.
@@ -31,6 +38,7 @@ impl Action {
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Prepare => "prepare",
+            Self::CreateVolumes => "create volumes",
             Self::Start => "start",
             Self::Stop => "stop",
             Self::Remove => "remove",

@@ -67,10 +67,18 @@ impl TaskMemory {
             Some(_) | None => 1,
         };
         let pause = if action == Action::Stop && outcome == Outcome::Done { STOP_RETRY_INTERVAL } else { backoff(count) };
+        if (action, &outcome) == (Action::CreateVolumes, &Outcome::Done) {
+            // This status makes the leader ask for the new directories.
+            self.advance(TaskState::Starting, "starting", now);
+        }
         self.attempt = Some(Attempt { action, count, not_before: now.plus(pause) });
         match (action, outcome) {
-            (Action::Prepare | Action::Start, Outcome::Rejected(error)) => self.end(TaskState::Rejected, "rejected", Some(error), now),
-            (Action::Prepare | Action::Start, Outcome::Failed(error)) => self.end(TaskState::Failed, "failed to start", Some(error), now),
+            (Action::Prepare | Action::CreateVolumes | Action::Start, Outcome::Rejected(error)) => {
+                self.end(TaskState::Rejected, "rejected", Some(error), now)
+            }
+            (Action::Prepare | Action::CreateVolumes | Action::Start, Outcome::Failed(error)) => {
+                self.end(TaskState::Failed, "failed to start", Some(error), now)
+            }
             (Action::Stop | Action::Remove, Outcome::Rejected(_) | Outcome::Failed(_)) | (_, Outcome::Done) => {}
         }
     }

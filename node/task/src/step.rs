@@ -42,7 +42,8 @@ pub fn step(assignment: Option<&TaskAssignment>, observed: &ObservedContainer, m
     let before = memory.status.clone();
     update_status(observed, &mut memory, now);
     let wanted = assignment.map_or(DesiredState::Remove, |assignment| assignment.desired);
-    let next = choose_action(wanted, observed.phase, &mut memory, now);
+    let has_new_volumes = assignment.is_some_and(|assignment| assignment.new_volumes().next().is_some());
+    let next = choose_action(wanted, observed.phase, has_new_volumes, &mut memory, now);
     let (action, probe, wake_at) = match next {
         NextStep::Idle => {
             let (probe, wake_at) = probe::next(observed, &mut memory, now);
@@ -133,7 +134,7 @@ fn handle_lost_container(memory: &mut TaskMemory, now: Timestamp) {
 }
 
 /// Chooses the action that moves the task toward its desired state.
-fn choose_action(wanted: DesiredState, phase: ContainerPhase, memory: &mut TaskMemory, now: Timestamp) -> NextStep {
+fn choose_action(wanted: DesiredState, phase: ContainerPhase, has_new_volumes: bool, memory: &mut TaskMemory, now: Timestamp) -> NextStep {
     if wanted > DesiredState::Running && phase != ContainerPhase::Running {
         memory.end(TaskState::Shutdown, "stopped before it started", None, now);
     }
@@ -143,7 +144,7 @@ fn choose_action(wanted: DesiredState, phase: ContainerPhase, memory: &mut TaskM
     if wanted > DesiredState::Running {
         return stop(memory);
     }
-    start(wanted, phase, memory, now)
+    start(wanted, phase, has_new_volumes, memory, now)
 }
 
 /// Cleans up after a task in a terminal state. A running container is stopped, and an exited
@@ -164,7 +165,7 @@ fn stop(memory: &mut TaskMemory) -> NextStep {
 }
 
 /// Advances a task that has not ended and whose desired state is ready or running.
-fn start(wanted: DesiredState, phase: ContainerPhase, memory: &mut TaskMemory, now: Timestamp) -> NextStep {
+fn start(wanted: DesiredState, phase: ContainerPhase, has_new_volumes: bool, memory: &mut TaskMemory, now: Timestamp) -> NextStep {
     if memory.status.state < TaskState::Accepted {
         memory.advance(TaskState::Accepted, "accepted", now);
         return NextStep::Again;
@@ -174,6 +175,7 @@ fn start(wanted: DesiredState, phase: ContainerPhase, memory: &mut TaskMemory, n
             memory.advance(TaskState::Preparing, "preparing", now);
             NextStep::Act(Action::Prepare)
         }
+        ContainerPhase::Prepared if wanted == DesiredState::Running && has_new_volumes => NextStep::Act(Action::CreateVolumes),
         ContainerPhase::Prepared if wanted == DesiredState::Running => {
             memory.advance(TaskState::Starting, "starting", now);
             NextStep::Act(Action::Start)

@@ -34,13 +34,21 @@ pub struct TaskAssignment {
     /// The task on the same node whose network namespace this task shares.
     #[serde(default)]
     pub beside: Option<TaskId>,
-    /// The generation that each named volume must have. The node may create a volume that is not listed.
+    /// The generation that each named volume must have. If one is `None`, the node creates that volume, and
+    /// the task waits until the managers have recorded it. A volume that is not listed may start empty.
     #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
-    pub generations: std::collections::BTreeMap<String, crate::Generation>,
+    pub generations: std::collections::BTreeMap<String, Option<crate::Generation>>,
     /// Whether the service is autoscaled, so that requests may be waiting for the task. This only
     /// speeds up a start, and a node does not store it.
     #[serde(skip)]
     pub is_autoscaled: bool,
+}
+
+impl TaskAssignment {
+    /// Returns the volumes whose generations must be recorded before the task starts.
+    pub fn new_volumes(&self) -> impl Iterator<Item = &String> {
+        self.generations.iter().filter(|(_, generation)| generation.is_none()).map(|(name, _)| name)
+    }
 }
 
 /// All tasks assigned to a node.

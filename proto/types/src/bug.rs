@@ -127,6 +127,10 @@ bugs! {
     ScheduleForgotten,
     /// The advice for a volume whose data is out of reach names no command that helps.
     AdviceUseless,
+    /// A task starts on a new volume before its generation is recorded.
+    NewVolumeUnrecorded,
+    /// A stale copy is deleted by its name, whatever its generation is.
+    CopyDeletedByName,
     /// A move copies the directory with the volume's name, whatever its generation is.
     MoveSourceUnchecked,
     /// A backup reads the directory with the volume's name, whatever its generation is.

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::compose::upload::COPY_LABEL;
 use crate::{ContainerSpec, Generation, MountKind, NamedId, NodeId, Timestamp};
 
-pub use inventory::{VolumeDirectory, VolumeInventory};
+pub use inventory::{Deletion, VolumeDirectory, VolumeInventory};
 pub use migration::{PendingRename, VolumeMove, VolumeStep};
 
 /// The file system types whose data is not on a node's disk, but on a network share or in memory.
@@ -92,6 +92,9 @@ pub struct Volume {
     /// The nodes that may still have a stale copy from a migration and must delete it.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub remains: BTreeSet<NodeId>,
+    /// The generation of each of those copies, if it is known. No other directory is deleted in its place.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub stale_generations: BTreeMap<NodeId, Generation>,
     /// Whether the last migration was rolled back. If so, the tasks that use the volume may be
     /// scheduled on the volume's node again, even if that node accepts no other new tasks.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use cluster_types::volume::VolumeInventory;
+use cluster_types::volume::{Deletion, VolumeInventory};
 use cluster_types::{Generation, PendingRename};
 
 use crate::context::Context;
@@ -29,7 +29,7 @@ pub(crate) type Expected = (String, Option<Generation>);
 pub(crate) enum VolumeAction {
     /// Checks that the directory does not exist.
     CheckAbsent(String),
-    Delete(String),
+    Delete(String, Deletion),
     Export(Expected),
     Import(String),
     /// Lists all directories.

@@ -19,6 +19,8 @@ const KNOWN_MISSES: &[(Bug, &str)] =
 
 /// The planted bugs that the data simulator needs more seeds for.
 const RARE_DATA_BUGS: &[(Bug, &str)] = &[
+    (Bug::NewVolumeUnrecorded, "a disk must be lost between a volume's first write and the next inventory"),
+    (Bug::CopyDeletedByName, "a disk must be mounted again before a stale copy is deleted"),
     (Bug::MoveSourceUnchecked, "a disk must be mounted again during a move"),
     (Bug::BackupSourceUnchecked, "a backup must start between the mount of a disk and the next inventory"),
     (Bug::ReconnectUnnoticed, "a host without listed volumes must reboot quickly, and with another disk"),

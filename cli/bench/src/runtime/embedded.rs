@@ -65,7 +65,6 @@ pub(super) fn config(bench: &StartBench, number: u32) -> ContainerConfig {
         addresses: Vec::new(),
         generic: Default::default(),
         beside: None,
-        generations: [].into(),
         counts_ports: false,
         standalone: None,
     }

@@ -96,7 +96,7 @@ impl DrainNode {
                     report.step(&step);
                     if let WaitOutcome::Finished(end, next) = &step.verdict {
                         report.done(end, next.as_deref());
-                        let advice = "their services cannot start until you end the drain or run `cluster volume move`";
+                        let advice = "their services cannot start until you end the drain or move them; see `cluster status`";
                         super::remaining_volumes::warn(client, node.node.id, hostname, advice).await;
                         return Ok(());
                     }

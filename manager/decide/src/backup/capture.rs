@@ -50,7 +50,9 @@ pub fn plan_capture(view: &View, target: NamedId, volume: NamedId) -> Result<Cap
     volumes.sort_by_key(|named| named.key());
     let had_data = |named: &&Arc<Named>| {
         let backups = repository(view, target, &Subject::Volume(named.key())).into_iter().flat_map(|stored| &stored.backups);
-        named.content.volume().is_some_and(|it| it.generation.is_some()) || backups.filter(|it| it.is_of(named)).any(|it| it.size > 0)
+        // If only a backup has a generation, the volume has been allowed to start empty since then.
+        let mut unidentified = backups.filter(|it| it.is_of(named) && it.generation.is_none());
+        named.content.volume().is_some_and(|it| it.generation.is_some()) || unidentified.any(|it| it.size > 0)
     };
     Ok(CapturePlan {
         node,

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
+use cluster_types::compose::upload::COPY_SUFFIX;
 use cluster_types::limits;
 
 use super::address::AddressErrors;
@@ -47,6 +48,10 @@ fn volume_reason(fleet: &NodeSet, demand: &TaskRequirements, refusal: impl Fn(us
             refusal?
         ),
         Some(Some(refusal @ FilterFailure::NotReady(_))) => format!("volume {volume} is on {place}, which {refusal}"),
+        Some(refusal) if volume.ends_with(COPY_SUFFIX) => format!(
+            "volume {volume} is on {place}, which {}; to move it, back it up and run `cluster volume restore --node NODE {volume}`",
+            refusal?
+        ),
         Some(refusal) => {
             format!("volume {volume} is on {place}, which {}; to move it, run `cluster volume move {volume} --to NODE`", refusal?)
         }

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use cluster_state::View;
 use cluster_types::backup::SCRATCH_LABEL;
-use cluster_types::compose::upload::{COPY_LABEL, COPY_UNCHANGED, FILE_NAME, object_name, shared_volume_name};
+use cluster_types::compose::upload::{COPY_LABEL, COPY_SUFFIX, COPY_UNCHANGED, FILE_NAME, object_name, shared_volume_name};
 use cluster_types::{ContainerSpec, FileMount, Mount, MountKind, STACK_LABEL, ServiceSpec, Upload, UploadStorage, VolumeMount, stack_of};
 
 use crate::validate::Problem;
@@ -101,7 +101,7 @@ fn own_location(upload: &Upload) -> Location {
 }
 
 fn copy_location(upload: &Upload) -> Location {
-    Location { volume: object_name(&upload.project, &upload.source, ".copy"), subpath: FILE_NAME.to_owned(), is_copy: true }
+    Location { volume: object_name(&upload.project, &upload.source, COPY_SUFFIX), subpath: FILE_NAME.to_owned(), is_copy: true }
 }
 
 /// Returns the location at which containers may already have written to the upload's path.

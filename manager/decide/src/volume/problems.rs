@@ -6,11 +6,13 @@ use std::sync::Arc;
 use cluster_state::View;
 use cluster_types::backup::{REPLACED_LABEL, SCRATCH_LABEL, Subject};
 use cluster_types::volume::FOUND_LABEL;
-use cluster_types::{Availability, Change, Named, NamedKind, Node, NodeState, Volume, VolumeStep, bug};
+use cluster_types::{Availability, Change, Named, NamedKind, Node, NodeId, NodeState, Task, Volume, VolumeStep, bug};
 
-use super::users::services_using;
+use super::generations::is_unused;
+use super::users::{awaited_by, services_using};
 use super::{file_copies, hostname, node_of, step};
 use crate::backup::{BackupChoice, BackupProblem, Coverage, is_on_lost_node, select_backup, targets};
+use crate::constraint::is_eligible;
 use crate::enforce::is_lost;
 
 /// Returns the problems, the most urgent first.
@@ -21,6 +23,8 @@ pub(crate) fn problems(view: &View, coverage: &Coverage) -> Vec<BackupProblem> {
     all.extend(volumes().filter_map(|named| set_aside_problem(view, named)));
     all.extend(volumes().filter_map(|named| reverted_problem(view, named)));
     all.extend(volumes().filter_map(|named| drained_problem(view, named)));
+    let waiting = view.tasks().filter(|task| task.node.is_none() && task.should_run());
+    all.extend(waiting.filter_map(|task| split_problem(view, task, coverage)));
     all
 }
 
@@ -160,11 +164,43 @@ fn reverted_problem(view: &View, named: &Named) -> Option<BackupProblem> {
 
 /// Reports the volume of a service that cannot start again, because its node is drained.
 fn drained_problem(view: &View, named: &Named) -> Option<BackupProblem> {
-    let volume = named.content.volume().filter(|it| !it.each_node && it.options.is_empty() && it.moving.is_none())?;
+    let volume =
+        named.content.volume().filter(|it| file_copies::can_change_node(view, named) && it.options.is_empty() && it.moving.is_none())?;
     let node = view.node(volume.node?).filter(|node| node.spec.availability == Availability::Drain && !is_unreachable(view, named))?;
     let (name, host, service) = (&named.name, &node.description.hostname, services_using(view, &named.name).next()?);
+    let relocate = if volume.each_node {
+        "stop the service, back the volume up, and run: cluster volume restore --node"
+    } else {
+        "run: cluster volume move --to"
+    };
     Some(BackupProblem {
         what: format!("volume {name} is on {host}, which is drained, so service {} cannot start a task", service.spec.name),
-        fix: format!("end the drain: cluster node update --availability active {host}; or run: cluster volume move --to NODE {name}"),
+        fix: format!("end the drain: cluster node update --availability active {host}; or {relocate} NODE {name}"),
+    })
+}
+
+/// Reports a task that no node can run, because its volumes are on different nodes.
+fn split_problem(view: &View, task: &Task, coverage: &Coverage) -> Option<BackupProblem> {
+    let (spec, mut volumes) = (view.spec_of(task)?, awaited_by(view, task));
+    volumes.retain(|named| named.content.volume().is_some_and(|it| it.node.is_some() && !it.each_node && it.options.is_empty()));
+    let is_busy = |named: &Named| named.content.volume().is_some_and(|it| it.moving.is_some() || it.pending.is_some());
+    let first = node_of(volumes.first()?);
+    if volumes.iter().all(|named| node_of(named) == first) || volumes.iter().any(|named| is_busy(named) || is_unreachable(view, named)) {
+        return None;
+    }
+    // Moving a cache is cheaper than moving a database.
+    volumes.sort_by_key(|named| !coverage.includes(named));
+    let suits = |id: &NodeId| view.node(*id).is_some_and(|node| node.is_schedulable() && is_eligible(node, &spec.task.placement));
+    let to = volumes.iter().filter_map(|named| node_of(named)).find(suits);
+    let place = |named: &&Arc<Named>| Some(format!("{} on {}", named.name, hostname(view, node_of(named)?)));
+    let places = Vec::from_iter(volumes.iter().filter_map(place)).join(", ");
+    let others = Vec::from_iter(volumes.iter().filter(|named| node_of(named) != to).map(|named| named.name.as_str())).join(" ");
+    let fix = match volumes.iter().find(|named| node_of(named) != to && is_unused(view, named)) {
+        Some(unused) => format!("remove the one that has no data yet: cluster volume rm {}", unused.name),
+        None => format!("bring them together: cluster volume move --to {} {others}", to.map_or("NODE".to_owned(), |it| hostname(view, it))),
+    };
+    Some(BackupProblem {
+        what: format!("{} cannot start, because its volumes are on different nodes: {places}", task.name(&spec.name)),
+        fix,
     })
 }

@@ -1,6 +1,6 @@
 //! Tests of what the state makes of the nodes' inventories, on a cluster with one database.
 
-use cluster_types::volume::{VolumeDirectory, VolumeInventory};
+use cluster_types::volume::{Deletion, VolumeDirectory, VolumeInventory};
 use cluster_types::*;
 
 use super::inventory::reconcile;
@@ -14,7 +14,9 @@ use crate::testbed::{Testbed, node_id, with_volume};
 fn cluster(edit: impl FnOnce(&mut ServiceSpec)) -> (Testbed, ServiceId, NodeId, NodeId) {
     let (mut bed, mut spec) = (Testbed::new(3), with_volume("db", "data"));
     edit(&mut spec);
-    let describe = |node: &Arc<Node>| NodeStep::Describe(NodeDescription { format: FormatVersion::NEWEST, ..node.description.clone() });
+    let describe = |node: &Arc<Node>| {
+        NodeStep::Describe(NodeDescription { format: FormatVersion::NEWEST, registry: Some(1), ..node.description.clone() })
+    };
     bed.apply(bed.view().nodes().map(|node| Change::Node(node.id, describe(node))).collect());
     let db = bed.create(1, spec);
     bed.settle();
@@ -67,7 +69,7 @@ fn crash(bed: &mut Testbed, db: ServiceId) {
 fn required_generation(bed: &Testbed, db: ServiceId) -> Option<u128> {
     let task = bed.wanted(db).pop().unwrap();
     assert_eq!(task.status.state, TaskState::Running);
-    for_node(&bed.view(), task.node.unwrap(), &[].into())[&task.id].generations.get("data").map(|generation| generation.bits())
+    for_node(&bed.view(), task.node.unwrap(), &[].into())[&task.id].generations.get("data").map(|generation| generation.unwrap().bits())
 }
 
 #[test]
@@ -221,4 +223,48 @@ fn the_advice_for_data_on_a_drained_node_ends_the_drain_first() {
     bed.update_node(other.bits(), |spec| spec.availability = Availability::Drain);
     let activate = format!("cluster node update --availability active node-{}; then run: cluster volume restore --from", other.bits());
     assert!(advice(&bed)[0].contains(&activate), "{:?}", advice(&bed));
+}
+
+#[test]
+fn a_task_waits_for_the_generation_of_a_new_volume_only_if_one_will_be_recorded() {
+    let (mut bed, _, home, _) = cluster(|_| {});
+    let new = bed.create(2, with_volume("other", "new"));
+    let unlisted = bed.create(3, with_volume("third", &"a".repeat(64)));
+    bed.settle();
+    let required = |bed: &Testbed, service| Vec::from_iter(generations::required_by(&bed.view(), &bed.wanted(service)[0]));
+    assert_eq!((required(&bed, new), required(&bed, unlisted)), (vec![("new".to_owned(), None)], vec![]));
+    let description = NodeDescription { registry: None, ..bed.view().node(home).unwrap().description.clone() };
+    bed.apply(vec![Change::Node(bed.wanted(new)[0].node.unwrap(), NodeStep::Describe(description))]);
+    assert_eq!(required(&bed, new), []);
+}
+
+#[test]
+fn a_move_deletes_only_the_directory_that_it_has_copied() {
+    let id = RequestId::from_bits(7);
+    for (end, expected) in [(VolumeStep::Arrive(id), Deletion::Only(Generation::from_bits(1))), (VolumeStep::Stay(id), Deletion::Transfers)]
+    {
+        let (mut bed, _, _, to) = cluster(|_| {});
+        for next in [VolumeStep::Leave(VolumeMove { id, to, is_restore: false }), end] {
+            bed.apply(vec![step(named(&bed, "data").id, next)]);
+            bed.settle();
+        }
+        let volume = named(&bed, "data");
+        let holder = *volume.content.volume().unwrap().remains.first().unwrap();
+        assert_eq!(generations::deletion(&bed.view(), &volume, holder), expected);
+    }
+}
+
+#[test]
+fn volumes_of_one_task_on_different_nodes_are_a_problem() {
+    let (mut bed, db, home, other) = cluster(|_| {});
+    let content = NamedContent::Volume(Volume { node: Some(other), ..Volume::default() });
+    let logs =
+        Named { meta: Meta::default(), id: NamedId::from_bits(9), name: "logs".into(), content, ..Named::clone(&named(&bed, "data")) };
+    bed.apply(vec![Change::Create(Object::Named(Arc::new(logs)))]);
+    let mount = Mount { target: "/logs".to_owned(), ..with_volume("db", "logs").task.container.mounts.remove(0) };
+    bed.update(db, |spec| spec.task.container.mounts.push(mount));
+    bed.settle();
+    assert_eq!(advice(&bed), ["remove the one that has no data yet: cluster volume rm logs"]);
+    report(&mut bed, other, &[("logs", 2)]);
+    assert_eq!(advice(&bed), [format!("bring them together: cluster volume move --to node-{} logs", home.bits())]);
 }

@@ -32,6 +32,13 @@ pub(crate) fn may_write_volume(view: &View, spec: &ServiceSpec, name: &str) -> b
     spec.task.container.writable_volumes().any(|volume| may_expand_to(view, spec, &volume.name, name))
 }
 
+/// Returns the existing volumes that a task without a node would mount, in mount order.
+pub(crate) fn awaited_by<'v>(view: &'v View, task: &Task) -> Vec<&'v Arc<Named>> {
+    let Some(spec) = view.spec_of(task) else { return Vec::new() };
+    let context = TemplateContext { service: task.service, spec, task, node: None };
+    spec.task.container.volumes().flat_map(|mount| Vec::from_iter(view.volumes_named(&context.fill(&mount.name)))).collect()
+}
+
 /// Returns the volumes that must be on one node with `volume`, because containers mount them together,
 /// directly or through other volumes. The result includes `volume`, and is ordered by ID.
 #[must_use]

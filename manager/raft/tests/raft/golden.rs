@@ -159,3 +159,14 @@ fn the_methods_of_databases_and_a_request_to_overwrite_keep_their_stored_encodin
     codec::write(&mut bytes, &(vec![Online, Mysqldump, Mongodump], upload)).unwrap();
     assert_eq!(bytes, fs::read(cluster_golden::golden_paths("methods-and-overwrite").remove(0)).unwrap());
 }
+
+#[test]
+fn the_generation_of_a_stale_copy_keeps_its_stored_encoding() {
+    use cluster_types::{Generation, NodeId, Volume};
+    let ([own, old], mut bytes) = ([1, 2].map(NodeId::from_bits), Vec::new());
+    let volume =
+        Volume { node: Some(own), remains: [old].into(), stale_generations: [(old, Generation::from_bits(3))].into(), ..Volume::default() };
+    codec::write(&mut bytes, &volume).unwrap();
+    assert_eq!(bytes, fs::read(cluster_golden::golden_paths("stale-generations").remove(0)).unwrap());
+    assert_eq!(codec::read::<Volume>(&bytes).unwrap(), volume);
+}

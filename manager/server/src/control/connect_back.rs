@@ -105,7 +105,7 @@ pub(super) async fn request_connect_back(core: &Core, by: &Requester, request: p
         }
         _ => container_target(&view, by, &errand.reference)?,
     };
-    if matches!(errand.what, Some(What::RemoveVolume(_))) {
+    if matches!(errand.what, Some(What::RemoveVolume(_) | What::RemoveGeneration(_))) {
         return Err(ApiError::precondition("a volume cannot be removed through a relay request").hint("use `cluster volume rm NAME`"));
     }
     if matches!(errand.what, Some(What::BackupProcess(_) | What::RenameVolume(_))) {

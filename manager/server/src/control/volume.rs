@@ -22,7 +22,7 @@ use cluster_types::{
 };
 
 use super::caller::Requester;
-use super::{ControlService, backups, connect_back, named, page, reference};
+use super::{ControlService, backups, named, page, reference};
 use crate::core::{Core, Freshness};
 use crate::request::IdempotencyKey;
 
@@ -187,7 +187,7 @@ async fn delete_data(control: &ControlService, node: &Node, named: &Named) -> Re
         "run the command again when {hostname} is back online, or remove the volume \
          and leave its data on that node: cluster volume rm --force {name}"
     );
-    let done = connect_back::run(control, node, What::RemoveVolume(name.clone())).await;
+    let done = inventory::delete(control, node, named).await;
     done.map_err(|error| {
         ApiError { message: format!("failed to delete volume `{name}` on {hostname}: {}", error.message), ..error }.hint(forget)
     })

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 
 use cluster_api::pb::manager_message::Item;
 use cluster_decide::network_view::{self, AffectedNodes};
-use cluster_decide::versioned_files;
-use cluster_types::{Change, Event, EventKind, NodeId, NodeState, NodeStatus, NodeStep, Object, RaftMember, Role, Task, TaskState};
+use cluster_decide::{assignment, versioned_files};
+use cluster_types::{Change, Event, EventKind, NodeId, NodeState, NodeStatus, NodeStep, Object, RaftMember, Role, TaskState};
 
 use crate::core::Core;
 
@@ -19,8 +19,8 @@ pub(crate) fn route_events(core: &Core, events: &[Event]) {
     let view = core.raft.view();
     for event in events {
         wake.extend(versioned_files::affected_node(event, &view));
+        wake.extend(assignment::affected_nodes(&view, event));
         match (&event.object, event.kind) {
-            (Object::Task(task), kind) => wake.extend(affected_node(task, event.before.as_ref(), kind)),
             (Object::Node(node), EventKind::Removed) => core.sessions.remove(node.id),
             (Object::Node(node), EventKind::Created | EventKind::Updated) => {
                 wake.insert(node.id);
@@ -69,20 +69,6 @@ fn broadcast_managers(core: &Core) {
     for handle in core.sessions.nodes().into_iter().filter_map(|node| core.sessions.get(node)) {
         handle.send(Item::Welcome(welcome.clone()));
     }
-}
-
-/// Returns the node whose assignments are affected by a change to a task. Returns `None` if the
-/// change is only a status report.
-fn affected_node(task: &Task, before: Option<&Object>, kind: EventKind) -> Option<NodeId> {
-    let Some(before) = before.and_then(Object::task).filter(|_| kind == EventKind::Updated) else { return task.node };
-    let same = before.node == task.node && before.desired == task.desired && is_assigned(before) == is_assigned(task);
-    if same { None } else { task.node }
-}
-
-/// Returns whether the scheduler has assigned a task. This checks the state rather than the node
-/// field, because a task of a global service has a node before it is assigned.
-fn is_assigned(task: &Task) -> bool {
-    task.status.state >= cluster_types::TaskState::Assigned
 }
 
 /// Marks a node as ready if it has an open session. It may have been marked down just as it

@@ -8,6 +8,7 @@ use cluster_api::pb;
 use cluster_api::pb::to_node::Item as Hear;
 use cluster_runtime::Runtime;
 use cluster_types::backup::DEFAULT_MAX_PAUSE;
+use cluster_types::volume::Deletion;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tonic::Streaming;
@@ -19,6 +20,11 @@ use crate::store::HostStore;
 /// The number of chunks that can be queued for the disk. The client sends no more than its flow
 /// control window allows.
 const MAX_QUEUED_CHUNKS: usize = 64;
+
+/// Deletes a volume's data.
+pub(super) async fn remove(runtime: &dyn Runtime, name: &str, deletion: Deletion) -> Result<i32, String> {
+    runtime.remove_volume(name, deletion).await.map(|()| 0).map_err(|error| error.to_string())
+}
 
 /// Sends a volume to the client. A leader of an older version sets no limit for the pause.
 pub(super) async fn export(

@@ -7,7 +7,7 @@ use std::time::Duration;
 use cluster_runtime::{ContainerConfig, LogOptions, Runtime, RuntimeError};
 use cluster_task::{Action, Outcome};
 use cluster_types::limits::MAX_TASK_OUTPUT_BYTES;
-use cluster_types::{ContainerPhase, ObservedContainer, Payload, TaskId};
+use cluster_types::{ContainerPhase, ObservedContainer, Payload, TaskAssignment, TaskId};
 use futures::{FutureExt as _, StreamExt as _};
 use tokio::sync::Semaphore;
 
@@ -57,7 +57,7 @@ impl ConcurrencyLimits {
     fn for_action(&self, action: Option<Action>) -> &Semaphore {
         match action {
             Some(Action::Prepare) => &self.prepares,
-            Some(Action::Start) => &self.starts,
+            Some(Action::CreateVolumes | Action::Start) => &self.starts,
             Some(Action::Stop | Action::Remove) | None => &self.others,
         }
     }
@@ -103,9 +103,10 @@ async fn last_lines(runtime: &dyn Runtime, task: TaskId) -> Option<String> {
     (!text.is_empty()).then(|| text[from..].to_owned())
 }
 
-/// The configuration for creating a container, and the secrets and configs for starting it.
+/// The configuration for creating a container, and the volumes, secrets and configs for starting it.
 pub(super) struct ActionInput {
     pub(super) config: Option<ContainerConfig>,
+    pub(super) assignment: Option<Arc<TaskAssignment>>,
     pub(super) values: Vec<Payload>,
 }
 
@@ -120,7 +121,7 @@ pub(super) async fn run_action(
 ) -> JobResult {
     let done = match action {
         Action::Prepare => prepare(runtime.as_ref(), &permits, given.config.as_ref()).await,
-        Action::Start => with_permit(&permits, action, runtime.start(task, &given.values)).await,
+        Action::CreateVolumes | Action::Start => with_permit(&permits, action, open_volumes(runtime.as_ref(), task, action, &given)).await,
         Action::Stop => with_permit(&permits, action, runtime.stop(task)).await,
         Action::Remove => with_permit(&permits, action, runtime.remove(task)).await,
     };
@@ -138,6 +139,19 @@ async fn prepare(runtime: &dyn Runtime, permits: &ConcurrencyLimits, config: Opt
     let Some(config) = config else { return Ok(()) };
     let _image = catch_panic(runtime.fetch(config)).await?;
     with_permit(permits, Action::Prepare, runtime.prepare(config)).await
+}
+
+/// Creates a container's new volumes or starts it, if the node has the directories of its other volumes.
+/// The generations are those of the current assignment, because they may be newer than the container.
+async fn open_volumes(runtime: &dyn Runtime, task: TaskId, action: Action, given: &ActionInput) -> Result<(), RuntimeError> {
+    let Some(assignment) = &given.assignment else { return Ok(()) };
+    for (name, generation) in &assignment.generations {
+        generation.map_or(Ok(()), |generation| runtime.check_generation(name, generation))?;
+    }
+    if action == Action::Start {
+        return runtime.start(task, &given.values).await;
+    }
+    runtime.create_volumes(task, &Vec::from_iter(assignment.new_volumes().cloned()), &given.values).await
 }
 
 /// Runs `work` once a permit for the action is available.

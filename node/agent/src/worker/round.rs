@@ -89,19 +89,21 @@ impl Worker {
     /// Starts an action in the background. If the round could not be written to the task store,
     /// only stops and removals proceed, because they may free space on a full disk.
     fn start_action(&mut self, task: TaskId, action: Action, saved: bool, now: Timestamp) {
-        let makes = matches!(action, Action::Prepare | Action::Start);
-        let is_early = action == Action::Start && blocking_volume_writer(&self.held, task).is_some();
+        let makes = action == Action::Prepare || action.opens_volumes();
+        let is_early = action.opens_volumes() && blocking_volume_writer(&self.held, task).is_some();
         let Some(held) = self.held.get_mut(&task) else { return };
         // Postpone a start in two cases. The task's secrets or configs may be missing, as they are
         // between an agent restart and the next session. Or another task that is stopping may still
         // write to one of this task's volumes.
-        let values = if action == Action::Start { task_entry::secrets_and_configs(held, &self.values) } else { Some(Vec::new()) };
+        let values = if action.opens_volumes() { task_entry::secrets_and_configs(held, &self.values) } else { Some(Vec::new()) };
         let Some(values) = values.filter(|_| (saved || !makes) && !is_early) else {
             held.busy = None;
             return self.schedule_wake(task, now.plus(RETRY_DELAY));
         };
         tracing::debug!(%task, action = action.as_str(), "starting action");
-        let (given, listen) = (ActionInput { config: task_entry::container_config(held, self.node), values }, task_entry::may_fail(held));
+        let assignment = held.assignment.clone();
+        let (given, listen) =
+            (ActionInput { config: task_entry::container_config(held, self.node), assignment, values }, task_entry::may_fail(held));
         self.jobs.spawn(super::job::run_action(Arc::clone(&self.runtime), self.permits.clone(), task, action, given, listen));
     }
 

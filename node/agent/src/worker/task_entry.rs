@@ -45,7 +45,6 @@ pub(super) fn container_config(held: &TrackedTask, node: NodeId) -> Option<Conta
         addresses: assignment.addresses.clone(),
         generic: assignment.generic.clone(),
         beside: assignment.beside,
-        generations: assignment.generations.clone(),
         counts_ports: assignment.is_autoscaled,
         standalone: None,
     })

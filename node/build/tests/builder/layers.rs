@@ -30,7 +30,6 @@ async fn start(runtime: &EmbeddedRuntime, task: TaskId, image: &str, script: &st
         addresses: Vec::new(),
         generic: Default::default(),
         beside: None,
-        generations: [].into(),
         counts_ports: false,
         standalone: None,
     };

@@ -163,7 +163,6 @@ mod tests {
             addresses: (1..).zip(addresses).map(has).collect(),
             generic: Default::default(),
             beside: None,
-            generations: [].into(),
             counts_ports: false,
             standalone: None,
         }

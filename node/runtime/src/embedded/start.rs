@@ -23,17 +23,24 @@ pub(super) async fn start(shared: &Arc<Shared>, task: TaskId, values: &[Payload]
         ContainerPhase::Prepared => {}
         ContainerPhase::Absent | ContainerPhase::Running | ContainerPhase::Exited => return Ok(()),
     }
-    let mut prepared = volumes::check_generations(&container.record);
-    if prepared.is_ok() {
-        inherit::volumes(shared, &container).await?;
-        prepared = prepare_volumes(&container, values).await;
-    }
-    if let Err(reason) = prepared {
+    inherit::volumes(shared, &container).await?;
+    if let Err(reason) = prepare_volumes(&container, values).await {
         record_start_failure(shared, &container, &reason).await;
         return Err(RuntimeError::Failed(reason));
     }
     let (contents, sizes) = versioned_files::pack(values).map_err(failed("pass the secrets and configs to the container"))?;
     launch(shared, &container, ShimOperation::Start(sizes), &contents).await
+}
+
+/// Creates a container's new volumes with the data that they would get at its start. The launcher adds
+/// the image's files to those that are still empty.
+pub(super) async fn create_volumes(shared: &Arc<Shared>, task: TaskId, names: &[String], values: &[Payload]) -> Result<(), RuntimeError> {
+    let container = shared.find(task)?;
+    inherit::volumes(shared, &container).await?;
+    uploads::merge_all(&container, values).await.map_err(RuntimeError::Failed)?;
+    let (directory, names) = (shared.config.volumes_dir.clone(), names.to_vec());
+    let created = cluster_async::spawn_blocking(move || volumes::create(&directory, &names)).await;
+    created.unwrap_or_else(|error| Err(error.into())).map_err(failed("create a volume"))
 }
 
 async fn prepare_volumes(container: &Arc<Container>, values: &[Payload]) -> Result<(), String> {

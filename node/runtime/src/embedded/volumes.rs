@@ -17,13 +17,15 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cluster_types::ContainerPhase;
+use cluster_types::volume::Deletion;
 
 use super::{Shared, failed};
 use crate::usage::now_ns;
 use crate::{RuntimeError, VolumeSize, disk, spec};
 
 pub use directories::VolumeDirectories;
-pub(super) use generation::check_generations;
+pub(super) use generation::check_generation;
+pub(super) use inventory::create;
 pub use inventory::volume_names;
 pub(super) use rename::rename;
 pub use transfer::export_directory;
@@ -56,14 +58,15 @@ pub(super) async fn sizes(shared: &Arc<Shared>, names: &[String]) -> BTreeMap<St
 /// Removes a volume. Its name is free when this returns, and the data is deleted in the background.
 /// Imports in progress are discarded too, because they could otherwise recreate a volume that the
 /// managers no longer track.
-pub(super) async fn remove(shared: &Arc<Shared>, name: &str) -> Result<(), RuntimeError> {
-    if let Some(user) = container_using(shared, validate_name(name)?) {
+pub(super) async fn remove(shared: &Arc<Shared>, name: &str, deletion: Deletion) -> Result<(), RuntimeError> {
+    let dir = &shared.config.volumes_dir;
+    let own = Some(dir.join(validate_name(name)?)).filter(|own| deletion.covers(generation::of(own)));
+    if let Some(user) = own.as_ref().and_then(|_| container_using(shared, name)) {
         return Err(RuntimeError::Failed(format!("the volume is in use by {user}")));
     }
-    let dir = &shared.config.volumes_dir;
     let mut gone = Vec::new();
     // Move the imports aside first, so that none can complete after the volume is removed.
-    for entry in transfer::imports_in_progress(dir, name).map_err(failed("delete the volume"))?.into_iter().chain([dir.join(name)]) {
+    for entry in transfer::imports_in_progress(dir, name).map_err(failed("delete the volume"))?.into_iter().chain(own) {
         let aside = dir.join(format!("{DELETING_PREFIX}{name}-{}-{}", now_ns(), gone.len()));
         match fs::rename(entry, &aside) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}

@@ -23,7 +23,6 @@ fn record(spec: TaskSpec, image: ImageSettings) -> Record {
             addresses: Vec::new(),
             generic: Default::default(),
             beside: None,
-            generations: [].into(),
             counts_ports: false,
             standalone: None,
         },

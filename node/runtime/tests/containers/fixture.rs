@@ -121,7 +121,6 @@ impl Host {
             addresses: self.addresses.clone(),
             generic: Default::default(),
             beside: None,
-            generations: [].into(),
             counts_ports: false,
             standalone: None,
         }

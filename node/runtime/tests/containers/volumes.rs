@@ -8,6 +8,7 @@ use std::path::Path;
 
 use cluster_archive::pack_directory;
 use cluster_runtime::{Execution, Runtime as _};
+use cluster_types::volume::Deletion;
 use cluster_types::{FileKind, FileMount, Mount, MountKind, Payload, TaskSpec, VolumeMount};
 use tokio::io::AsyncReadExt as _;
 
@@ -52,16 +53,36 @@ async fn a_new_volume_is_populated_from_the_image_and_persists_writes() {
     let sizes = host.runtime().volume_sizes(&["db".to_owned(), "other".to_owned()]).await;
     assert!(sizes.len() == 1 && sizes["db"].bytes > 0 && !sizes["db"].is_partial, "{sizes:?}");
     let task = host.start("sleep 1000", with("db", "/data")).await;
-    let refused = host.runtime().remove_volume("db").await.unwrap_err().to_string();
+    let refused = host.runtime().remove_volume("db", Deletion::ByName).await.unwrap_err().to_string();
     assert!(refused.contains("is in use by"), "{refused}");
     host.runtime().remove(task).await.unwrap();
     // A prepared container counts as a user too, because it would write to the removed directory.
     let next = host.prepare("true", with("db", "/data")).await;
-    assert!(host.runtime().remove_volume("db").await.is_err());
+    assert!(host.runtime().remove_volume("db", Deletion::ByName).await.is_err());
     host.runtime().remove(next).await.unwrap();
-    host.runtime().remove_volume("db").await.unwrap();
-    host.runtime().remove_volume("db").await.unwrap();
-    assert!(!own.exists() && host.runtime().remove_volume("../image").await.is_err());
+    host.runtime().remove_volume("db", Deletion::ByName).await.unwrap();
+    host.runtime().remove_volume("db", Deletion::ByName).await.unwrap();
+    assert!(!own.exists() && host.runtime().remove_volume("../image", Deletion::ByName).await.is_err());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_volume_that_is_created_first_gets_the_files_of_the_image_and_is_deleted_only_by_its_generation() {
+    let host = Host::new().await;
+    let seed = host.dir.path().join("image/seed");
+    fs::create_dir_all(&seed).unwrap();
+    fs::write(seed.join("file"), "from the image").unwrap();
+    chown(&seed, Some(7), Some(8)).unwrap();
+    fs::set_permissions(&seed, fs::Permissions::from_mode(0o751)).unwrap();
+    let (task, runtime) = (host.prepare("true", with("db", "/seed")).await, host.runtime());
+    runtime.create_volumes(task, &["db".to_owned()], &[]).await.unwrap();
+    let (own, other) = (runtime.volume_inventory().unwrap()["db"].generation.unwrap(), cluster_types::Generation::from_bits(1));
+    runtime.remove(task).await.unwrap();
+    assert_eq!(host.run("stat -c '%a %u %g' /seed; cat /seed/file", with("db", "/seed")).await.0, "751 7 8\nfrom the image\n");
+    assert!(runtime.check_generation("db", other).is_err());
+    for (deletion, is_kept) in [(Deletion::Transfers, true), (Deletion::Only(other), true), (Deletion::Only(own), false)] {
+        runtime.remove_volume("db", deletion).await.unwrap();
+        assert_eq!(runtime.check_generation("db", own).is_ok(), is_kept, "{deletion:?}");
+    }
 }
 
 /// Files uploaded with the task populate a new volume, but never an existing one.
@@ -181,7 +202,7 @@ async fn an_export_fails_if_its_volume_is_removed_or_replaced() {
 
     let begun = host.runtime().export_volume("db").await.unwrap();
     tokio::time::sleep(std::time::Duration::from_millis(100)).await;
-    host.runtime().remove_volume("db").await.unwrap();
+    host.runtime().remove_volume("db", Deletion::ByName).await.unwrap();
     assert!(said(begun).await.is_err());
 }
 
@@ -192,7 +213,7 @@ async fn removing_a_volume_discards_an_import_in_progress() {
     let host = Host::new().await;
     host.run("echo one >/data/file", with("db", "/data")).await;
     let tar = exported(&host, "db").await;
-    host.runtime().remove_volume("db").await.unwrap();
+    host.runtime().remove_volume("db", Deletion::ByName).await.unwrap();
     let (reader, mut writer) = std::io::pipe().unwrap();
     let comes = || {
         fs::read_dir(&host.config.volumes_dir).unwrap().flatten().any(|entry| entry.file_name().to_string_lossy().starts_with(".comes-"))
@@ -202,7 +223,7 @@ async fn removing_a_volume_discards_an_import_in_progress() {
         while !comes() {
             tokio::time::sleep(std::time::Duration::from_millis(10)).await;
         }
-        host.runtime().remove_volume("db").await.unwrap();
+        host.runtime().remove_volume("db", Deletion::ByName).await.unwrap();
         writer.write_all(&tar[100..]).unwrap();
         drop(writer);
     };
@@ -243,6 +264,6 @@ async fn image_symlinks_cannot_populate_a_volume_with_host_files() {
         host.runtime().remove(task).await.unwrap();
         let found = fs::read_dir(host.config.volumes_dir.join("stolen/data")).map_or(0, Iterator::count);
         assert_eq!(found, 0, "{target} led to the host");
-        host.runtime().remove_volume("stolen").await.unwrap();
+        host.runtime().remove_volume("stolen", Deletion::ByName).await.unwrap();
     }
 }

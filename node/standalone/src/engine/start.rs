@@ -147,7 +147,6 @@ impl Container {
             ports: self.desired.ports.clone(),
             addresses: self.state.addresses.clone(),
             beside,
-            generations: [].into(),
             counts_ports: false,
             ..self.stopped_config()
         }
@@ -166,7 +165,6 @@ impl Container {
             addresses: Vec::new(),
             generic: Default::default(),
             beside: None,
-            generations: [].into(),
             counts_ports: false,
             standalone: Some(self.desired.standalone.clone()),
         }

@@ -100,7 +100,7 @@ impl StandaloneEngine {
         if !users.is_empty() {
             return Err(refused(format!("volume is in use - [{}]", users.join(", "))));
         }
-        self.runtime().remove_volume(name).await.map_err(|error| refused(error.to_string()))?;
+        self.runtime().remove_volume(name, cluster_types::volume::Deletion::ByName).await.map_err(|error| refused(error.to_string()))?;
         self.volumes.remove(name)?;
         self.index().volumes.remove(name);
         self.emit_volume_event("destroy", name);

@@ -42,7 +42,7 @@ impl World {
             }
             (Action::Stop, ContainerPhase::Running) => self.exit(143),
             (Action::Remove, _) => self.container = ObservedContainer::default(),
-            (Action::Prepare | Action::Start | Action::Stop, _) => {}
+            (Action::Prepare | Action::CreateVolumes | Action::Start | Action::Stop, _) => {}
         }
         Outcome::Done
     }
@@ -350,4 +350,20 @@ proptest! {
         prop_assert_eq!(crashing.container.phase, calm.container.phase);
         prop_assert_eq!(crashing.starts, calm.starts);
     }
+}
+
+#[test]
+fn a_container_starts_only_when_its_new_volumes_have_generations() {
+    let (mut given, mut memory, now) = (assignment(DesiredState::Running), TaskMemory::default(), Timestamp(1));
+    let prepared = ObservedContainer { phase: ContainerPhase::Prepared, ..ObservedContainer::default() };
+    let mut actions = Vec::new();
+    for generation in [None, None, None, Some(cluster_types::Generation::from_bits(1))] {
+        given.generations.insert("data".to_owned(), generation);
+        let next = step(Some(&given), &prepared, &memory, now);
+        memory = next.memory;
+        next.action.into_iter().for_each(|action| memory.record(action, Outcome::Done, now));
+        actions.push((next.action, memory.status.state));
+    }
+    let [create, start] = [Action::CreateVolumes, Action::Start].map(|action| (Some(action), TaskState::Starting));
+    assert_eq!(actions, [(None, TaskState::Accepted), create, (None, TaskState::Starting), start]);
 }

@@ -37,7 +37,11 @@ impl From<&TaskAssignment> for pb::TaskAssignment {
             addresses: assignment.addresses.iter().map(Into::into).collect(),
             generic: placement::grant(&assignment.generic),
             beside: network_parent(assignment.beside),
-            generations: assignment.generations.iter().map(|(name, generation)| (name.clone(), generation.to_string())).collect(),
+            generations: assignment
+                .generations
+                .iter()
+                .map(|(name, generation)| (name.clone(), generation.map(|it| it.to_string()).unwrap_or_default()))
+                .collect(),
             is_autoscaled: assignment.is_autoscaled,
         }
     }
@@ -47,7 +51,7 @@ impl TryFrom<pb::TaskAssignment> for TaskAssignment {
     type Error = FieldError;
 
     fn try_from(assignment: pb::TaskAssignment) -> Result<Self, FieldError> {
-        let generation = |(name, text): (String, String)| Ok((name, parsed("generations", &text)?));
+        let generation = |(name, text): (String, String)| Ok((name, (!text.is_empty()).then(|| parsed("generations", &text)).transpose()?));
         Ok(Self {
             task: parsed("task", &assignment.task)?,
             service: parsed("service", &assignment.service)?,

@@ -306,7 +306,7 @@ prop_compose! {
         (desired, spec, ports, addresses) in (desired(), task_spec().boxed(), vec(port(), 0..2), vec(task_address(), 0..3)),
         (generic, beside) in (grant(), option::of(id())),
     ) -> TaskAssignment {
-        TaskAssignment { task, service, service_name, slot, desired, spec: Arc::new(spec), ports, addresses, generic, beside, generations: [("data".to_owned(), cluster_types::Generation::from_bits(slot.into()))].into(), is_autoscaled: slot % 2 == 0 }
+        TaskAssignment { task, service, service_name, slot, desired, spec: Arc::new(spec), ports, addresses, generic, beside, generations: [("data".to_owned(), (slot % 3 > 0).then(|| cluster_types::Generation::from_bits(slot.into())))].into(), is_autoscaled: slot % 2 == 0 }
     }
 }
 

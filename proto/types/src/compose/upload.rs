@@ -16,6 +16,8 @@ pub const FILE_NAME: &str = "file";
 /// The label of a volume that holds one node's copy of an uploaded file. Its value is
 /// [`COPY_UNCHANGED`] until a container writes to the file. Only a changed copy ties tasks to a node.
 pub const COPY_LABEL: &str = "cluster.upload.copy";
+/// The end of the name of such a volume.
+pub const COPY_SUFFIX: &str = ".copy";
 /// The value of [`COPY_LABEL`] while the file equals the upload.
 pub const COPY_UNCHANGED: &str = "unchanged";
 /// The value of [`COPY_LABEL`] after a container has changed the file.

@@ -24,9 +24,35 @@ pub struct VolumeDirectory {
     pub containers: Vec<String>,
 }
 
+/// Which directory with a volume's name a node may delete.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Deletion {
+    /// Any directory, because no generations are recorded for the volume.
+    ByName,
+    /// Only the one with this generation.
+    Only(Generation),
+    /// None, because its origin would be unknown. Only unfinished transfers are discarded.
+    Transfers,
+}
+
+impl Deletion {
+    /// Returns whether a directory with this generation may be deleted.
+    #[must_use]
+    pub fn covers(self, generation: Option<Generation>) -> bool {
+        self == Self::ByName || generation.map(Self::Only) == Some(self)
+    }
+}
+
 impl VolumeInventory {
     /// The most directories that a node reports. A node with more reports no inventory.
     pub const MAX_DIRECTORIES: usize = 10_000;
+
+    /// Returns whether a directory with this name is reported. The names of the anonymous volumes of
+    /// standalone containers are not.
+    #[must_use]
+    pub fn may_list(name: &str) -> bool {
+        name.len() != 64 || !name.bytes().all(|byte| byte.is_ascii_hexdigit())
+    }
 
     /// Returns the generation of the directory `name`.
     #[must_use]

@@ -89,8 +89,13 @@ impl Volume {
             (self.generation, self.is_missing) = (None, false);
         }
         self.returned = false;
-        self.remains.remove(&node);
+        self.clear_copy(node);
         self.node.replace(node)
+    }
+
+    fn clear_copy(&mut self, node: NodeId) {
+        self.remains.remove(&node);
+        self.stale_generations.remove(&node);
     }
 
     /// Applies a step of a move.
@@ -102,6 +107,7 @@ impl Volume {
             VolumeStep::Leave(next) => self.begin_move(next)?,
             VolumeStep::Arrive(id) => {
                 let to = self.end_move(*id)?;
+                self.stale_generations.extend(self.node.zip(self.generation));
                 let left = self.set_node(to);
                 self.remains.extend(left.filter(|_| !crate::bug!(OldCopyStays)));
             }
@@ -123,7 +129,7 @@ impl Volume {
             VolumeStep::Missing => self.is_missing = self.generation.is_some(),
             VolumeStep::Reverted(at) => self.reverted = *at,
             VolumeStep::Renamed(done) => drop(self.pending.take_if(|pending| pending == done)),
-            VolumeStep::Clear(node) => drop(self.remains.remove(node)),
+            VolumeStep::Clear(node) => self.clear_copy(*node),
         }
         Ok(())
     }
@@ -162,7 +168,8 @@ mod tests {
         let [one, two, three] = [1, 2, 3].map(NodeId::from_bits);
         let [first, second] = [1, 2].map(RequestId::from_bits);
         let leave = |id, to| VolumeStep::Leave(VolumeMove { id, to, is_restore: false });
-        let mut volume = Volume { node: Some(one), ..Volume::default() };
+        let generation = Generation::from_bits(5);
+        let mut volume = Volume { node: Some(one), generation: Some(generation), ..Volume::default() };
         assert!(volume.step(&leave(first, one)).is_err(), "the volume is already on that node");
         volume.step(&leave(first, two)).unwrap();
         assert!(volume.step(&leave(second, three)).is_err(), "two moves at once");
@@ -174,6 +181,9 @@ mod tests {
         volume.step(&VolumeStep::Clear(two)).unwrap();
         volume.step(&leave(second, two)).unwrap();
         volume.step(&VolumeStep::Arrive(second)).unwrap();
-        assert_eq!((volume.node, volume.remains.into_iter().collect::<Vec<_>>()), (Some(two), vec![one]));
+        assert_eq!((volume.node, &volume.remains), (Some(two), &[one].into()));
+        assert_eq!(volume.stale_generations, [(one, generation)].into());
+        volume.step(&VolumeStep::Clear(one)).unwrap();
+        assert!(volume.stale_generations.is_empty());
     }
 }

@@ -66,8 +66,10 @@ impl Host {
                 context.send_relay(errand, false, RelayMessage::Done);
                 return Ok(());
             }
-            VolumeAction::Delete(name) => {
-                self.delete_volume(&name, errand, context)?;
+            VolumeAction::Delete(name, deletion) => {
+                if deletion.covers(self.volumes.generation(&name)) {
+                    self.delete_volume(&name, errand, context)?;
+                }
                 self.cancel_imports(&name, context);
                 context.send_relay(errand, false, RelayMessage::Done);
                 return Ok(());

@@ -12,7 +12,6 @@ use super::runtime::Behavior;
 use super::task_store::Record;
 use crate::context::Context;
 use crate::event::Event;
-use crate::fact::Fact;
 use crate::fault::Class;
 
 /// The delay before retrying a start that had to wait.
@@ -80,12 +79,12 @@ impl Host {
             self.report_within(status.state, context);
         }
         for (task, action) in actions {
-            if action == Action::Start && self.must_wait(task, context) {
+            if action.opens_volumes() && self.must_wait(task, context) {
                 continue;
             }
             let usual = match action {
                 Action::Prepare => 5..=400,
-                Action::Start => 5..=60,
+                Action::CreateVolumes | Action::Start => 5..=60,
                 Action::Stop | Action::Remove => 1..=10,
             };
             let millis = self.operation_delay(usual, context);
@@ -141,7 +140,10 @@ impl Host {
                 }
                 outcome
             }
-            Action::Start => self.start_container(task, now, all_good, context),
+            Action::CreateVolumes | Action::Start => match self.check_generations(task, action, context) {
+                Ok(()) if action == Action::Start => self.start_container(task, now, all_good, context),
+                checked => checked.map_or_else(Outcome::Failed, |()| Outcome::Done),
+            },
             Action::Stop => {
                 if self.runtime.stop(task) {
                     let grace = self.runtime.get(task).map_or(0, |it| grace_millis(&it.assignment.spec));
@@ -168,11 +170,6 @@ impl Host {
     }
 
     fn start_container(&mut self, task: TaskId, now: Timestamp, all_good: bool, context: &mut Context) -> Outcome {
-        if let Err(reason) = self.check_generations(task) {
-            context.log(&format!("host {} refuses to start {}: {reason}", self.index, task.short()));
-            context.watch.note(|| Fact::RefusedStart);
-            return Outcome::Failed(reason);
-        }
         let (outcome, fate) = self.runtime.start(task, all_good, now, &mut context.chance);
         let started = self.runtime.starts(task);
         if fate.is_some()

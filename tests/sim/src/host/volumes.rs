@@ -2,7 +2,9 @@
 //! lost only with the disk.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
+use cluster_task::Action;
 use cluster_types::volume::{VolumeDirectory, VolumeInventory};
 use cluster_types::{ContainerPhase, Generation, PendingRename, TaskId, bug};
 
@@ -104,12 +106,21 @@ impl Volumes {
 }
 
 impl Host {
-    /// Checks that the host has the directories that a container's assignment named when it was prepared.
-    pub(super) fn check_generations(&self, task: TaskId) -> Result<(), String> {
-        let prepared = self.runtime.get(task).filter(|container| container.observed.phase == ContainerPhase::Prepared);
-        let mut expected = prepared.into_iter().flat_map(|container| &container.assignment.generations);
-        let absent = expected.find(|(name, generation)| self.volumes.generation(name) != Some(**generation) && !bug!(GenerationUnchecked));
-        absent.map_or(Ok(()), |(name, _)| Err(format!("the data of volume {name} is missing")))
+    /// Checks that the host has the directories that a task's assignment names, and creates its new ones.
+    pub(super) fn check_generations(&mut self, task: TaskId, action: Action, context: &mut Context) -> Result<(), String> {
+        let assignment = self.agent.as_ref().and_then(|agent| agent.held.get(&task)?.assignment.clone());
+        let assignment = assignment.or_else(|| self.runtime.get(task).map(|container| Arc::clone(&container.assignment)));
+        let Some(assignment) = assignment.filter(|_| self.runtime.observe(task).phase == ContainerPhase::Prepared) else { return Ok(()) };
+        let mut expected = assignment.generations.iter().filter(|(_, generation)| generation.is_some() && !bug!(GenerationUnchecked));
+        if let Some((name, _)) = expected.find(|(name, generation)| self.volumes.generation(name) != **generation) {
+            context.log(&format!("host {} refuses to start {} without volume {name}", self.index, task.short()));
+            context.watch.note(|| Fact::RefusedStart);
+            return Err(format!("the data of volume {name} is missing"));
+        }
+        for name in assignment.new_volumes().filter(|_| action == Action::CreateVolumes) {
+            self.volumes.0.entry(name.clone()).or_insert_with(|| Directory::empty(context));
+        }
+        Ok(())
     }
 
     /// Mounts a container's volumes, creating missing directories, and writes to them.

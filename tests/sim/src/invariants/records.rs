@@ -24,8 +24,6 @@ pub(crate) type Verdict = Result<(), (&'static str, String)>;
 struct History {
     /// The records, each with the time since which it has been in the volume.
     required: BTreeMap<u64, u64>,
-    /// Whether the cluster has recorded a generation. Until then, it cannot notice a missing directory.
-    is_identified: bool,
     /// The records that each backup in progress must have.
     captures: BTreeMap<String, Records>,
 }
@@ -36,8 +34,6 @@ pub(crate) enum Start {
     Complete,
     /// The service's policy allows an empty volume.
     Fresh,
-    /// The first directory was lost before its node had reported it.
-    Unidentified,
 }
 
 /// The promises of one run. Volumes are known by name, and hosts by number.
@@ -64,15 +60,6 @@ impl Model {
         self.history(volume).required.extend(is_current.then_some((record, now)));
     }
 
-    /// Notes that the cluster has recorded a generation, whose directory has these records. Returns
-    /// whether the first directory was lost before that, so that this is another one.
-    pub(crate) fn identify(&mut self, volume: &str, records: Option<&Records>) -> bool {
-        let history = self.history(volume);
-        let (count, was_identified) = (history.required.len(), std::mem::replace(&mut history.is_identified, true));
-        history.required.retain(|record, _| was_identified || records.is_none_or(|records| records.contains(record)));
-        history.required.len() < count
-    }
-
     /// Allows the loss of the records that are `gone`, except for those that are still `listed`.
     pub(crate) fn release(&mut self, gone: &Records, listed: &Records) {
         self.promised.retain(|record| !gone.contains(record) || listed.contains(record));
@@ -94,7 +81,7 @@ impl Model {
     pub(crate) fn replace(&mut self, volume: &str, records: &Records, now: u64) -> bool {
         let is_older = !self.required(volume).is_subset(records);
         let required = records.iter().map(|record| (*record, now)).collect();
-        *self.history(volume) = History { required, is_identified: true, captures: BTreeMap::new() };
+        *self.history(volume) = History { required, captures: BTreeMap::new() };
         is_older
     }
 
@@ -105,11 +92,11 @@ impl Model {
         if missing.is_empty() {
             return Ok(Start::Complete);
         }
-        require(may_be_fresh || !history.is_identified, "no start on older data", || {
+        require(may_be_fresh, "no start on older data", || {
             format!("a container started on volume {volume} without {}", describe(&missing))
         })?;
         *history = History { required: records.iter().map(|record| (*record, now)).collect(), ..History::default() };
-        Ok(if may_be_fresh { Start::Fresh } else { Start::Unidentified })
+        Ok(Start::Fresh)
     }
 
     /// Checks that a second writer of a volume, on `host`, is reported.
@@ -120,7 +107,7 @@ impl Model {
 
     pub(crate) fn begin_backup(&mut self, volume: &str, backup: &str) {
         let (required, history) = (self.required(volume), self.history(volume));
-        history.captures.extend(history.is_identified.then(|| (backup.to_owned(), required)));
+        history.captures.insert(backup.to_owned(), required);
     }
 
     /// Checks a listed backup. `stored` is what the bucket has for it.

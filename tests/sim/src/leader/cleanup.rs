@@ -7,10 +7,11 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use cluster_decide::backup::{awaits_rename, next_renames};
+use cluster_decide::volume::generations::deletion;
 use cluster_decide::volume::node_of;
 use cluster_decide::volume::stale_copies::{Keeper, Presence, may_delete};
 use cluster_types::backup::SCRATCH_LABEL;
-use cluster_types::volume::VolumeInventory;
+use cluster_types::volume::{Deletion, VolumeInventory};
 use cluster_types::{
     Change, Entry, EntryMode, Named, NamedId, NamedKind, NamedStep, NodeId, NodeState, ObjectKey, PendingRename, RequestId, VolumeStep, bug,
 };
@@ -56,7 +57,7 @@ enum CleanupAction {
     CheckCopy(Arc<Named>, NodeId, Presence),
     /// Turns the stale copy into a volume of its own.
     Keep(Arc<Named>, NodeId),
-    Delete(NamedId, String, NodeId),
+    Delete(Arc<Named>, NodeId),
     Rename(NamedId, String, NodeId, PendingRename),
     /// Commits an empty entry, after which the state includes the last entry of each ended restore.
     Barrier,
@@ -135,8 +136,8 @@ impl Manager {
                     self.record_cleanup(context)
                 }
             }
-            CleanupAction::Delete(_, name, node) => {
-                let (action, node) = (VolumeAction::Delete(name.clone()), *node);
+            CleanupAction::Delete(named, node) => {
+                let (action, node) = (VolumeAction::Delete(named.name.clone(), deletion(&view, named, *node)), *node);
                 self.ask_node(node, action, context);
             }
             CleanupAction::Rename(_, name, node, pending) => {
@@ -153,7 +154,7 @@ impl Manager {
             }
             CleanupAction::Barrier | CleanupAction::Keep(..) => self.record_cleanup(context),
             CleanupAction::DeleteScratch(id) => match view.named(*id).and_then(|named| Some((named.name.clone(), volume(named)?.node?))) {
-                Some((name, node)) => self.ask_node(node, VolumeAction::Delete(name), context),
+                Some((name, node)) => self.ask_node(node, VolumeAction::Delete(name, Deletion::ByName), context),
                 None => self.end_cleanup_action(true, context),
             },
         }
@@ -179,7 +180,7 @@ impl Manager {
                 CleanupAction::CheckCopy(Arc::clone(named), *node, presence(actual.is_some() && expected.or(actual) == actual))
             }
             Some(CleanupAction::CheckCopy(named, node, own)) if may_delete(*own, presence(inventory.generation(&named.name).is_some())) => {
-                CleanupAction::Delete(named.id, named.name.clone(), *node)
+                CleanupAction::Delete(Arc::clone(named), *node)
             }
             Some(CleanupAction::CheckCopy(named, node, _)) => CleanupAction::Keep(Arc::clone(named), *node),
             _ => return,
@@ -210,8 +211,7 @@ impl Manager {
         let (view, at) = (self.state.view(), self.now(context));
         let changes = match self.leader.as_ref().and_then(|leader| leader.tidy.chores.front()) {
             Some(CleanupAction::AbortMove(volume, id)) => step(volume, VolumeStep::Stay(*id)),
-            Some(CleanupAction::Delete(volume, _, node)) => step(volume, VolumeStep::Clear(*node)),
-            Some(CleanupAction::CheckHome(named, node) | CleanupAction::CheckCopy(named, node, _)) => {
+            Some(CleanupAction::Delete(named, node) | CleanupAction::CheckHome(named, node) | CleanupAction::CheckCopy(named, node, _)) => {
                 step(&named.id, VolumeStep::Clear(*node))
             }
             Some(CleanupAction::Keep(named, node)) => Keeper::new(&view, at, context.chance.next_u64().into()).keep(named, *node),

@@ -1,12 +1,12 @@
 //! Models how the leader asks nodes for their volume directories, and keeps the state in agreement
 //! with them. The decisions are the real ones.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use cluster_decide::volume::inventory::{expectations, reconcile};
-use cluster_decide::volume::node_of;
+use cluster_decide::volume::surveys::{affected_nodes, is_unsettled, nodes_with_data};
 use cluster_state::View;
-use cluster_types::{Entry, EntryMode, Event, NamedId, NamedKind, NodeId, NodeState, Object, TaskState, Version, bug};
+use cluster_types::{Entry, EntryMode, Event, NamedId, NodeId, NodeState, Version, bug};
 
 use super::WaiterKind;
 use super::relay::RelayOwner;
@@ -60,28 +60,6 @@ impl Surveys {
     }
 }
 
-fn affected_nodes(view: &View, event: &Event) -> Vec<NodeId> {
-    match (&event.object, &event.before) {
-        (Object::Task(task), Some(Object::Task(before))) => {
-            let has_started = task.status.state != before.status.state && task.status.state >= TaskState::Running;
-            task.node.filter(|_| has_started && !task.volumes.is_empty()).into_iter().collect()
-        }
-        (Object::Node(node), Some(Object::Node(before))) if node.status != before.status || node.description != before.description => {
-            vec![node.id]
-        }
-        (Object::Named(named), before) if named.content.volume().is_some() => {
-            let finders = view.nodes().filter(|node| node.found_volumes.contains(&named.name)).map(|node| node.id);
-            finders.chain(node_of(named)).chain(before.as_ref().and_then(Object::object).and_then(node_of)).collect()
-        }
-        _ => Vec::new(),
-    }
-}
-
-fn nodes_with_data(view: &View) -> BTreeSet<NodeId> {
-    let found = view.nodes().filter(|node| !node.found_volumes.is_empty()).map(|node| node.id);
-    view.named_of(NamedKind::Volume, "").filter_map(|named| node_of(named)).chain(found).collect()
-}
-
 impl Manager {
     /// Asks the nodes that are due.
     pub(super) fn run_surveys(&mut self, context: &mut Context) {
@@ -122,8 +100,7 @@ impl Manager {
         let (RelayMessage::Listed(inventory), true) = (message, is_valid) else {
             return leader.surveys.schedule(node, context.now + RETRY_DELAY_MS);
         };
-        let mut volumes = view.named_of(NamedKind::Volume, "").filter_map(|named| named.content.volume());
-        if volumes.any(|volume| volume.is_missing && volume.node == Some(node)) {
+        if is_unsettled(&view, node) {
             leader.surveys.schedule(node, context.now + RETRY_DELAY_MS);
         }
         let groups = reconcile(&view, at, context.chance.next_u64().into(), node, &inventory);

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use cluster_decide::network_view::{self, AffectedNodes};
-use cluster_decide::versioned_files;
+use cluster_decide::{assignment, versioned_files};
 use cluster_state::Applied;
-use cluster_types::{Change, Event, EventKind, NodeId, NodeState, NodeStatus, NodeStep, Object, Task, TaskState};
+use cluster_types::{Change, Event, EventKind, NodeId, NodeState, NodeStatus, NodeStep, Object, TaskState};
 
 use crate::context::Context;
 use crate::event::SessionId;
@@ -21,8 +21,8 @@ impl Manager {
         let view = self.state.view();
         for event in &applied.events {
             wake.extend(versioned_files::affected_node(event, &view));
+            wake.extend(assignment::affected_nodes(&view, event));
             match (&event.object, event.kind) {
-                (Object::Task(task), kind) => wake.extend(affected_node(task, event.before.as_ref(), kind)),
                 (Object::Node(node), EventKind::Removed) => self.forget(node.id, context),
                 (Object::Node(node), EventKind::Created | EventKind::Updated) => {
                     wake.insert(node.id);
@@ -67,15 +67,4 @@ impl Manager {
 
 fn is_draining(event: &Event) -> bool {
     event.after().and_then(Object::task).is_some_and(|task| task.status.state == TaskState::Running && !task.should_run())
-}
-
-/// Returns the node whose assignments a task change affects. A status report alone affects none.
-fn affected_node(task: &Task, before: Option<&Object>, kind: EventKind) -> Option<NodeId> {
-    let before = match before {
-        Some(Object::Task(before)) if kind == EventKind::Updated => before,
-        Some(_) | None => return task.node,
-    };
-    let assigned = |task: &Task| task.status.state >= TaskState::Assigned;
-    let same = before.node == task.node && before.desired == task.desired && assigned(before) == assigned(task);
-    if same { None } else { task.node }
 }

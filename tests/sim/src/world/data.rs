@@ -22,7 +22,6 @@ use self::statistics::{Class, Fired};
 use super::World;
 use crate::client::{Client, Operation};
 use crate::event::Event;
-use crate::host::Records;
 use crate::invariants::convergence;
 use crate::invariants::records::{Model, check_recovered};
 
@@ -46,8 +45,6 @@ pub(super) struct Scenario {
     restores: BTreeMap<RequestId, observe::Restore>,
     /// The names of the volumes that were removed.
     removed: BTreeSet<String>,
-    /// The records in directories that the cluster mistakes for stale copies, because a disk was mounted during a move.
-    mistaken: Records,
     /// The term of the current leader, and the time at which it was first seen.
     leader: (u64, u64),
     counts: statistics::Counts,

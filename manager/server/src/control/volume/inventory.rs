@@ -5,18 +5,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster_api::pb::errand::What;
 use cluster_api::{ApiError, pb};
 use cluster_decide::backup::SpareBytes;
+use cluster_decide::volume::generations::{deletion, has_inventory};
 use cluster_decide::volume::inventory::{expectations, reconcile};
 use cluster_decide::volume::node_of;
+use cluster_decide::volume::surveys::{affected_nodes, is_unsettled, nodes_with_data};
 use cluster_raft::StateUpdate;
-use cluster_state::View;
-use cluster_types::volume::VolumeInventory;
-use cluster_types::{Event, EventKind, FormatVersion, Generation, NamedId, NamedKind, Node, NodeId, NodeState, Object, TaskState};
+use cluster_types::volume::{Deletion, VolumeInventory};
+use cluster_types::{FormatVersion, Generation, Named, NamedId, Node, NodeId, NodeState};
 use tokio::time::{Instant, sleep_until};
 
-use crate::control::ControlService;
 use crate::control::explain::hostname;
+use crate::control::{ControlService, connect_back};
 use crate::core::Core;
 use crate::request::IdempotencyKey;
 use crate::usage;
@@ -40,7 +42,10 @@ pub(crate) async fn run(control: &ControlService) {
         tokio::select! {
             update = feed.next() => {
                 let affected = match update {
-                    Some(StateUpdate::Applied(applied)) => applied.events.iter().flat_map(|it| affected_nodes(&control.core, it)).collect(),
+                    Some(StateUpdate::Applied(applied)) => {
+                        let view = control.core.raft.view();
+                        applied.events.iter().flat_map(|event| affected_nodes(&view, event)).collect()
+                    }
                     Some(StateUpdate::Resync) => all(),
                     None => return,
                 };
@@ -67,37 +72,6 @@ pub(crate) async fn run(control: &ControlService) {
     }
 }
 
-fn nodes_with_data(view: &View) -> BTreeSet<NodeId> {
-    let found = view.nodes().filter(|node| !node.found_volumes.is_empty()).map(|node| node.id);
-    view.named_of(NamedKind::Volume, "").filter_map(|named| node_of(named)).chain(found).collect()
-}
-
-/// Returns the nodes whose directories may have changed, or may have another meaning, after an event.
-fn affected_nodes(core: &Core, event: &Event) -> Vec<NodeId> {
-    match (&event.object, &event.before) {
-        (Object::Task(task), Some(Object::Task(before))) => {
-            let has_started = task.status.state != before.status.state && task.status.state >= TaskState::Running;
-            task.node.filter(|_| has_started && !task.volumes.is_empty()).into_iter().collect()
-        }
-        // This may have been the last node that was too old for generations.
-        (Object::Node(node), Some(Object::Node(before)))
-            if (event.kind == EventKind::Removed || node.supports(FormatVersion::GENERATIONS))
-                && !before.supports(FormatVersion::GENERATIONS) =>
-        {
-            core.raft.view().nodes().map(|node| node.id).collect()
-        }
-        (Object::Node(node), Some(Object::Node(before))) if node.status != before.status || node.description != before.description => {
-            vec![node.id]
-        }
-        (Object::Named(named), before) if named.content.volume().is_some() => {
-            let (view, former) = (core.raft.view(), before.as_ref().and_then(Object::object).and_then(node_of));
-            let finders = view.nodes().filter(|node| node.found_volumes.contains(&named.name)).map(|node| node.id);
-            finders.chain(node_of(named)).chain(former).collect()
-        }
-        _ => Vec::new(),
-    }
-}
-
 /// Compares the inventories of nodes with the state, and returns the nodes to ask again.
 async fn survey(control: &ControlService, mut nodes: BTreeSet<NodeId>) -> BTreeSet<NodeId> {
     let (core, before) = (&control.core, control.core.raft.view());
@@ -118,17 +92,11 @@ async fn survey(control: &ControlService, mut nodes: BTreeSet<NodeId>) -> BTreeS
         for changes in inventory.iter().flat_map(|inventory| reconcile(&view, core.clock.now(), rand::random(), node, inventory)) {
             is_done &= core.propose(IdempotencyKey::random(), changes).await.is_ok();
         }
-        let mut volumes = view.named_of(NamedKind::Volume, "").filter_map(|named| named.content.volume());
-        if is_done && !volumes.any(|volume| volume.is_missing && volume.node == Some(node)) {
+        if is_done && !is_unsettled(&view, node) {
             nodes.remove(&node);
         }
     }
     nodes
-}
-
-/// A node without a registry has the fake runtime, which has no volumes.
-fn has_inventory(node: &Node) -> bool {
-    node.supports(FormatVersion::GENERATIONS) && node.description.registry.is_some()
 }
 
 /// Returns the result for each node that responds in time. It is `None` if the node cannot list its volumes.
@@ -192,6 +160,17 @@ pub(crate) async fn check_no_containers(core: &Arc<Core>, volumes: &[NamedId]) -
         }
     }
     Ok(())
+}
+
+/// Has a node delete the data or the stale copy of a volume.
+pub(crate) async fn delete(control: &ControlService, node: &Node, named: &Named) -> Result<(), ApiError> {
+    let name = named.name.clone();
+    let request = match deletion(&control.core.raft.view(), named, node.id) {
+        Deletion::ByName => What::RemoveVolume(name),
+        Deletion::Only(generation) => What::RemoveGeneration(pb::RemoveGeneration { name, generation: generation.to_string() }),
+        Deletion::Transfers => What::RemoveGeneration(pb::RemoveGeneration { name, generation: String::new() }),
+    };
+    connect_back::run(control, node, request).await
 }
 
 /// Returns the space for restores on each ready node that responds in time.

@@ -9,7 +9,7 @@ use cluster_types::Generation;
 use rustix::fs::{AtFlags, Mode, OFlags, RenameFlags, openat, renameat_with, unlinkat};
 use rustix::io::Errno;
 
-use crate::record::Record;
+use crate::RuntimeError;
 
 const FILE_NAME: &str = "generation";
 /// More than the length of a valid file.
@@ -45,16 +45,19 @@ pub(super) fn ensure(path: &Path, new: Generation) -> io::Result<Generation> {
     stored.and_then(|()| read(&directory))
 }
 
-/// Checks that the node has the directories that a container must use. Otherwise the container would
-/// get a new one, and a database would start empty.
-pub(crate) fn check_generations(record: &Record) -> Result<(), String> {
-    record.config.generations.iter().try_for_each(|(name, expected)| {
-        let path = record.volumes.join(super::validate_name(name).map_err(|error| error.to_string())?);
-        match File::open(&path).and_then(|directory| read(&directory)) {
-            Ok(found) if found == *expected && path.join("data").is_dir() => Ok(()),
-            _ => Err(format!("the data of volume {name} is missing from {}; see `cluster status`", path.display())),
-        }
-    })
+/// Returns the generation of a volume's directory, if it has one.
+pub(super) fn of(path: &Path) -> Option<Generation> {
+    File::open(path).and_then(|directory| read(&directory)).ok()
+}
+
+/// Checks that the node has a directory that a container must use. Otherwise the container would get a
+/// new one, and a database would start empty.
+pub(crate) fn check_generation(volumes: &Path, name: &str, expected: Generation) -> Result<(), RuntimeError> {
+    let path = volumes.join(super::validate_name(name)?);
+    if of(&path) == Some(expected) && path.join("data").is_dir() {
+        return Ok(());
+    }
+    Err(RuntimeError::Failed(format!("the data of volume {name} is missing from {}; see `cluster status`", path.display())))
 }
 
 #[cfg(test)]

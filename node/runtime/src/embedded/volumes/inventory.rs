@@ -1,15 +1,18 @@
-//! Lists the node's volume directories for the leader, and gives each new one a generation.
+//! Creates and lists the node's volume directories for the leader, and gives each new one a generation.
 
 use std::collections::BTreeMap;
-use std::fs;
+use std::fs::{self, File, Permissions};
 use std::io;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use cluster_types::volume::{VolumeDirectory, VolumeInventory};
 use cluster_types::{ContainerPhase, Generation};
+use rustix::fs::{FlockOperation, flock};
 
 use super::super::EmbeddedRuntime;
 use super::generation;
+use crate::record::private_dir;
 use crate::spec;
 
 impl EmbeddedRuntime {
@@ -38,26 +41,54 @@ pub fn volume_names(volumes: &Path) -> io::Result<Vec<String>> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         entries => entries?.collect::<io::Result<Vec<_>>>()?,
     };
-    let has_data = |name: &String| spec::is_volume_name(name) && !is_anonymous(name) && volumes.join(name).join("data").is_dir();
+    let has_data =
+        |name: &String| spec::is_volume_name(name) && VolumeInventory::may_list(name) && volumes.join(name).join("data").is_dir();
     Ok(entries.iter().filter_map(|entry| entry.file_name().into_string().ok()).filter(has_data).collect())
 }
 
-fn list(volumes: &Path) -> io::Result<BTreeMap<String, VolumeDirectory>> {
+/// Creates the directories that do not exist yet. Fails if an inventory would not have their generations,
+/// because a task waits for those.
+pub(crate) fn create(volumes: &Path, names: &[String]) -> io::Result<()> {
+    for name in names {
+        let directory = volumes.join(super::validate_name(name).map_err(io::Error::other)?);
+        create_data(&directory)?;
+        generation::ensure(&directory, Generation::from_bits(rand::random()))?;
+    }
+    File::open(volumes)?.sync_all()?;
+    reportable_names(volumes).map(drop)
+}
+
+fn create_data(directory: &Path) -> io::Result<()> {
+    private_dir(directory)?;
+    // The launcher and imports take the same lock.
+    let (lock, data, next) = (File::open(directory)?, directory.join("data"), directory.join("empty"));
+    flock(&lock, FlockOperation::LockExclusive)?;
+    if !data.is_dir() {
+        // With another mode, the launcher would not give it the owner of the image's directory.
+        fs::create_dir_all(&next)?;
+        fs::set_permissions(&next, Permissions::from_mode(0o755))?;
+        fs::rename(&next, &data)?;
+    }
+    lock.sync_all()
+}
+
+fn reportable_names(volumes: &Path) -> io::Result<Vec<String>> {
     let names = volume_names(volumes)?;
     if names.len() > VolumeInventory::MAX_DIRECTORIES {
-        return Err(io::Error::other(format!("the node has more than {} volumes", VolumeInventory::MAX_DIRECTORIES)));
+        let (limit, path) = (VolumeInventory::MAX_DIRECTORIES, volumes.display());
+        return Err(io::Error::other(format!("the node has more than {limit} volumes in {path}; remove some")));
     }
+    Ok(names)
+}
+
+fn list(volumes: &Path) -> io::Result<BTreeMap<String, VolumeDirectory>> {
+    let names = reportable_names(volumes)?;
     let describe = |name: String| {
         let generation = generation::ensure(&volumes.join(&name), Generation::from_bits(rand::random()));
         let generation = generation.inspect_err(|error| tracing::warn!(%error, volume = name, "cannot identify a volume's directory")).ok();
         (name, VolumeDirectory { generation, ..VolumeDirectory::default() })
     };
     Ok(names.into_iter().map(describe).collect())
-}
-
-/// Returns whether this is the kind of name that an anonymous volume of a standalone container has.
-fn is_anonymous(name: &str) -> bool {
-    name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
 #[cfg(test)]

@@ -6,7 +6,6 @@ use super::*;
 fn model() -> Model {
     let mut model = Model::default();
     [1, 2].into_iter().for_each(|record| model.acknowledge("data", record, true, 0));
-    model.identify("data", None);
     model
 }
 
@@ -31,14 +30,6 @@ fn a_start_needs_all_records_or_those_of_the_requested_restore() {
     assert!(model.start("data", &[].into(), false, 0).is_err());
     assert_eq!(model.start("data", &[1].into(), false, 0), Ok(Start::Complete));
     assert_eq!(model.start("data", &[].into(), true, 0), Ok(Start::Fresh));
-}
-
-#[test]
-fn only_the_first_generation_may_be_that_of_another_directory() {
-    let (mut identified, mut new) = (model(), Model::default());
-    new.acknowledge("data", 1, true, 0);
-    assert!(new.identify("data", Some(&[].into())) && new.start("data", &[].into(), false, 0).is_ok());
-    assert!(!identified.identify("data", Some(&[].into())) && identified.start("data", &[].into(), false, 0).is_err());
 }
 
 #[test]

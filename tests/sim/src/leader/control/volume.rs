@@ -4,7 +4,8 @@
 use std::sync::Arc;
 
 use cluster_decide::backup::awaits_rename;
-use cluster_types::{Change, NamedId, NodeId, ObjectKey, RequestId};
+use cluster_decide::volume::generations::deletion;
+use cluster_types::{Change, Named, NodeId, ObjectKey, RequestId};
 
 use crate::client::{Origin, Reply, Request};
 use crate::context::Context;
@@ -20,8 +21,7 @@ const RETRY_DELAY_MS: u64 = 20;
 /// A volume removal in progress.
 pub(in crate::leader) struct Removal {
     key: RequestId,
-    volume: NamedId,
-    name: String,
+    volume: Arc<Named>,
     origin: Origin,
     /// The nodes that still have to delete the data or a stale copy.
     holders: Vec<NodeId>,
@@ -59,7 +59,7 @@ impl Manager {
         }
         let holders = data.into_iter().filter(|_| !only_forget).flat_map(|volume| volume.node.iter().chain(&volume.remains));
         let holders = holders.copied().filter(|node| view.node(*node).is_some()).collect();
-        let removal = Removal { key: request.key, volume: named.id, name: name.to_owned(), origin, holders };
+        let removal = Removal { key: request.key, volume: Arc::clone(named), origin, holders };
         if only_forget {
             context.watch.forgets(name);
         }
@@ -72,13 +72,13 @@ impl Manager {
     /// Asks the next node to delete its copy. Once no node is left, removes the volume's record.
     fn delete_next(&mut self, client: usize, context: &mut Context) {
         let Some(removal) = self.leader.as_mut().and_then(|leader| leader.removals.get_mut(&client)) else { return };
-        let (origin, volume) = (removal.origin, removal.volume);
+        let (origin, volume) = (removal.origin, removal.volume.id);
         let Some(node) = removal.holders.pop() else {
             let (key, remove) = (removal.key, Change::Remove { key: ObjectKey::Named(volume), expect: None });
             let _index = self.submit(origin, key, vec![remove], context);
             return;
         };
-        let deed = VolumeAction::Delete(removal.name.clone());
+        let deed = VolumeAction::Delete(removal.volume.name.clone(), deletion(&self.state.view(), &removal.volume, node));
         match self.open_relay(node, deed, RelayOwner::Removal(client), context) {
             Ok(errand) => context.watch.asked_to_delete(errand, volume),
             Err(reason) => self.reply(origin, Reply::Refused(reason), context),

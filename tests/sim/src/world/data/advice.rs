@@ -38,6 +38,9 @@ fn request(view: &View, words: &[&str]) -> Option<Operation> {
         ["volume", "verify", name] => backups(name, BackupAction::Verify),
         ["volume", "rm", "--force", name] => Operation::RemoveVolume(name.to_owned(), true),
         ["volume", "rm", name] => Operation::RemoveVolume(name.to_owned(), false),
+        ["volume", "move", "--to", host, ref names @ ..] => {
+            Operation::MoveVolumes(names.iter().map(ToString::to_string).collect(), node(host)?)
+        }
         ["volume", "create", "--node", host, name] => Operation::CreateVolume(name.to_owned(), Some(node(host)?)),
         ["node", "update", "--availability", "active", host] => Operation::Node(node(host)?, NodeEdit::Availability(Availability::Active)),
         ["node", "rm", "--force", host] => Operation::RemoveNode(node(host)?),

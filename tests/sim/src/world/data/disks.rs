@@ -1,8 +1,6 @@
 //! The faults that are aimed at data: disks that are not mounted or are destroyed, long outages of a
 //! database's host, and an unreachable bucket.
 
-use cluster_types::Volume;
-
 use super::statistics::Class;
 use crate::client::Operation;
 use crate::event::Event;
@@ -63,29 +61,11 @@ impl World {
     pub(in crate::world) fn mount_disk(&mut self, host: usize) {
         let Some(disk) = self.hosts[host].unmounted.take() else { return };
         self.lose_power(host, 1_500, fault::Class::Reboot);
-        self.note_mistaken(host, &disk);
         let hidden = std::mem::replace(&mut self.hosts[host].volumes, disk);
         self.count(Class::MountedDisk);
         if hidden.records().next().is_some() {
             self.count(Class::Hidden);
             self.write_off(&hidden);
-        }
-    }
-
-    /// Notes the directories of a disk whose names the state uses for the copies of a move. The state does
-    /// not record the generation of a stale copy, so it cannot tell them apart.
-    fn note_mistaken(&mut self, host: usize, disk: &Volumes) {
-        let (view, node) = (self.committed_view(), self.node(host));
-        for name in disk.names() {
-            let is_copy = |volume: &Volume| {
-                let is_moving = volume.moving.as_ref().is_some_and(|it| !it.is_restore && (it.to == node || volume.node == Some(node)));
-                (is_moving || volume.remains.contains(&node)) && volume.generation != disk.generation(name)
-            };
-            if let Some(scenario) = &mut self.scenario
-                && view.volumes_named(name).filter_map(|named| named.content.volume()).any(is_copy)
-            {
-                scenario.mistaken.extend(disk.content(name).into_iter().flat_map(|content| &content.records));
-            }
         }
     }
 

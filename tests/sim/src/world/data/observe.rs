@@ -103,7 +103,6 @@ impl Scenario {
         match self.model.start(volume, records, self.may_start_fresh(volume), now)? {
             Start::Complete => {}
             Start::Fresh => self.counts.add(Class::FreshStart),
-            Start::Unidentified => self.counts.add(Class::UnidentifiedStart),
         }
         let Some(project) = self.operator.project_of(volume) else { return Ok(()) };
         match project.storage {
@@ -130,14 +129,7 @@ impl Scenario {
 
     fn deleted(&mut self, world: &World, view: &View, (host, volume): (usize, &str), records: &Records, asked: Option<NamedId>) -> Verdict {
         if asked.is_none() || view.volumes_named(volume).any(|named| Some(named.id) != asked) {
-            let surviving = world.surviving_records(view);
-            let verdict = self.model.check_kept(Some(records), &surviving, &format!("host {host} deleted {volume} unasked"));
-            if verdict.is_ok() || !records.is_subset(&self.mistaken) {
-                return verdict;
-            }
-            self.counts.add(Class::MistakenCopy);
-            self.model.release(records, &surviving);
-            return Ok(());
+            return self.model.check_kept(Some(records), &world.surviving_records(view), &format!("host {host} deleted {volume} unasked"));
         }
         self.counts.add(Class::Deleted);
         self.model.release(records, &world.listed_records(view));
@@ -160,14 +152,6 @@ impl Scenario {
                 self.removed.insert(named.name.clone());
             }
             EventKind::Created if self.removed.remove(&named.name) => self.counts.add(Class::Reused),
-            _ if volume.generation.is_some() => {
-                let disk =
-                    world.host_of(volume.node).map(|host| &host.volumes).filter(|it| it.generation(&named.name) == volume.generation);
-                let records = disk.and_then(|disk| disk.content(&named.name)).map(|content| &content.records);
-                if self.model.identify(&named.name, records) {
-                    self.counts.add(Class::UnidentifiedStart);
-                }
-            }
             _ => {}
         }
         Ok(())

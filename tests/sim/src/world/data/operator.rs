@@ -46,8 +46,7 @@ impl Operator {
     pub(super) fn next_repair(&self, view: &View, chance: &mut SeededRng) -> Option<(Operation, Option<Class>)> {
         let start = self.projects.iter().find_map(|project| start(project, view)).map(|operation| (operation, None));
         let advice = advice::follow(view, chance).map(|operation| (operation, Some(Class::Advice)));
-        let next = if chance.percent(50) { start.or(advice) } else { advice.or(start) };
-        next.or_else(|| Some((self.projects.iter().find_map(|project| reunite(project, view, chance))?, Some(Class::Reunited))))
+        if chance.percent(50) { start.or(advice) } else { advice.or(start) }
     }
 }
 
@@ -59,17 +58,6 @@ fn start(project: &Project, view: &View) -> Option<Operation> {
         Some(Some(0)) => Some(Operation::Update(project.service(), SpecEdit::Replicas(1))),
         Some(_) => None,
     }
-}
-
-/// Returns the request that moves or removes a replica's cache, if it is on another node than its data.
-fn reunite(project: &Project, view: &View, chance: &mut SeededRng) -> Option<Operation> {
-    let node = |name: &String| view.volumes_named(name).next()?.content.volume()?.node;
-    (1..=2).find_map(|slot| match project.mounted(view, slot).as_slice() {
-        [data, cache] if node(data)? == node(cache)? => None,
-        [data, cache] if chance.percent(50) => Some(Operation::MoveVolumes(vec![cache.clone()], node(data)?)),
-        [_, cache] => Some(Operation::RemoveVolume(cache.clone(), false)),
-        _ => None,
-    })
 }
 
 fn random_command(project: &mut Project, view: &View, chance: &mut SeededRng) -> Option<Vec<Operation>> {

@@ -48,10 +48,6 @@ cluster_seeds::classes! {
     Shrunk => "shrink noticed",
     CopyKept => "stale copy kept",
     Hidden => "data hidden by a mount",
-    // Each of the rest is a known fault of the product, which docs/testing.md describes.
-    UnidentifiedStart => "known: no generation",
-    MistakenCopy => "known: wrong copy",
-    Reunited => "known: split volumes",
 }
 
 /// This class and the later ones are too rare to occur in every short run.

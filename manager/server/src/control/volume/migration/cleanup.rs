@@ -4,12 +4,11 @@
 use std::time::Duration;
 
 use cluster_api::pb;
-use cluster_api::pb::errand::What;
 use cluster_decide::volume::stale_copies::{Keeper, Presence, may_delete};
 use cluster_raft::StateUpdate;
 use cluster_types::{Change, Named, NamedContent, NamedKind, NamedStep, NodeId, NodeState, Object, VolumeMove, VolumeStep};
 
-use super::super::super::{ControlService, connect_back};
+use super::super::super::ControlService;
 use super::super::inventory;
 use crate::request::IdempotencyKey;
 use crate::usage;
@@ -88,7 +87,7 @@ async fn clear_copy(control: &ControlService, named: &Named, home: Option<NodeId
         tracing::warn!(volume = named.name, node = holder.description.hostname, is_in_use, "keeping a copy that may have the only data");
         return propose_kept(control, |keeper| keeper.keep(named, node)).await;
     }
-    connect_back::run(control, holder, What::RemoveVolume(named.name.clone())).await.ok()?;
+    inventory::delete(control, holder, named).await.ok()?;
     propose_step(control, named, VolumeStep::Clear(node)).await
 }
 
