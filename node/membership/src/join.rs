@@ -122,6 +122,7 @@ pub(crate) async fn switch_manager(
     let manager = address::resolve(&request.address, cluster_api::DEFAULT_PORT).map_err(DaemonError::host("invalid manager address"))?;
     let channel = tls::connect_to_join(&manager.to_string(), token.ca_digest).map_err(DaemonError::host("invalid manager address"))?;
     check_manager(&channel, &manager.to_string(), token, tell).await?;
+    check_membership(member, manager.to_string()).await?;
     let identity =
         StoredIdentity { managers: vec![manager.to_string()], manager_name: manager_name(&request.address), ..member.identity.clone() };
     host.identities.save(&identity).map_err(DaemonError::host("failed to save the manager's address"))?;
@@ -131,6 +132,19 @@ pub(crate) async fn switch_manager(
     *slot = Some(Member::start(host, identity).await?);
     tell("node", CheckResult::Passed("already in this cluster: switched to this manager, and containers keep running".to_owned()));
     Ok(())
+}
+
+/// Fails if a manager rejects this node. A recovered cluster does not know the nodes that joined after its
+/// state was saved. Any authenticated request shows that, and an unused certificate changes nothing.
+async fn check_membership(member: &Member, manager: String) -> Result<(), DaemonError> {
+    match managers::renew(&[manager], &member.credentials).await {
+        Err(error) if error.code == code::REMOVED => {
+            let error =
+                ApiError { message: "the cluster has removed this node, or was recovered from a state without it".to_owned(), ..error };
+            Err(DaemonError::Manager(error.hint("run `cluster leave --force`, which keeps the volumes, and then join again")))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Saves the identity and starts the node. If it fails to start, the node leaves the cluster again.

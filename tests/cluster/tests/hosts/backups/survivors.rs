@@ -3,7 +3,7 @@
 use cluster_lab::Lab;
 use cluster_lab::bucket::{LOCATION, S3};
 
-use super::{MANUAL, create_db, exec, run, until_identified, until_reported, volumes};
+use super::{MANUAL, assert_fails, create_db, exec, run, until_identified, until_reported, volumes};
 
 #[test]
 fn a_locked_manager_keeps_its_volumes_until_its_host_is_gone() {
@@ -45,4 +45,28 @@ fn a_recovery_waits_for_a_worker_that_is_still_running() {
     lab.join("n1", "worker", &["w1"]);
     assert_eq!(exec(&lab, "n1", "db", "cat /data/rows"), "unsaved\n");
     assert_eq!(volumes(&lab, "n1"), [("data".to_owned(), "w1".to_owned())]);
+}
+
+#[test]
+fn a_worker_that_is_newer_than_the_recovered_state_is_told_to_join_anew() {
+    let mut lab = Lab::cluster_with_extra_hosts(&["m1"], &[], &[S3, "w1", "n1"]);
+    ["w1", "n1"].into_iter().for_each(|host| lab.start(host));
+    lab.start_s3("garage");
+    lab.create_bucket_target("m1", MANUAL);
+    lab.run_ok("m1", &["volume", "create", "--node", "m1", "first"]);
+    run(&lab, "volume backup first");
+    lab.unplug(S3);
+    lab.join("m1", "worker", &["w1"]);
+    create_db(&lab, "w1", &[], "");
+    exec(&lab, "m1", "db", "echo unsaved >/data/rows");
+
+    lab.power_off("m1");
+    lab.plug(S3);
+    let recovered = lab.with_credentials("n1", &format!("cluster recover --yes --from {LOCATION} --passphrase-file $RESTIC_PASSWORD_FILE"));
+    assert_eq!(recovered.code, 0, "{recovered:?}");
+    let token = lab.run_ok("n1", &["join-token", "worker", "--quiet"]).out;
+    assert_fails(&lab.try_run("w1", &["join", "--token", token.trim(), &lab.address("n1").to_string()]), "cluster leave --force");
+    lab.run_ok("w1", &["leave", "--force"]);
+    lab.join("n1", "worker", &["w1"]);
+    lab.until("the data is found", || lab.try_run("n1", &["status"]).out.contains("w1 has the data of a volume data").then_some(()));
 }
