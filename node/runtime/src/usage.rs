@@ -83,8 +83,11 @@ pub(crate) struct UsageSource {
     pub(crate) link: Option<String>,
 }
 
-/// Takes a sample. This blocks for a few microseconds per container.
-pub(crate) fn read(layout: &Layout, data_dir: &Path, places: &[UsageSource]) -> Usage {
+/// Takes a sample, which describes the fuller of the disks of two directories. This blocks for a few
+/// microseconds per container.
+pub(crate) fn read(layout: &Layout, [data, volumes]: [&Path; 2], places: &[UsageSource]) -> Usage {
+    let percent = |directory| Some(host::disk_space(directory)).and_then(|(used, size)| used.saturating_mul(100).checked_div(size));
+    let data_dir = if percent(volumes) > percent(data) { volumes } else { data };
     let mut texts = ReadBuffer::default();
     let links = host::parse_net_dev(texts.read("/proc/self/net/dev"));
     let containers = places.iter().map(|place| (place.task, container(layout, place, &links, &mut texts))).collect();

@@ -19,7 +19,8 @@ pub(super) async fn read(shared: &Arc<Shared>, of: Option<&BTreeSet<TaskId>>) ->
         wanted.map(|(_, container)| container).filter(runs).map(|container| usage_source(shared, container)).collect()
     };
     let reader = Arc::clone(shared);
-    let reading = cluster_async::spawn_blocking(move || usage::read(&reader.layout, &reader.config.data_dir, &places));
+    let reading =
+        cluster_async::spawn_blocking(move || usage::read(&reader.layout, [&reader.config.data_dir, &reader.config.volumes_dir], &places));
     reading.await.unwrap_or_default()
 }
 

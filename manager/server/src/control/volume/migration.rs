@@ -249,6 +249,9 @@ impl MoveJob {
                 size += answer.volumes.iter().map(|volume| volume.size).sum::<u64>();
             }
         }
+        // The volumes may have a disk of their own.
+        let inventory = if size > free { inventory::of_node(&self.control.core, self.to.id).await? } else { None };
+        let free = inventory.map_or(free, |inventory| inventory.spare_bytes.max(free));
         if size <= free {
             return Ok(size);
         }
