@@ -16,8 +16,13 @@ impl Run {
     pub(crate) fn follow_advice(&mut self) {
         // The operator knows whether a host or the old cluster will return.
         let may_return = self.fault.is_some_and(|(fault, _)| !matches!(fault, Fault::DestroyedDisk(_)));
-        let advice =
-            self.problems().into_iter().flatten().map(|problem| problem.advice).filter(|it| !(may_return && it.starts_with("if ")));
+        let problems = self.problems().unwrap_or_default();
+        self.collect();
+        // Following the advice can end a problem before the next check sees it.
+        for name in &self.volume_names {
+            self.model.note_report(name, problems.iter().map(|problem| &problem.text));
+        }
+        let advice = problems.into_iter().map(|problem| problem.advice).filter(|it| !(may_return && it.starts_with("if ")));
         let commands: BTreeSet<String> = advice.filter_map(|advice| command(&advice).map(String::from)).collect();
         for words in commands {
             let words = words.replace("NODE", self.host(Role::Other));

@@ -116,7 +116,8 @@ impl Run {
             Storage::Named | Storage::Anonymous => return,
         };
         // The loss would come at an unknown later time if the new task could not start now.
-        if self.fault.is_some() || self.write_once().is_empty() {
+        let is_drained = self.nodes().iter().any(|node| node["Availability"] != "Active");
+        if self.fault.is_some() || is_drained || self.write_once().is_empty() {
             return;
         }
         self.remove_importer();
@@ -156,7 +157,7 @@ impl Run {
         self.collect();
         let (named, kept): (Vec<_>, Vec<_>) =
             self.volumes().into_iter().flatten().partition(|volume| words.split([' ', '@']).any(|word| word == volume.name));
-        if named.iter().any(|volume| volume.is_live) {
+        if named.iter().any(|volume| volume.is_live || self.volume_names.contains(&volume.name)) {
             self.model.permit_empty_start();
         }
         if self.cluster(words) {

@@ -52,7 +52,14 @@ impl Run {
             Fault::PowerCut(_) => self.hosts.power_on(host),
             Fault::Partition(_) | Fault::UnreachableBucket => self.hosts.lab.plug(host),
             Fault::StoppedDaemon(_) => self.hosts.lab.start(host),
-            Fault::MissingDisk(_) => self.reboot_with_volumes_renamed(host, [VOLUME_DIRECTORIES[1], VOLUME_DIRECTORIES[0]]),
+            Fault::MissingDisk(_) => {
+                // The mount hides what was written in its place, which the cluster cannot tell from a destroyed disk.
+                self.hosts.power_off(host);
+                self.collect();
+                let hidden = self.hosts.read_disk(host);
+                self.reboot_with_volumes_renamed(host, [VOLUME_DIRECTORIES[1], VOLUME_DIRECTORIES[0]]);
+                self.model.release(&(&(&hidden - &self.hosts.read_disk(host)) - &self.newest_backup));
+            }
             Fault::FullDisk(_) => fs::remove_file(self.hosts.filler(host)).expect("the file that fills the disk"),
             Fault::DestroyedDisk(_) => {
                 self.remove_lost_nodes();
@@ -131,7 +138,12 @@ impl Run {
         // A host that has booted has a new MAC address, which the others need a moment to learn.
         let has_joined = self.wait_until(JOIN_TIMEOUT, |run| {
             let token = run.hosts.query(manager, 20, &format!("cluster join-token {role} --quiet")).out;
-            run.hosts.run(host, &format!("cluster join --token {} {}", token.trim(), run.hosts.lab.address(manager)))
+            let is_member = run.hosts.run(host, &format!("cluster join --token {} {}", token.trim(), run.hosts.lab.address(manager)));
+            if run.hosts.transcript.last().is_some_and(|advice| advice.contains("cluster leave --force")) {
+                run.permit_automatic_restore(host);
+                run.hosts.run(host, "cluster leave --force");
+            }
+            is_member
         });
         assert!(has_joined, "{host} cannot join the cluster");
     }

@@ -112,6 +112,15 @@ impl Model {
         self.permission = Some(Permission { floor: Records::new(), needs_report: false });
     }
 
+    /// Notes if `status` reports a restore. The database may start on that data only after the report has ended.
+    pub(crate) fn note_report<'p>(&mut self, volume: &str, mut problems: impl Iterator<Item = &'p String>) {
+        if problems.any(|problem| problem.contains(volume) && (problem.contains(" was restored") || problem.contains(" the replaced data")))
+        {
+            self.awaits_report = false;
+            self.permission.iter_mut().for_each(|permission| permission.needs_report = false);
+        }
+    }
+
     pub(crate) fn end_permission(&mut self) {
         self.permission = None;
     }
@@ -178,6 +187,7 @@ impl Model {
             self.release(&self.lost(seen));
         }
         self.awaits_report = false;
+        seen.volume.iter().for_each(|volume| self.note_report(volume, seen.problems.iter()));
     }
 }
 

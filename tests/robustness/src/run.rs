@@ -95,7 +95,12 @@ impl Run {
         }
         assert!(self.wait_for_database(PERSISTENCE), "the database does not respond");
         // Without a first backup, most plans would end with an early loss that nothing can undo.
-        self.perform(Step::Backup);
+        // The write to an uploaded file takes a moment to be known, and only then is it backed up.
+        let has_backup = |run: &mut Self| {
+            run.perform(Step::Backup);
+            !run.backups().is_empty()
+        };
+        self.wait_until(PERSISTENCE, has_backup);
         self.check();
     }
 

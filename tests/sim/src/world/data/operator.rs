@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use cluster_decide::backup::repositories;
+use cluster_decide::backup::{repositories, targets};
 use cluster_seeds::SeededRng;
 use cluster_state::View;
 use cluster_types::backup::{REPLACED_LABEL, SCRATCH_LABEL, Subject};
@@ -25,7 +25,7 @@ pub(in crate::world) struct Operator {
 
 impl Operator {
     pub(super) fn new(chance: &mut SeededRng) -> Self {
-        Self { projects: ["app", "blog"].map(|name| Project::random(name, chance)).into(), queue: [Operation::AddBackupTarget].into() }
+        Self { projects: ["app", "blog"].map(|name| Project::random(name, chance)).into(), queue: VecDeque::new() }
     }
 
     /// Returns the project that a volume belongs to.
@@ -35,6 +35,9 @@ impl Operator {
 
     /// Returns the next request, if the operator does anything now.
     pub(in crate::world) fn next(&mut self, view: &View, chance: &mut SeededRng) -> Option<Operation> {
+        if targets(view).next().is_none() {
+            return Some(Operation::AddBackupTarget);
+        }
         if self.queue.is_empty() && chance.percent(45) {
             let project = chance.index(self.projects.len());
             self.queue.extend(random_command(&mut self.projects[project], view, chance).unwrap_or_default());

@@ -1,6 +1,7 @@
 //! Reads what a user could read: `status`, and the records in the volumes and backups that commands list.
 
-use cluster_decide::backup::problems;
+use cluster_decide::backup::{awaits_rename, problems};
+use cluster_decide::volume::node_of;
 use cluster_state::View;
 use cluster_types::backup::{BackupRecord, SCRATCH_LABEL, Subject};
 use cluster_types::{NamedKind, NodeId};
@@ -22,7 +23,7 @@ pub(super) fn backups(view: &View) -> impl Iterator<Item = (&str, &BackupRecord)
 
 /// Returns whether the directory `name` on a host is the one that the cluster lists under that name.
 pub(super) fn is_current(view: &View, host: &Host, name: &str) -> bool {
-    view.volumes_named(name).filter_map(|named| named.content.volume()).any(|it| it.node == Some(host.node) && it.pending.is_none())
+    view.volumes_named(name).any(|named| node_of(named) == Some(host.node) && !awaits_rename(view, named))
 }
 
 impl World {
