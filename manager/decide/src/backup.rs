@@ -24,6 +24,7 @@ use cluster_state::View;
 use cluster_types::backup::{BackupTarget, Recovery, Repository, Subject};
 use cluster_types::{Named, NamedId, NamedKind, ServiceSpec};
 
+pub(crate) use agenda::predates_recovery;
 pub use agenda::{Job, Lane, agenda, fingerprint, image_blobs, lane, unfinished_recovery};
 pub use capture::{CapturePlan, DataVersion, is_dumped, plan_capture};
 pub use pauses::long_pause;

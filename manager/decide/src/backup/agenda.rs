@@ -15,6 +15,7 @@ use super::{lost_images, recovery, repositories, repositories_of, repository, ta
 use crate::enforce::is_lost;
 use crate::volume::file_copies::can_change_node;
 use crate::volume::node_of;
+use crate::volume::problems::found_data;
 use crate::volume::users::{mounted_together, services_using};
 
 /// The delay before the first backup of a new volume, in which its service can initialize it.
@@ -23,6 +24,8 @@ const FIRST_BACKUP_DELAY: Duration = Duration::from_secs(60);
 const CHANGE_INTERVAL: Duration = Duration::from_secs(60);
 /// The shortest time between two prunes of a repository. A prune reads all of its metadata.
 const PRUNE_INTERVAL: Duration = Duration::from_secs(6 * 3_600);
+/// How long the locks that a lost cluster has left in the bucket prevent a prune.
+const LOCK_LIFETIME: Duration = Duration::from_secs(31 * 60);
 /// The delay after the first failure of an operation. It doubles with each further failure.
 const FIRST_RETRY_DELAY: Duration = Duration::from_secs(30);
 
@@ -103,7 +106,8 @@ pub fn agenda(view: &View) -> Agenda {
         }
     }
     for (_, stored) in repositories(view).filter(|(_, stored)| recovery.is_none() && !stored.expired.is_empty()) {
-        let at = stored.pruned.plus(PRUNE_INTERVAL).max(retry_time(Some(stored), Operation::Prune));
+        let at =
+            stored.pruned.plus(PRUNE_INTERVAL).max(recovery_time(view).plus(LOCK_LIFETIME)).max(retry_time(Some(stored), Operation::Prune));
         agenda.push((at, Job::Prune(stored.target, stored.subject.clone())));
     }
     agenda.sort();
@@ -148,7 +152,14 @@ fn add_cluster_jobs(agenda: &mut Agenda, view: &View, target: &Named, settings: 
         let stored = repository(view, target.id, &subject);
         let due = match stored.and_then(|stored| stored.backups.last()) {
             None => Some(Timestamp::default()),
-            Some(last) if last.fingerprint != fingerprint(view, &subject) => Some(last.at.plus(CHANGE_INTERVAL)),
+            Some(last) if last.fingerprint != fingerprint(view, &subject) => {
+                // A recovery finds only the backups of the volumes that its state knows.
+                let is_new = |it: &Repository| {
+                    matches!(it.subject, Subject::Volume(_)) && it.backups.first().is_some_and(|first| first.at > last.at)
+                };
+                let is_urgent = repositories(view).any(|(_, stored)| stored.target == target.id && is_new(stored));
+                Some(if is_urgent { last.at } else { last.at.plus(CHANGE_INTERVAL) })
+            }
             Some(last) if subject == Subject::State => Cadence::of_backups(settings.defaults.schedule.as_deref()).after(last.at),
             Some(_) => None,
         };
@@ -160,15 +171,14 @@ fn add_cluster_jobs(agenda: &mut Agenda, view: &View, target: &Named, settings: 
 fn restore_time(view: &View, named: &Named, policy: &BackupPolicy, recovery: Option<Recovery>) -> Option<Timestamp> {
     let volume = named.content.volume().filter(|volume| volume.moving.is_none() && can_change_node(view, named))?;
     let node = view.node(volume.node?);
-    if !is_lost(node) {
+    if !is_lost(node) || has_found_data(view, named) {
         return None;
     }
     let subject = Subject::Volume(named.key());
     let has_backup = repositories_of(view, &subject).any(|stored| stored.backups_of(named).next().is_some());
     // After a recovery, the target may have backups that are newer than the recovered state.
     let may_have_backup = policy.enabled != Some(false) && repositories_of(view, &subject).all(|stored| stored.key.is_none());
-    // A recovery clears the addresses of the nodes, so one that has an address has survived the loss.
-    let is_lost_for_good = recovery.is_some() && node.is_none_or(|node| node.status.address.is_empty());
+    let is_lost_for_good = recovery.is_some() && is_unseen(view, named);
     let delay = if is_lost_for_good && (has_backup || may_have_backup) {
         Duration::ZERO
     } else {
@@ -178,6 +188,28 @@ fn restore_time(view: &View, named: &Named, policy: &BackupPolicy, recovery: Opt
     };
     let retry = repositories_of(view, &subject).map(|stored| retry_time(Some(stored), Operation::Restore)).max().unwrap_or_default();
     Some(node.map(|node| node.status.since.plus(delay)).unwrap_or_default().max(retry))
+}
+
+/// Returns whether data of a volume was found after its last backup. It may be newer, so a user must choose.
+fn has_found_data(view: &View, named: &Named) -> bool {
+    let last = repositories_of(view, &Subject::Volume(named.key())).filter_map(|stored| Some(stored.backups.last()?.at)).max();
+    found_data(view, named).is_some_and(|found| Some(found.meta.created) > last)
+}
+
+/// Returns whether the recovered cluster has had no sign of a volume's data. A recovery clears the
+/// addresses of the nodes, so one that has an address has survived the loss.
+fn is_unseen(view: &View, named: &Named) -> bool {
+    node_of(named).and_then(|node| view.node(node)).map_or_else(|| predates_recovery(view, named), |node| node.status.address.is_empty())
+}
+
+/// Returns whether a recovery is in progress, and the record of a volume has not changed since it began.
+pub(crate) fn predates_recovery(view: &View, named: &Named) -> bool {
+    (named.meta.updated < recovery_time(view) && recovery_time(view) <= view.time()) && recovery(view).is_some()
+}
+
+/// Returns the time of the last recovery, which is also the incarnation. It is long ago if there was none.
+fn recovery_time(view: &View) -> Timestamp {
+    Timestamp(view.cluster().map_or(0, |cluster| cluster.incarnation))
 }
 
 /// Returns what a recovery has yet to restore. A volume whose restore has failed does not count, because
@@ -191,8 +223,8 @@ pub fn unfinished_recovery(view: &View) -> Option<String> {
     let is_awaited = |named: &&Arc<Named>| {
         let node = named.content.volume().filter(|_| can_change_node(view, named)).and_then(|it| it.node).map(|node| view.node(node));
         let stored: Vec<&Repository> = repositories_of(view, &Subject::Volume(named.key())).collect();
-        node.is_some_and(|node| node.is_none_or(|node| node.status.state != NodeState::Ready && node.status.address.is_empty()))
-            && policies.volume(named).settings.enabled != Some(false)
+        (node.is_some_and(|node| node.is_none_or(|node| node.status.state != NodeState::Ready)) && is_unseen(view, named))
+            && (policies.volume(named).settings.enabled != Some(false) && !has_found_data(view, named))
             && stored.iter().all(|stored| stored.failure(Operation::Restore).is_none())
             && (stored.iter().all(|stored| stored.key.is_none()) || stored.iter().any(|stored| stored.backups_of(named).next().is_some()))
     };

@@ -174,7 +174,17 @@ pub fn plan_restore(view: &View, now: Timestamp, selected: &SelectedBackup, opti
     let node = Placement { volumes: &group, avoid: None, only, space }.choose(view, now);
     plan.node = node.map_err(|reason| format!("no node can take the restored volume: {reason}"))?;
     plan.warnings.extend(plan.volumes.iter().flat_map(|volume| volume.source.doubts(view)).collect::<Vec<_>>());
+    plan.warnings.extend(missing_disk_warning(view, plan.node));
     Ok(plan)
+}
+
+/// Warns if a node that gets restored data may be running without its disk for volumes.
+fn missing_disk_warning(view: &View, node: NodeId) -> Option<String> {
+    let mut volumes = view.named_of(cluster_types::NamedKind::Volume, "").filter_map(|named| named.content.volume());
+    volumes.any(|volume| volume.is_missing && volume.node == Some(node)).then(|| {
+        let host = crate::volume::hostname(view, node);
+        format!("if {host} lacks a disk, mounting it later will hide the restored data and all later writes; to avoid that, choose another node with --node")
+    })
 }
 
 /// Checks that a volume's data can be replaced on the `wanted` node, and returns its own if that is ready.
@@ -185,7 +195,9 @@ fn check_replaceable(view: &View, named: &Named, wanted: Option<NodeId>) -> Resu
         return Err(format!("volume {} is being moved or restored; wait for that to finish", named.name));
     }
     let may_stay = home.is_some() && wanted.is_none_or(|node| Some(node) == home);
-    if !volume.options.is_empty() || (volume.each_node && !may_stay && !(is_on_lost_node(view, named) && can_change_node(view, named))) {
+    if !volume.options.is_empty()
+        || (volume.each_node && !may_stay && !((home.is_some() || is_on_lost_node(view, named)) && can_change_node(view, named)))
+    {
         return Err(format!("volume {} cannot be replaced on that node; restore into a new volume with `--as`", named.name));
     }
     Ok(home)

@@ -353,6 +353,22 @@ fn an_unconfirmed_recovery_is_an_alert_and_waits_for_its_restores() {
         bed.apply(vec![Change::Node(home(&bed), NodeStep::Status(status))]);
         assert_eq!(due_in(&bed, &Job::Restore(volume(&bed).id)).is_some(), is_restored);
     }
+
+    // A removed node has no address. Its volume is restored only if the recovered cluster has never seen it.
+    let generation = Some(Generation::from_bits(1));
+    let describe = |node: &Arc<Node>| NodeStep::Describe(NodeDescription { format: FormatVersion::NEWEST, ..node.description.clone() });
+    bed.apply(bed.view().nodes().map(|node| Change::Node(node.id, describe(node))).collect());
+    bed.apply(vec![crate::volume::step(volume(&bed).id, VolumeStep::Identify(generation))]);
+    bed.now = bed.now.plus(HOUR);
+    let cluster = Cluster { incarnation: bed.now.0, ..Cluster::clone(bed.view().cluster().unwrap()) };
+    bed.apply(vec![Change::Update { expect: cluster.meta.version, object: Object::Cluster(Arc::new(cluster)) }]);
+    let directory = cluster_types::volume::VolumeDirectory { generation, ..Default::default() };
+    let inventory = cluster_types::volume::VolumeInventory { directories: [("data".to_owned(), directory)].into(), spare_bytes: 0 };
+    let report = crate::volume::inventory::reconcile(&bed.view(), bed.now, 1, home(&bed), &inventory);
+    bed.remove(ObjectKey::Node(home(&bed)));
+    assert!(due_in(&bed, &Job::Restore(volume(&bed).id)).is_some());
+    bed.apply(report.concat());
+    assert_eq!((due_in(&bed, &Job::Restore(volume(&bed).id)), unfinished_recovery(&bed.view())), (None, None));
 }
 
 #[test]
@@ -402,4 +418,31 @@ fn no_advice_refers_to_backups_whose_hosts_were_all_removed() {
     bed.settle();
     let [problem] = &problems(&bed.view())[..] else { panic!("{:?}", problems(&bed.view())) };
     assert!(problem.fix.ends_with("cluster volume rm --force data"), "{problem:?}");
+}
+
+#[test]
+fn data_that_was_found_after_the_last_backup_prevents_an_automatic_restore() {
+    let (mut bed, _) = cluster(|spec| spec.task.on_node_lost = "restore=1s".parse().unwrap());
+    store(&mut bed, "older");
+    bed.now = bed.now.plus(HOUR);
+    bed.set_node(home(&bed).bits(), NodeState::Down);
+    let (job, other) = (Job::Restore(volume(&bed).id), node_id(home(&bed).bits() % 3 + 1));
+    assert!(due_in(&bed, &job).is_some());
+    let mut found = Named::clone(&set_aside(&bed.view(), bed.now, NamedId::from_bits(9), ("data", other), &[].into()));
+    found.labels.insert(cluster_types::volume::FOUND_LABEL.to_owned(), String::new());
+    bed.apply(vec![Change::Create(Object::Named(Arc::new(found)))]);
+    assert_eq!(due_in(&bed, &job), None);
+}
+
+#[test]
+fn the_state_is_backed_up_at_once_after_the_first_backup_of_a_volume() {
+    let (mut bed, _) = cluster(|_| {});
+    let state =
+        Repository { backups: vec![BackupRecord { at: bed.now, ..BackupRecord::default() }], ..Repository::new(TARGET, Subject::State) };
+    bed.apply(vec![create(NamedId::from_bits(3), Subject::State.record_name(TARGET), NamedContent::BackupRepository(Box::new(state)))]);
+    bed.now = bed.now.plus(Duration::from_secs(1));
+    let job = Job::BackUp(TARGET, Subject::State);
+    assert_eq!(due_in(&bed, &job), Some(Duration::from_secs(59)));
+    store(&mut bed, "first");
+    assert_eq!(due_in(&bed, &job), Some(Duration::ZERO));
 }

@@ -18,7 +18,7 @@ use cluster_types::{
 
 use super::users::services_using;
 use super::{file_copies, require_unchanged, step};
-use crate::backup::{awaits_rename, set_aside};
+use crate::backup::{awaits_rename, predates_recovery, set_aside};
 use crate::validate;
 
 /// The most directories of one node that are listed as found, and the most that are set aside. Further
@@ -103,7 +103,10 @@ impl Survey<'_> {
     fn compare(&mut self, named: &Arc<Named>, volume: &Volume, inventory: &VolumeInventory) -> Vec<Change> {
         let actual = inventory.generation(&named.name);
         if actual == volume.generation && !volume.is_missing {
-            return Vec::new();
+            // After a recovery, a newer record shows that the data has survived, even if its node is removed later.
+            let renewal =
+                || vec![require_unchanged(named), step(named.id, VolumeStep::Identify(None)), step(named.id, VolumeStep::Identify(actual))];
+            return if actual.is_some() && predates_recovery(self.view, named) { renewal() } else { Vec::new() };
         }
         let is_replaceable = self.is_disposable(named) && (actual.is_some() || file_copies::is_unchanged(named));
         if actual == volume.generation || volume.generation.is_none() || is_replaceable {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use cluster_state::View;
 use cluster_types::{Named, NamedContent, NamedId, Node, NodeId, NodeState, Task, Timestamp, Volume};
 
-use super::hostname;
+use super::{file_copies, hostname};
 use crate::schedule::{FilterFailure, failure_after_volume_move};
 
 /// The reason why a move is impossible, and a remedy.
@@ -43,7 +43,13 @@ fn volume_blocker(view: &View, named: &Named, to: NodeId) -> Option<MoveBlocker>
     let name = &named.name;
     let obstacle = |why: String, fix: String| Some(MoveBlocker { why: format!("volume {name} {why}"), fix });
     if *each_node {
-        let fix = format!("copy the data instead: cluster volume export {name}@NODE | cluster volume import --replace {name}@NODE");
+        let fix = if file_copies::can_change_node(view, named) {
+            format!("stop the service, back the volume up, and run: cluster volume restore --node {} {name}", hostname(view, to))
+        } else {
+            format!(
+                "when both nodes have the volume, copy it: cluster volume export {name}@NODE | cluster volume import --replace {name}@NODE"
+            )
+        };
         return obstacle("has a separate copy on each node".to_owned(), fix);
     }
     if !options.is_empty() {

@@ -99,7 +99,7 @@ fn restore_command(view: &View, named: &Named, name: &str) -> Option<String> {
 }
 
 /// Returns the volume with found data that is most likely to be the unreachable data of `named`.
-fn found_data<'v>(view: &'v View, named: &Named) -> Option<&'v Arc<Named>> {
+pub(crate) fn found_data<'v>(view: &'v View, named: &Named) -> Option<&'v Arc<Named>> {
     let (own, prefix) = (named.content.volume()?.generation, Volume::replaced_prefix(&named.name));
     let candidates = view.named_of(NamedKind::Volume, &prefix).take_while(|other| other.name.starts_with(&prefix));
     let is_usable = |other: &&Arc<Named>| {
@@ -196,7 +196,7 @@ fn split_problem(view: &View, task: &Task, coverage: &Coverage) -> Option<Backup
     let places = Vec::from_iter(volumes.iter().filter_map(place)).join(", ");
     let others = Vec::from_iter(volumes.iter().filter(|named| node_of(named) != to).map(|named| named.name.as_str())).join(" ");
     let fix = match volumes.iter().find(|named| node_of(named) != to && is_unused(view, named)) {
-        Some(unused) => format!("remove the one that has no data yet: cluster volume rm {}", unused.name),
+        Some(unused) => format!("remove the one that has no data yet: cluster volume rm --force {}", unused.name),
         None => format!("bring them together: cluster volume move --to {} {others}", to.map_or("NODE".to_owned(), |it| hostname(view, it))),
     };
     Some(BackupProblem {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use cluster_state::View;
-use cluster_types::{Event, EventKind, FormatVersion, NamedKind, NodeId, Object, Task, TaskState};
+use cluster_types::{Event, EventKind, FormatVersion, NamedKind, NodeId, Object, Task, TaskState, Volume};
 
 use super::generations::required_by;
 use super::node_of;
@@ -11,7 +11,10 @@ use super::node_of;
 /// Returns the nodes that are asked at intervals, without a cause.
 #[must_use]
 pub fn nodes_with_data(view: &View) -> BTreeSet<NodeId> {
-    let found = view.nodes().filter(|node| !node.found_volumes.is_empty()).map(|node| node.id);
+    // The disk with a volume that is out of reach can be mounted on any host.
+    let is_astray = |volume: &Volume| volume.is_missing || volume.node.is_some_and(|node| view.node(node).is_none());
+    let is_searching = view.named_of(NamedKind::Volume, "").filter_map(|named| named.content.volume()).any(is_astray);
+    let found = view.nodes().filter(|node| is_searching || !node.found_volumes.is_empty()).map(|node| node.id);
     view.named_of(NamedKind::Volume, "").filter_map(|named| node_of(named)).chain(found).collect()
 }
 

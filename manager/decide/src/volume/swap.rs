@@ -6,7 +6,7 @@ use std::sync::Arc;
 use cluster_state::View;
 use cluster_types::backup::{REPLACED_LABEL, SCRATCH_LABEL};
 use cluster_types::volume::FOUND_LABEL;
-use cluster_types::{Named, NamedId, NamedKind, NodeId, NodeState, Timestamp};
+use cluster_types::{Named, NamedId, NamedKind, NodeId, NodeState, PendingRename, Timestamp};
 
 use super::file_copies::can_change_node;
 use super::users::{mounted_together, services_using};
@@ -64,6 +64,11 @@ fn check_source(view: &View, source: &Named) -> Result<NodeId, String> {
     if volume.is_missing {
         return Err(format!("is missing on {}", hostname(view, node.id)));
     }
+    if let Some(service) = blocking_service(view, source) {
+        return Err(format!(
+            "cannot be used while service {service} runs on a directory that it has hidden; stop that first: cluster service scale {service}=0"
+        ));
+    }
     if volume.moving.is_some() || !volume.remains.is_empty() || awaits_rename(view, source) {
         return Err("is still being moved or set aside; try again when that has finished".to_owned());
     }
@@ -72,6 +77,14 @@ fn check_source(view: &View, source: &Named) -> Result<NodeId, String> {
         None if view.volume_user(source.id).is_some() => Err("is in use".to_owned()),
         None => Ok(node.id),
     }
+}
+
+/// Returns a service that keeps found data from being set aside, because it still has the former
+/// directory of that name mounted.
+fn blocking_service<'v>(view: &'v View, source: &Named) -> Option<&'v str> {
+    let Some(PendingRename::SetAside(name)) = &source.content.volume()?.pending else { return None };
+    let task = view.volumes_named(name).filter(|own| node_of(own) == node_of(source)).find_map(|own| view.volume_user(own.id))?;
+    view.service(task.service).filter(|_| task.should_run()).map(|service| service.spec.name.as_str())
 }
 
 fn check_volume(view: &View, named: &Named, node: NodeId) -> Result<(), &'static str> {

@@ -264,7 +264,23 @@ fn volumes_of_one_task_on_different_nodes_are_a_problem() {
     let mount = Mount { target: "/logs".to_owned(), ..with_volume("db", "logs").task.container.mounts.remove(0) };
     bed.update(db, |spec| spec.task.container.mounts.push(mount));
     bed.settle();
-    assert_eq!(advice(&bed), ["remove the one that has no data yet: cluster volume rm logs"]);
+    assert_eq!(advice(&bed), ["remove the one that has no data yet: cluster volume rm --force logs"]);
     report(&mut bed, other, &[("logs", 2)]);
     assert_eq!(advice(&bed), [format!("bring them together: cluster volume move --to node-{} logs", home.bits())]);
+}
+
+#[test]
+fn all_nodes_are_searched_while_a_volume_is_on_a_removed_node() {
+    let (mut bed, _, home, other) = cluster(|_| {});
+    assert_eq!(surveys::nodes_with_data(&bed.view()), [home].into());
+    bed.remove(ObjectKey::Node(home));
+    assert!(surveys::nodes_with_data(&bed.view()).contains(&other));
+}
+
+#[test]
+fn a_swap_names_the_service_that_runs_on_a_hidden_directory() {
+    let (mut bed, _, home, _) = cluster(|_| {});
+    report(&mut bed, home, &[("data", 2)]);
+    let found = named(&bed, &names(&bed).pop().unwrap());
+    assert!(plan_swap(&bed.view(), bed.now, &named(&bed, "data"), &found, false).unwrap_err().ends_with("cluster service scale db=0"));
 }

@@ -67,6 +67,9 @@ pub(super) async fn remove(
         if named.labels.get(SCRATCH_LABEL).is_some_and(|owner| owner.parse::<RequestId>().is_ok()) {
             return Err(ApiError::precondition(format!("volume `{}` belongs to a restore, and is removed automatically", named.name)));
         }
+        if !request.only_forget {
+            inventory::check_no_containers(&control.core, &[named.id]).await?;
+        }
         for node in nodes_with_data(&view, named).filter(|_| !request.only_forget) {
             delete_data(control, node, named).await?;
             is_deleted = true;

@@ -18,10 +18,10 @@ fn exchange_disk(lab: &mut Lab) {
     lab.power_on("w1");
 }
 
-/// Runs the last command in a line of `status`.
-fn follow(lab: &Lab, line: &str, flags: &str) {
+/// Runs the last command in a line of `status`, and returns its messages.
+fn follow(lab: &Lab, line: &str, flags: &str) -> String {
     let words = format!("{} {flags}", line.rsplit_once(": cluster ").unwrap().1.trim_end_matches(')'));
-    lab.until(&words, || (try_run(lab, &words).code == 0).then_some(()));
+    lab.until(&words, || Some(try_run(lab, &words)).filter(|output| output.code == 0)).err
 }
 
 #[test]
@@ -42,7 +42,7 @@ fn a_database_waits_for_a_missing_disk_and_gets_its_newer_data_back_after_a_rest
     lab.until("the task says why it waits", || run(&lab, "service ps --no-trunc db").out.contains("is missing on w1").then_some(()));
     assert!(!lab.disk("w1").join("volumes/data").exists());
 
-    follow(&lab, &problem, "--yes");
+    assert!(follow(&lab, &problem, "--yes").contains("if w1 lacks a disk, mounting it later will hide"));
     assert_eq!(exec(&lab, "m1", "db", "cat /data/rows"), "saved\n");
     follow(&lab, &until_reported(&lab, "volume data was restored"), "");
     until_data_is_safe(&lab);

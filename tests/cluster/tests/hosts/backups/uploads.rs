@@ -123,3 +123,25 @@ fn a_restore_test_reads_the_files_of_its_host_but_reaches_no_socket() {
     let verified = run(&lab, "volume verify app_data");
     assert!(format!("{verified:?}").contains("`verify_command` succeeded"), "{verified:?}");
 }
+
+#[test]
+fn the_advice_for_a_changed_file_on_a_drained_node_moves_it() {
+    let lab = Lab::cluster(&["m1"], &["w1"]);
+    let directory = lab.directory().join("app");
+    std::fs::create_dir(&directory).unwrap();
+    std::fs::write(directory.join("rows"), "uploaded\n").unwrap();
+    std::fs::write(directory.join("compose.yaml"), "services: {db: {image: web, volumes: ['./rows:/rows']}}").unwrap();
+    lab.create_hosts_target("m1", MANUAL);
+    run(&lab, "node update --availability drain m1");
+    run(&lab, &format!("deploy -f {}/compose.yaml", directory.display()));
+    exec(&lab, "m1", "app-db", "echo changed >/rows");
+    until_reported(&lab, "has no backup");
+    for words in ["node update --availability active m1", "node update --availability drain w1", "service scale app-db=0"] {
+        run(&lab, words);
+    }
+    let advice = until_reported(&lab, "which is drained");
+    run(&lab, "volume backup app_rows.copy");
+    run(&lab, &format!("{} --yes", advice.rsplit_once(": cluster ").unwrap().1.trim_end_matches(')').replace("NODE", "m1")));
+    run(&lab, "service scale app-db=1");
+    assert_eq!(exec(&lab, "m1", "app-db", "cat /rows"), "changed\n");
+}

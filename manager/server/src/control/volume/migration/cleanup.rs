@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use cluster_api::pb;
 use cluster_decide::volume::stale_copies::{Keeper, Presence, may_delete};
-use cluster_raft::StateUpdate;
+use cluster_raft::{StateUpdate, Subscription};
 use cluster_types::{Change, Named, NamedContent, NamedKind, NamedStep, NodeId, NodeState, Object, VolumeMove, VolumeStep};
 
 use super::super::super::ControlService;
@@ -20,16 +20,21 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 pub(crate) async fn run_cleanup(control: &ControlService) {
     let (_, mut feed) = control.core.raft.subscribe();
     loop {
-        if !clean_up_once(control).await {
-            tokio::time::sleep(RETRY_INTERVAL).await;
-            continue;
+        let is_tidy = clean_up_once(control).await;
+        // A stale copy must go at once, because a recovery from an older state would start a task on it.
+        tokio::select! {
+            change = next_change(&mut feed) => if change.is_none() { return },
+            () = tokio::time::sleep(RETRY_INTERVAL), if !is_tidy => {}
         }
-        loop {
-            match feed.next().await {
-                Some(StateUpdate::Applied(applied)) if !applied.events.iter().any(|event| is_volume(&event.object)) => {}
-                Some(StateUpdate::Applied(_) | StateUpdate::Resync) => break,
-                None => return,
-            }
+    }
+}
+
+/// Waits until a volume may have changed. Returns `None` if the feed has ended.
+async fn next_change(feed: &mut Subscription) -> Option<()> {
+    loop {
+        match feed.next().await? {
+            StateUpdate::Applied(applied) if !applied.events.iter().any(|event| is_volume(&event.object)) => {}
+            StateUpdate::Applied(_) | StateUpdate::Resync => return Some(()),
         }
     }
 }
