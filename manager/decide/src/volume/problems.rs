@@ -114,7 +114,16 @@ fn found_problems(view: &View, node: &Node) -> Vec<BackupProblem> {
         what: format!("{host} has the data of a volume {name}, of which the cluster has no record"),
         fix: format!("to use, back up or remove it, first run: cluster volume create --node {host} {name}"),
     };
-    node.found_volumes.iter().filter(|name| view.volumes_named(name).next().is_none()).map(problem).collect()
+    // A new volume waits for the node that has data under its name.
+    let drained = |name: &String| BackupProblem {
+        what: format!("{host} has data for the new volume {name}, but is drained, so no task can start on it"),
+        fix: format!("end the drain: cluster node update --availability active {host}"),
+    };
+    let describe = |name: &String| match view.volumes_named(name).next() {
+        None => Some(problem(name)),
+        Some(named) => (node_of(named).is_none() && node.spec.availability == Availability::Drain).then(|| drained(name)),
+    };
+    node.found_volumes.iter().filter_map(describe).collect()
 }
 
 /// Describes a volume that keeps the earlier or the found data of another, until a user removes or uses it.

@@ -284,3 +284,15 @@ fn a_swap_names_the_service_that_runs_on_a_hidden_directory() {
     let found = named(&bed, &names(&bed).pop().unwrap());
     assert!(plan_swap(&bed.view(), bed.now, &named(&bed, "data"), &found, false).unwrap_err().ends_with("cluster service scale db=0"));
 }
+
+#[test]
+fn found_data_that_a_new_volume_waits_for_on_a_drained_node_is_a_problem() {
+    let (mut bed, _, _, other) = cluster(|_| {});
+    report(&mut bed, other, &[("orders", 5)]);
+    let (id, content) = (NamedId::from_bits(9), NamedContent::Volume(Volume::default()));
+    let orders = Named { meta: Meta::default(), id, name: "orders".into(), content, ..Named::clone(&named(&bed, "data")) };
+    bed.apply(vec![Change::Create(Object::Named(Arc::new(orders)))]);
+    assert_eq!(advice(&bed).len(), 0);
+    bed.update_node(other.bits(), |spec| spec.availability = Availability::Drain);
+    assert_eq!(advice(&bed), [format!("end the drain: cluster node update --availability active node-{}", other.bits())]);
+}
