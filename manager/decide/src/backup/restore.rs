@@ -45,8 +45,7 @@ pub(super) fn choose_backup<'v>(
     target: Option<NamedId>,
     choice: &BackupChoice,
 ) -> Result<(&'v Repository, &'v BackupRecord), String> {
-    let is_wanted = |stored: &&Repository| target.is_none_or(|target| target == stored.target) && !is_given_up(view, stored);
-    let stored = repositories_of(view, subject).filter(is_wanted);
+    let stored = repositories_of(view, subject).filter(|stored| target.is_none_or(|target| target == stored.target));
     let all: Vec<_> = stored.flat_map(|stored| stored.backups.iter().map(move |backup| (stored, backup))).collect();
     let volume = if let Subject::Volume(key) = subject { view.named_by_name(NamedKind::Volume, key) } else { None };
     let matches = |(_, backup): &&(&Repository, &BackupRecord)| match choice {
@@ -71,8 +70,9 @@ pub(super) fn choose_backup<'v>(
     }
 }
 
-/// Returns whether all hosts that stored a repository have been removed from the cluster.
-pub(super) fn is_given_up(view: &View, stored: &Repository) -> bool {
+/// Returns whether all hosts that stored a repository have been removed from the cluster. Its backups
+/// can be read only if one of them joins again.
+pub(crate) fn is_given_up(view: &View, stored: &Repository) -> bool {
     !stored.holders.is_empty() && stored.holders.iter().all(|node| view.node(*node).is_none())
 }
 

@@ -409,7 +409,7 @@ fn backups_on_lost_hosts_are_chosen_last_and_those_on_the_own_node_protect_nothi
 }
 
 #[test]
-fn no_advice_refers_to_backups_whose_hosts_were_all_removed() {
+fn the_advice_says_when_all_hosts_with_the_backups_were_removed() {
     let (mut bed, _) = cluster(|_| {});
     let (home, holder) = (home(&bed), node_id(home(&bed).bits() % 3 + 1));
     step(&mut bed, RepositoryStep::Holder(holder, true));
@@ -417,7 +417,7 @@ fn no_advice_refers_to_backups_whose_hosts_were_all_removed() {
     [home, holder].into_iter().for_each(|node| bed.remove(ObjectKey::Node(node)));
     bed.settle();
     let [problem] = &problems(&bed.view())[..] else { panic!("{:?}", problems(&bed.view())) };
-    assert!(problem.fix.ends_with("cluster volume rm --force data"), "{problem:?}");
+    assert!(problem.fix.contains("are lost too: cluster volume rm --force data;"), "{problem:?}");
 }
 
 #[test]

@@ -11,7 +11,7 @@ use cluster_types::{Availability, Change, Named, NamedKind, Node, NodeId, NodeSt
 use super::generations::is_unused;
 use super::users::{awaited_by, services_using};
 use super::{file_copies, hostname, node_of, step};
-use crate::backup::{BackupChoice, BackupProblem, Coverage, is_on_lost_node, select_backup, targets};
+use crate::backup::{BackupChoice, BackupProblem, Coverage, is_given_up, is_on_lost_node, repositories_of, select_backup, targets};
 use crate::constraint::is_eligible;
 use crate::enforce::is_lost;
 
@@ -63,6 +63,10 @@ pub(crate) fn unreachable_problem(view: &View, named: &Named, coverage: &Coverag
     let fix = match (found_data(view, named), restore_command(view, named, &name)) {
         _ if bug!(AdviceUseless) => condition,
         (Some(found), _) => found_data_advice(view, found, volume, &name),
+        (None, Some(restore)) if repositories_of(view, &Subject::Volume(named.key())).all(|stored| is_given_up(view, stored)) => format!(
+            "{condition}, and the removed hosts with its backups are lost too: cluster volume rm --force {name}; \
+             if one of those has joined again: {restore}"
+        ),
         (None, Some(restore)) => format!("{condition}: {restore}"),
         (None, None) if coverage.includes(named) || volume.each_node => {
             format!("{condition}, there is no backup to restore; to start with an empty volume: cluster volume rm --force {name}")
