@@ -2,7 +2,7 @@
 //! names.
 //!
 //! Without a leader, a response may be stale. Commands that only display data accept it with a
-//! warning; for all other commands it is an error.
+//! warning; for all other commands it is an error. A deploy that has begun waits for a leader instead.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -22,6 +22,7 @@ use cluster_api::{ApiError, FieldError, pb};
 use cluster_async::compile_once;
 use cluster_types::{IdStream, RequestId, TaskId, TaskState};
 use tokio::io::duplex;
+use tokio::time::Instant;
 use tonic::{Response, Status};
 
 use crate::connect::{Connection, Host, Target, connect, connect_over_stream};
@@ -33,7 +34,9 @@ use crate::suggest;
 
 /// The timeout of one request. Operations that wait for the cluster have their own deadline.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
-/// The delay before a broken stream is reopened.
+/// How long a command that has begun to make changes waits for the managers to have a leader again.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(30);
+/// The delay before a broken stream is reopened, or a read is repeated.
 const RECONNECT_INTERVAL: Duration = Duration::from_millis(300);
 
 /// An open connection to a cluster.
@@ -48,6 +51,8 @@ pub struct Client {
     shows: bool,
     /// Whether a stale response was accepted.
     old: Arc<AtomicBool>,
+    /// How long a listing is repeated while the cluster is unavailable.
+    leader_timeout: Duration,
 }
 
 /// Shows a warning to the user.
@@ -58,7 +63,7 @@ impl Client {
     #[compile_once]
     pub async fn open(target: &Target, warn: Warn) -> Result<Self, Failure> {
         let (host, name) = (target.host.clone(), target.name.clone());
-        Ok(Self { connection: connect(target).await?, host, name, warn, shows: false, old: Arc::default() })
+        Ok(Self { connection: connect(target).await?, host, name, warn, shows: false, old: Arc::default(), leader_timeout: Duration::ZERO })
     }
 
     /// Describes the target, for display before a destructive action. Returns `None` for the local
@@ -79,6 +84,12 @@ impl Client {
     /// affect the exit code.
     pub fn for_supplementary_reads(&self) -> Self {
         Self { old: Arc::default(), ..self.allow_stale() }
+    }
+
+    /// Returns a client whose listings outlast an election or a stalled disk. A command that gave up
+    /// between two of its steps would report a failure for a change that is going well.
+    pub(crate) fn waiting_for_leader(&self) -> Self {
+        Self { leader_timeout: LEADER_TIMEOUT, ..self.clone() }
     }
 
     /// Returns the exit code for a command that succeeded, which is nonzero if it showed stale
@@ -209,7 +220,7 @@ impl Client {
     }
 
     async fn list<N: Resource>(&self, reference: &str) -> Result<Vec<N>, Failure> {
-        collect_pages(|page_token| N::page(self, reference.to_owned(), page_token)).await
+        collect_pages(self.leader_timeout, |page_token| N::page(self, reference.to_owned(), page_token)).await
     }
 
     /// Adds similar names as suggestions to a not-found error.
@@ -224,7 +235,7 @@ impl Client {
     /// Lists the tasks that match `request`, following pagination.
     #[compile_once]
     pub async fn tasks(&self, request: pb::ListTasksRequest) -> Result<Vec<TaskView>, Failure> {
-        collect_pages(|page_token| {
+        collect_pages(self.leader_timeout, |page_token| {
             let request = pb::ListTasksRequest { page_token, ..request.clone() };
             async move {
                 let page = self.read(self.control().list_tasks(request)).await?;
@@ -256,16 +267,22 @@ impl Client {
 }
 
 /// Collects all pages of a list. `page` fetches the page for a token and returns it with the next
-/// token.
-async fn collect_pages<M, V, F>(page: impl Fn(String) -> F) -> Result<Vec<V>, Failure>
+/// token. It is called again for up to `leader_timeout` while the cluster is unavailable.
+async fn collect_pages<M, V, F>(leader_timeout: Duration, page: impl Fn(String) -> F) -> Result<Vec<V>, Failure>
 where
     V: TryFrom<M, Error = FieldError>,
     F: Future<Output = Result<(Vec<M>, String), Failure>>,
 {
     let mut all = Vec::new();
-    let mut token = String::new();
+    let (mut token, deadline) = (String::new(), Instant::now() + leader_timeout);
     loop {
-        let (items, next) = page(token).await?;
+        let (items, next) = match page(token.clone()).await {
+            Err(failure) if failure.exit == Exit::Unavailable && Instant::now() < deadline => {
+                tokio::time::sleep(RECONNECT_INTERVAL).await;
+                continue;
+            }
+            page => page?,
+        };
         for item in items {
             all.push(V::try_from(item)?);
         }
@@ -337,6 +354,21 @@ mod tests {
         assert_eq!(exactly_one::<u8>("node", "n1", vec![]).unwrap_err().exit, Exit::NotFound);
         assert_eq!(exactly_one("node", "n", vec![1, 2]).unwrap_err().what, "`n` matches 2 nodes: use a longer id prefix");
         assert_ne!(request_id(), request_id());
+    }
+
+    #[tokio::test]
+    async fn a_listing_outlasts_a_short_loss_of_the_leader_only_if_the_client_waits() {
+        let list = async |leader_timeout, failures: usize| {
+            let calls = std::cell::Cell::new(0);
+            let page = |_| {
+                let is_failing = calls.replace(calls.get() + 1) < failures;
+                std::future::ready(if is_failing { Err(ApiError::no_leader("no leader").into()) } else { Ok(Default::default()) })
+            };
+            (collect_pages::<pb::Service, ServiceView, _>(leader_timeout, page).await.is_ok(), calls.get())
+        };
+        assert_eq!(list(Duration::ZERO, 1).await, (false, 1));
+        assert_eq!(list(LEADER_TIMEOUT, 2).await, (true, 3));
+        assert!(!list(RECONNECT_INTERVAL, usize::MAX).await.0);
     }
 
     #[tokio::test]

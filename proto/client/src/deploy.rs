@@ -98,7 +98,7 @@ pub struct PlanOptions {
 /// The changes that a deploy would make.
 #[derive(Debug)]
 pub struct DeployPlan<'a> {
-    client: &'a Client,
+    client: Client,
     stack: &'a Stack,
     options: PlanOptions,
     /// The secrets and configs to write. The flag is true if the object already exists.
@@ -111,7 +111,7 @@ pub struct DeployPlan<'a> {
 /// A deploy that the managers have accepted.
 #[derive(Debug)]
 pub struct Deployment<'a> {
-    client: &'a Client,
+    client: Client,
     stack: &'a Stack,
     changed: Changed,
     /// The services that get new containers.
@@ -123,15 +123,16 @@ pub struct Deployment<'a> {
 
 impl<'a> DeployPlan<'a> {
     /// Requests the plan, as if the changed secrets and configs had already been written.
-    pub async fn new(client: &'a Client, stack: &'a Stack, options: PlanOptions, observer: DeployObserver<'_>) -> Result<Self, Failure> {
+    pub async fn new(client: &Client, stack: &'a Stack, options: PlanOptions, observer: DeployObserver<'_>) -> Result<Self, Failure> {
         let services = client.all::<ServiceView>().await?.into_iter().filter(|view| stack_of(&view.spec().labels) == Some(&stack.name));
         let deployed = services.map(|view| (view.name().to_owned(), view)).collect();
+        let client = &client.waiting_for_leader();
         for service in &stack.services {
             crate::settings::require_support_for(client, &service.spec).await?;
         }
         let files = files::changed(client, stack, &deployed).await?;
         let values = files.iter().map(|(file, _)| file_name(file)).collect();
-        let mut plan = Self { client, stack, options, files, response: pb::DeployStackResponse::default(), deployed };
+        let mut plan = Self { client: client.clone(), stack, options, files, response: pb::DeployStackResponse::default(), deployed };
         let request = pb::DeployStackRequest { plan_only: true, values, ..plan.request() };
         plan.response = call_with_timeout(client.control().deploy_stack(request)).await?;
         old_managers::check_inactive_services(stack, &plan.response)?;
@@ -181,8 +182,8 @@ impl<'a> DeployPlan<'a> {
     /// Writes the secrets and configs, then updates all services and networks in one step. Fails if
     /// the stack has changed since the plan was made.
     pub async fn apply(self, message: &str, observer: DeployObserver<'_>) -> Result<Deployment<'a>, Failure> {
-        let (client, stack, has_steps) = (self.client, self.stack, !self.response.steps.is_empty());
-        let leftovers = if self.options.prune { Some(prune::leftovers(client, stack).await?) } else { None };
+        let (client, stack, has_steps) = (self.client.clone(), self.stack, !self.response.steps.is_empty());
+        let leftovers = if self.options.prune { Some(prune::leftovers(&client, stack).await?) } else { None };
         let changed = if has_steps || self.response.changes_pruning { self.send(message, observer).await? } else { Changed::new() };
         let replaces = |step: &&pb::StackStep| step.fields.is_empty() || step.fields.iter().any(|change| change.field.starts_with("task."));
         let steps = self.response.steps.iter().filter(|step| step.noun == "service");
@@ -191,7 +192,7 @@ impl<'a> DeployPlan<'a> {
     }
 
     async fn send(&self, message: &str, observer: DeployObserver<'_>) -> Result<Changed, Failure> {
-        let (client, stack, planned) = (self.client, self.stack, &self.response);
+        let (client, stack, planned) = (&self.client, self.stack, &self.response);
         let mut ended = Changed::new();
         for view in self.deployed.values() {
             ended.insert(view.name().to_owned(), client.ended_task_ids(view).await?);
@@ -226,7 +227,7 @@ impl Deployment<'_> {
             Ok(spec)
         };
         for name in self.stack.services.iter().map(|service| &service.spec.name).filter(|name| !self.replaced.contains(*name)) {
-            self.changed.insert(name.clone(), update_spec(self.client, name, options, force).await?.goal.ended);
+            self.changed.insert(name.clone(), update_spec(&self.client, name, options, force).await?.goal.ended);
         }
         Ok(())
     }
@@ -236,18 +237,18 @@ impl Deployment<'_> {
         if self.client.one::<ServiceView>(name).await?.spec().mode.tasks() == Some(replicas) {
             return Ok(());
         }
-        scale(self.client, name, replicas, message, None).await.map(drop)
+        scale(&self.client, name, replicas, message, None).await.map(drop)
     }
 
     /// Waits until all services of the stack are healthy.
     pub async fn wait(&self, timeout: Option<Duration>, observer: WaitObserver<'_>) -> Result<(), Failure> {
-        health::await_healthy(self.client, self.stack, self.changed.clone(), timeout, observer).await
+        health::await_healthy(&self.client, self.stack, self.changed.clone(), timeout, observer).await
     }
 
     /// Reports the edits of local files that did not arrive. Call this after [`Deployment::wait`].
     pub async fn report_skipped_edits(&self, observer: DeployObserver<'_>) -> Result<(), Failure> {
         let services = self.stack.services.iter().map(|service| &service.spec);
-        uploads::skipped_edits(self.client, services)
+        uploads::skipped_edits(&self.client, services)
             .await?
             .iter()
             .for_each(|(path, source)| observer(DeployEvent::EditSkipped { path, source }));
@@ -258,7 +259,7 @@ impl Deployment<'_> {
     /// after [`Deployment::wait`] has succeeded.
     pub async fn prune(self, observer: DeployObserver<'_>) -> Result<(), Failure> {
         let Some(leftovers) = &self.leftovers else { return Ok(()) };
-        prune::prune(self.client, self.stack, leftovers, observer).await
+        prune::prune(&self.client, self.stack, leftovers, observer).await
     }
 
     /// Leaves the rest of the deploy to the managers. If the plan had no steps, no task has to stop

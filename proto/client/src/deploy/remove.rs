@@ -21,6 +21,7 @@ pub async fn plan_removal(client: &Client, name: &str) -> Result<pb::DeployStack
 pub async fn remove_stack(client: &Client, name: &str, observer: DeployObserver<'_>) -> Result<(), Failure> {
     let stack = Stack { name: name.to_owned(), ..Stack::default() };
     let before = leftovers(client, &stack).await?;
+    let client = &client.waiting_for_leader();
     remove_dependents(client, name).await?;
     deploy_empty_stack(client, name, false).await?;
     for view in client.all::<ServiceView>().await?.iter().filter(|view| one_off::stack_of(view) == Some(name)) {
@@ -107,7 +108,7 @@ async fn volumes_of(client: &Client, stack: &str) -> Result<Vec<VolumeView>, Fai
 
 /// Removes the `chosen` volumes of a stack, and reports its other volumes as kept.
 pub async fn remove_volumes(client: &Client, stack: &str, chosen: &[VolumeView], observer: DeployObserver<'_>) -> Result<(), Failure> {
-    for view in &volumes_of(client, stack).await? {
+    for view in &volumes_of(&client.waiting_for_leader(), stack).await? {
         let is_chosen = chosen.iter().any(|other| other.named.id == view.named.id);
         if is_chosen {
             retry_while_in_use(|| remove_volume(client, view)).await?;
