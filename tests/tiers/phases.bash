@@ -127,10 +127,11 @@ hosts() {
 }
 
 mixed() {
-  say "An upgrade from the last release and a downgrade, under traffic"
+  say "An upgrade from the last release and a downgrade under traffic, and an upgrade with volumes and backups"
   local previous
   previous=${CLUSTER_PREVIOUS_BIN:-$(tests/last-release)}
   tests/mixed "$previous" "$target/debug/cluster"
+  CLUSTER_BIN=$target/debug/cluster tests/backups/upgrade "$previous"
 }
 
 applications() {
