@@ -1,6 +1,8 @@
 //! Remote access to the node's images, disk usage and daemon socket. The daemon implements these
 //! operations, and the agent only forwards the requests.
 
+use std::collections::BTreeMap;
+
 use async_trait::async_trait;
 use cluster_api::pb;
 use cluster_runtime::Execution;
@@ -52,8 +54,9 @@ pub trait HostStore: Send + Sync {
         Ok(None)
     }
 
-    /// Returns the host's volume directories, or `None` if it cannot list them.
-    async fn volume_inventory(&self) -> Option<VolumeInventory> {
+    /// Returns the host's volume directories, or `None` if it cannot list them. `claims` has the volumes
+    /// that the cluster expects here, each with whether it is missing.
+    async fn volume_inventory(&self, _claims: BTreeMap<String, bool>) -> Option<VolumeInventory> {
         None
     }
 }

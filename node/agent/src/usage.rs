@@ -44,7 +44,7 @@ impl UsageSampler {
         let store = Arc::clone(&self.store);
         self.under_way.spawn(async move {
             if wanted.inventory {
-                let inventory = store.volume_inventory().await.map(Into::into);
+                let inventory = store.volume_inventory(wanted.claimed_volumes.into_iter().collect()).await.map(Into::into);
                 return pb::NodeUsage { question: wanted.question, inventory, ..pb::NodeUsage::default() };
             }
             if wanted.paths {

@@ -106,7 +106,7 @@ async fn embedded(config: &DaemonConfig) -> Result<Containers, DaemonError> {
     let (dir, host_subnets) = (config.data_dir.join("plain"), pool::subnets_of_host);
     let plain = StandaloneConfig { dir, runtime: runtime.clone(), network: network.clone(), images: images.clone(), host_subnets };
     let engine = StandaloneEngine::open(plain).await.map_err(DaemonError::host("failed to load the standalone containers"))?;
-    let (plain, engine) = (Some(Arc::clone(&engine)), Arc::downgrade(&engine));
+    let (plain, claimed, engine) = (Some(Arc::clone(&engine)), Arc::downgrade(&engine), Arc::downgrade(&engine));
     // Start this only after all containers are loaded, so that their images count as in use.
     cluster_async::spawn(reclaim_space(images.clone()));
     let data_path = Arc::new(HostDataPath::start(network.clone(), Routers::discover(config.socket.with_extension("routers")).await));
@@ -123,6 +123,7 @@ async fn embedded(config: &DaemonConfig) -> Result<Containers, DaemonError> {
         socket: config.socket.clone(),
         backups: BackupHost::new(runtime.clone(), Arc::clone(&registry) as _, config.data_dir.join("backups")),
         standalone_volumes: Box::new(move || engine.upgrade().map(|engine| engine.own_volume_names()).unwrap_or_default()),
+        claim_volumes: Box::new(move |claims| claimed.upgrade().map_or((), |engine| engine.claim_volumes(claims))),
     });
     let (images, network) = (Some(ImageService { builder, registry }), Some(network));
     Ok(Containers { runtime: Arc::new(runtime), images, plain, store, network, data_path })

@@ -1,6 +1,6 @@
 //! Handles remote requests for this host's images, backups and disk usage.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -35,6 +35,8 @@ pub struct HostImageStore {
     pub backups: BackupHost,
     /// Returns the names of the volumes that were created for standalone containers.
     pub standalone_volumes: Box<dyn Fn() -> BTreeSet<String> + Send + Sync>,
+    /// Tells the engine of the standalone containers which volumes are the cluster's.
+    pub claim_volumes: Box<dyn Fn(BTreeMap<String, bool>) + Send + Sync>,
 }
 
 #[async_trait]
@@ -75,7 +77,8 @@ impl cluster_agent::HostStore for HostImageStore {
         if self.runtime.has_writers(name) { self.backups.export(name, max_pause_ms).await.map(Some) } else { Ok(None) }
     }
 
-    async fn volume_inventory(&self) -> Option<VolumeInventory> {
+    async fn volume_inventory(&self, claims: BTreeMap<String, bool>) -> Option<VolumeInventory> {
+        (self.claim_volumes)(claims);
         // A volume can be created or removed during the listing.
         let (runtime, before) = (self.runtime.clone(), (self.standalone_volumes)());
         let list = move || {

@@ -81,6 +81,9 @@ struct Index {
     names: BTreeMap<String, String>,
     networks: BTreeMap<NetworkId, Network>,
     volumes: BTreeMap<String, Volume>,
+    /// The volumes that the leader last expected on this host, each with the time at which it reported
+    /// the data as missing.
+    claims: BTreeMap<String, Option<std::time::Instant>>,
     /// The networks that containers have used, which are the only ones installed in the data path.
     /// A host without standalone containers therefore has no network rules for them.
     used: BTreeSet<NetworkId>,

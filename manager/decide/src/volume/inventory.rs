@@ -4,7 +4,7 @@
 //! that the state does not expect is never deleted or used: it becomes a volume of its own, or is
 //! listed as found if its name is free. See docs/decisions/0044-volume-generations.md.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cluster_state::View;
@@ -30,6 +30,13 @@ const MAX_FOUND: usize = 100;
 #[must_use]
 pub fn expectations(view: &View, node: NodeId) -> Vec<(NamedId, Version)> {
     involving(view, node).map(|(named, _)| (named.id, named.meta.version)).collect()
+}
+
+/// Returns the names of the volumes whose data a node should have, each with whether it is missing.
+#[must_use]
+pub fn claims(view: &View, node: NodeId) -> BTreeMap<String, bool> {
+    let recorded = involving(view, node).filter(|(_, volume)| volume.node == Some(node) && volume.generation.is_some());
+    recorded.take(VolumeInventory::MAX_DIRECTORIES).map(|(named, volume)| (named.name.clone(), volume.is_missing)).collect()
 }
 
 /// Returns the volumes that have a directory on a node, or are about to get or lose one there.

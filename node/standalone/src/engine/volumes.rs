@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use cluster_async::compile_once;
 use cluster_runtime::Runtime as _;
@@ -14,6 +14,9 @@ use super::StandaloneEngine;
 use super::entry::Entry;
 use crate::container::is_valid_name;
 use crate::{Container, StandaloneError, Volume, now_ns};
+
+/// How long a report of missing data counts. The leader repeats it every few seconds, unless the host has left.
+const MISSING_TTL: Duration = Duration::from_secs(60);
 
 impl StandaloneEngine {
     /// Returns all volumes, sorted by name.
@@ -33,6 +36,11 @@ impl StandaloneEngine {
         self.index().volumes.keys().cloned().collect()
     }
 
+    /// Notes which volumes are the cluster's, each with whether its data is missing.
+    pub fn claim_volumes(&self, claims: BTreeMap<String, bool>) {
+        self.index().claims = claims.into_iter().map(|(name, is_missing)| (name, is_missing.then(Instant::now))).collect();
+    }
+
     /// Finds a volume by name.
     ///
     /// # Errors
@@ -43,7 +51,12 @@ impl StandaloneEngine {
             let created_ns = u64::try_from(made.duration_since(UNIX_EPOCH).ok()?.as_nanos()).ok()?;
             Some(Volume { name: name.to_owned(), created_ns, is_clusters: true, ..Volume::default() })
         };
-        let own = self.index().volumes.get(name).cloned();
+        let (own, is_claimed) = {
+            let index = self.index();
+            (index.volumes.get(name).cloned(), index.claims.contains_key(name))
+        };
+        // A service has taken the volume over, so its data may be a database's only copy.
+        let own = own.map(|own| Volume { is_clusters: is_claimed && self.volume_path(name).exists(), ..own });
         own.or_else(of_service).ok_or_else(|| StandaloneError::Missing(format!("get {name}: no such volume")))
     }
 
@@ -74,6 +87,7 @@ impl StandaloneEngine {
         if let Some(option) = volume.options.keys().find(|option| !["type", "device", "o"].contains(&option.as_str())) {
             return Err(StandaloneError::Invalid(format!("create {name}: invalid option: {option:?}")));
         }
+        self.check_not_missing(name)?;
         if let Ok(there) = self.volume(name) {
             return Ok(there);
         }
@@ -136,7 +150,19 @@ impl StandaloneEngine {
                 volume.name
             ))
         };
+        self.check_not_missing(&volume.name)?;
         self.volume(&volume.name).map(drop).map_err(gone)
+    }
+
+    /// Fails if a new directory would stand in for data that the cluster is missing. Mounting the disk
+    /// with that data would hide whatever a container had written there.
+    fn check_not_missing(&self, name: &str) -> Result<(), StandaloneError> {
+        let is_missing = self.index().claims.get(name).copied().flatten().is_some_and(|at| at.elapsed() < MISSING_TTL);
+        if is_missing && !self.volume_path(name).exists() {
+            let advice = "if a disk is not mounted, mount it; for the other choices, run on a manager: cluster status";
+            return Err(StandaloneError::Conflict(format!("the data of the cluster's volume {name} is missing on this host; {advice}")));
+        }
+        Ok(())
     }
 
     fn emit_volume_event(&self, action: &str, name: &str) {

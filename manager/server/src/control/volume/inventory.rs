@@ -9,7 +9,7 @@ use cluster_api::pb::errand::What;
 use cluster_api::{ApiError, pb};
 use cluster_decide::backup::SpareBytes;
 use cluster_decide::volume::generations::{deletion, has_inventory};
-use cluster_decide::volume::inventory::{expectations, reconcile};
+use cluster_decide::volume::inventory::{claims, expectations, reconcile};
 use cluster_decide::volume::node_of;
 use cluster_decide::volume::surveys::{affected_nodes, is_unsettled, nodes_with_data};
 use cluster_raft::StateUpdate;
@@ -101,7 +101,10 @@ async fn survey(control: &ControlService, mut nodes: BTreeSet<NodeId>) -> BTreeS
 
 /// Returns the result for each node that responds in time. It is `None` if the node cannot list its volumes.
 async fn fetch(core: &Arc<Core>, nodes: impl Iterator<Item = NodeId>) -> BTreeMap<NodeId, Option<VolumeInventory>> {
-    let queries = nodes.map(|node| (node, pb::UsageWanted { inventory: true, ..Default::default() })).collect();
+    let view = core.raft.view();
+    let query =
+        |node| pb::UsageWanted { inventory: true, claimed_volumes: claims(&view, node).into_iter().collect(), ..Default::default() };
+    let queries = nodes.map(|node| (node, query(node))).collect();
     let responses = usage::responses(core, queries).await.into_iter();
     responses.filter_map(|response| Some((response.node.parse().ok()?, response.inventory.map(Into::into)))).collect()
 }

@@ -40,6 +40,7 @@ fn a_database_waits_for_a_missing_disk_and_gets_its_newer_data_back_after_a_rest
     assert_fails(&try_run(&lab, "volume move --to m1 data"), "is missing on w1");
     assert_fails(&try_run(&lab, &format!("volume import --replace data {}", lab.image().display())), "restore --from NEW-NAME data");
     lab.until("the task says why it waits", || run(&lab, "service ps --no-trunc db").out.contains("is missing on w1").then_some(()));
+    assert_fails(&docker::script(&lab, "w1", "docker run --rm -v data:/data web touch /data/new"), "is missing on this host");
     assert!(!lab.disk("w1").join("volumes/data").exists());
 
     assert!(follow(&lab, &problem, "--yes").contains("if w1 lacks a disk, mounting it later will hide"));
@@ -146,4 +147,22 @@ fn a_volume_is_neither_moved_nor_restored_under_a_standalone_container() {
     follow(&lab, &kept, "--yes");
     assert_eq!(exec(&lab, "m1", "db", "cat /data/rows"), "imported\n");
     assert!(lab.disk("m1").join("volumes/data/data/own").exists());
+}
+
+#[test]
+fn docker_does_not_delete_a_volume_that_a_service_has_taken_over() {
+    let lab = Lab::cluster(&["m1"], &["w1"]);
+    docker::script_ok(&lab, "w1", "docker run --rm -v data:/data web sh -c 'echo old >/data/rows'");
+    lab.until("the volume is reported", || (volumes(&lab, "m1").len() == 1).then_some(()));
+    run(&lab, "service create --name db --mount source=data,target=/data web");
+    run(&lab, "service scale db=0");
+    lab.until("the volume is claimed", || docker::script_ok(&lab, "w1", "docker volume ls -qf dangling=true").is_empty().then_some(()));
+    docker::script_ok(&lab, "w1", "docker volume prune --all --force");
+    assert_fails(&docker::script(&lab, "w1", "docker volume rm data"), "belongs to a service");
+    run(&lab, "service scale db=1");
+    assert_eq!(exec(&lab, "m1", "db", "cat /data/rows"), "old\n");
+
+    run(&lab, "service rm db");
+    lab.until("the volume is removed", || (try_run(&lab, "volume rm data").code == 0).then_some(()));
+    docker::script_ok(&lab, "w1", "docker volume rm data");
 }
