@@ -148,6 +148,7 @@ impl<'r> Replacement<'r> {
     ) -> Result<(), ApiError> {
         let (run, core) = (self.run, &self.run.control.core);
         self.check_unchanged()?;
+        inventory::check_names_are_unused(core, self.node, &Vec::from_iter(volumes.iter().map(|it| it.name.as_str()))).await?;
         self.stop_users().await?;
         inventory::check_no_containers(core, &self.replaced).await?;
         let no_removal = run.control.moves.removals.write().await;

@@ -154,15 +154,23 @@ pub(crate) async fn check_generations(core: &Arc<Core>, volumes: &[NamedId]) -> 
 /// directories were replaced would be lost.
 pub(crate) async fn check_no_containers(core: &Arc<Core>, volumes: &[NamedId]) -> Result<(), ApiError> {
     let view = core.raft.view();
-    for (named, node) in volumes.iter().filter_map(|id| view.named(*id)).filter_map(|named| Some((named, view.node(node_of(named)?)?))) {
-        let inventory = if node.status.state == NodeState::Ready { of_node(core, node.id).await? } else { None };
-        if let Some(container) = inventory.as_ref().and_then(|it| it.directories.get(&named.name)?.containers.first()) {
-            let host = &node.description.hostname;
-            let error = ApiError::precondition(format!("volume {} is used by the container {container} on {host}", named.name));
-            return Err(error.hint(format!("stop it first, on {host}: docker stop {container}")));
-        }
+    for (named, node) in volumes.iter().filter_map(|id| view.named(*id)).filter_map(|named| Some((named, node_of(named)?))) {
+        check_names_are_unused(core, node, &[&named.name]).await?;
     }
     Ok(())
+}
+
+/// Fails if a standalone container is running on a node's directory with one of these names. The node
+/// could not give that name to other data until the container had stopped.
+pub(crate) async fn check_names_are_unused(core: &Arc<Core>, node: NodeId, names: &[&str]) -> Result<(), ApiError> {
+    let view = core.raft.view();
+    let is_ready = view.node(node).is_some_and(|node| node.status.state == NodeState::Ready);
+    let inventory = if is_ready { of_node(core, node).await? } else { None };
+    let user = |name: &&str| Some((name.to_string(), inventory.as_ref()?.directories.get(*name)?.containers.first()?));
+    let Some((name, container)) = names.iter().find_map(user) else { return Ok(()) };
+    let host = hostname(&view, node);
+    let error = ApiError::precondition(format!("volume {name} is used by the container {container} on {host}"));
+    Err(error.hint(format!("stop it first, on {host}: docker stop {container}")))
 }
 
 /// Has a node delete the data or the stale copy of a volume.
