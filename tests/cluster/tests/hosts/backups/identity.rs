@@ -140,6 +140,9 @@ fn a_volume_is_neither_moved_nor_restored_under_a_standalone_container() {
         assert_fails(&try_run(&lab, command), "is used by the container import on w1");
     }
     docker::script_ok(&lab, "w1", "docker exec import sh -c 'echo imported >/data/rows' && docker rm -f import");
+    docker::script_ok(&lab, "m1", "docker run -d --name other -v data:/data web sleep 9999");
+    assert_fails(&try_run(&lab, "volume restore --yes --node m1 data"), "is used by the container other on m1");
+    docker::script_ok(&lab, "m1", "docker rm -f other");
     lab.kill_daemon("m1", "KILL");
     lab.start("m1");
     run(&lab, "volume restore --yes data");
@@ -165,4 +168,15 @@ fn docker_does_not_delete_a_volume_that_a_service_has_taken_over() {
     run(&lab, "service rm db");
     lab.until("the volume is removed", || (try_run(&lab, "volume rm data").code == 0).then_some(()));
     docker::script_ok(&lab, "w1", "docker volume rm data");
+}
+
+#[test]
+fn prune_keeps_the_volume_that_a_rollback_mounts() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    create_db(&lab, "m1", &[], "");
+    exec(&lab, "m1", "db", "echo kept >/data/rows");
+    run(&lab, "service update --mount-rm /data --mount-add source=other,target=/data db");
+    lab.until("the volume is unused", || run(&lab, "volume prune --yes").err.contains("Kept data,").then_some(()));
+    run(&lab, "service rollback db");
+    assert_eq!(exec(&lab, "m1", "db", "cat /data/rows"), "kept\n");
 }
