@@ -16,7 +16,7 @@ use crate::enforce::is_lost;
 use crate::volume::file_copies::can_change_node;
 use crate::volume::node_of;
 use crate::volume::problems::found_data;
-use crate::volume::users::{mounted_together, services_using};
+use crate::volume::users::{loss_policies, mounted_together};
 
 /// The delay before the first backup of a new volume, in which its service can initialize it.
 const FIRST_BACKUP_DELAY: Duration = Duration::from_secs(60);
@@ -121,6 +121,10 @@ fn add_volume_jobs(agenda: &mut Agenda, view: &View, target: &Named, named: &Nam
     let cadence = Cadence::of_backups(policy.schedule.as_deref());
     let earliest = named.meta.created.plus(FIRST_BACKUP_DELAY);
     let due = match stored.and_then(|stored| stored.backups_of(named).next_back()) {
+        // After a restore, the newest backup has the data that the user gave up.
+        Some(last) if last.generation.zip(volume.generation).is_some_and(|(stored, current)| stored != current) => {
+            cadence.after(last.at).map(|at| at.min(named.meta.updated.plus(FIRST_BACKUP_DELAY)))
+        }
         Some(last) => cadence.after(last.at),
         None => cadence.after(named.meta.created).map(|at| at.min(earliest).max(target.meta.created)),
     };
@@ -182,9 +186,9 @@ fn restore_time(view: &View, named: &Named, policy: &BackupPolicy, recovery: Opt
     let delay = if is_lost_for_good && (has_backup || may_have_backup) {
         Duration::ZERO
     } else {
-        let users = services_using(view, &named.name).filter(|_| has_backup);
+        let policies = loss_policies(view, &named.name).into_iter().filter(|_| has_backup);
         let delay = |policy| if let NodeLossPolicy::Restore { after } = policy { Some(after) } else { None };
-        users.filter_map(|service| delay(service.spec.task.on_node_lost)).max()?
+        policies.filter_map(delay).max()?
     };
     let retry = repositories_of(view, &subject).map(|stored| retry_time(Some(stored), Operation::Restore)).max().unwrap_or_default();
     Some(node.map(|node| node.status.since.plus(delay)).unwrap_or_default().max(retry))

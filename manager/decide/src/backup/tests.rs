@@ -446,3 +446,47 @@ fn the_state_is_backed_up_at_once_after_the_first_backup_of_a_volume() {
     store(&mut bed, "first");
     assert_eq!(due_in(&bed, &job), Some(Duration::ZERO));
 }
+
+#[test]
+fn other_data_than_that_of_the_last_backup_is_backed_up_within_a_minute() {
+    let (mut bed, _) = cluster(|_| {});
+    let describe = |node: &Arc<Node>| NodeStep::Describe(NodeDescription { format: FormatVersion::NEWEST, ..node.description.clone() });
+    bed.apply(bed.view().nodes().map(|node| Change::Node(node.id, describe(node))).collect());
+    let backup = BackupRecord { id: "a".to_owned(), at: bed.now, generation: Some(Generation::from_bits(1)), ..BackupRecord::default() };
+    step(&mut bed, RepositoryStep::Stored(backup));
+    for (generation, delay) in [(1, HOUR), (2, Duration::from_secs(60))] {
+        bed.apply(vec![crate::volume::step(volume(&bed).id, VolumeStep::Identify(Some(Generation::from_bits(generation))))]);
+        assert_eq!(due_in(&bed, &Job::BackUp(TARGET, subject())), Some(delay));
+    }
+}
+
+#[test]
+fn only_the_policy_of_a_writer_causes_an_automatic_restore() {
+    for is_read_only in [false, true] {
+        let (mut bed, _) = cluster(|_| {});
+        let mut other = crate::testbed::with_volume("other", "data");
+        (other.task.on_node_lost, other.task.container.mounts[0].read_only) = ("restore=1s".parse().unwrap(), is_read_only);
+        bed.create(2, other);
+        store(&mut bed, "a");
+        bed.set_node(home(&bed).bits(), NodeState::Down);
+        assert_eq!(due_in(&bed, &Job::Restore(volume(&bed).id)).is_none(), is_read_only);
+    }
+}
+
+#[test]
+fn the_backups_of_a_global_service_on_a_removed_node_are_reported() {
+    let (mut bed, _) = cluster(|spec| spec.mode = ServiceMode::Global);
+    let (node, key) = (home(&bed), volume(&bed).key());
+    let (subject, record) = (Subject::Volume(key.clone()), NamedId::from_bits(3));
+    bed.apply(vec![create(
+        record,
+        subject.record_name(TARGET),
+        NamedContent::BackupRepository(Box::new(Repository::new(TARGET, subject))),
+    )]);
+    let backup = BackupRecord { id: "a".to_owned(), at: bed.now, ..BackupRecord::default() };
+    bed.apply(vec![Change::Named(record, NamedStep::Repository(RepositoryStep::Stored(backup)))]);
+    let is_reported = |bed: &Testbed| problems(&bed.view()).iter().any(|problem| problem.fix.ends_with(&format!("--as NEW-NAME {key}")));
+    assert!(!is_reported(&bed));
+    bed.remove(ObjectKey::Node(node));
+    assert!(is_reported(&bed));
+}

@@ -106,10 +106,18 @@ impl TaskVolumes<'_> {
         if is_own || found.iter().any(is_free) || bug!(VolumeMoves) {
             return None;
         }
-        let nodes: Vec<NodeId> = found.iter().filter_map(|(_, volume)| volume.node).collect();
+        let all = || found.iter().filter_map(|(_, volume)| volume.node).collect();
+        let nodes: Vec<NodeId> = self.node_of_last_used_copy(name).map_or_else(all, |node| vec![node]);
         let names: Vec<String> = nodes.iter().map(hostname).collect();
         let returns = found.iter().all(|(id, volume)| self.returns_after_canceled_move(*id, volume));
         Some(VolumeAffinity { volume: name.to_owned(), nodes, place: names.join(" and "), returns, is_standalone: false })
+    }
+
+    /// Returns where the task's predecessor used one of several copies that a global service has left.
+    fn node_of_last_used_copy(&self, name: &str) -> Option<NodeId> {
+        let copies = Some(users::leftover_copies(self.draft.view, name)).filter(|copies| !copies.is_empty())?;
+        let used = |other: &&Arc<Task>| other.slot == self.task.slot && copies.iter().any(|copy| other.volumes.contains(&copy.id));
+        self.draft.view.tasks_of_service(self.task.service).filter(used).max_by_key(|other| other.meta.created)?.node
     }
 
     /// Restricts a task to the nodes that already have data under this name: a volume of standalone
@@ -148,9 +156,8 @@ impl TaskVolumes<'_> {
     }
 
     fn blocked_by_missing_data(&self) -> Option<String> {
-        let may_start_empty = matches!(self.spec.task.on_node_lost, NodeLossPolicy::Fresh { .. });
-        self.spec.task.container.volumes().filter(|_| !may_start_empty).find_map(|mount| {
-            let name = self.name(mount);
+        self.spec.task.container.volumes().find_map(|mount| {
+            let name = Some(self.name(mount)).filter(|name| !users::may_start_empty(self.draft.view, self.spec, name))?;
             let is_needed = |volume: &&Volume| !volume.each_node || self.task.node.is_none() || self.task.node == volume.node;
             let volumes = self.draft.view.volumes_named(&name).filter_map(|named| named.content.volume()).filter(is_needed);
             let mut nodes = volumes.filter(|volume| volume.is_missing && volume.moving.is_none()).filter_map(|volume| volume.node);
@@ -254,7 +261,8 @@ impl TaskVolumes<'_> {
     fn may_abandon(&self, id: NamedId, volume: &Volume) -> bool {
         let (view, policy) = (self.draft.view, self.spec.task.on_node_lost);
         let awaits_data = || volume.pending.is_some() || backup::recovery(view).is_some();
-        if volume.each_node || !matches!(policy, NodeLossPolicy::Fresh { .. }) || awaits_data() {
+        let is_allowed = || view.named(id).is_some_and(|named| users::may_start_empty(view, self.spec, &named.name));
+        if volume.each_node || !is_allowed() || awaits_data() {
             return false;
         }
         let is_over = match volume.node.and_then(|node| view.node(node)) {

@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use cluster_state::View;
 use cluster_types::backup::SCRATCH_LABEL;
 use cluster_types::volume::{Deletion, VolumeInventory};
-use cluster_types::{ContainerSpec, FormatVersion, Generation, MountKind, Named, NamedKind, Node, NodeId, NodeLossPolicy, Task, bug};
+use cluster_types::{ContainerSpec, FormatVersion, Generation, MountKind, Named, NamedKind, Node, NodeId, Task, bug};
 
+use super::users::may_start_empty;
 use super::{file_copies, node_of};
 
 /// Returns whether a node reports its directories. One without a registry has the fake runtime.
@@ -23,15 +24,15 @@ fn is_tracked(view: &View, node: NodeId) -> bool {
 /// Returns the generation of each volume that a task must not start without. It is `None` for a new
 /// volume, which must be recorded first. Otherwise the loss of its first writes would go unnoticed.
 pub(crate) fn required_by(view: &View, task: &Task) -> BTreeMap<String, Option<Generation>> {
-    let Some(spec) = view.spec_of(task).filter(|spec| !matches!(spec.task.on_node_lost, NodeLossPolicy::Fresh { .. })) else {
-        return BTreeMap::new();
-    };
+    let Some(spec) = view.spec_of(task) else { return BTreeMap::new() };
     let mounts = spec.task.container.volumes().zip(&task.volumes).filter_map(|(mount, id)| Some((mount, view.named(*id)?)));
-    let required = mounts.filter(|(_, named)| !file_copies::is_unchanged(named)).filter_map(|(mount, named)| {
-        let generation = named.content.volume()?.generation;
-        let is_awaited = || !is_filled_at_launch(&spec.task.container, &mount.name) && will_be_recorded(view, named);
-        (generation.is_some() || is_awaited()).then(|| (named.name.clone(), generation))
-    });
+    let required = mounts.filter(|(_, named)| !file_copies::is_unchanged(named) && !may_start_empty(view, spec, &named.name)).filter_map(
+        |(mount, named)| {
+            let generation = named.content.volume()?.generation;
+            let is_awaited = || !is_filled_at_launch(&spec.task.container, &mount.name) && will_be_recorded(view, named);
+            (generation.is_some() || is_awaited()).then(|| (named.name.clone(), generation))
+        },
+    );
     required.collect()
 }
 

@@ -5,11 +5,12 @@ use std::sync::Arc;
 
 use cluster_state::View;
 use cluster_types::backup::{REPLACED_LABEL, SCRATCH_LABEL, Subject};
+use cluster_types::compose::upload::COPY_LABEL;
 use cluster_types::volume::FOUND_LABEL;
-use cluster_types::{Availability, Change, Named, NamedKind, Node, NodeId, NodeState, Task, Volume, VolumeStep, bug};
+use cluster_types::{Availability, Change, Named, NamedKind, Node, NodeId, NodeState, ServiceMode, Task, Volume, VolumeStep, bug};
 
 use super::generations::is_unused;
-use super::users::{awaited_by, services_using};
+use super::users::{awaited_by, leftover_copies, may_write_volume, services_using};
 use super::{file_copies, hostname, node_of, step};
 use crate::backup::{BackupChoice, BackupProblem, Coverage, is_given_up, is_on_lost_node, repositories_of, select_backup, targets};
 use crate::constraint::is_eligible;
@@ -23,6 +24,8 @@ pub(crate) fn problems(view: &View, coverage: &Coverage) -> Vec<BackupProblem> {
     all.extend(volumes().filter_map(|named| set_aside_problem(view, named)));
     all.extend(volumes().filter_map(|named| reverted_problem(view, named)));
     all.extend(volumes().filter_map(|named| drained_problem(view, named)));
+    all.extend(volumes().filter_map(|named| leftover_problem(view, named)));
+    all.extend(volumes().filter_map(|named| orphan_problem(view, named)));
     let waiting = view.tasks().filter(|task| task.node.is_none() && task.should_run());
     all.extend(waiting.filter_map(|task| split_problem(view, task, coverage)));
     all
@@ -189,6 +192,35 @@ fn drained_problem(view: &View, named: &Named) -> Option<BackupProblem> {
     Some(BackupProblem {
         what: format!("volume {name} is on {host}, which is drained, so service {} cannot start a task", service.spec.name),
         fix: format!("end the drain: cluster node update --availability active {host}; or {relocate} NODE {name}"),
+    })
+}
+
+/// Reports a service that has fewer replicas than its volume has copies, so that it can start on one
+/// that lacks its writes. Only the first copy is reported.
+fn leftover_problem(view: &View, named: &Named) -> Option<BackupProblem> {
+    named.content.volume().filter(|volume| volume.each_node)?;
+    let copies = Some(leftover_copies(view, &named.name)).filter(|copies| copies.first().is_some_and(|first| first.id == named.id))?;
+    let has_fewer = |mode: &ServiceMode| matches!(mode, ServiceMode::Replicated { replicas } if *replicas < copies.len() as u64);
+    let service = services_using(view, &named.name).find(|it| has_fewer(&it.spec.mode) && may_write_volume(view, &it.spec, &named.name))?;
+    let (name, all) = (&named.name, Vec::from_iter(copies.iter().map(|copy| reference(view, copy))).join(", "));
+    Some(BackupProblem {
+        what: format!("service {} can start on any of the separate copies of volume {name}: {all}", service.spec.name),
+        fix: format!("compare them with `cluster volume export -o FILE {name}@HOST`, and remove those that you do not need"),
+    })
+}
+
+/// Reports the volume of a global service whose node was removed. The service starts empty on a host
+/// that replaces it, and nothing restores the backups.
+fn orphan_problem(view: &View, named: &Named) -> Option<BackupProblem> {
+    let volume = named.content.volume().filter(|volume| volume.each_node && !named.labels.contains_key(COPY_LABEL))?;
+    let key = view.node(volume.node?).is_none().then(|| named.key())?;
+    select_backup(view, &Subject::Volume(key.clone()), None, &BackupChoice::Best).ok()?;
+    Some(BackupProblem {
+        what: format!("volume {key} is on a node that was removed, and no other node has its data"),
+        fix: format!(
+            "if that host will not join again: cluster volume rm --force {key}; \
+             its backups are kept, and to read them: cluster volume restore --as NEW-NAME {key}"
+        ),
     })
 }
 

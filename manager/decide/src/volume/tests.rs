@@ -296,3 +296,44 @@ fn found_data_that_a_new_volume_waits_for_on_a_drained_node_is_a_problem() {
     bed.update_node(other.bits(), |spec| spec.availability = Availability::Drain);
     assert_eq!(advice(&bed), [format!("end the drain: cluster node update --availability active node-{}", other.bits())]);
 }
+
+#[test]
+fn a_reader_that_may_start_empty_does_not_give_up_the_data_of_a_stopped_writer() {
+    for is_node_lost in [false, true] {
+        let (mut bed, db, home, _) = cluster(|_| {});
+        let mut spec = with_volume("reader", "data");
+        (spec.task.on_node_lost, spec.task.container.mounts[0].read_only) = ("fresh=1s".parse().unwrap(), true);
+        let reader = bed.create(2, spec);
+        bed.update(db, |spec| spec.mode = ServiceMode::Replicated { replicas: 0 });
+        bed.settle();
+        assert_eq!(required_generation(&bed, reader), Some(1));
+        if is_node_lost {
+            bed.set_node(home.bits(), NodeState::Down);
+        } else {
+            report(&mut bed, home, &[]);
+            crash(&mut bed, reader);
+        }
+        bed.settle();
+        bed.advance(std::time::Duration::from_secs(60));
+        bed.settle();
+        assert_eq!((node_of(&named(&bed, "data")), bed.wanted(reader)[0].node, advice(&bed).len()), (Some(home), None, 1));
+    }
+}
+
+#[test]
+fn a_service_stays_on_one_of_the_copies_that_a_global_service_has_left() {
+    let (mut bed, global, ..) = cluster(|spec| spec.mode = ServiceMode::Global);
+    assert_eq!((names(&bed).len(), advice(&bed).len()), (3, 0));
+    bed.remove(ObjectKey::Service(global));
+    bed.settle();
+    let db = bed.create(2, with_volume("db", "data"));
+    bed.settle();
+    let first = bed.wanted(db)[0].node.unwrap();
+    assert!(matches!(&advice(&bed)[..], [only] if only.contains("data@HOST")));
+    bed.update_node(first.bits(), |spec| spec.availability = Availability::Pause);
+    crash(&mut bed, db);
+    assert_eq!(bed.wanted(db)[0].node, None);
+    bed.update_node(first.bits(), |spec| spec.availability = Availability::Active);
+    bed.settle();
+    assert_eq!(bed.wanted(db)[0].node, Some(first));
+}

@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cluster_state::View;
-use cluster_types::{Author, Named, NamedId, Node, NodeId, Service, ServiceId, ServiceSpec, Task, VolumeMount};
+use cluster_types::compose::upload::COPY_LABEL;
+use cluster_types::{Author, Named, NamedId, Node, NodeId, NodeLossPolicy, Service, ServiceId, ServiceSpec, Task, VolumeMount};
 
 use super::node_of;
 use crate::template::{self, TemplateContext};
@@ -30,6 +31,27 @@ pub fn services_using<'v>(view: &'v View, name: &str) -> impl Iterator<Item = &'
 /// Returns whether any task of a service could write to the volume `name`.
 pub(crate) fn may_write_volume(view: &View, spec: &ServiceSpec, name: &str) -> bool {
     spec.task.container.writable_volumes().any(|volume| may_expand_to(view, spec, &volume.name, name))
+}
+
+/// Returns the policies that decide about a volume whose data is out of reach: those of the long-running
+/// services that write to it, or else those of all its users. A reader must not give up a database's data.
+pub(crate) fn loss_policies(view: &View, name: &str) -> Vec<NodeLossPolicy> {
+    let is_writer = |service: &&Arc<Service>| !service.spec.mode.is_job() && may_write_volume(view, &service.spec, name);
+    let (writers, others): (Vec<_>, Vec<_>) = services_using(view, name).partition(is_writer);
+    (if writers.is_empty() { others } else { writers }).iter().map(|service| service.spec.task.on_node_lost).collect()
+}
+
+/// Returns whether a task with this spec may start without the data of the volume `name`.
+pub(crate) fn may_start_empty(view: &View, spec: &ServiceSpec, name: &str) -> bool {
+    let is_fresh = |policy: &NodeLossPolicy| matches!(policy, NodeLossPolicy::Fresh { .. });
+    is_fresh(&spec.task.on_node_lost) && loss_policies(view, name).iter().all(is_fresh)
+}
+
+/// Returns the volumes with a name that a global service has left on several nodes, if no such service uses them.
+pub(crate) fn leftover_copies<'v>(view: &'v View, name: &str) -> Vec<&'v Arc<Named>> {
+    let is_own = |named: &&Arc<Named>| named.content.volume().is_some_and(|it| it.each_node) && !named.labels.contains_key(COPY_LABEL);
+    let copies: Vec<_> = view.volumes_named(name).filter(is_own).collect();
+    if copies.len() < 2 || services_using(view, name).any(|service| service.spec.mode.is_global()) { Vec::new() } else { copies }
 }
 
 /// Returns the existing volumes that a task without a node would mount, in mount order.
