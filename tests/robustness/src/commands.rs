@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use crate::client::pause;
 use crate::database::{self, NEIGHBOR};
+use crate::hosts::ALL;
 use crate::model::{BACKUP_INTERVAL, Records};
 use crate::observe::{Volume, text};
 use crate::plan::{Edit, Role, Step, Storage};
@@ -162,6 +163,8 @@ impl Run {
         }
         if self.cluster(words) {
             let records = |volumes: Vec<Volume>| volumes.into_iter().flat_map(|volume| volume.records).collect::<Records>();
+            // The records of a volume on a removed node are a guess, which can include those of a named one.
+            let kept = kept.into_iter().filter(|volume| ALL.contains(&volume.host.as_str())).collect();
             self.model.release(&(&records(named) - &records(kept)));
         }
     }

@@ -79,8 +79,9 @@ impl Hosts {
         let read = |parent: &&str| {
             let directory = self.lab.disk(host).join(parent).join(name);
             // A host that is down renames a replaced directory only when it returns.
-            let original = name.split_once("-replaced-").filter(|_| !directory.exists());
-            database::read_volume(&original.map_or(directory.clone(), |(original, _)| directory.with_file_name(original)))
+            // The original is read first, because the rename can happen at any moment.
+            let original = name.split_once("-replaced-").map(|(original, _)| database::read_volume(&directory.with_file_name(original)));
+            original.filter(|_| !directory.exists()).unwrap_or_else(|| database::read_volume(&directory))
         };
         VOLUME_DIRECTORIES.iter().flat_map(read).collect()
     }
