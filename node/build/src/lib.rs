@@ -6,6 +6,7 @@
 //! daemon calls this crate for `cluster image build`, and to create an image from a container
 //! ([`CommitRequest`]).
 
+mod archive;
 mod build;
 mod caches;
 mod commit;

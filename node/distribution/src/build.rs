@@ -75,7 +75,9 @@ pub(crate) fn start(
     let (no_cache, pull) = (asked.no_cache, asked.pull);
     let place = ContextSource { directory: asked.folder.into(), mark: asked.mark, ignored: asked.ignored, compares: asked.compares };
     let labels = asked.labels.into_iter().collect();
-    let accepted = asked.options.is_some().then(|| pb::BuildImageResponse { event: pb::BuildEvent::Accepted.into(), ..Default::default() });
+    let is_layer = asked.is_layer;
+    let accepted = (is_layer || asked.options.is_some())
+        .then(|| pb::BuildImageResponse { event: pb::BuildEvent::Accepted.into(), ..Default::default() });
     let pb::BuildOptions { hosts, shm_size, ulimits, contexts } = asked.options.unwrap_or_default();
     let ulimits = ulimits.into_iter().map(|pb::Ulimit { name, soft, hard }| Ulimit { name, soft, hard }).collect();
     let order = BuildRequest {
@@ -98,7 +100,14 @@ pub(crate) fn start(
         if let Some(accepted) = accepted {
             let _ = tell.send(Ok(accepted)).await;
         }
-        let image = match run_build(&builder, order, (place, incoming), &tell).await {
+        // A series of builds can fill the disk between two periodic checks. If this fails, the build may still fit.
+        let _ = builder.images.free_space().await;
+        let built = if is_layer {
+            store_layer(&builder, order.names, incoming).await
+        } else {
+            run_build(&builder, order, (place, incoming), &tell).await
+        };
+        let image = match built {
             // An existing image may have other names. Publish only the requested ones.
             Ok(image) if offered.is_empty() => registry.publish(&[Image { names, ..image.clone() }]).await.map(|()| image),
             Ok(image) => registry.publish_untagged(&image, &offered).await.map(|()| image),
@@ -116,14 +125,17 @@ fn parse_names(names: &[String]) -> Result<Vec<ImageRef>, Status> {
     names.map_err(|error| ApiError::invalid(vec![FieldError::new("tag", error.to_string())]).into())
 }
 
+async fn store_layer(builder: &Builder, names: Vec<String>, incoming: BuildRequests) -> Result<Image, Status> {
+    let (tar, feeding) = images::receive(Vec::new(), incoming, |message: pb::BuildImageRequest| message.piece);
+    tokio::join!(builder.store_archive(tar, names), feeding).0.map_err(to_status)
+}
+
 async fn run_build(
     builder: &Builder,
     order: BuildRequest,
     (place, incoming): (ContextSource, BuildRequests),
     tell: &ResponseSender,
 ) -> Result<Image, Status> {
-    // A series of builds can fill the disk between two periodic checks. If this fails, the build may still fit.
-    let _ = builder.images.free_space().await;
     let workshop = builder.images.build_dir().map_err(|error| Status::from(images::to_api_error(&error)))?;
     let built = run_build_in(workshop.path(), builder, order, (place, incoming), tell).await;
     // Deleting a large context takes too long for an async worker.

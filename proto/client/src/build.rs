@@ -4,6 +4,7 @@
 mod builder;
 mod context;
 mod git;
+mod layer;
 mod publish;
 
 use std::path::{Path, PathBuf};

@@ -1,5 +1,7 @@
 //! Selects the node that runs a build, and connects to it with the access that the client has.
 
+use std::path::Path;
+
 use cluster_api::pb;
 use cluster_api::pb::builder_client::BuilderClient;
 use cluster_api::pb::errand::What;
@@ -9,7 +11,7 @@ use cluster_types::{FormatVersion, ImageRef, Node, NodeState};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
-use super::{BuildInput, check_architecture, check_platform, publish, run};
+use super::{BuildInput, check_architecture, check_platform, layer, publish, run};
 use crate::connect::connect_over_stream;
 use crate::model::NodeView;
 use crate::relay_stream::{MAX_CHUNK_BYTES, RelayStream};
@@ -76,17 +78,31 @@ impl<'a> ImageBuilder<'a> {
         mut input: BuildInput,
         on_event: impl FnMut(&pb::BuildImageResponse) -> Result<(), Failure>,
     ) -> Result<pb::Image, Failure> {
+        let names = self.take_cluster_names(&mut input.order)?;
+        self.publish(run(self.service.clone(), input, on_event).await?, &names).await
+    }
+
+    /// Publishes an image that has only a local file or directory, under the path `inside`.
+    pub(crate) async fn store_files(&self, path: &Path, inside: &Path, name: &str) -> Result<pb::Image, Failure> {
+        let mut order = pb::BuildOrder { names: vec![name.to_owned()], ..Default::default() };
+        let names = self.take_cluster_names(&mut order)?;
+        self.publish(layer::store(self.service.clone(), order, path, inside).await?, &names).await
+    }
+
+    /// Returns the names that the client must set itself, because the builder's node may not.
+    fn take_cluster_names(&self, order: &mut pb::BuildOrder) -> Result<Vec<ImageRef>, Failure> {
         if self.node.is_none() {
-            return run(self.service.clone(), input, on_event).await;
+            return Ok(Vec::new());
         }
-        input.order.offered = std::mem::take(&mut input.order.names);
-        let names = input.order.offered.iter().map(|name| name.parse::<ImageRef>()).collect::<Result<Vec<_>, _>>();
-        let names = names.map_err(|error| Failure::usage(error.to_string()))?;
-        let image = run(self.service.clone(), input, on_event).await?;
-        for name in &names {
+        order.offered = std::mem::take(&mut order.names);
+        order.offered.iter().map(|name| name.parse::<ImageRef>().map_err(|error| Failure::usage(error.to_string()))).collect()
+    }
+
+    async fn publish(&self, image: pb::Image, names: &[ImageRef]) -> Result<pb::Image, Failure> {
+        for name in names {
             publish(self.client, name, &image.digest).await?;
         }
-        Ok(pb::Image { names: names.iter().map(ToString::to_string).collect(), ..image })
+        Ok(if self.node.is_none() { image } else { pb::Image { names: names.iter().map(ToString::to_string).collect(), ..image } })
     }
 }
 

@@ -110,7 +110,7 @@ fn skip_unchanged(files: &mut Vec<(PathBuf, Metadata)>, kept: &Listing, to: &mps
 }
 
 fn pack(directory: &Path, files: &[(PathBuf, Metadata)], to: &mpsc::Sender<pb::BuildImageRequest>) -> io::Result<()> {
-    let mut tar = Builder::new(ChunkWriter { piece: Vec::with_capacity(CHUNK_BYTES), to });
+    let mut tar = Builder::new(ChunkWriter::new(to));
     tar.follow_symlinks(false);
     tar.append_dir(".", directory)?;
     for (path, _) in files {
@@ -124,9 +124,16 @@ fn send_message(to: &mpsc::Sender<pb::BuildImageRequest>, message: pb::BuildImag
     to.blocking_send(message).map_err(|_| io::ErrorKind::BrokenPipe.into())
 }
 
-struct ChunkWriter<'a> {
+/// Sends what is written in chunks. It blocks while the daemon is busy.
+pub(super) struct ChunkWriter<'a> {
     piece: Vec<u8>,
     to: &'a mpsc::Sender<pb::BuildImageRequest>,
+}
+
+impl<'a> ChunkWriter<'a> {
+    pub(super) fn new(to: &'a mpsc::Sender<pb::BuildImageRequest>) -> Self {
+        Self { piece: Vec::with_capacity(CHUNK_BYTES), to }
+    }
 }
 
 impl Write for ChunkWriter<'_> {

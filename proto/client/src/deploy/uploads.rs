@@ -2,22 +2,15 @@
 //! deals with the local changes that nodes hold back.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
-use std::io::{self, BufWriter};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::SystemTime;
 
-use cluster_api::pb;
 use cluster_compose::stack::Stack;
 use cluster_types::compose::upload::IMAGE_PATH;
 use cluster_types::{ServiceSpec, Upload, UploadStorage};
-use tempfile::TempDir;
 
-use crate::build::{BuildInput, ImageBuilder};
+use crate::build::ImageBuilder;
 use crate::{Client, Failure, ServiceView};
-
-/// The name of the archive in the build context. Unlike `COPY`, `ADD` keeps the owners of its files.
-const ARCHIVE: &str = "files.tar";
 
 /// Stores the large files that the stack's services mount, and pins the services to those images.
 /// Files that a deployed service already has are not sent again. `on_start` receives each path
@@ -37,28 +30,11 @@ pub async fn upload_images(client: &Client, stack: &mut Stack, on_start: impl Fn
             continue;
         }
         on_start(&upload.source);
-        upload.image = format!("{}@{}", upload.image, store(client, path.into(), &upload.image).await?.digest);
+        let image = ImageBuilder::connect(client).await?.store_files(Path::new(path), Path::new(IMAGE_PATH), &upload.image).await?;
+        upload.image = format!("{}@{}", upload.image, image.digest);
         stored.push(upload.clone());
     }
     Ok(())
-}
-
-async fn store(client: &Client, path: PathBuf, name: &str) -> Result<pb::Image, Failure> {
-    let shown = path.display().to_string();
-    let context = cluster_async::spawn_blocking(move || pack(&path)).await.unwrap_or_else(|error| Err(error.into())).map_err(|error| {
-        Failure::usage(format!("cannot archive {shown}: {error}")).fix("if the temporary directory is full, select another with TMPDIR")
-    })?;
-    let order =
-        pb::BuildOrder { dockerfile: format!("FROM scratch\nADD {ARCHIVE} /\n"), names: vec![name.to_owned()], ..Default::default() };
-    let input = BuildInput { file: context.path().join("Dockerfile"), directory: context.path().to_owned(), order };
-    ImageBuilder::connect(client).await?.build(input, |_| Ok(())).await
-}
-
-/// Creates a build context that holds the archive of `path`.
-fn pack(path: &Path) -> io::Result<TempDir> {
-    let context = tempfile::tempdir()?;
-    let archive = BufWriter::new(File::create(context.path().join(ARCHIVE))?);
-    cluster_archive::pack(path, Path::new(IMAGE_PATH), true, archive).map(|()| context)
 }
 
 /// Makes the local changes to the writable mounts of these paths win over what containers have written.
