@@ -304,8 +304,9 @@ impl From<Status> for ApiError {
 impl From<&Status> for ApiError {
     fn from(status: &Status) -> Self {
         // Only local transport errors have a source. This is a lost connection, such as when a
-        // manager exits, and not a response from the server.
-        if status.code() == Code::Unknown && std::error::Error::source(status).is_some() {
+        // manager exits, and not a response from the server. A node that was forwarding a stream
+        // from that manager resets it, which has the code `Internal`.
+        if matches!(status.code(), Code::Unknown | Code::Internal) && std::error::Error::source(status).is_some() {
             return Self::unavailable(format!("connection lost: {}", root_cause(status)));
         }
         if is_unknown_method(status) {

@@ -219,3 +219,18 @@ fn a_move_that_is_stopping_its_task_excludes_other_changes_and_is_rolled_back() 
     });
     lab.until("no partial copy is left", || lab.shell("m1", "ls -A /var/lib/cluster/volumes").out.is_empty().then_some(()));
 }
+
+#[test]
+fn a_move_whose_leader_dies_says_where_the_volume_is() {
+    let mut lab = Lab::cluster(&["m1", "m2", "m3"], &[]);
+    lab.run_ok("m1", &["volume", "create", "--node", "m2", "data"]);
+    let flags = ["--mount", "source=data,target=/data", "--stop-grace-period", "5m"];
+    lab.run_ok("m1", &[&["service", "create", "--name", "db"][..], &flags, &["web", "sh", "-c", "trap '' TERM; sleep 9999"]].concat());
+    let script = format!("{} volume move data --to m3 2>/run/move", binary().display());
+    let mut client = lab.spawn_program("m3", "sh", &["-c", &script]);
+    lab.until("the move stops the task", || lab.run_ok("m1", &["volume", "ls"]).out.contains("m2 -> m3").then_some(()));
+    lab.kill_daemon("m1", "KILL");
+    assert_eq!(client.wait().unwrap().code(), Some(75));
+    let error = lab.shell("m3", "cat /run/move").out;
+    assert!(error.contains("data is still on m2") && !error.contains("E0900"), "{error}");
+}
