@@ -119,12 +119,12 @@ impl Passphrase {
         }
     }
 
-    /// Warns if restic would read another passphrase from the file. It takes all lines, and drops a byte order mark.
+    /// Warns if restic would read another passphrase from the file.
     pub(crate) fn warn_if_restic_differs(&self, passphrase: &str) {
         let Some((file, text)) = self.passphrase_file.as_ref().and_then(|file| Some((file, std::fs::read_to_string(file).ok()?))) else {
             return;
         };
-        if text.strip_prefix('\u{feff}').unwrap_or(&text).trim() != passphrase {
+        if as_restic_reads(&text) != passphrase {
             crate::print::status(&format!(
                 "warning: the passphrase is the first line of {0}, including any byte order mark, but restic's --password-file reads that \
                  file differently; give restic `--password-command 'head -n 1 {0}'` instead",
@@ -161,12 +161,22 @@ fn prompt(question: &str) -> Result<String, Failure> {
     terminal::read_secret(question)
 }
 
+/// Returns the passphrase that restic takes from a file: all lines, without a byte order mark.
+fn as_restic_reads(text: &str) -> &str {
+    text.strip_prefix('\u{feff}').unwrap_or(text).trim()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn no_prompt() -> Result<String, Failure> {
         panic!("unexpected passphrase prompt")
+    }
+
+    #[test]
+    fn restic_reads_all_lines_of_a_file_but_no_byte_order_mark() {
+        assert_eq!(["a\n", "a\r\n", "\u{feff}a", "a\nb\n"].map(as_restic_reads), ["a", "a", "a", "a\nb"]);
     }
 
     #[test]
