@@ -34,9 +34,8 @@ pub use policy::{Policies, VolumePolicy, check_defaults, check_policy, is_eligib
 pub(crate) use policy::{check_service_label, check_volume_label};
 pub(crate) use problems::shrink_problem;
 pub use problems::{BackupProblem, Coverage, problems};
-pub(crate) use restore::is_given_up;
-pub(crate) use restore::set_aside;
 pub use restore::{BackupChoice, RestoredVolume, awaits_rename, begin_restore, commit_empty, commit_restore, next_renames, scratch_volume};
+pub(crate) use restore::{RESTORE_AUTHOR, is_given_up, set_aside};
 pub(crate) use restore_plan::{Companions, describe_effects};
 pub use restore_plan::{
     PlannedVolume, RestoreOptions, RestorePlan, SelectedBackup, dump_loader, is_on_lost_node, plan_restore, select_backup,

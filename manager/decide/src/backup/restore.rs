@@ -19,6 +19,9 @@ use super::repositories_of;
 use crate::enforce::is_lost;
 use crate::volume::{node_of, step};
 
+/// The author of the volumes that a restore creates.
+pub(crate) const RESTORE_AUTHOR: &str = "restore";
+
 /// Selects a backup.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub enum BackupChoice {
@@ -85,7 +88,7 @@ pub fn scratch_volume(owner: RequestId, number: u64, node: NodeId) -> Arc<Named>
 }
 
 fn new_volume(id: NamedId, name: String, labels: BTreeMap<String, String>, volume: Volume) -> Arc<Named> {
-    let author = Author { by: "restore".to_owned(), message: String::new() };
+    let author = Author { by: RESTORE_AUTHOR.to_owned(), message: String::new() };
     Arc::new(Named { meta: Meta::default(), id, name, labels, author, content: NamedContent::Volume(volume) })
 }
 

@@ -16,6 +16,7 @@ use cluster_types::{
 };
 
 use super::{StackService, StackSpec, belongs_to};
+use crate::backup::RESTORE_AUTHOR;
 use crate::template::TemplateContext;
 use crate::volume::users::may_expand_to;
 use crate::{constraint, validate};
@@ -24,6 +25,8 @@ use crate::{constraint, validate};
 /// and the slot, the name stays within 63 characters.
 const SERVICE_CHARACTERS: usize = 26;
 const PATH_CHARACTERS: usize = 16;
+/// How many of the successive names of a path are searched for a restored volume.
+const MAX_RESTORED_GENERATIONS: usize = 32;
 
 impl StackSpec {
     /// Names the anonymous volumes of all services. Returns warnings for the user.
@@ -63,7 +66,7 @@ fn name_volumes(view: &View, stack: &str, desired: &mut StackService, old: Optio
     let mut warnings: Vec<String> = (!paths.is_empty()).then_some(warning).into_iter().collect();
     for target in &targets {
         let current = old.and_then(|old| anonymous(&old.spec).find(|(mount, _)| mount.target == *target));
-        let (name, previous) = current.map_or_else(|| unused_name(view, &desired.spec, target), |(_, volume)| (volume.name.clone(), None));
+        let (name, previous) = current.map_or_else(|| choose_name(view, &desired.spec, target), |(_, volume)| (volume.name.clone(), None));
         warnings.extend(previous.map(|previous| {
             format!("{service} starts with a new anonymous volume at {target}: to use the earlier data, mount the external volume {previous} there")
         }));
@@ -72,8 +75,21 @@ fn name_volumes(view: &View, stack: &str, desired: &mut StackService, old: Optio
     warnings
 }
 
-/// Returns the first name that no volume has, and the volume that has the name before it.
-fn unused_name(view: &View, spec: &ServiceSpec, target: &str) -> (String, Option<String>) {
+/// Returns the name of a volume that a user has restored after its removal, the latest if there are several.
+fn restored_name(view: &View, spec: &ServiceSpec, target: &str) -> Option<String> {
+    let names: Vec<String> = (0..MAX_RESTORED_GENERATIONS).map(|generation| volume_name(spec, target, generation)).collect();
+    let restored = view.named_of(NamedKind::Volume, "").filter(|volume| volume.author.by == RESTORE_AUTHOR);
+    let named =
+        restored.filter_map(|volume| Some((volume.meta.created, names.iter().find(|name| may_expand_to(view, spec, name, &volume.name))?)));
+    named.max().map(|(_, name)| name.clone())
+}
+
+/// Returns the name of a restored volume, or else the first name that no volume has, with the volume
+/// that has the name before it.
+fn choose_name(view: &View, spec: &ServiceSpec, target: &str) -> (String, Option<String>) {
+    if let Some(name) = restored_name(view, spec, target) {
+        return (name, None);
+    }
     let (mut generation, mut previous) = (0, None);
     loop {
         let name = volume_name(spec, target, generation);

@@ -118,3 +118,20 @@ fn a_hanging_dump_holds_up_no_other_volume_and_a_written_file_is_backed_up() {
     run(&lab, "volume restore --yes app_app.db.copy@w1");
     assert_eq!(exec(&lab, "m1", "app-db", "cat /app.db"), "orders\n");
 }
+
+#[test]
+fn a_deploy_uses_an_anonymous_volume_that_was_restored_after_its_removal() {
+    let lab = Lab::cluster(&["m1"], &["w1"]);
+    let project = Project::new(&lab, "app");
+    project.write("compose.yaml", "services:\n  db: {image: web, init: true, volumes: [/data]}\n");
+    project.run_ok(&lab, "m1", "deploy --yes");
+    lab.create_hosts_target("m1", MANUAL);
+    exec(&lab, "m1", "app-db", "echo kept >/data/rows");
+    let name = run(&lab, "volume ls -q").out.trim().to_owned();
+    run(&lab, &format!("volume backup {name}"));
+    project.run_ok(&lab, "m1", "down --volumes --yes");
+    assert_eq!(run(&lab, "volume ls -q").out, "");
+    run(&lab, &format!("volume restore --yes {name}"));
+    project.run_ok(&lab, "m1", "deploy --yes");
+    assert_eq!(exec(&lab, "m1", "app-db", "cat /data/rows"), "kept\n");
+}
