@@ -52,6 +52,12 @@ impl SelectedBackup {
         namesakes.next().filter(|_| namesakes.next().is_none())
     }
 
+    /// Returns the last backup of a removed volume with the same name, if this one is of its successor.
+    fn last_of_namesake<'v>(&self, view: &'v View) -> Option<&'v BackupRecord> {
+        let volume = self.volume(view).filter(|volume| self.backup.is_of(volume))?;
+        repository(view, self.target, &self.subject)?.backups.iter().rfind(|other| !other.is_of(volume))
+    }
+
     /// Returns the reasons why this may not be the data that a user wants.
     fn doubts(&self, view: &View) -> Vec<String> {
         let (backup, volume) = (&self.backup, self.volume(view));
@@ -64,6 +70,9 @@ impl SelectedBackup {
             larger
                 .filter(|it| it.at < backup.at)
                 .map(|it| format!("was made after the volume shrank; backup {} is from before", it.short_id())),
+            self.last_of_namesake(view).filter(|it| it.size > backup.size).map(|it| {
+                format!("is smaller than backup {} ({}) of a removed volume with the same name", it.short_id(), format_bytes(it.size))
+            }),
         ];
         doubts.into_iter().flatten().map(|doubt| format!("backup {} of {} {doubt}", backup.short_id(), self.subject)).collect()
     }

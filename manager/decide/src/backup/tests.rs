@@ -290,6 +290,8 @@ fn the_backups_of_a_removed_volume_neither_expire_nor_count_for_its_namesake() {
     assert_eq!(due_in(&bed, &Job::Restore(volume(&bed).id)), None);
     assert_eq!(["a", "b"].map(|id| store_size(&mut bed, id, 0)), [None, None]);
     assert_eq!(expired(&bed), ["a"]);
+    let plan = plan_restore(&bed.view(), bed.now, &newest(&bed), &RestoreOptions::default()).unwrap();
+    assert!(plan.warnings[0].starts_with("backup b of volume data is smaller than backup old-2"), "{:?}", plan.warnings);
 }
 
 #[test]

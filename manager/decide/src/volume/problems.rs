@@ -173,7 +173,7 @@ fn reverted_problem(view: &View, named: &Named) -> Option<BackupProblem> {
     // Without a target, there would be no way to accept the data.
     let name = (is_reverted(named) && targets(view).next().is_some()).then(|| reference(view, named))?;
     Some(BackupProblem {
-        what: format!("volume {name} was restored, and the data that it had before, which may be newer, is not in the cluster"),
+        what: format!("volume {name} was restored while its previous data, which may be newer, was out of reach"),
         fix: format!("check the data, and accept it with a backup: cluster volume backup {name}"),
     })
 }

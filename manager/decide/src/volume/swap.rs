@@ -92,7 +92,9 @@ fn check_volume(view: &View, named: &Named, node: NodeId) -> Result<(), &'static
     if volume.moving.is_some() || (volume.pending.is_some() && !is_on_lost_node(view, named)) {
         Err("is being moved or restored; wait for that to finish")
     } else if volume.each_node && volume.node != Some(node) && !can_change_node(view, named) {
-        Err("belongs to its node, so it cannot get the data on another one")
+        Err(
+            "belongs to its node, so it cannot get the data on another one; copy the data with `cluster volume export` and `import --replace`",
+        )
     } else {
         Ok(())
     }

@@ -84,6 +84,9 @@ async fn check_host_is_gone(run: &Run, volume: &Named) -> Result<(), ApiError> {
 /// Performs a restore. An automatic one is abandoned if the lost node returns first.
 pub(super) async fn execute(run: &Run, plan: &RestorePlan, is_automatic: bool) -> Result<(), ApiError> {
     let replacement = Replacement::begin(run, plan.node, plan.replaced(), &plan.emptied, is_automatic).await?;
+    // This is checked again at the end, but the download can take hours.
+    inventory::check_names_are_unused(&run.control.core, plan.node, &Vec::from_iter(plan.volumes.iter().map(|it| it.name.as_str())))
+        .await?;
     let backups: Vec<SelectedBackup> = plan.volumes.iter().map(|volume| volume.source.clone()).collect();
     let filled = scratch::fill(run, plan.node, &backups).await?;
     let sources = plan.volumes.iter().zip(&filled);
