@@ -43,6 +43,8 @@ pub struct RollbackStarted {
     pub from: Option<Revision>,
     /// The revision that the rollback created.
     pub to: Option<Revision>,
+    /// The managers' warnings about the restored spec.
+    pub warnings: Vec<String>,
 }
 
 /// Applies `edit` to the service's current spec and submits the result. After a conflict, retries
@@ -130,9 +132,10 @@ pub async fn roll_back(client: &Client, reference: &str, to: Option<u64>, messag
     let ended = client.ended_task_ids(&before).await?;
     let reference = before.service.id.to_string();
     let request = pb::RollBackServiceRequest { reference, to: to.unwrap_or(0), message, request_id: request_id() };
-    let mut after = service_from_response(call_with_timeout(client.control().roll_back_service(request)).await?.service)?;
+    let pb::RollBackServiceResponse { service, warnings } = call_with_timeout(client.control().roll_back_service(request)).await?;
+    let mut after = service_from_response(service)?;
     let goal = WaitGoal { ended, rollback: true, ..goal_of_change(&before, &after) };
-    Ok(RollbackStarted { goal, from: before.service.history.pop(), to: after.service.history.pop() })
+    Ok(RollbackStarted { goal, from: before.service.history.pop(), to: after.service.history.pop(), warnings })
 }
 
 /// Pauses, resumes or promotes the update in progress.

@@ -28,6 +28,8 @@ pub struct VolumeView {
     pub users: Vec<String>,
     /// The services whose tasks may mount it.
     pub services: Vec<String>,
+    /// The services that would mount it after a rollback.
+    pub former_services: Vec<String>,
     /// The size, as reported by its node.
     pub size: Option<pb::VolumeUsage>,
     /// Whether the volume belongs to standalone containers. It then has no ID or creation time.
@@ -51,7 +53,7 @@ impl TryFrom<pb::Named> for VolumeView {
         };
         let named = Named::try_from(named)?;
         let volume = named.content.volume().cloned().unwrap_or_default();
-        let pb::Volume { users, services, node_hostname, moves_to, is_not_backed_up, .. } = told;
+        let pb::Volume { users, services, former_services, node_hostname, moves_to, is_not_backed_up, .. } = told;
         let (last_backup, last_verified) = (told.last_backup_ms.map(Timestamp), told.last_verified_ms.map(Timestamp));
         Ok(Self {
             named,
@@ -60,6 +62,7 @@ impl TryFrom<pb::Named> for VolumeView {
             moves_to,
             users,
             services,
+            former_services,
             size: None,
             is_standalone: false,
             is_found: false,
@@ -112,6 +115,7 @@ impl VolumeView {
             moves_to: String::new(),
             users: Vec::new(),
             services: Vec::new(),
+            former_services: Vec::new(),
             size: None,
             is_standalone: !node.found_volumes.contains(name),
             is_found: node.found_volumes.contains(name),

@@ -45,7 +45,8 @@ pub(super) async fn roll_back(
     message: String,
     flags: &WaitFlags,
 ) -> Result<(), Failure> {
-    let RollbackStarted { goal, from, to } = update::roll_back(client, reference, to, message).await?;
+    let RollbackStarted { goal, from, to, warnings } = update::roll_back(client, reference, to, message).await?;
+    warnings.iter().for_each(|warning| print::status(&format!("warning: {warning}")));
     if let (Some(old), Some(new)) = (from, to) {
         let restores = new.restores.map(|number| format!(" (restores revision {number})")).unwrap_or_default();
         print::status(&format!("{}  revision {} -> {}{restores}", goal.name, old.number, new.number));

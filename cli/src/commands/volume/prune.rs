@@ -4,15 +4,12 @@
 //! `volume rm` deletes.
 
 use clap::Args;
-use cluster_client::{Client, Failure, ServiceView, VolumeView};
+use cluster_client::{Client, Failure, VolumeView};
 use cluster_types::backup::{REPLACED_LABEL, SCRATCH_LABEL};
 
 use super::rm::remove;
 use crate::commands::batch::remove_each;
 use crate::{print, terminal};
-
-/// The number of earlier revisions of each service whose volumes are kept.
-const PROTECTED_REVISIONS: usize = 2;
 
 /// Arguments of `cluster volume prune`.
 #[derive(Debug, Args)]
@@ -32,28 +29,16 @@ impl Prune {
             print::status("No volumes to prune: each one is in use or belongs to a service.");
             return Ok(());
         }
-        keep_for_rollbacks(client, &mut unused).await?;
+        for view in unused.extract_if(.., |view| !view.former_services.is_empty()) {
+            let (name, services) = (view.reference(), view.former_services.join(" or "));
+            print::status(&format!("Kept {name}, which a rollback of {services} would mount. To delete it: cluster volume rm {name}"));
+        }
         let names: Vec<String> = unused.iter().map(VolumeView::reference).collect();
         if names.is_empty() || !self.yes && !confirm(client, &names)? {
             return Ok(());
         }
         remove_each::<VolumeView>(client, names, async |reference| remove(client, reference, false).await).await
     }
-}
-
-/// Takes the volumes that a recent revision of a service mounts out of `unused`. A rollback would start without their data.
-async fn keep_for_rollbacks(client: &Client, unused: &mut Vec<VolumeView>) -> Result<(), Failure> {
-    for ServiceView { service, .. } in client.all::<ServiceView>().await? {
-        for revision in service.history.iter().rev().skip(1).take(PROTECTED_REVISIONS) {
-            let earlier = client.one::<ServiceView>(&format!("{}@{}", service.id, revision.spec_version.0)).await?;
-            let is_mounted = |view: &mut VolumeView| earlier.spec().task.container.volumes().any(|mount| mount.name == view.named.name);
-            for view in unused.extract_if(.., is_mounted) {
-                let (name, service) = (view.reference(), &service.spec.name);
-                print::status(&format!("Kept {name}, which a rollback of {service} would mount. To delete it: cluster volume rm {name}"));
-            }
-        }
-    }
-    Ok(())
 }
 
 fn confirm(client: &Client, names: &[String]) -> Result<bool, Failure> {

@@ -12,11 +12,11 @@ use cluster_types::backup::SCRATCH_LABEL;
 use cluster_types::compose::upload::{COPY_LABEL, COPY_UNCHANGED};
 use cluster_types::volume::{FOUND_LABEL, VolumeInventory};
 use cluster_types::{
-    Change, Generation, IdStream, Meta, Named, NamedContent, NamedId, NamedKind, NamedStep, NodeId, NodeLossPolicy, NodeStep, Object,
-    ObjectKey, PendingRename, Timestamp, Version, Volume, VolumeStep, bug,
+    Change, Generation, IdStream, Meta, Named, NamedContent, NamedId, NamedKind, NamedStep, NodeId, NodeStep, Object, ObjectKey,
+    PendingRename, Timestamp, Version, Volume, VolumeStep, bug,
 };
 
-use super::users::services_using;
+use super::users::is_dispensable;
 use super::{file_copies, require_unchanged, step};
 use crate::backup::{awaits_rename, predates_recovery, set_aside};
 use crate::validate;
@@ -129,10 +129,9 @@ impl Survey<'_> {
         if changes.is_empty() { changes } else { [require_unchanged(named)].into_iter().chain(changes).collect() }
     }
 
-    /// Returns whether a volume may start empty: it is an unchanged copy, or all its services allow that.
+    /// Returns whether a volume may start empty: it is an unchanged copy, or its services allow that.
     fn is_disposable(&self, named: &Named) -> bool {
-        let policies: Vec<_> = services_using(self.view, &named.name).map(|service| service.spec.task.on_node_lost).collect();
-        file_copies::is_unchanged(named) || (!policies.is_empty() && policies.iter().all(|it| matches!(it, NodeLossPolicy::Fresh { .. })))
+        file_copies::is_unchanged(named) || is_dispensable(self.view, &named.name)
     }
 
     /// Moves a volume's record here if its node was removed and this is the very directory that it had,

@@ -337,3 +337,39 @@ fn a_service_stays_on_one_of_the_copies_that_a_global_service_has_left() {
     bed.settle();
     assert_eq!(bed.wanted(db)[0].node, Some(first));
 }
+
+#[test]
+fn a_reader_follows_a_writer_that_has_started_empty() {
+    let (mut bed, db, home, _) = cluster(|spec| spec.task.on_node_lost = "fresh=1m".parse().unwrap());
+    let mut spec = with_volume("reader", "data");
+    spec.task.container.mounts[0].read_only = true;
+    let reader = bed.create(2, spec);
+    bed.settle();
+    crash(&mut bed, db);
+    report(&mut bed, home, &[("data", 2)]);
+    assert_eq!((names(&bed).len(), required_generation(&bed, reader), advice(&bed).len()), (1, Some(2), 0));
+}
+
+#[test]
+fn a_rollback_keeps_a_volume_from_a_prune_and_warns_after_its_removal() {
+    for (text, name) in [("data", "data"), ("data-{{.Task.Slot}}", "data-1")] {
+        let mut bed = Testbed::new(1);
+        let (first, db) = (with_volume("db", text), bed.create(1, with_volume("db", text)));
+        let mount = |bed: &mut Testbed, name: &str| {
+            bed.update(db, |spec| spec.task.container.mounts = with_volume("db", name).task.container.mounts);
+            bed.settle();
+        };
+        let observe = |bed: &Testbed| {
+            let view = bed.view();
+            (rollbacks::former_services(&view, name).count(), rollbacks::removal_warnings(&view, view.service(db).unwrap(), &first).len())
+        };
+        bed.settle();
+        assert_eq!(observe(&bed), (0, 0));
+        for (other, expected) in [("b", (1, 0)), ("c", (1, 0)), ("d", (0, 0))] {
+            mount(&mut bed, other);
+            assert_eq!(observe(&bed), expected);
+        }
+        bed.remove(ObjectKey::Named(named(&bed, name).id));
+        assert_eq!(observe(&bed), (0, 1));
+    }
+}

@@ -41,10 +41,16 @@ pub(crate) fn loss_policies(view: &View, name: &str) -> Vec<NodeLossPolicy> {
     (if writers.is_empty() { others } else { writers }).iter().map(|service| service.spec.task.on_node_lost).collect()
 }
 
+/// Returns whether the services of the volume `name` would rather start empty than wait for its data.
+pub(super) fn is_dispensable(view: &View, name: &str) -> bool {
+    let policies = loss_policies(view, name);
+    !policies.is_empty() && policies.iter().all(|policy| matches!(policy, NodeLossPolicy::Fresh { .. }))
+}
+
 /// Returns whether a task with this spec may start without the data of the volume `name`.
 pub(crate) fn may_start_empty(view: &View, spec: &ServiceSpec, name: &str) -> bool {
-    let is_fresh = |policy: &NodeLossPolicy| matches!(policy, NodeLossPolicy::Fresh { .. });
-    is_fresh(&spec.task.on_node_lost) && loss_policies(view, name).iter().all(is_fresh)
+    let is_abandoned = || services_using(view, name).next().is_none();
+    matches!(spec.task.on_node_lost, NodeLossPolicy::Fresh { .. }) && (is_dispensable(view, name) || is_abandoned())
 }
 
 /// Returns the volumes with a name that a global service has left on several nodes, if no such service uses them.

@@ -11,6 +11,7 @@ use cluster_decide::job_progress;
 use cluster_decide::revision;
 use cluster_decide::routes::labels;
 use cluster_decide::validate::{self, Problem};
+use cluster_decide::volume::rollbacks::removal_warnings;
 use cluster_state::View;
 use cluster_types::alert::POLICY_LABEL;
 use cluster_types::{
@@ -67,6 +68,7 @@ pub(super) async fn update(
     }
     warnings.extend(pin(core, &mut spec, Some(service), request.resolve).await);
     warnings.extend(image_volumes::apply(core, &mut spec, Some(service)).await);
+    warnings.extend(removal_warnings(&view, service, &spec));
     let expect = if request.expect == 0 { service.meta.version } else { Version(request.expect) };
     let id = service.id;
     let resubmitted = (request.always_advance && spec == *service.spec).then(|| cluster_decide::resubmission::step(&view, service));
@@ -91,10 +93,11 @@ pub(super) async fn roll_back(
         let to = find_revision(&view, service, request.to)?;
         by.authorize(&view, [Some(&service.spec), view.spec(id, to)].into_iter().flatten().map(|spec| Target::Service(spec)))?;
         let step = ServiceStep::RollBack { from: service.spec_version, to, author: by.author(request.message)? };
+        let warnings = view.spec(id, to).map(|spec| removal_warnings(&view, service, spec)).unwrap_or_default();
         let view = core.propose(key, vec![Change::Service(id, step)]).await?;
-        return Ok(pb::RollBackServiceResponse { service: Some(current_message(&view, id)?) });
+        return Ok(pb::RollBackServiceResponse { service: Some(current_message(&view, id)?), warnings });
     }
-    Ok(pb::RollBackServiceResponse { service: Some(current_message(&view, id)?) })
+    Ok(pb::RollBackServiceResponse { service: Some(current_message(&view, id)?), warnings: Vec::new() })
 }
 
 fn find_revision(view: &View, service: &Service, number: u64) -> Result<Version, ApiError> {

@@ -13,6 +13,7 @@ use cluster_api::pb::errand::What;
 use cluster_api::status::{ApiError, ApiErrorKind, code};
 use cluster_decide::backup::{Policies, awaits_rename, targets};
 use cluster_decide::influence::Target;
+use cluster_decide::volume::rollbacks::former_services;
 use cluster_decide::volume::users::services_using;
 use cluster_state::View;
 use cluster_types::backup::{BackupPolicy, DEFAULT_MAX_PAUSE, SCRATCH_LABEL};
@@ -222,6 +223,7 @@ fn volume_message(view: &View, policies: &Policies<'_>, named: &Named) -> pb::Na
         told.users = view.tasks().filter(uses).filter_map(name).collect();
         told.users.sort();
         told.services = services_using(view, &named.name).map(|service| service.spec.name.clone()).collect();
+        told.former_services = former_services(view, &named.name).map(|service| service.spec.name.clone()).collect();
         backups::list::describe_volume(view, policies, named, told);
     }
     message

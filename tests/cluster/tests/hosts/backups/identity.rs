@@ -171,12 +171,14 @@ fn docker_does_not_delete_a_volume_that_a_service_has_taken_over() {
 }
 
 #[test]
-fn prune_keeps_the_volume_that_a_rollback_mounts() {
+fn prune_keeps_the_volume_that_a_rollback_mounts_and_a_rollback_warns_if_it_was_removed() {
     let lab = Lab::cluster(&["m1"], &[]);
     create_db(&lab, "m1", &[], "");
     exec(&lab, "m1", "db", "echo kept >/data/rows");
     run(&lab, "service update --mount-rm /data --mount-add source=other,target=/data db");
     lab.until("the volume is unused", || run(&lab, "volume prune --yes").err.contains("Kept data,").then_some(()));
-    run(&lab, "service rollback db");
+    assert!(!run(&lab, "service rollback db").err.contains("warning"));
     assert_eq!(exec(&lab, "m1", "db", "cat /data/rows"), "kept\n");
+    lab.until("the volume is removed", || (try_run(&lab, "volume rm other").code == 0).then_some(()));
+    assert!(run(&lab, "service rollback db").err.contains("warning: service db starts with an empty volume other"));
 }
