@@ -4,23 +4,25 @@
 //! session to update.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cluster_state::View;
 use cluster_types::{
     Assignments, DesiredState, Event, FileContent, FileKey, FileKind, FileMount, NamedContent, NodeId, Object, Payload, SyncSet, Task,
-    TaskState, VersionedFile, bug,
+    TaskId, TaskState, VersionedFile, bug,
 };
 
 use crate::template::{self, TemplateContext};
 
-/// Returns the secrets and configs that a node needs for its assignments.
+/// Returns the secrets and configs that a node needs for its assignments. `forgotten` has the tasks for
+/// which [`is_forgotten`] holds.
 #[must_use]
-pub fn for_node(view: &View, node: NodeId, told: &Assignments) -> SyncSet<FileContent> {
+pub fn for_node(view: &View, node: NodeId, told: &Assignments, forgotten: &BTreeSet<TaskId>) -> SyncSet<FileContent> {
     let needy = told.values().filter(|task| !task.spec.container.values.is_empty() && task.desired <= DesiredState::Running);
     let own = needy.filter_map(|told| view.task(told.task));
     let others = view.tasks().take_while(|_| bug!(SecretEverywhere));
-    let tasks = own.chain(others).filter(|task| is_to_start(task) || bug!(SecretStays));
+    let tasks = own.chain(others).filter(|task| is_to_start(task) || forgotten.contains(&task.id) || bug!(SecretStays));
     let all = tasks.flat_map(|task| of_task(view, node, task));
     all.map(|value| (value.key, Arc::new(value))).collect()
 }
@@ -34,6 +36,13 @@ pub fn affected_node(event: &Event, view: &View) -> Option<NodeId> {
     let needed = event.before.as_ref().and_then(Object::task).is_some_and(is_to_start);
     let has_values = || view.spec_of(task).is_some_and(|spec| !spec.task.container.values.is_empty());
     if needed && !is_to_start(task) && has_values() { task.node } else { None }
+}
+
+/// Returns whether a node is starting a task that the state takes for running. After a recovery from an
+/// older state, the node gets tasks that it has removed since.
+#[must_use]
+pub fn is_forgotten(task: &Task, reported: TaskState) -> bool {
+    task.status.state == TaskState::Running && reported < TaskState::Running
 }
 
 fn is_to_start(task: &Task) -> bool {

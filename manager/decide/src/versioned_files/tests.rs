@@ -34,7 +34,7 @@ fn sent_files(state: &State, node: u64) -> Vec<(u64, Option<TaskId>, String)> {
     let view = state.view();
     let assignments = assignment::for_node(&view, node_id(node), &BTreeSet::new());
     let text = |value: &FileContent| String::from_utf8(value.data.bytes().to_vec()).unwrap();
-    for_node(&view, node_id(node), &assignments).values().map(|value| (value.key.number, value.key.task, text(value))).collect()
+    for_node(&view, node_id(node), &assignments, &[].into()).values().map(|value| (value.key.number, value.key.task, text(value))).collect()
 }
 
 /// Creates a service with a secret and a template that includes it. Node 1 has a task in the given

@@ -48,6 +48,8 @@ pub(crate) struct Session {
     sent: Option<Assignments>,
     /// The secrets and configs last sent.
     given: Option<SyncSet<FileContent>>,
+    /// The tasks that the node is starting again, although the state says that they run.
+    forgotten: std::collections::BTreeSet<cluster_types::TaskId>,
     /// The route certificates last sent.
     certified: Option<Arc<SyncSet<FileContent>>>,
     /// Encrypts secrets and certificates for the agent. `None` if the node runs an earlier version.
@@ -89,6 +91,7 @@ impl Session {
             stamp,
             sent: None,
             given: None,
+            forgotten: [].into(),
             certified: None,
             envelope: Envelope::from_key(&hello.value_key),
             ahead: None,
@@ -238,7 +241,7 @@ impl Session {
         if let Some(sent) = &self.sent {
             wanted.retain(|task, assignment| sent.contains_key(task) || self.has_sent_networks(assignment));
         }
-        let values = versioned_files::for_node(&look.view, self.handle.node, &wanted);
+        let values = versioned_files::for_node(&look.view, self.handle.node, &wanted, &self.forgotten);
         let values = SyncUpdate::next(&mut self.given, values);
         self.send_encrypted(&values, Item::Values).await?;
         for piece in chunking::assignments(&SyncUpdate::next(&mut self.sent, wanted)) {

@@ -92,7 +92,7 @@ impl Manager {
         if let Some(sent) = &session.sent {
             wanted.retain(|task, assignment| sent.contains_key(task) || session.has_sent_networks(assignment));
         }
-        let given = SyncUpdate::next(&mut session.given, versioned_files::for_node(&view, node, &wanted));
+        let given = SyncUpdate::next(&mut session.given, versioned_files::for_node(&view, node, &wanted, &[].into()));
         if !given.is_empty() {
             context.watch.sent_files(node, &given, &view);
             context.send_to_agent(stream, session.stamp, ManagerItem::Files(given));

@@ -1,6 +1,7 @@
 //! Validates a node's task and network status reports, and queues them for the log.
 
 use cluster_api::pb;
+use cluster_decide::versioned_files::is_forgotten;
 use cluster_types::limits::{MAX_ERROR_BYTES, MAX_PROBE_OUTPUT_BYTES, MAX_TASK_OUTPUT_BYTES};
 use cluster_types::{Change, NodeNetwork, NodeStep, TaskId, TaskStatus};
 
@@ -25,6 +26,13 @@ impl Session {
                     tracing::debug!(node = %self.handle.node, task = %id, "ignoring a report for a task that is not assigned to this node")
                 }
                 Err(error) => tracing::warn!(node = %self.handle.node, %error, "ignoring an invalid task report"),
+            }
+        }
+        for (id, status) in &statuses {
+            let is_starting_again = view.task(*id).is_some_and(|task| is_forgotten(task, status.state));
+            let has_changed = if is_starting_again { self.forgotten.insert(*id) } else { self.forgotten.remove(id) };
+            if has_changed {
+                self.handle.mark_changed();
             }
         }
         self.core.reports.push_task_statuses(&self.handle, statuses, self.received);
