@@ -2,6 +2,8 @@
 
 use cluster_lab::{Lab, Project};
 
+use crate::docker;
+
 const DATABASE: &str = "services:\n  db: {image: web, init: true, volumes: [data:/data, cache:/cache, ./files:/files]}\n";
 
 fn volume_names(lab: &Lab) -> Vec<String> {
@@ -165,4 +167,35 @@ fn down_keeps_undeclared_volumes_whose_names_fit_a_template() {
     assert_eq!(volume_names(&lab), ["app_1", "app_2023", "app_old"]);
     project.run_ok(&lab, "m1", "down --volumes --yes");
     assert_eq!(volume_names(&lab), ["app_2023", "app_old"]);
+}
+
+#[test]
+fn a_recovery_starts_a_task_with_a_secret_that_its_node_has_removed_since() {
+    let mut lab = Lab::cluster(&["m1"], &["w1"]);
+    assert_eq!(lab.shell("m1", &format!("printf word | {} secret create key -", cluster_lab::binary().display())).code, 0);
+    lab.run_ok("m1", &["service", "create", "--name", "db", "--secret", "key", "--constraint", "node.role==worker", "web"]);
+    let backup = lab.directory().join("state").display().to_string();
+    lab.run_ok("m1", &["backup", &backup]);
+    lab.run_ok("m1", &["service", "rm", "db"]);
+    lab.until("the container is removed", || docker::script_ok(&lab, "w1", "docker ps -aq").is_empty().then_some(()));
+
+    lab.power_off("m1");
+    lab.replace_disk("m1");
+    lab.power_on("m1");
+    lab.run_ok("m1", &["recover", "--yes", "--from", &backup]);
+    lab.until("the task has its secret", || (lab.try_run("m1", &["exec", "db", "cat", "/run/secrets/key"]).out == "word").then_some(()));
+}
+
+#[test]
+fn a_deploy_names_the_anonymous_volume_that_a_named_one_replaces() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    let project = Project::new(&lab, "app");
+    let deploy = |mount: &str| {
+        project.write("compose.yaml", &format!("services:\n  db: {{image: web, init: true, volumes: [{mount}]}}\nvolumes: {{data: }}\n"));
+        project.run_ok(&lab, "m1", "deploy --yes").err
+    };
+    deploy("/data");
+    let anonymous = volume_names(&lab).remove(0);
+    assert!(!deploy("/data").contains("stays in volume"));
+    assert!(deploy("data:/data").contains(&format!("stays in volume {anonymous}")));
 }

@@ -8,6 +8,7 @@ use cluster_types::compose::upload::{COPY_LABEL, is_upload_volume, object_name, 
 use cluster_types::{ContainerSpec, FileKind, Named, NamedKind, ServiceSpec, Upload, stack_of};
 
 use super::{copy_location, location_at, outer_directories};
+use crate::volume::users::{may_expand_to, may_use_volume};
 use crate::volume::{file_copies, node_of};
 
 /// Returns a warning for each such volume. `specs` are the services of `stack` after the deploy.
@@ -32,18 +33,20 @@ pub(in crate::stack) fn warnings(view: &View, stack: &str, specs: &[&ServiceSpec
 
 /// Returns a warning for each mount that gets another volume, and leaves its data in one that nothing mounts.
 pub(in crate::stack) fn exchanged(view: &View, specs: &[&ServiceSpec]) -> Vec<String> {
-    let is_mounted = |name: &str| specs.iter().any(|spec| spec.task.container.volumes().any(|volume| volume.name == name));
-    let has_data = |name: &str| view.volumes_named(name).any(|it| node_of(it).is_some() && !file_copies::is_unchanged(it));
+    let is_mounted = |name: &str| specs.iter().any(|spec| may_use_volume(view, spec, name));
+    let with_data = || view.named_of(NamedKind::Volume, "").filter(|it| node_of(it).is_some() && !file_copies::is_unchanged(it));
+    let warning = |old: &ServiceSpec, new: &ServiceSpec, target: &String| {
+        let (from, to) = (location_at(&old.task.container, target)?.volume, location_at(&new.task.container, target)?.volume);
+        let hidden = with_data().filter(|it| from != to && may_expand_to(view, old, &from, &it.name) && !is_mounted(&it.name));
+        let names = Vec::from_iter(BTreeSet::from_iter(hidden.map(|it| it.name.as_str()))).join(", ");
+        (!names.is_empty()).then(|| {
+            format!("{target} of service {} will show volume {to}; what containers have written there stays in volume {names}", new.name)
+        })
+    };
     let of_service = |new: &ServiceSpec| {
-        let old = view.services().find(|service| service.spec.name == new.name).map(|service| &service.spec.task.container);
-        let written = old.into_iter().flat_map(|old| old.mounts.iter().filter(|it| !it.read_only).map(move |it| (old, &it.target)));
-        let warning = |(old, target): (&ContainerSpec, &String)| {
-            let (from, to) = (location_at(old, target)?.volume, location_at(&new.task.container, target)?.volume);
-            (has_data(&from) && !is_mounted(&from)).then(|| {
-                format!("{target} of service {} will show volume {to}; what containers have written there stays in volume {from}", new.name)
-            })
-        };
-        written.filter_map(warning).collect::<Vec<_>>()
+        let old = view.service_by_name(&new.name).map(|service| &*service.spec);
+        let written = old.into_iter().flat_map(|old| old.task.container.mounts.iter().filter(|it| !it.read_only).map(move |it| (old, it)));
+        written.filter_map(|(old, mount)| warning(old, new, &mount.target)).collect::<Vec<_>>()
     };
     specs.iter().flat_map(|spec| of_service(spec)).collect()
 }
