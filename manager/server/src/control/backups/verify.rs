@@ -2,8 +2,8 @@
 
 use cluster_api::ApiError;
 use cluster_decide::backup::{SelectedBackup, TestPlan, plan_test};
-use cluster_types::NodeState;
 use cluster_types::backup::{Operation, RepositoryStep, Verification};
+use cluster_types::{NodeState, Task};
 
 use super::repository::Location;
 use super::run::Run;
@@ -21,7 +21,7 @@ pub(super) async fn verify(run: &Run, selected: &SelectedBackup) -> Result<(), A
         let filled = scratch::fill(run, plan.node, &plan.backups).await?;
         let proved = exercise(run, &plan, &filled).await;
         if proved.is_err() {
-            record_rejection(run, &plan).await;
+            record_rejection(run, &plan, &filled).await;
         }
         let summary = format!("restored on {}; {}", hostname(&run.view(), plan.node), proved?);
         let test = Verification { at: run.control.core.clock.now(), summary: summary.clone() };
@@ -35,10 +35,14 @@ pub(super) async fn verify(run: &Run, selected: &SelectedBackup) -> Result<(), A
     location.record_failure(run, Operation::Verify, outcome.await).await
 }
 
-/// Records that the service did not work on the backups, unless the loss of its node explains that.
-async fn record_rejection(run: &Run, plan: &TestPlan) {
-    let is_ready = run.view().node(plan.node).is_some_and(|node| node.status.state == NodeState::Ready);
-    for selected in plan.backups.iter().filter(|other| is_ready && other.backup.at == plan.backups[0].backup.at) {
+/// Records that the service did not work on the backups. That says nothing about them if its node was
+/// lost, or if its container never ran, as when the image is unavailable.
+async fn record_rejection(run: &Run, plan: &TestPlan, filled: &[scratch::Scratch]) {
+    let view = run.view();
+    let is_ready = view.node(plan.node).is_some_and(|node| node.status.state == NodeState::Ready);
+    let has_run = |task: &Task| task.status.container.is_some() && filled.iter().any(|it| task.volumes.contains(&it.volume.id));
+    let is_rejected = is_ready && view.tasks_on_node(plan.node).any(|task| has_run(task));
+    for selected in plan.backups.iter().filter(|other| is_rejected && other.backup.at == plan.backups[0].backup.at) {
         // The next test tries again.
         let _ = Location::from(selected).step(run, RepositoryStep::FailedTest(selected.backup.id.clone())).await;
     }

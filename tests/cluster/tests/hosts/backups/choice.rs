@@ -135,3 +135,16 @@ fn a_deploy_uses_an_anonymous_volume_that_was_restored_after_its_removal() {
     project.run_ok(&lab, "m1", "deploy --yes");
     assert_eq!(exec(&lab, "m1", "app-db", "cat /data/rows"), "kept\n");
 }
+
+#[test]
+fn a_test_counts_against_a_backup_only_if_the_container_has_run() {
+    let lab = Lab::cluster(&["m1"], &["w1"]);
+    create_db(&lab, "w1", &[], "");
+    lab.create_hosts_target("m1", MANUAL);
+    for (change, is_counted) in [("--entrypoint /bin/false", true), ("--image 127.0.0.1:1/absent:1", false)] {
+        run(&lab, "volume backup data");
+        run(&lab, &format!("service update --detach {change} db"));
+        assert_fails(&try_run(&lab, "volume verify data"), "an isolated copy");
+        assert_eq!(backups(&lab, "m1", "data").pop().unwrap()["FailedTest"] == true, is_counted, "{change}");
+    }
+}
