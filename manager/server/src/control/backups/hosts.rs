@@ -40,33 +40,13 @@ pub(super) async fn prepare(run: &Run, location: &Location, source: Option<NodeI
     }
     forget_removed_holders(run, location).await?;
     adopt_unknown_copy(run, location, &chosen).await?;
-    let record = location.record(&run.view());
-    let mut copies = if record.holders.is_empty() { Copies::new() } else { connect_holders(run, location).await? };
-    let (existing, mut wanted) = (mirror(&copies), Copies::new());
-    let snapshots = record.backups.iter().map(|backup| backup.id.as_str()).collect();
+    let mut copies = if location.record(&run.view()).holders.is_empty() { Copies::new() } else { connect_holders(run, location).await? };
+    let (existing, mut outcomes) = (mirror(&copies), Vec::new());
+    // A host with a full disk fails the backup, but must not keep the earlier ones from reaching another host.
     for node in chosen {
-        let copy = match copies.remove(&node) {
-            Some(copy) => copy,
-            None => connect_node(run, location, node).await?,
-        };
-        if !record.holders.contains(&node) {
-            let found = config(copy.as_ref()).await?;
-            if found.is_some() && found != config(&existing).await? {
-                run.warn(describe_other_repository(run, location, node)).await;
-                continue;
-            }
-            // The index of an outdated copy may name packs that were pruned, so it stays only if it is needed.
-            if found.is_none() || !has_only_copy(copy.as_ref(), &existing, &snapshots).await? {
-                copy.destroy().await.map_err(failed)?;
-            }
-        }
-        run.activity(format!("completing the copy on {}", hostname(&run.view(), node)));
-        existing.complete(copy.as_ref(), &snapshots).await.map_err(failed)?;
-        if !record.holders.contains(&node) {
-            location.step(run, RepositoryStep::Holder(node, true)).await?;
-        }
-        wanted.insert(node, copy);
+        outcomes.push(complete_copy(run, location, &existing, node, copies.remove(&node)).await.map(|copy| Some((node, copy?))));
     }
+    let wanted: Copies = outcomes.into_iter().filter_map(Result::transpose).collect::<Result<_, _>>()?;
     if wanted.is_empty() {
         return Err(failed("no other host can store the backup, because they have an earlier repository of it"));
     }
@@ -78,6 +58,40 @@ pub(super) async fn prepare(run: &Run, location: &Location, source: Option<NodeI
         }
     }
     Ok(Arc::new(mirror(&wanted)))
+}
+
+/// Gives a node all that the `existing` copies have, and records it as a holder. Returns `None` if the
+/// node has another repository.
+async fn complete_copy(
+    run: &Run,
+    location: &Location,
+    existing: &MirroredStore,
+    node: NodeId,
+    connected: Option<Arc<RemoteStore>>,
+) -> Result<Option<Arc<RemoteStore>>, ApiError> {
+    let record = location.record(&run.view());
+    let (snapshots, is_new) = (record.backups.iter().map(|backup| backup.id.as_str()).collect(), !record.holders.contains(&node));
+    let copy = match connected {
+        Some(copy) => copy,
+        None => connect_node(run, location, node).await?,
+    };
+    if is_new {
+        let found = config(copy.as_ref()).await?;
+        if found.is_some() && found != config(existing).await? {
+            run.warn(describe_other_repository(run, location, node)).await;
+            return Ok(None);
+        }
+        // The index of an outdated copy may name packs that were pruned, so it stays only if it is needed.
+        if found.is_none() || !has_only_copy(copy.as_ref(), existing, &snapshots).await? {
+            copy.destroy().await.map_err(failed)?;
+        }
+    }
+    run.activity(format!("completing the copy on {}", hostname(&run.view(), node)));
+    existing.complete(copy.as_ref(), &snapshots).await.map_err(failed)?;
+    if is_new {
+        location.step(run, RepositoryStep::Holder(node, true)).await?;
+    }
+    Ok(Some(copy))
 }
 
 /// Returns whether `copy` has one of the recorded snapshots that the `others` lack.

@@ -80,3 +80,22 @@ fn a_busy_file_needs_no_space_for_a_copy_where_it_can_be_cloned() {
     assert_eq!(backup["Method"], "pause");
     assert_consistent(&[large, small]);
 }
+
+#[test]
+fn a_host_without_space_does_not_keep_the_backups_from_another() {
+    let mut lab = Lab::cluster_with_extra_hosts(&["m1"], &["w1"], &["w2", "w3"]);
+    create_db(&lab, "m1", &[], "");
+    lab.create_hosts_target("m1", MANUAL);
+    exec(&lab, "m1", "db", "head -c 1000000 /dev/urandom >/data/rows");
+    run(&lab, "volume backup data");
+    for host in ["w2", "w3"] {
+        lab.start(host);
+        lab.join("m1", "worker", &[host]);
+        let full = "mkdir -p /var/lib/cluster/backups && mount -t tmpfs -o size=200k tmpfs /var/lib/cluster/backups";
+        assert_eq!(lab.shell(host, full).code, 0);
+    }
+    run(&lab, "node drain w1");
+    let backup = try_run(&lab, "volume backup data");
+    assert_fails(&backup, "the disk is nearly full");
+    assert_eq!(backup.err.matches("completing the copy on").count(), 2, "{backup:?}");
+}
