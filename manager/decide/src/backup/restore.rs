@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use cluster_state::View;
 use cluster_types::backup::{BackupRecord, REPLACED_LABEL, Repository, SCRATCH_LABEL, Subject};
+use cluster_types::volume::FOUND_LABEL;
 use cluster_types::{
     Author, Change, IdStream, Meta, Named, NamedContent, NamedId, NamedKind, NamedStep, NodeId, NodeState, Object, ObjectKey,
     PendingRename, RequestId, Timestamp, Volume, VolumeMove, VolumeStep, bug,
@@ -17,6 +18,7 @@ use cluster_types::{
 
 use super::repositories_of;
 use crate::enforce::is_lost;
+use crate::volume::problems::accept_revert;
 use crate::volume::{node_of, step};
 
 /// The author of the volumes that a restore creates.
@@ -124,6 +126,8 @@ pub fn commit_restore(view: &View, now: Timestamp, owner: RequestId, volumes: &[
             changes.extend(replace_per_node_volume(view, owner, old, (id, volume)));
         } else {
             changes.push(step(id, VolumeStep::Restored(owner, scratch.name.clone())));
+            // The data that was out of reach is back.
+            changes.extend(old.filter(|_| scratch.labels.contains_key(FOUND_LABEL)).and_then(|old| accept_revert(old)));
         }
         changes.extend(generation.map(|_| step(id, VolumeStep::Identify(generation))));
         let Some(old) = old.filter(|_| !bug!(ReplacedDataForgotten)) else { continue };

@@ -12,10 +12,10 @@ use super::placement::{Placement, SpareBytes};
 use super::policy::Policies;
 use super::restore::{BackupChoice, choose_backup, keeping_node};
 use super::shrink::shrunk_from;
-use super::{repositories, repository};
+use super::{per_node_subjects, repositories, repositories_of, repository};
 use crate::enforce::is_lost;
 use crate::events::age;
-use crate::volume::file_copies::can_change_node;
+use crate::volume::file_copies::{can_change_node, is_changed};
 use crate::volume::hostname;
 use crate::volume::moves::tasks_using;
 use crate::volume::users::{may_write_volume, mounted_together, services_using, written_together};
@@ -46,10 +46,12 @@ impl SelectedBackup {
         view.named_by_name(NamedKind::Volume, self.key())
     }
 
-    /// Returns the only per-node volume with the name of a removed one, which may be on another node.
+    /// Returns the only per-node volume, or the only changed copy, with the name of a removed one. It
+    /// may be on another node.
     fn successor<'v>(&self, view: &'v View) -> Option<&'v Arc<Named>> {
-        let mut namesakes = view.volumes_named(self.name()).filter(|named| named.content.volume().is_some_and(|it| it.each_node));
-        namesakes.next().filter(|_| namesakes.next().is_none())
+        let namesakes = || view.volumes_named(self.name()).filter(|named| named.content.volume().is_some_and(|it| it.each_node));
+        let changed = namesakes().find(|named| is_changed(named) && can_change_node(view, named));
+        changed.or_else(|| namesakes().next().filter(|_| namesakes().count() == 1))
     }
 
     /// Returns the last backup of a removed volume with the same name, if this one is of its successor.
@@ -83,8 +85,24 @@ impl SelectedBackup {
 /// # Errors
 /// Describes why no single backup matches.
 pub fn select_backup(view: &View, subject: &Subject, target: Option<NamedId>, choice: &BackupChoice) -> Result<SelectedBackup, String> {
-    let (stored, backup) = choose_backup(view, subject, target, choice)?;
-    Ok(SelectedBackup { target: stored.target, subject: subject.clone(), backup: backup.clone() })
+    let inherited = origin(view, subject).and_then(|origin| choose_backup(view, &origin, target, choice).ok());
+    let (stored, backup) = inherited.map_or_else(|| choose_backup(view, subject, target, choice), Ok)?;
+    Ok(SelectedBackup { target: stored.target, subject: stored.subject.clone(), backup: backup.clone() })
+}
+
+/// Returns the subject from which the changed copy of a file was restored onto its node, until that copy
+/// has a backup of its own. Each node's copy is a separate subject.
+fn origin(view: &View, subject: &Subject) -> Option<Subject> {
+    let Subject::Volume(key) = subject else { return None };
+    let named = view.named_by_name(NamedKind::Volume, key).filter(|named| is_changed(named) && can_change_node(view, named))?;
+    if repositories_of(view, subject).any(|stored| stored.backups_of(named).next().is_some()) {
+        return None;
+    }
+    let restore_time = |other: &Subject| repositories_of(view, other).filter_map(|stored| Some(stored.restored.as_ref()?.1)).max();
+    per_node_subjects(view, &named.name)
+        .into_iter()
+        .filter(|other| restore_time(other) >= Some(named.meta.created))
+        .max_by_key(restore_time)
 }
 
 /// Returns whether a volume's data is on a node that is down or was removed.

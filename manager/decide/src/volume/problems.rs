@@ -136,7 +136,10 @@ fn found_problems(view: &View, node: &Node) -> Vec<BackupProblem> {
 /// Describes a volume that keeps the earlier or the found data of another, until a user removes or uses it.
 fn set_aside_problem(view: &View, named: &Named) -> Option<BackupProblem> {
     let (name, origin, id) = (&named.name, named.labels.get(REPLACED_LABEL)?, node_of(named)?);
-    let is_offered = |own: &Arc<Named>| is_unreachable(view, own) && found_data(view, own).is_some_and(|found| found.id == named.id);
+    let is_offered = |own: &Arc<Named>| {
+        let has_problem = is_unreachable(view, own) && !own.labels.contains_key(REPLACED_LABEL);
+        has_problem && found_data(view, own).is_some_and(|found| found.id == named.id)
+    };
     if bug!(ReplacedDataUnreported) || view.volumes_named(origin).any(is_offered) || services_using(view, name).next().is_some() {
         return None;
     }

@@ -145,3 +145,53 @@ fn the_advice_for_a_changed_file_on_a_drained_node_moves_it() {
     run(&lab, "service scale app-db=1");
     assert_eq!(exec(&lab, "m1", "app-db", "cat /rows"), "changed\n");
 }
+
+#[test]
+fn a_changed_file_is_restored_again_before_it_has_a_backup_on_its_new_node() {
+    let mut lab = Lab::cluster(&["m1"], &["w1", "w2"]);
+    let project = Project::new(&lab, "app");
+    project.write("compose.yaml", "services:\n  db: {image: web, init: true, volumes: [./rows:/rows]}\n");
+    project.write("rows", "");
+    run(&lab, "node update --availability pause m1");
+    project.run_ok(&lab, "m1", "deploy --yes");
+    run(&lab, "node update --availability active m1");
+    lab.create_hosts_target("m1", MANUAL);
+    exec(&lab, "m1", "app-db", "printf kept >/rows");
+    lab.until("the copy is backed up", || (lab.try_run("m1", &["volume", "backup", "app_rows.copy"]).code == 0).then_some(()));
+    let hosts = if volumes(&lab, "m1")[0].1 == "w1" { ["w1", "w2", "m1"] } else { ["w2", "w1", "m1"] };
+    for pair in hosts.windows(2) {
+        lab.power_off(pair[0]);
+        let advice = until_reported(&lab, &format!("volume app_rows.copy@{0} is on {0}, which is down", pair[0]));
+        assert!(advice.contains("cluster volume restore"), "{advice}");
+        run(&lab, &format!("volume restore --yes --node {} app_rows.copy@{}", pair[1], pair[0]));
+        assert_eq!(exec(&lab, "m1", "app-db", "cat /rows"), "kept");
+    }
+}
+
+#[test]
+fn a_changed_file_on_a_host_that_has_joined_again_is_swapped_back_with_its_volume() {
+    let mut lab = Lab::cluster(&["m1"], &["w1"]);
+    let project = Project::new(&lab, "app");
+    project.write("compose.yaml", "services:\n  db: {image: web, init: true, volumes: [data:/data, ./rows:/rows]}\nvolumes: {data: }\n");
+    project.write("rows", "");
+    run(&lab, "volume create --node w1 app_data");
+    project.run_ok(&lab, "m1", "deploy --yes");
+    lab.create_hosts_target("m1", MANUAL);
+    exec(&lab, "m1", "app-db", "printf 1 | tee /data/a /rows");
+    lab.until("the copy is backed up", || (lab.try_run("m1", &["volume", "backup", "app_rows.copy"]).code == 0).then_some(()));
+    exec(&lab, "m1", "app-db", "printf 2 | tee /data/a /rows; sync");
+    lab.power_off("w1");
+    run(&lab, "node rm --force w1");
+    run(&lab, "volume restore --yes app_data");
+    assert_eq!(exec(&lab, "m1", "app-db", "cat /data/a /rows"), "11");
+
+    lab.power_on("w1");
+    lab.run_ok("w1", &["leave", "--force"]);
+    lab.join("m1", "worker", &["w1"]);
+    until_reported(&lab, "keeps other data of volume app_rows.copy");
+    let found = volumes(&lab, "m1").into_iter().find(|(name, _)| name.starts_with("app_data-replaced-")).unwrap().0;
+    let swap = ["volume", "restore", "--yes", "--from", &found, "app_data"];
+    lab.until("the data is swapped back", || (lab.try_run("m1", &swap).code == 0).then_some(()));
+    assert_eq!(exec(&lab, "m1", "app-db", "cat /data/a /rows"), "22");
+    assert!(!lab.try_run("m1", &["status"]).out.contains("out of reach"));
+}
