@@ -11,6 +11,7 @@ mod recovery_check;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -57,6 +58,8 @@ pub(crate) struct Core {
     pub(crate) sessions: Sessions,
     /// Announces each node that opens a session.
     pub(crate) arrivals: tokio::sync::broadcast::Sender<NodeId>,
+    /// Whether a node that the state has never had has tried to connect during a recovery.
+    pub(crate) has_met_newer_node: AtomicBool,
     pub(crate) looks: ViewRounds,
     ahead: Mutex<PrefetchPlan>,
     readings: Mutex<Readings>,
@@ -96,6 +99,7 @@ pub(crate) enum Freshness {
 impl Core {
     pub(crate) fn new(raft: Raft, config: ManagerConfig, credentials: Credentials) -> Self {
         Self {
+            has_met_newer_node: AtomicBool::new(false),
             node: credentials.identity().node,
             raft,
             clock: config.clock,
@@ -197,7 +201,10 @@ impl Core {
             }
             known if is_ahead => CallerStatus::NewerCertificate(known),
             Some(known) => CallerStatus::Member(known),
-            None => CallerStatus::Removed,
+            None => {
+                self.has_met_newer_node.fetch_or(cluster_decide::backup::recovery(&view).is_some(), Ordering::Relaxed);
+                CallerStatus::Removed
+            }
         }
     }
 }

@@ -59,9 +59,10 @@ impl Run {
         self.hosts.members.insert(0, new);
         self.hosts.managers = vec![new];
         self.recover_from_bucket(new);
-        if new != old {
-            self.hosts.members.clone().into_iter().skip(1).for_each(|host| self.join(host));
-        }
+        // At the old address, only the hosts that are newer than the recovered state must join.
+        let nodes = self.nodes();
+        let must_join = |host: &Host| new != old || nodes.iter().all(|node| node["Hostname"] != *host);
+        self.hosts.members.clone().into_iter().skip(1).filter(must_join).for_each(|host| self.join(host));
     }
 
     fn restore_quorum(&mut self, lost: &[Host]) {

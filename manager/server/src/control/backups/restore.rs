@@ -2,12 +2,13 @@
 //! until only the renaming of directories remains.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use cluster_api::ApiError;
 use cluster_decide::backup::{
     BackupChoice, DataVersion, RestoreOptions, RestorePlan, RestoredVolume, SelectedBackup, begin_restore, commit_empty, commit_restore,
-    is_on_lost_node, life_probe, plan_restore, repositories_of, select_backup, targets,
+    is_on_lost_node, life_probe, plan_restore, recovery, repositories_of, select_backup, targets,
 };
 use cluster_decide::volume::swap::SwapPlan;
 use cluster_decide::volume::users::mounted_together;
@@ -73,6 +74,13 @@ pub(super) async fn automatically(run: &Run, volume: NamedId) -> Result<(), ApiE
 }
 
 async fn check_host_is_gone(run: &Run, volume: &Named) -> Result<(), ApiError> {
+    if recovery(&run.view()).is_some() && run.control.core.has_met_newer_node.load(Ordering::Relaxed) {
+        return Err(failed(format!(
+            "a host that joined after the last backup of the state is still running, and may have newer data; run `cluster leave --force` \
+             and `cluster join` on each host that `cluster node ls` lacks, or to restore anyway: cluster volume restore {}",
+            volume.key()
+        )));
+    }
     let Some(probe) = life_probe(&run.view(), volume) else { return Ok(()) };
     match tokio::time::timeout(PROBE_TIMEOUT, tokio::net::TcpStream::connect(probe.address)).await {
         Ok(Ok(_)) => Err(failed(probe.reason)),

@@ -70,3 +70,33 @@ fn a_worker_that_is_newer_than_the_recovered_state_is_told_to_join_anew() {
     lab.join("n1", "worker", &["w1"]);
     lab.until("the data is found", || lab.try_run("n1", &["status"]).out.contains("w1 has the data of a volume data").then_some(()));
 }
+
+#[test]
+fn a_recovery_restores_nothing_after_a_worker_that_is_newer_than_its_state_has_called() {
+    let mut lab = Lab::cluster_with_extra_hosts(&["m1"], &[], &[S3, "w1"]);
+    lab.start("w1");
+    lab.start_s3("garage");
+    create_db(&lab, "m1", &[], "");
+    lab.create_bucket_target("m1", MANUAL);
+    run(&lab, "volume backup data");
+    lab.unplug(S3);
+    lab.join("m1", "worker", &["w1"]);
+    run(&lab, "volume move --to w1 data");
+    exec(&lab, "m1", "db", "echo unsaved >/data/rows");
+
+    lab.power_off("m1");
+    lab.replace_disk("m1");
+    lab.power_on("m1");
+    lab.plug(S3);
+    let recovered = lab.with_credentials("m1", &format!("cluster recover --yes --from {LOCATION} --passphrase-file $RESTIC_PASSWORD_FILE"));
+    assert_eq!(recovered.code, 0, "{recovered:?}");
+    super::until_reported(&lab, "a host that joined after the last backup of the state");
+    lab.run_ok("w1", &["leave", "--force"]);
+    lab.join("m1", "worker", &["w1"]);
+    let advice = super::until_reported(&lab, "to use the data that was found on w1");
+    let source = advice.split_once("--from ").unwrap().1.split(' ').next().unwrap();
+    lab.until("the data is used", || {
+        (lab.try_run("m1", &["volume", "restore", "--yes", "--from", source, "data"]).code == 0).then_some(())
+    });
+    assert_eq!(exec(&lab, "m1", "db", "cat /data/rows"), "unsaved\n");
+}
