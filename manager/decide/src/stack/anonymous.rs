@@ -25,8 +25,8 @@ use crate::{constraint, validate};
 /// and the slot, the name stays within 63 characters.
 const SERVICE_CHARACTERS: usize = 26;
 const PATH_CHARACTERS: usize = 16;
-/// How many of the successive names of a path are searched for a restored volume.
-const MAX_RESTORED_GENERATIONS: usize = 32;
+/// How many of the successive names of a path are searched for earlier volumes.
+const SEARCHED_GENERATIONS: usize = 32;
 
 impl StackSpec {
     /// Names the anonymous volumes of all services. Returns warnings for the user.
@@ -66,38 +66,37 @@ fn name_volumes(view: &View, stack: &str, desired: &mut StackService, old: Optio
     let mut warnings: Vec<String> = (!paths.is_empty()).then_some(warning).into_iter().collect();
     for target in &targets {
         let current = old.and_then(|old| anonymous(&old.spec).find(|(mount, _)| mount.target == *target));
-        let (name, previous) = current.map_or_else(|| choose_name(view, &desired.spec, target), |(_, volume)| (volume.name.clone(), None));
-        warnings.extend(previous.map(|previous| {
-            format!("{service} starts with a new anonymous volume at {target}: to use the earlier data, mount the external volume {previous} there")
-        }));
+        let (name, warning) = current.map_or_else(|| choose_name(view, &desired.spec, target), |(_, volume)| (volume.name.clone(), None));
+        warnings.extend(warning);
         name_volume(stack, &mut desired.spec, target, name);
     }
     warnings
 }
 
-/// Returns the name of a volume that a user has restored after its removal, the latest if there are several.
-fn restored_name(view: &View, spec: &ServiceSpec, target: &str) -> Option<String> {
-    let names: Vec<String> = (0..MAX_RESTORED_GENERATIONS).map(|generation| volume_name(spec, target, generation)).collect();
-    let restored = view.named_of(NamedKind::Volume, "").filter(|volume| volume.author.by == RESTORE_AUTHOR);
-    let named =
-        restored.filter_map(|volume| Some((volume.meta.created, names.iter().find(|name| may_expand_to(view, spec, name, &volume.name))?)));
-    named.max().map(|(_, name)| name.clone())
-}
-
-/// Returns the name of a restored volume, or else the first name that no volume has, with the volume
-/// that has the name before it.
+/// Returns the name for the volume of a new mount, with a warning if the path has had volumes before.
+/// One that a user has restored is used again, unless another one may have newer data.
 fn choose_name(view: &View, spec: &ServiceSpec, target: &str) -> (String, Option<String>) {
-    if let Some(name) = restored_name(view, spec, target) {
-        return (name, None);
+    let service = &spec.name;
+    let volumes = |name: &str| Vec::from_iter(view.named_of(NamedKind::Volume, "").filter(|it| may_expand_to(view, spec, name, &it.name)));
+    let (mut free, mut earlier) = (None, Vec::new());
+    // A removal frees a name, so further volumes can follow the first free one.
+    for (generation, name) in (0..usize::MAX).map(|generation| (generation, volume_name(spec, target, generation))) {
+        match volumes(&name) {
+            _ if free.is_some() && generation >= SEARCHED_GENERATIONS => break,
+            found if found.is_empty() => free = free.or(Some(name)),
+            found => earlier.push((name, found)),
+        }
     }
-    let (mut generation, mut previous) = (0, None);
-    loop {
-        let name = volume_name(spec, target, generation);
-        let Some(volume) = view.named_of(NamedKind::Volume, "").find(|volume| may_expand_to(view, spec, &name, &volume.name)) else {
-            return (name, previous);
-        };
-        (generation, previous) = (generation + 1, Some(volume.name.clone()));
+    if let [(name, found)] = earlier.as_slice()
+        && let Some(restored) = found.iter().find(|volume| volume.author.by == RESTORE_AUTHOR)
+    {
+        return (name.clone(), Some(format!("{service} starts with the restored volume {} at {target}", restored.name)));
     }
+    let names = Vec::from_iter(earlier.iter().filter_map(|(_, found)| Some(found.first()?.name.as_str()))).join(" or ");
+    let warning = format!(
+        "{service} starts with a new anonymous volume at {target}: to use the earlier data, mount the external volume {names} there"
+    );
+    (free.unwrap_or_default(), (!earlier.is_empty()).then_some(warning))
 }
 
 /// Returns the paths at which a container gets a volume that is deleted with the container: its

@@ -114,3 +114,30 @@ fn a_service_that_is_created_again_gets_new_volumes_and_the_old_ones_remain() {
     assert_ne!(mounts(&bed, "db"), first);
     assert_eq!((bed.view().named_of(NamedKind::Volume, "").count(), deploy(&mut bed, desired()).1), (4, 0));
 }
+
+#[test]
+fn a_restored_volume_is_used_only_if_no_other_may_have_newer_data() {
+    let desired = || stack_spec("db", Some(&["/data"]), Vec::new());
+    let restore = |bed: &mut Testbed| {
+        let scratch = crate::backup::scratch_volume(RequestId::from_bits(1), 0, node_id(1));
+        let volume = Named { name: "db_data-d94c21a4-1".to_owned(), labels: [].into(), ..Named::clone(&scratch) };
+        bed.apply(vec![Change::Create(Object::Named(volume.into()))]);
+    };
+    let mut bed = bed();
+    restore(&mut bed);
+    assert_eq!(deploy(&mut bed, desired()).0[1], "db starts with the restored volume db_data-d94c21a4-1 at /data");
+    let restored = mounts(&bed, "db");
+
+    let mut bed = self::bed();
+    for _ in 0..2 {
+        deploy(&mut bed, desired());
+        deploy(&mut bed, StackSpec { name: "shop".to_owned(), ..StackSpec::default() });
+    }
+    let oldest = bed.view().named_of(NamedKind::Volume, "").filter(|it| it.name.contains("d94c21a4")).map(|it| it.id).collect::<Vec<_>>();
+    bed.apply(oldest.into_iter().map(|id| Change::Remove { key: ObjectKey::Named(id), expect: None }).collect());
+    let newer = bed.view().named_of(NamedKind::Volume, "").next().unwrap().name.clone();
+    restore(&mut bed);
+    let (warnings, _) = deploy(&mut bed, desired());
+    assert!(warnings[1].contains(&format!("mount the external volume db_data-d94c21a4-1 or {newer} there")), "{warnings:?}");
+    assert_ne!(mounts(&bed, "db"), restored);
+}
