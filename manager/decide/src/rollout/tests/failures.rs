@@ -51,6 +51,21 @@ fn a_missing_image_pauses_the_update_immediately_and_stops_no_replica() {
     assert_eq!(state(&bed, web), Some(UpdateState::Completed));
 }
 
+#[test]
+fn status_advises_to_resume_a_paused_update_once_its_replica_serves() {
+    let (mut bed, web) = settled(3, 1, |_| ());
+    let advice = |bed: &Testbed| {
+        let problems = crate::alerts::overview(&bed.view(), &crate::alerts::Readings::default(), bed.now);
+        problems.into_iter().map(|problem| problem.next).collect::<Vec<_>>()
+    };
+    let task = first_new(&mut bed, web);
+    bed.end(task.id, TaskState::Failed);
+    bed.pass();
+    assert_eq!((state(&bed, web), advice(&bed)), (Some(UpdateState::Paused), vec!["cluster why web".to_owned()]));
+    bed.settle();
+    assert_eq!((state(&bed, web), advice(&bed)), (Some(UpdateState::Paused), vec!["cluster rollout resume web".to_owned()]));
+}
+
 /// Runs the cluster while each new task crashes `after` it starts. Returns the lowest number of old
 /// tasks running at any time.
 fn run_with_crashes(bed: &mut Testbed, web: ServiceId, after: Duration) -> usize {
