@@ -3,6 +3,7 @@
 
 mod agenda;
 mod capture;
+mod instants;
 mod lost_images;
 mod pauses;
 mod placement;
@@ -24,8 +25,8 @@ use cluster_state::View;
 use cluster_types::backup::{BackupTarget, Recovery, Repository, Subject};
 use cluster_types::{Named, NamedId, NamedKind, ServiceSpec};
 
-pub(crate) use agenda::predates_recovery;
 pub use agenda::{Job, Lane, agenda, fingerprint, image_blobs, lane, unfinished_recovery};
+pub(crate) use agenda::{predates_recovery, recovery_time};
 pub use capture::{CapturePlan, DataVersion, is_dumped, plan_capture};
 pub use pauses::long_pause;
 pub(crate) use placement::Placement;

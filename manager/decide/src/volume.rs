@@ -6,6 +6,7 @@ pub mod generations;
 pub mod inventory;
 pub mod moves;
 pub mod problems;
+pub mod reverts;
 pub mod rollbacks;
 pub mod stale_copies;
 pub mod surveys;

@@ -347,7 +347,7 @@ impl Control for ControlService {
         &self,
         request: Request<pb::ConfirmRecoveryRequest>,
     ) -> Result<Response<pb::ConfirmRecoveryResponse>, Status> {
-        change!(self, backups::target::confirm_recovery, request, "ConfirmRecovery")
+        audited!(self, request, "ConfirmRecovery", key, _by, backups::recovery::confirm(self, key, request.into_inner()))
     }
 
     async fn list_tasks(&self, request: Request<pb::ListTasksRequest>) -> Result<Response<pb::ListTasksResponse>, Status> {

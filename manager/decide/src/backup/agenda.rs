@@ -212,7 +212,7 @@ pub(crate) fn predates_recovery(view: &View, named: &Named) -> bool {
 }
 
 /// Returns the time of the last recovery, which is also the incarnation. It is long ago if there was none.
-fn recovery_time(view: &View) -> Timestamp {
+pub(crate) fn recovery_time(view: &View) -> Timestamp {
     Timestamp(view.cluster().map_or(0, |cluster| cluster.incarnation))
 }
 

@@ -18,7 +18,7 @@ use cluster_types::{
 
 use super::repositories_of;
 use crate::enforce::is_lost;
-use crate::volume::problems::accept_revert;
+use crate::volume::reverts::accept_revert;
 use crate::volume::{node_of, step};
 
 /// The author of the volumes that a restore creates.

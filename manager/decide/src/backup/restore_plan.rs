@@ -8,6 +8,7 @@ use cluster_types::bytes::format_bytes;
 use cluster_types::compose::upload::is_upload_volume;
 use cluster_types::{Named, NamedId, NamedKind, NodeId, NodeState, Service, Timestamp};
 
+use super::instants::{backup_at, common_backup};
 use super::placement::{Placement, SpareBytes};
 use super::policy::Policies;
 use super::restore::{BackupChoice, choose_backup, keeping_node};
@@ -176,6 +177,12 @@ impl<'v> Companions<'v> {
     pub(crate) fn is_written_together(&self, other: &Named) -> bool {
         self.written.iter().any(|written| written.id == other.id) && !self.has_opted_out(other)
     }
+
+    /// Returns the other volumes whose data must match that of `volume`, and that each of its backups includes.
+    pub(super) fn captured_with(&self, volume: &Named) -> impl Iterator<Item = &Arc<Named>> {
+        let is_copied = |named: &Named| self.policies.volume(named).settings.dump.is_none() && !self.has_opted_out(named);
+        self.written.iter().filter(move |other| other.id != volume.id && is_copied(volume) && is_copied(other))
+    }
 }
 
 /// Plans a restore. A volume stays on its node if that node is ready.
@@ -190,6 +197,10 @@ pub fn plan_restore(view: &View, now: Timestamp, selected: &SelectedBackup, opti
     let (mut group, mut only) = (Vec::new(), options.node);
     if let Some(named) = existing {
         let home = check_replaceable(view, named, options.node)?;
+        if let Some((older, warning)) = common_backup(view, named, selected, &options.choice).filter(|_| !options.only) {
+            plan.volumes[0].source = older;
+            plan.warnings.push(warning);
+        }
         group = if home.is_some() { plan.add_written(view, named, options) } else { plan.add_lost(view, named, options) };
         only = only.or(home);
     } else if view.volumes_named(&name).next().is_some() {
@@ -257,12 +268,15 @@ impl RestorePlan {
             BackupChoice::Best if is_newest => BackupChoice::Best,
             BackupChoice::Best | BackupChoice::At(_) | BackupChoice::Id(_) => BackupChoice::At(selected.backup.at),
         };
+        let is_confirmed = matches!(choice, BackupChoice::Confirmed(_));
         let mut group = mounted_together(view, named);
         group.retain(|other| can_change_node(view, other));
         for other in group.iter().filter(|other| other.id != named.id && !options.only) {
             // The same target has the backup of the same instant.
-            let select = |target| select_backup(view, &Subject::Volume(other.key()), target, &choice);
-            match select(Some(selected.target)).or_else(|_| select(None)) {
+            let subject = Subject::Volume(other.key());
+            let select = |target| select_backup(view, &subject, target, &choice);
+            let exact = backup_at(view, &subject, selected.target, selected.backup.at, &choice).filter(|_| !is_confirmed);
+            match exact.map_or_else(|| select(Some(selected.target)).or_else(|_| select(None)), Ok) {
                 Ok(source) if source.backup.is_of(other) || !selected.backup.is_of(named) => self.add(other, source),
                 _ if companions.may_start_empty(other) => self.emptied.push(other.id),
                 outcome => {

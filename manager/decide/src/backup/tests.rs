@@ -492,3 +492,77 @@ fn the_backups_of_a_global_service_on_a_removed_node_are_reported() {
     bed.remove(ObjectKey::Node(node));
     assert!(is_reported(&bed));
 }
+
+/// Returns a cluster whose database also writes the volume `wal`, which has the backup `w1` of now.
+fn cluster_with_log() -> Testbed {
+    let wal = Mount {
+        kind: MountKind::Volume(VolumeMount { name: "wal".into(), ..VolumeMount::default() }),
+        target: "/wal".into(),
+        read_only: false,
+    };
+    let (mut bed, _) = cluster(|spec| spec.task.container.mounts.push(wal));
+    let (subject, backup) =
+        (Subject::Volume("wal".to_owned()), BackupRecord { id: "w1".to_owned(), at: bed.now, ..BackupRecord::default() });
+    let record = Repository { backups: vec![backup], ..Repository::new(TARGET, subject.clone()) };
+    bed.apply(vec![create(NamedId::from_bits(3), subject.record_name(TARGET), NamedContent::BackupRepository(Box::new(record)))]);
+    bed
+}
+
+fn planned_backups(bed: &Testbed, name: &str, choice: BackupChoice) -> Vec<String> {
+    let selected = select_backup(&bed.view(), &Subject::Volume(name.to_owned()), None, &choice).unwrap();
+    let plan = plan_restore(&bed.view(), bed.now, &selected, &RestoreOptions { choice, ..RestoreOptions::default() }).unwrap();
+    let mut ids: Vec<String> = plan.volumes.into_iter().map(|volume| volume.source.backup.id).collect();
+    ids.sort();
+    ids
+}
+
+#[test]
+fn a_part_of_an_interrupted_backup_is_restored_only_by_its_id() {
+    let mut bed = cluster_with_log();
+    store(&mut bed, "d1");
+    bed.now = bed.now.plus(HOUR);
+    store(&mut bed, "d2");
+    for state in [NodeState::Ready, NodeState::Down] {
+        bed.set_node(home(&bed).bits(), state);
+        for (name, choice) in ["data", "wal"].into_iter().flat_map(|name| [(name, BackupChoice::Best), (name, BackupChoice::Newest)]) {
+            assert_eq!(planned_backups(&bed, name, choice.clone()), ["d1", "w1"], "{name} {choice:?} {state:?}");
+        }
+        assert_eq!(planned_backups(&bed, "data", BackupChoice::Id("d2".to_owned()))[0], "d2");
+    }
+}
+
+#[test]
+fn a_failed_test_of_one_volume_takes_both_back_to_the_same_instant() {
+    let mut bed = cluster_with_log();
+    store(&mut bed, "d1");
+    bed.now = bed.now.plus(HOUR);
+    store(&mut bed, "d2");
+    let newer = RepositoryStep::Stored(BackupRecord { id: "w2".to_owned(), at: bed.now, ..BackupRecord::default() });
+    bed.apply(vec![Change::Named(NamedId::from_bits(3), NamedStep::Repository(newer))]);
+    step(&mut bed, RepositoryStep::FailedTest("d2".to_owned()));
+    bed.set_node(home(&bed).bits(), NodeState::Down);
+    assert_eq!(["data", "wal"].map(|name| planned_backups(&bed, name, BackupChoice::Best)), [["d1", "w1"]; 2]);
+}
+
+#[test]
+fn an_empty_start_by_policy_is_reported_and_keeps_the_last_backup_until_it_is_accepted() {
+    let (mut bed, _) = cluster(|spec| spec.task.on_node_lost = "fresh=1m".parse().unwrap());
+    let identify = |bed: &mut Testbed, bits| {
+        let generation = Some(Generation::from_bits(bits));
+        bed.apply(vec![crate::volume::step(volume(bed).id, VolumeStep::Identify(generation))]);
+        let backup = BackupRecord { id: format!("g{bits}"), at: bed.now, generation, ..BackupRecord::default() };
+        step(bed, RepositoryStep::Stored(backup));
+    };
+    identify(&mut bed, 1);
+    let lost = home(&bed);
+    bed.set_node(lost.bits(), NodeState::Down);
+    bed.now = bed.now.plus(HOUR);
+    bed.settle();
+    assert_ne!(home(&bed), lost);
+    identify(&mut bed, 2);
+    let [problem] = &problems(&bed.view())[..] else { panic!("{:?}", problems(&bed.view())) };
+    assert!(problem.what.contains("has started empty") && problem.fix.ends_with("restore --at g1 data"), "{problem:?}");
+    assert_eq!(expired(&bed).len(), 0);
+    bed.apply(Vec::from_iter(crate::volume::reverts::accept_revert(&volume(&bed))));
+    assert_eq!((problems(&bed.view()), expired(&bed)), (Vec::new(), vec!["g1".to_owned()]));
+}

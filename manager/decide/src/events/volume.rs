@@ -17,8 +17,11 @@ pub(super) fn describe(volume: &Volume, before: Option<&Volume>, is_gone: bool, 
     if volume == before {
         return None;
     }
+    // A volume that goes back to a backup has a directory.
+    let is_emptied = volume.reverted > before.reverted && volume.generation.is_none() && volume.pending.is_none();
     match (&volume.moving, volume.node) {
         (None, Some(node)) if volume.is_missing && !before.is_missing => Some(on("update", "is missing on", node)),
+        (None, Some(node)) if is_emptied => Some(on("update", "starts empty on", node)),
         (None, Some(node)) if before.is_missing && !volume.is_missing && before.moving.is_none() && before.node == Some(node) => {
             Some(on("update", "is available again on", node))
         }

@@ -12,12 +12,12 @@ use std::sync::Arc;
 use cluster_types::volume::is_node_local;
 use cluster_types::{
     Change, DesiredState, IdStream, Meta, Named, NamedContent, NamedId, NamedStep, Node, NodeId, NodeLossPolicy, NodeState, ONE_OFF_LABEL,
-    Object, ServiceMode, ServiceSpec, Task, TaskStep, Volume, VolumeMount, bug,
+    Object, ServiceMode, ServiceSpec, Task, TaskStep, Volume, VolumeMount, VolumeStep, bug,
 };
 
 use crate::draft::Draft;
 use crate::template::TemplateContext;
-use crate::volume::{file_copies, users};
+use crate::volume::{file_copies, step, users};
 use crate::{backup, constraint, enforce, stop_timeout};
 
 /// The volumes that this pass has created or placed, by name and ID.
@@ -196,7 +196,10 @@ impl TaskVolumes<'_> {
         for mount in self.spec.task.container.volumes() {
             let name = self.name(mount);
             let (id, volume, change) = self.assign_volume(mount, &name, node, ids.next_id());
-            changes.extend(change);
+            // Only a volume that is given up gets another node here.
+            let had_data = self.draft.view.named(id).and_then(|named| named.content.volume()).is_some_and(|it| it.generation.is_some());
+            let report = change.as_ref().filter(|_| had_data).map(|_| step(id, VolumeStep::Reverted(Some(self.draft.now))));
+            changes.extend(change.into_iter().chain(report));
             given.push(id);
             self.placed.insert((name, id), volume);
         }

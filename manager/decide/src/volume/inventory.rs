@@ -39,6 +39,18 @@ pub fn claims(view: &View, node: NodeId) -> BTreeMap<String, bool> {
     recorded.take(VolumeInventory::MAX_DIRECTORIES).map(|(named, volume)| (named.name.clone(), volume.is_missing)).collect()
 }
 
+/// Returns the volume `name` if it has no node yet, and `node` has found a directory with that name.
+#[must_use]
+pub fn awaiting_found_data<'v>(view: &'v View, name: &str, node: NodeId) -> Option<&'v Arc<Named>> {
+    view.node(node).filter(|node| node.found_volumes.contains(name))?;
+    view.named_by_name(NamedKind::Volume, name).filter(|named| is_free(named))
+}
+
+/// Returns whether a volume will have a directory, but has no node yet.
+fn is_free(named: &Named) -> bool {
+    named.content.volume().is_some_and(|volume| volume.node.is_none() && volume.options.is_empty())
+}
+
 /// Returns the volumes that have a directory on a node, or are about to get or lose one there.
 fn involving(view: &View, node: NodeId) -> impl Iterator<Item = (&Arc<Named>, &Volume)> {
     let volumes = view.named_of(NamedKind::Volume, "").filter_map(|named| Some((named, named.content.volume()?)));
@@ -68,13 +80,12 @@ pub fn reconcile(view: &View, now: Timestamp, seed: u128, node: NodeId, inventor
     let mut found = BTreeSet::new();
     for (name, directory) in inventory.directories.iter().filter(|(name, _)| !expected.contains(name)) {
         let namesakes: Vec<&Arc<Named>> = view.volumes_named(name).collect();
-        let is_free = |named: &&Arc<Named>| named.content.volume().is_some_and(|it| it.node.is_none() && it.options.is_empty());
         if let Some(changes) = survey.return_to_volume(&namesakes, directory.generation) {
             groups.push(changes);
         } else if directory.is_standalone || bug!(FoundDataIgnored) {
             // Only `docker volume` manages it.
-        } else if !namesakes.iter().all(is_free) {
-            groups.push(survey.keep_beside(&namesakes));
+        } else if !namesakes.iter().all(|named| is_free(named)) {
+            groups.push(survey.keep_beside(&namesakes, directory.generation));
         } else if found.len() < MAX_FOUND && validate::content(name, &NamedContent::Volume(Volume::default())).is_empty() {
             found.insert(name.clone());
         }
@@ -117,14 +128,17 @@ impl Survey<'_> {
         }
         let is_replaceable = self.is_disposable(named) && (actual.is_some() || file_copies::is_unchanged(named));
         if actual == volume.generation || volume.generation.is_none() || is_replaceable {
-            return vec![require_unchanged(named), step(named.id, VolumeStep::Identify(actual))];
+            let is_emptied = volume.generation.is_some_and(|own| Some(own) != actual) && !file_copies::is_unchanged(named);
+            let report = is_emptied.then_some([VolumeStep::Identify(None), VolumeStep::Reverted(Some(self.now))]);
+            let steps = report.into_iter().flatten().chain([VolumeStep::Identify(actual)]);
+            return [require_unchanged(named)].into_iter().chain(steps.map(|it| step(named.id, it))).collect();
         }
         // A task that may start empty creates a directory. Without one, the loss must be reported, or the
         // volume's backups would fail forever.
         if self.is_disposable(named) && self.view.volume_user(named.id).is_some() {
             return Vec::new();
         }
-        let stranger = actual.and_then(|_| self.set_aside(&named.name));
+        let stranger = actual.and_then(|_| self.set_aside(&named.name, actual));
         let changes: Vec<Change> = (!volume.is_missing).then(|| step(named.id, VolumeStep::Missing)).into_iter().chain(stranger).collect();
         if changes.is_empty() { changes } else { [require_unchanged(named)].into_iter().chain(changes).collect() }
     }
@@ -155,7 +169,7 @@ impl Survey<'_> {
     }
 
     /// Makes a volume of a directory whose name belongs to volumes with other data.
-    fn keep_beside(&mut self, namesakes: &[&Arc<Named>]) -> Vec<Change> {
+    fn keep_beside(&mut self, namesakes: &[&Arc<Named>], generation: Option<Generation>) -> Vec<Change> {
         let Some(namesake) = namesakes.first() else { return Vec::new() };
         let is_of_other_node = |volume: &Volume| volume.each_node && volume.options.is_empty() && volume.node != Some(self.node);
         // No task would examine this copy of a file while all of them follow a changed one.
@@ -166,7 +180,7 @@ impl Survey<'_> {
             own.labels.entry(COPY_LABEL.to_owned()).and_modify(|state| COPY_UNCHANGED.clone_into(state));
             return vec![self.per_node_volume(own, None)];
         }
-        self.set_aside(&namesake.name).map(|change| vec![require_unchanged(namesake), change]).unwrap_or_default()
+        self.set_aside(&namesake.name, generation).map(|change| vec![require_unchanged(namesake), change]).unwrap_or_default()
     }
 
     fn per_node_volume(&mut self, like: Named, generation: Option<Generation>) -> Change {
@@ -174,10 +188,14 @@ impl Survey<'_> {
         Change::Create(Object::Named(Arc::new(Named { meta: Meta::default(), id: self.ids.next_id(), content, ..like })))
     }
 
-    fn set_aside(&mut self, name: &str) -> Option<Change> {
+    /// Makes a volume of found data. It has its generation from the start, so that an early loss is noticed.
+    fn set_aside(&mut self, name: &str, generation: Option<Generation>) -> Option<Change> {
         self.room = self.room.checked_sub(1)?;
         let mut kept = Arc::unwrap_or_clone(set_aside(self.view, self.now, self.ids.next_id(), (name, self.node), &self.new_names));
         kept.labels.insert(FOUND_LABEL.to_owned(), String::new());
+        if let NamedContent::Volume(volume) = &mut kept.content {
+            volume.generation = generation;
+        }
         self.new_names.insert(kept.name.clone());
         Some(Change::Create(Object::Named(Arc::new(kept))))
     }

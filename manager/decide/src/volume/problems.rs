@@ -7,12 +7,14 @@ use cluster_state::View;
 use cluster_types::backup::{REPLACED_LABEL, SCRATCH_LABEL, Subject};
 use cluster_types::compose::upload::COPY_LABEL;
 use cluster_types::volume::FOUND_LABEL;
-use cluster_types::{Availability, Change, Named, NamedKind, Node, NodeId, NodeState, ServiceMode, Task, Volume, VolumeStep, bug};
+use cluster_types::{Availability, Named, NamedKind, Node, NodeId, NodeState, ServiceMode, Task, Volume, bug};
 
 use super::generations::is_unused;
+use super::inventory::awaiting_found_data;
+use super::swap::blocking_service;
 use super::users::{awaited_by, leftover_copies, may_write_volume, services_using};
-use super::{file_copies, hostname, node_of, step};
-use crate::backup::{BackupChoice, BackupProblem, Coverage, is_given_up, is_on_lost_node, repositories_of, select_backup, targets};
+use super::{file_copies, hostname, node_of, reverts};
+use crate::backup::{BackupChoice, BackupProblem, Coverage, is_given_up, is_on_lost_node, repositories_of, select_backup};
 use crate::constraint::is_eligible;
 use crate::enforce::is_lost;
 
@@ -22,7 +24,7 @@ pub(crate) fn problems(view: &View, coverage: &Coverage) -> Vec<BackupProblem> {
     let mut all: Vec<BackupProblem> = volumes().filter_map(|named| unreachable_problem(view, named, coverage)).collect();
     all.extend(view.nodes().filter(|node| node.status.state != NodeState::Down).flat_map(|node| found_problems(view, node)));
     all.extend(volumes().filter_map(|named| set_aside_problem(view, named)));
-    all.extend(volumes().filter_map(|named| reverted_problem(view, named)));
+    all.extend(volumes().filter_map(|named| reverts::problem(view, named, coverage)));
     all.extend(volumes().filter_map(|named| drained_problem(view, named)));
     all.extend(volumes().filter_map(|named| leftover_problem(view, named)));
     all.extend(volumes().filter_map(|named| orphan_problem(view, named)));
@@ -37,7 +39,7 @@ fn is_unreachable(view: &View, named: &Named) -> bool {
 }
 
 /// Returns the name by which commands refer to a volume.
-fn reference(view: &View, named: &Named) -> String {
+pub(super) fn reference(view: &View, named: &Named) -> String {
     match named.content.volume() {
         Some(Volume { each_node: true, node: Some(node), .. }) if view.node(*node).is_some() => {
             format!("{}@{}", named.name, hostname(view, *node))
@@ -88,6 +90,11 @@ fn found_data_advice(view: &View, found: &Named, volume: &Volume, name: &str) ->
         format!(
             "to use the data that was found on {host}, first run: cluster node update --availability active {host}; then run: {restore}"
         )
+    } else if let Some(service) = blocking_service(view, found).map(|service| &service.spec.name) {
+        format!(
+            "to use the data that was found on {host}, first stop the service that runs on the directory that it hides: \
+             cluster service scale {service}=0; then run: {restore}; then start the service again"
+        )
     } else {
         format!("to use the data that was found on {host}: {restore}")
     }
@@ -117,18 +124,12 @@ pub(crate) fn found_data<'v>(view: &'v View, named: &Named) -> Option<&'v Arc<Na
 
 fn found_problems(view: &View, node: &Node) -> Vec<BackupProblem> {
     let host = &node.description.hostname;
-    let problem = |name: &String| BackupProblem {
-        what: format!("{host} has the data of a volume {name}, of which the cluster has no record"),
-        fix: format!("to use, back up or remove it, first run: cluster volume create --node {host} {name}"),
-    };
-    // A new volume waits for the node that has data under its name.
-    let drained = |name: &String| BackupProblem {
-        what: format!("{host} has data for the new volume {name}, but is drained, so no task can start on it"),
-        fix: format!("end the drain: cluster node update --availability active {host}"),
-    };
-    let describe = |name: &String| match view.volumes_named(name).next() {
-        None => Some(problem(name)),
-        Some(named) => (node_of(named).is_none() && node.spec.availability == Availability::Drain).then(|| drained(name)),
+    let describe = |name: &String| {
+        let what = match view.volumes_named(name).next() {
+            None => format!("{host} has the data of a volume {name}, of which the cluster has no record"),
+            Some(_) => awaiting_found_data(view, name, node.id).map(|_| format!("{host} has earlier data for the new volume {name}"))?,
+        };
+        Some(BackupProblem { what, fix: format!("to use, back up or remove it, first run: cluster volume create --node {host} {name}") })
     };
     node.found_volumes.iter().filter_map(describe).collect()
 }
@@ -159,26 +160,6 @@ fn set_aside_problem(view: &View, named: &Named) -> Option<BackupProblem> {
         ),
     };
     Some(BackupProblem { what: format!("volume {name} keeps {kind} data of volume {origin}, on {place}"), fix })
-}
-
-/// Returns the change with which a user accepts that a volume has gone back to older data, if it has.
-#[must_use]
-pub fn accept_revert(named: &Named) -> Option<Change> {
-    is_reverted(named).then(|| step(named.id, VolumeStep::Reverted(None)))
-}
-
-fn is_reverted(named: &Named) -> bool {
-    named.content.volume().is_some_and(|volume| volume.reverted.is_some())
-}
-
-/// Reports a return to older data that no `-replaced-` volume shows, until a user requests a backup.
-fn reverted_problem(view: &View, named: &Named) -> Option<BackupProblem> {
-    // Without a target, there would be no way to accept the data.
-    let name = (is_reverted(named) && targets(view).next().is_some()).then(|| reference(view, named))?;
-    Some(BackupProblem {
-        what: format!("volume {name} was restored while its previous data, which may be newer, was out of reach"),
-        fix: format!("check the data, and accept it with a backup: cluster volume backup {name}"),
-    })
 }
 
 /// Reports the volume of a service that cannot start again, because its node is drained.

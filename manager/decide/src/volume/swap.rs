@@ -6,7 +6,7 @@ use std::sync::Arc;
 use cluster_state::View;
 use cluster_types::backup::{REPLACED_LABEL, SCRATCH_LABEL};
 use cluster_types::volume::FOUND_LABEL;
-use cluster_types::{Named, NamedId, NamedKind, NodeId, NodeState, PendingRename, Timestamp};
+use cluster_types::{Named, NamedId, NamedKind, NodeId, NodeState, PendingRename, Service, Timestamp};
 
 use super::file_copies::can_change_node;
 use super::users::{mounted_together, services_using};
@@ -64,7 +64,7 @@ fn check_source(view: &View, source: &Named) -> Result<NodeId, String> {
     if volume.is_missing {
         return Err(format!("is missing on {}", hostname(view, node.id)));
     }
-    if let Some(service) = blocking_service(view, source) {
+    if let Some(service) = blocking_service(view, source).map(|service| &service.spec.name) {
         return Err(format!(
             "cannot be used while service {service} runs on a directory that it has hidden; stop that first: cluster service scale {service}=0"
         ));
@@ -81,10 +81,10 @@ fn check_source(view: &View, source: &Named) -> Result<NodeId, String> {
 
 /// Returns a service that keeps found data from being set aside, because it still has the former
 /// directory of that name mounted.
-fn blocking_service<'v>(view: &'v View, source: &Named) -> Option<&'v str> {
+pub(super) fn blocking_service<'v>(view: &'v View, source: &Named) -> Option<&'v Arc<Service>> {
     let Some(PendingRename::SetAside(name)) = &source.content.volume()?.pending else { return None };
     let task = view.volumes_named(name).filter(|own| node_of(own) == node_of(source)).find_map(|own| view.volume_user(own.id))?;
-    view.service(task.service).filter(|_| task.should_run()).map(|service| service.spec.name.as_str())
+    view.service(task.service).filter(|_| task.should_run())
 }
 
 fn check_volume(view: &View, named: &Named, node: NodeId) -> Result<(), &'static str> {

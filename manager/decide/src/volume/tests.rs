@@ -283,18 +283,30 @@ fn a_swap_names_the_service_that_runs_on_a_hidden_directory() {
     report(&mut bed, home, &[("data", 2)]);
     let found = named(&bed, &names(&bed).pop().unwrap());
     assert!(plan_swap(&bed.view(), bed.now, &named(&bed, "data"), &found, false).unwrap_err().ends_with("cluster service scale db=0"));
+    assert!(advice(&bed)[0].contains("cluster service scale db=0; then run: cluster volume restore --from"), "{:?}", advice(&bed));
 }
 
 #[test]
-fn found_data_that_a_new_volume_waits_for_on_a_drained_node_is_a_problem() {
+fn found_data_that_is_lost_at_once_is_not_offered() {
+    let (mut bed, _, home, other) = cluster(|_| {});
+    report(&mut bed, home, &[]);
+    report(&mut bed, other, &[("data", 2)]);
+    finish_renames(&mut bed);
+    report(&mut bed, other, &[]);
+    let advice = advice(&bed);
+    assert!(advice.len() == 2 && advice.iter().all(|fix| !fix.contains("--from")), "{advice:?}");
+}
+
+#[test]
+fn found_data_is_a_problem_until_a_new_volume_with_its_name_has_a_node() {
     let (mut bed, _, _, other) = cluster(|_| {});
     report(&mut bed, other, &[("orders", 5)]);
     let (id, content) = (NamedId::from_bits(9), NamedContent::Volume(Volume::default()));
     let orders = Named { meta: Meta::default(), id, name: "orders".into(), content, ..Named::clone(&named(&bed, "data")) };
     bed.apply(vec![Change::Create(Object::Named(Arc::new(orders)))]);
+    assert!(advice(&bed)[0].ends_with(&format!("cluster volume create --node node-{} orders", other.bits())));
+    bed.apply(vec![Change::Named(id, NamedStep::Place(other))]);
     assert_eq!(advice(&bed).len(), 0);
-    bed.update_node(other.bits(), |spec| spec.availability = Availability::Drain);
-    assert_eq!(advice(&bed), [format!("end the drain: cluster node update --availability active node-{}", other.bits())]);
 }
 
 #[test]

@@ -14,6 +14,7 @@ pub(super) mod list;
 mod locks;
 mod owner;
 mod prune;
+pub(super) mod recovery;
 mod repair;
 mod repository;
 pub(super) mod requests;

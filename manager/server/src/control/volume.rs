@@ -13,6 +13,8 @@ use cluster_api::pb::errand::What;
 use cluster_api::status::{ApiError, ApiErrorKind, code};
 use cluster_decide::backup::{Policies, awaits_rename, targets};
 use cluster_decide::influence::Target;
+use cluster_decide::volume::inventory::awaiting_found_data;
+use cluster_decide::volume::require_unchanged;
 use cluster_decide::volume::rollbacks::former_services;
 use cluster_decide::volume::users::services_using;
 use cluster_state::View;
@@ -28,7 +30,7 @@ use crate::core::{Core, Freshness};
 use crate::request::IdempotencyKey;
 
 /// Creates a volume. If no node is given, the volume is placed on the node of the first task that
-/// uses it.
+/// uses it. A volume that still has no node is placed on the given one, if that has found its data.
 pub(super) async fn create(
     core: &Core,
     key: IdempotencyKey,
@@ -42,8 +44,15 @@ pub(super) async fn create(
     by.authorize(&view, [Target::Volume(&request.name)])?;
     let (id, labels, author) = (key.object_id(), request.labels.into_iter().collect(), by.author(String::new())?);
     let made = Named { meta: Meta::default(), id, name: request.name, labels, author, content: NamedContent::Volume(volume) };
-    named::validate_new(&view, &made)?;
-    let view = core.propose(key, vec![Change::Create(Object::Named(Arc::new(made)))]).await?;
+    let is_plain = made.labels.is_empty() && made.content.volume().is_some_and(|volume| volume.options.is_empty());
+    let awaiting = node.filter(|_| is_plain).and_then(|node| Some((awaiting_found_data(&view, &made.name, node)?, node)));
+    let (id, changes) = if let Some((named, node)) = awaiting {
+        (named.id, vec![require_unchanged(named), Change::Named(named.id, NamedStep::Place(node))])
+    } else {
+        named::validate_new(&view, &made)?;
+        (id, vec![Change::Create(Object::Named(Arc::new(made)))])
+    };
+    let view = core.propose(key, changes).await?;
     let made = view.named(id).ok_or_else(|| ApiError::not_found("volume", &id.to_string()))?;
     Ok(pb::CreateVolumeResponse { volume: Some(volume_message(&view, &Policies::of(&view), made)) })
 }
@@ -179,6 +188,7 @@ fn in_use_error(view: &View, named: &Named, task: &Task) -> ApiError {
                 named.name
             ))
         }
+        None if !task.should_run() => error.hint("its container is stopping; run the command again in a few seconds"),
         None => error.hint(format!(
             "stop the service first with `cluster service scale {service}=0`, or remove it with `cluster service rm {service}`"
         )),

@@ -2,7 +2,7 @@
 //! and recording it.
 
 use cluster_decide::backup::{self, CapturePlan, DataVersion, detect_shrink, expired_backups, is_on_lost_node, plan_capture};
-use cluster_decide::volume::problems::accept_revert;
+use cluster_decide::volume::reverts::accept_revert;
 use cluster_state::View;
 use cluster_types::backup::{BackupRecord, Operation, Repository, RepositoryStep, Retention, Subject};
 use cluster_types::{Change, Entry, EntryMode, Named, NamedKind, RequestId, Timestamp, bug};

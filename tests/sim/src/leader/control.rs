@@ -10,6 +10,7 @@ mod volume;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use cluster_decide::volume::{inventory::awaiting_found_data, require_unchanged};
 use cluster_decide::{canary, leases, network, rebalance, revision, validate};
 use cluster_state::View;
 use cluster_types::alert::Silence;
@@ -117,6 +118,9 @@ fn changes(view: &View, request: &Request, now: Timestamp) -> Result<Vec<Change>
         }
         Operation::EncryptOverlay(is_on) => overlay::changes(view, *is_on, now),
         Operation::CreateVolume(name, node) => {
+            if let Some((named, node)) = node.and_then(|node| Some((awaiting_found_data(view, name, node)?, node))) {
+                return Ok(vec![require_unchanged(named), Change::Named(named.id, cluster_types::NamedStep::Place(node))]);
+            }
             Ok(create_named(request.key, name, NamedContent::Volume(Volume { node: *node, ..Volume::default() })))
         }
         Operation::AddBackupTarget => Ok(vec![super::backups::create_target("15s")]),

@@ -11,9 +11,10 @@ use cluster_decide::backup::{fingerprint, image_blobs};
 use cluster_types::NamedId;
 use cluster_types::backup::{BackupRecord, Operation, Recovery, RepositoryStep, Retention, STATE_FILE, Subject};
 
+use super::capture;
+use super::recovery::with_recovery;
 use super::repository::{self, Location, Writer};
 use super::run::Run;
-use super::{capture, target};
 
 /// Backs up the images and the state, each only if it has changed since its last backup.
 pub(super) async fn refresh(run: &Run, target: NamedId) -> Result<(), ApiError> {
@@ -70,8 +71,7 @@ pub(super) async fn restore_images(run: &Run, target: NamedId) -> Result<(), Api
         }
         let view = run.view();
         let is_waiting = location.target(&view)?.1.recovery == Some(Recovery::RestoringImages);
-        let change =
-            view.named(target).filter(|_| is_waiting).and_then(|named| target::with_recovery(named, Some(Recovery::RestoringVolumes)));
+        let change = view.named(target).filter(|_| is_waiting).and_then(|named| with_recovery(named, Some(Recovery::RestoringVolumes)));
         run.propose(change.into_iter().collect()).await.map(drop)
     };
     location.record_failure(run, Operation::Restore, outcome.await).await

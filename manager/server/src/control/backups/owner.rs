@@ -12,16 +12,20 @@ use crate::core::require_cluster;
 /// Fails if a later incarnation owns the target's bucket. Otherwise this one becomes the owner.
 pub(super) async fn check(view: &View, target: &BackupTarget) -> Result<(), ApiError> {
     let Some(store) = bucket_store(target, &Subject::State)? else { return Ok(()) };
-    let own = require_cluster(view)?.incarnation;
-    match store.owner().await.map_err(failed)? {
-        Some(owner) if owner == own => Ok(()),
-        Some(owner) if owner > own => {
-            let error = failed(format!("a cluster that was recovered from {} has taken it over", target.location()));
-            Err(error
-                .hint("shut this cluster down; if it is the one to keep, shut the other down, then remove the target and create it again"))
-        }
-        Some(_) | None => store.set_owner(own).await.map_err(failed),
+    if read(view, target).await? { Ok(()) } else { store.set_owner(require_cluster(view)?.incarnation).await.map_err(failed) }
+}
+
+/// Returns whether this incarnation owns the target's bucket. Fails if a later one does.
+pub(super) async fn read(view: &View, target: &BackupTarget) -> Result<bool, ApiError> {
+    let Some(store) = bucket_store(target, &Subject::State)? else { return Ok(true) };
+    let (own, owner) = (Some(require_cluster(view)?.incarnation), store.owner().await.map_err(failed)?);
+    if owner > own {
+        let error = failed(format!("a cluster that was recovered from {} has taken it over", target.location()));
+        return Err(
+            error.hint("shut this cluster down; if it is the one to keep, shut the other down, then remove the target and create it again")
+        );
     }
+    Ok(owner == own)
 }
 
 /// Makes this incarnation the owner, whichever one was before.

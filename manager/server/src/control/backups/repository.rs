@@ -8,6 +8,7 @@ use cluster_api::pb::RepositoryFile;
 use cluster_api::pb::backup_job::What;
 use cluster_api::{ApiError, pb};
 use cluster_backup_store::{Access, Grant, Process, RepositoryLock, S3Store, Store};
+use cluster_decide::volume::reverts::notice_newer_backups;
 use cluster_state::View;
 use cluster_types::backup::{BackupRecord, BackupTarget, CaptureMethod, INCARNATION_TAG, Operation, Repository, RepositoryStep, Subject};
 use cluster_types::{Author, Change, FormatVersion, Meta, Named, NamedContent, NamedId, NamedKind, NamedStep, NodeId, Object, Timestamp};
@@ -109,9 +110,12 @@ impl Location {
         outcome
     }
 
-    /// Reads the list of backups from the repository, if it exists and has not been opened yet.
+    /// Reads the list of backups from the repository, if it exists and the record may lack some. Until a
+    /// recovery is confirmed, the old cluster can add backups to a bucket.
     pub(super) async fn discover(&self, run: &Run) -> Result<(), ApiError> {
-        if self.record(&run.view()).key.is_some() {
+        let is_shared = self.target(&run.view()).is_ok_and(|(_, target)| target.recovery.is_some() && target.bucket.is_some());
+        let is_current = || self.record(&run.view()).key.is_some() && !is_shared;
+        if is_current() {
             return Ok(());
         }
         let _guard = run.control.backups.writers.get(self.name()).lock_owned().await;
@@ -120,10 +124,10 @@ impl Location {
             None if self.record(&run.view()).holders.is_empty() => return Ok(()),
             None => hosts::connect(run, self).await?,
         };
-        if store.list(RepositoryFile::FileConfig).await.map_err(failed)?.is_empty() {
+        if is_current() || store.list(RepositoryFile::FileConfig).await.map_err(failed)?.is_empty() {
             Ok(())
         } else {
-            self.open(run, store).await.map(drop)
+            self.read_list(run, store).await.map(drop)
         }
     }
 
@@ -171,13 +175,19 @@ impl Location {
         let target = self.target(&view)?.1;
         let key = match self.record(&view).key {
             Some(key) => key.bytes().to_vec(),
-            None => {
-                let pb::JobResult { key, snapshots } = unlock(run, target, Arc::clone(&store), true).await?;
-                self.step(run, RepositoryStep::Opened(key.clone().into(), snapshots.iter().map(backup_record).collect())).await?;
-                key
-            }
+            None => self.read_list(run, Arc::clone(&store)).await?,
         };
         Ok(Opened { store, key, ca_certificates: ca_certificates(target), tags: Vec::new() })
+    }
+
+    /// Opens the repository with the passphrase, records its backups, and returns its key.
+    async fn read_list(&self, run: &Run, store: Arc<dyn Store>) -> Result<Vec<u8>, ApiError> {
+        let pb::JobResult { key, snapshots } = unlock(run, self.target(&run.view())?.1, store, true).await?;
+        let (view, listed) = (run.view(), Vec::from_iter(snapshots.iter().map(backup_record)));
+        let report = notice_newer_backups(&view, run.control.core.clock.now(), &self.record(&view), &listed);
+        let changes = self.changes(&view, RepositoryStep::Opened(key.clone().into(), listed))?;
+        run.propose(changes.into_iter().chain(report).collect()).await?;
+        Ok(key)
     }
 }
 

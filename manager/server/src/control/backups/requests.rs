@@ -14,7 +14,7 @@ use cluster_decide::backup::{
 use cluster_decide::influence::Target;
 use cluster_decide::validate;
 use cluster_decide::volume::node_of;
-use cluster_decide::volume::problems::accept_revert;
+use cluster_decide::volume::reverts::accept_revert;
 use cluster_decide::volume::swap::plan_swap;
 use cluster_state::View;
 use cluster_types::backup::{POLICY_LABEL, Subject};

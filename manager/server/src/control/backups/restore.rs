@@ -76,8 +76,8 @@ pub(super) async fn automatically(run: &Run, volume: NamedId) -> Result<(), ApiE
 async fn check_host_is_gone(run: &Run, volume: &Named) -> Result<(), ApiError> {
     if recovery(&run.view()).is_some() && run.control.core.has_met_newer_node.load(Ordering::Relaxed) {
         return Err(failed(format!(
-            "a host that joined after the last backup of the state is still running, and may have newer data; run `cluster leave --force` \
-             and `cluster join` on each host that `cluster node ls` lacks, or to restore anyway: cluster volume restore {}",
+            "a host that joined after the last backup of the state has survived, and may have newer data; run `cluster leave --force` \
+             and `cluster join` on each host that `cluster node ls` lacks; if none has the data: cluster volume restore {}",
             volume.key()
         )));
     }

@@ -1,15 +1,14 @@
 //! Control methods to create, change and remove backup targets.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use cluster_api::convert::backup_target;
 use cluster_api::{ApiError, pb};
 use cluster_backup_store::{RepositoryLock, Store};
 use cluster_decide::backup::{check_defaults, repositories, repository, targets, unfinished_recovery};
 use cluster_state::View;
-use cluster_types::backup::{BackupTarget, Recovery, Subject};
-use cluster_types::{Author, Change, FormatVersion, Meta, Named, NamedContent, NamedId, NamedKind, Object, ObjectKey};
+use cluster_types::backup::{BackupTarget, Subject};
+use cluster_types::{Author, Change, FormatVersion, Meta, Named, NamedContent, NamedId, NamedKind, ObjectKey};
 
 use super::repository::{Location, bucket_store, lock_owner, unlock};
 use super::run::{self, ProgressStream, Run};
@@ -18,9 +17,6 @@ use crate::control::caller::Requester;
 use crate::control::{ControlService, named, reference, required};
 use crate::core::{Core, require_cluster};
 use crate::request::IdempotencyKey;
-
-/// How long the confirmation of a recovery waits for the buckets.
-const CLAIM_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Tests a target, and then creates or changes it.
 pub(crate) async fn set(control: &ControlService, by: &Requester, request: pb::SetBackupTargetRequest) -> Result<ProgressStream, ApiError> {
@@ -89,6 +85,9 @@ async fn update(run: Run, known: Arc<Named>, author: Author, target: BackupTarge
     if key.zip(stored).is_some_and(|(key, stored)| key != stored.bytes()) {
         return Err(failed("these settings lead to another repository than the target's").hint("create a new target for it"));
     }
+    if let Err(error) = owner::read(&view, &target).await {
+        run.warn(format!("backups will fail: {}", error.message)).await;
+    }
     let content = NamedContent::BackupTarget(Box::new(target));
     run.control.core.upsert_named(IdempotencyKey::random(), Some(&known), &known.name, author, content).await?;
     run.outcome(format!("Updated backup target {}.", known.name)).await;
@@ -134,36 +133,4 @@ pub(crate) async fn remove(core: &Core, key: IdempotencyKey, request: pb::Remove
 fn removal(view: &View, target: NamedId) -> Vec<Change> {
     let records = repositories(view).filter(|(_, stored)| stored.target == target).map(|(named, _)| named.id);
     records.chain([target]).map(|id| Change::Remove { key: ObjectKey::Named(id), expect: None }).collect()
-}
-
-/// Resumes everything that a recovery has suspended.
-pub(crate) async fn confirm_recovery(
-    core: &Core,
-    key: IdempotencyKey,
-    request: pb::ConfirmRecoveryRequest,
-) -> Result<pb::ConfirmRecoveryResponse, ApiError> {
-    let view = core.read_current().await?;
-    if let Some(awaited) = unfinished_recovery(&view).filter(|_| !request.force) {
-        let error = failed(format!("the recovery has yet to restore {awaited}, which a confirmation would give up"));
-        return Err(
-            error.hint("wait until `cluster status` names no lost volume, or give the restores up: cluster recover --confirm --force")
-        );
-    }
-    let recovering = targets(&view).filter(|(_, target)| target.recovery.is_some());
-    let changes: Vec<Change> = recovering.filter_map(|(named, _)| with_recovery(named, None)).collect();
-    if !changes.is_empty() {
-        let view = core.propose(key, changes).await?;
-        // If this fails, the first backup takes the bucket over.
-        let claims = futures::future::join_all(targets(&view).map(|(_, target)| owner::check(&view, target)));
-        let _ = tokio::time::timeout(CLAIM_TIMEOUT, claims).await;
-    } else if view.request(key.request()).is_none() {
-        return Err(failed("there is nothing to confirm: the cluster is not being recovered from a backup target"));
-    }
-    Ok(pb::ConfirmRecoveryResponse {})
-}
-
-/// Returns the change that sets the progress of the recovery from a target.
-pub(super) fn with_recovery(named: &Named, recovery: Option<Recovery>) -> Option<Change> {
-    let content = NamedContent::BackupTarget(Box::new(BackupTarget { recovery, ..named.content.backup_target()?.clone() }));
-    Some(Change::Update { object: Object::Named(Arc::new(Named { content, ..named.clone() })), expect: named.meta.version })
 }

@@ -103,6 +103,14 @@ fn a_host_that_joins_again_keeps_its_volumes_and_the_backups_that_it_stores() {
     lab.until("the task waits for w1", || run(&lab, "service ps --no-trunc db").out.contains("volume data is on w1").then_some(()));
     run(&lab, "node update --availability active w1");
     assert_eq!(exec(&lab, "m1", "db", "cat /data/rows"), "unsaved\n");
+
+    // A new volume without a node does not hide the data.
+    run(&lab, "service rm db");
+    lab.until("the record is removed", || (try_run(&lab, "volume rm --force data").code == 0).then_some(()));
+    run(&lab, "volume create data");
+    until_reported(&lab, "w1 has earlier data for the new volume data");
+    run(&lab, "volume create --node w1 data");
+    assert!(run(&lab, "volume export data").out.contains("unsaved\n"));
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use cluster_lab::Lab;
 use cluster_lab::bucket::{LOCATION, S3};
 
-use super::{MANUAL, assert_fails, create_db, exec, run, try_run};
+use super::{MANUAL, assert_fails, backups, create_db, exec, run, try_run};
 
 /// Recovers the cluster from the bucket on a host with an empty disk, and waits for its database.
 fn recover(lab: &mut Lab, host: &str) {
@@ -34,11 +34,24 @@ fn a_rehearsal_changes_nothing_and_a_replaced_cluster_stops_writing() {
     run(&lab, "volume backup data");
 
     recover(&mut lab, "n1");
+    // The old cluster stores one more backup between the restore and the confirmation.
+    exec(&lab, "m1", "db", "echo late >/data/rows");
+    run(&lab, "volume backup data");
+    assert_eq!(lab.run_ok("n1", &["volume", "restore", "--file", "rows", "data"]).out, "late\n");
+    exec(&lab, "m1", "db", "echo last >/data/rows");
+    run(&lab, "volume backup data");
+    let last =
+        backups(&lab, "m1", "data").iter().max_by_key(|it| it["CreatedAt"].to_string()).unwrap()["ID"].as_str().unwrap()[..8].to_owned();
     lab.run_ok("n1", &["recover", "--confirm"]);
+    let advice = format!("cluster volume restore --at {last} data");
+    lab.until("the last backup is offered", || lab.try_run("n1", &["status"]).out.contains(&advice).then_some(()));
+    lab.run_ok("n1", &["volume", "restore", "--yes", "--at", &last, "data"]);
+    assert_eq!(exec(&lab, "n1", "db", "cat /data/rows"), "last\n");
     exec(&lab, "n1", "db", "echo recovered >/data/rows");
     lab.run_ok("n1", &["volume", "backup", "data"]);
     assert_fails(&try_run(&lab, "volume backup data"), "has taken it over");
     assert!(run(&lab, "status").out.contains("has taken it over"));
+    assert!(run(&lab, "backup-target update offsite").err.contains("has taken it over"));
     assert_eq!(lab.restic("volumes/data", "dump latest /data/rows"), "recovered\n");
     lab.restic("cluster", "--no-lock check");
 }
