@@ -92,8 +92,12 @@ fn resolve_volumes(view: &View, task: &Task, container: &mut ContainerSpec) {
 /// the predecessor. After a failover, a leader whose clock is ahead could otherwise start the new
 /// task before then.
 fn waits_for_predecessor(view: &View, task: &Task, spec: &ServiceSpec, held: &BTreeSet<TaskId>) -> bool {
-    let shares =
-        |old: &Arc<Task>| (old.service, old.slot) == (task.service, task.slot) && old.volumes.iter().any(|id| task.volumes.contains(id));
+    let shares = |old: &Arc<Task>| {
+        let is_predecessor = (old.service, old.slot) == (task.service, task.slot);
+        // A volume that was removed while the node was down may have had the same directory.
+        let is_shared = |id| (is_predecessor && task.volumes.contains(id)) || (old.node == task.node && view.named(*id).is_none());
+        old.volumes.iter().any(is_shared)
+    };
     (task.desired == DesiredState::Running && task.status.state < TaskState::Starting)
         && spec.task.container.writable_volumes().next().is_some()
         && held.iter().filter_map(|old| view.task(*old)).any(shares)

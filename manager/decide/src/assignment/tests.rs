@@ -87,3 +87,25 @@ fn a_replacement_does_not_start_while_a_held_task_uses_the_same_volume() {
     assert_eq!(told(&[old]), (DesiredState::Running, DesiredState::Ready));
     assert_eq!(told(&[]), (DesiredState::Shutdown, DesiredState::Running));
 }
+
+#[test]
+fn a_task_does_not_start_while_a_held_task_uses_a_removed_volume() {
+    use cluster_types::{NamedKind, NodeState, ObjectKey};
+
+    use crate::testbed::{Testbed, node_id, with_volume};
+
+    let mut bed = Testbed::new(1);
+    let db = bed.create(1, with_volume("db", "data"));
+    bed.settle();
+    let old = bed.wanted(db)[0].id;
+    bed.update(db, |spec| spec.mode = cluster_types::ServiceMode::Replicated { replicas: 0 });
+    bed.pass();
+    bed.set_node(1, NodeState::Down);
+    bed.remove(ObjectKey::Named(bed.view().named_by_name(NamedKind::Volume, "data").unwrap().id));
+    bed.set_node(1, NodeState::Ready);
+    let other = bed.create(2, with_volume("other", "data"));
+    (0..3).for_each(|_| drop(bed.pass()));
+    let new = bed.wanted(other)[0].id;
+    let desired = |held: &[TaskId]| for_node(&bed.view(), node_id(1), &held.iter().copied().collect())[&new].desired;
+    assert_eq!((desired(&[old]), desired(&[])), (DesiredState::Ready, DesiredState::Running));
+}
