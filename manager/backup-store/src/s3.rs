@@ -80,6 +80,43 @@ impl S3Store {
         self.http.send(url.as_str(), &Request::Put(vec![format!("{incarnation}\n").into()])).await.map(drop)
     }
 
+    /// Returns the names of the directories at the store's path.
+    ///
+    /// # Errors
+    /// The server fails.
+    pub async fn directories(&self) -> Result<Vec<String>, String> {
+        let mut names = Vec::new();
+        let name = |path: &str| Some(path.strip_prefix(&self.prefix)?.strip_suffix('/')?.to_owned());
+        self.for_each_page("", Some("/"), |page| names.extend(page.common_prefixes.iter().filter_map(|it| name(&it.prefix)))).await?;
+        Ok(names)
+    }
+
+    async fn for_each_page(
+        &self,
+        prefix: &str,
+        delimiter: Option<&str>,
+        mut visit: impl FnMut(ListObjectsV2Response) + Send,
+    ) -> Result<(), String> {
+        let mut token = None::<String>;
+        loop {
+            let mut action = self.bucket.list_objects_v2(Some(&self.credentials));
+            action.with_prefix(format!("{}{prefix}", self.prefix));
+            delimiter.into_iter().for_each(|delimiter| action.with_delimiter(delimiter));
+            // Keys need no encoding, because they have only the characters of volume names and `@`.
+            action.query_mut().remove("encoding-type");
+            token.iter().for_each(|token| action.with_continuation_token(token.clone()));
+            let body = self.http.send(action.sign(LINK_LIFETIME).as_str(), &Request::Get(None)).await?;
+            let page = body.ok_or_else(|| "it has no such path".to_owned()).and_then(|body| parse_listing(&String::from_utf8_lossy(&body)));
+            let mut page =
+                page.map_err(|why| format!("{} does not respond like an S3 bucket: check the endpoint ({why})", self.bucket.base_url()))?;
+            token = page.next_continuation_token.take().filter(|next| !next.is_empty() && Some(next) != token.as_ref());
+            visit(page);
+            if token.is_none() {
+                return Ok(());
+            }
+        }
+    }
+
     fn key(&self, file: &File) -> String {
         format!("{}{}", self.prefix, file.path())
     }
@@ -103,27 +140,16 @@ fn parse_listing(text: &str) -> Result<ListObjectsV2Response, String> {
 #[async_trait]
 impl Store for S3Store {
     async fn list(&self, kind: RepositoryFile) -> Result<Listing, String> {
-        let (mut files, mut token) = (Listing::new(), None::<String>);
-        loop {
-            let mut action = self.bucket.list_objects_v2(Some(&self.credentials));
-            action.with_prefix(format!("{}{}", self.prefix, directory(kind)));
-            // Keys need no encoding, because only names in hexadecimal are used.
-            action.query_mut().remove("encoding-type");
-            token.iter().for_each(|token| action.with_continuation_token(token.clone()));
-            let body = self.http.send(action.sign(LINK_LIFETIME).as_str(), &Request::Get(None)).await?;
-            let page = body.ok_or_else(|| "it has no such path".to_owned()).and_then(|body| parse_listing(&String::from_utf8_lossy(&body)));
-            let page =
-                page.map_err(|why| format!("{} does not respond like an S3 bucket: check the endpoint ({why})", self.bucket.base_url()))?;
+        let mut files = Listing::new();
+        let add = |page: ListObjectsV2Response| {
             for object in page.contents {
                 let name = if kind == RepositoryFile::FileConfig { "" } else { object.key.rsplit('/').next().unwrap_or_default() };
                 let file = File::new(kind, name).ok().filter(|file| self.key(file) == object.key);
                 files.extend(file.map(|file| (file.name, object.size.unwrap_or_default())));
             }
-            match page.next_continuation_token.filter(|next| !next.is_empty() && Some(next) != token.as_ref()) {
-                Some(next) => token = Some(next),
-                None => return Ok(files),
-            }
-        }
+        };
+        self.for_each_page(directory(kind), None, add).await?;
+        Ok(files)
     }
 
     async fn get(&self, file: &File, range: Option<Range<u64>>) -> Result<Option<Bytes>, String> {

@@ -225,9 +225,8 @@ pub fn unfinished_recovery(view: &View) -> Option<String> {
     }
     let policies = Policies::of(view);
     let is_awaited = |named: &&Arc<Named>| {
-        let node = named.content.volume().filter(|_| can_change_node(view, named)).and_then(|it| it.node).map(|node| view.node(node));
         let stored: Vec<&Repository> = repositories_of(view, &Subject::Volume(named.key())).collect();
-        (node.is_some_and(|node| node.is_none_or(|node| node.status.state != NodeState::Ready)) && is_unseen(view, named))
+        (node_of(named).is_some() && can_change_node(view, named) && is_unseen(view, named))
             && (policies.volume(named).settings.enabled != Some(false) && !has_found_data(view, named))
             && stored.iter().all(|stored| stored.failure(Operation::Restore).is_none())
             && (stored.iter().all(|stored| stored.key.is_none()) || stored.iter().any(|stored| stored.backups_of(named).next().is_some()))

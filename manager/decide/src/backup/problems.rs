@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use cluster_state::View;
-use cluster_types::backup::{Operation, Recovery, Repository, Subject};
+use cluster_types::backup::{BackupRecord, Operation, Recovery, Repository, Subject};
 use cluster_types::bytes::format_bytes;
 use cluster_types::{Named, NamedKind, NodeState};
 
@@ -89,7 +89,11 @@ fn recovery_problem(recovery: Recovery) -> BackupProblem {
 /// Describes a volume that has suddenly shrunk.
 pub(crate) fn shrink_problem(view: &View, stored: &Repository) -> Option<BackupProblem> {
     let Subject::Volume(key) = &stored.subject else { return None };
-    let (before, now) = (shrunk_from(stored, view.named_by_name(NamedKind::Volume, key)?)?, stored.backups.last()?);
+    let named = view.named_by_name(NamedKind::Volume, key)?;
+    // If the small data has been replaced, only the next backup can tell.
+    let is_current =
+        |last: &&BackupRecord| last.generation.is_none() || named.content.volume().is_some_and(|it| it.generation == last.generation);
+    let (before, now) = (shrunk_from(stored, named)?, stored.backups.last().filter(is_current)?);
     Some(BackupProblem {
         what: format!("volume {key} has shrunk from {} to {}", format_bytes(before.size), format_bytes(now.size)),
         fix: format!(

@@ -345,9 +345,12 @@ fn an_unconfirmed_recovery_is_an_alert_and_waits_for_its_restores() {
     bed.apply(vec![Change::Update { object, expect: known.meta.version }]);
     let alerts = crate::alerts::overview(&bed.view(), &crate::alerts::Readings::default(), bed.now);
     assert!(alerts.iter().any(|problem| problem.next == "cluster recover --confirm"));
-    assert_eq!(unfinished_recovery(&bed.view()), None);
-    bed.set_node(home(&bed).bits(), NodeState::Unknown);
-    assert_eq!(unfinished_recovery(&bed.view()).as_deref(), Some("volume data"));
+    // The old nodes keep their states until the leader has waited for them.
+    for (address, awaited) in [("10.0.0.1", None), ("", Some("volume data"))] {
+        let status = NodeStatus { state: NodeState::Ready, address: address.to_owned(), ..NodeStatus::default() };
+        bed.apply(vec![Change::Node(home(&bed), NodeStep::Status(status))]);
+        assert_eq!(unfinished_recovery(&bed.view()).as_deref(), awaited);
+    }
 
     // A node has an address only if it has connected since the recovery.
     for (address, is_restored) in [("", true), ("10.0.0.1", false)] {
@@ -565,4 +568,26 @@ fn an_empty_start_by_policy_is_reported_and_keeps_the_last_backup_until_it_is_ac
     assert_eq!(expired(&bed).len(), 0);
     bed.apply(Vec::from_iter(crate::volume::reverts::accept_revert(&volume(&bed))));
     assert_eq!((problems(&bed.view()), expired(&bed)), (Vec::new(), vec!["g1".to_owned()]));
+}
+
+#[test]
+fn a_newer_backup_that_another_target_lists_after_the_restore_is_offered() {
+    let (mut bed, _) = cluster(|spec| spec.task.on_node_lost = "fresh=1m".parse().unwrap());
+    let describe = |node: &Arc<Node>| NodeStep::Describe(NodeDescription { format: FormatVersion::NEWEST, ..node.description.clone() });
+    bed.apply(bed.view().nodes().map(|node| Change::Node(node.id, describe(node))).collect());
+    store(&mut bed, "older");
+    let restored = RepositoryStep::Restored(newest(&bed).backup);
+    step(&mut bed, restored);
+    bed.apply(vec![crate::volume::step(volume(&bed).id, VolumeStep::Identify(Some(Generation::from_bits(1))))]);
+    bed.now = bed.now.plus(HOUR);
+    let (bucket, newer) = (NamedId::from_bits(3), vec![BackupRecord { id: "newer".to_owned(), at: bed.now, ..BackupRecord::default() }]);
+    let report = crate::volume::reverts::notice_newer_backups(&bed.view(), &Repository::new(bucket, subject()), &newer).unwrap();
+    let record = NamedContent::BackupRepository(Box::new(Repository { backups: newer, ..Repository::new(bucket, subject()) }));
+    let target = bed.view().named(TARGET).unwrap().content.clone();
+    bed.apply(vec![
+        create(bucket, "offsite".to_owned(), target),
+        create(NamedId::from_bits(4), subject().record_name(bucket), record),
+        report,
+    ]);
+    assert_eq!(problems(&bed.view())[0].what, "volume data was restored from an older backup than newer");
 }

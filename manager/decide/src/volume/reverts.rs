@@ -17,15 +17,20 @@ pub fn accept_revert(named: &Named) -> Option<Change> {
     named.content.volume()?.reverted.map(|_| step(named.id, VolumeStep::Reverted(None)))
 }
 
-/// Returns the change that reports a volume which a recovery has restored, if the `listed` backups of
-/// its repository show that the old cluster has stored newer ones since.
+/// Returns the change that reports a volume which was restored after a recovery, if `foreign` has newer
+/// backups that its record lacked. Those are the ones that earlier incarnations stored in the repository.
 #[must_use]
-pub fn notice_newer_backups(view: &View, now: Timestamp, stored: &Repository, listed: &[BackupRecord]) -> Option<Change> {
+pub fn notice_newer_backups(view: &View, stored: &Repository, foreign: &[BackupRecord]) -> Option<Change> {
     let Subject::Volume(key) = &stored.subject else { return None };
     let named = view.named_by_name(NamedKind::Volume, key).filter(|_| view.supports(FormatVersion::GENERATIONS))?;
-    let (restored, _) = stored.restored.as_ref().filter(|(_, at)| *at >= recovery_time(view))?;
+    let (restored, at) = last_restore(view, &stored.subject).filter(|(_, at)| *at >= recovery_time(view))?;
     let is_known = |backup: &BackupRecord| stored.expired.contains(&backup.id) || stored.backups.iter().any(|it| it.id == backup.id);
-    listed.iter().any(|backup| backup.at > restored.at && !is_known(backup)).then(|| step(named.id, VolumeStep::Reverted(Some(now))))
+    foreign.iter().any(|backup| backup.at > restored.at && !is_known(backup)).then(|| step(named.id, VolumeStep::Reverted(Some(*at))))
+}
+
+/// Returns the backup that was last restored from any target, and when.
+fn last_restore<'v>(view: &'v View, subject: &Subject) -> Option<&'v (BackupRecord, Timestamp)> {
+    repositories_of(view, subject).filter_map(|stored| stored.restored.as_ref()).max_by_key(|(_, at)| *at)
 }
 
 /// Returns whether a backup has the data from before a volume went back, and no user has accepted that yet.
@@ -37,9 +42,9 @@ pub(crate) fn is_undecided(named: &Named, backup: &BackupRecord) -> bool {
 pub(super) fn problem(view: &View, named: &Arc<Named>, coverage: &Coverage) -> Option<BackupProblem> {
     // Without a target, there would be no way to accept the data.
     let since = named.content.volume()?.reverted.filter(|_| targets(view).next().is_some())?;
-    let (name, stored) = (reference(view, named), Vec::from_iter(repositories_of(view, &Subject::Volume(named.key()))));
-    let restored = stored.iter().filter_map(|stored| stored.restored.as_ref()).max_by_key(|(_, at)| *at);
-    let earlier = stored.iter().flat_map(|stored| stored.backups_of(named)).filter(|it| is_undecided(named, it)).max_by_key(|it| it.at);
+    let (name, subject) = (reference(view, named), Subject::Volume(named.key()));
+    let backups = repositories_of(view, &subject).flat_map(|stored| stored.backups_of(named));
+    let (earlier, restored) = (backups.filter(|it| is_undecided(named, it)).max_by_key(|it| it.at), last_restore(view, &subject));
     let is_fresh = is_dispensable(view, &named.name) && restored.is_none_or(|(_, at)| *at < since);
     let other = earlier.filter(|earlier| is_fresh || restored.is_some_and(|(backup, _)| backup.at < earlier.at));
     let what = match other {

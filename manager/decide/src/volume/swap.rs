@@ -6,7 +6,7 @@ use std::sync::Arc;
 use cluster_state::View;
 use cluster_types::backup::{REPLACED_LABEL, SCRATCH_LABEL};
 use cluster_types::volume::FOUND_LABEL;
-use cluster_types::{Named, NamedId, NamedKind, NodeId, NodeState, PendingRename, Service, Timestamp};
+use cluster_types::{Named, NamedId, NamedKind, NodeId, NodeState, PendingRename, Service, TaskState, Timestamp};
 
 use super::file_copies::can_change_node;
 use super::users::{mounted_together, services_using};
@@ -84,7 +84,8 @@ fn check_source(view: &View, source: &Named) -> Result<NodeId, String> {
 pub(super) fn blocking_service<'v>(view: &'v View, source: &Named) -> Option<&'v Arc<Service>> {
     let Some(PendingRename::SetAside(name)) = &source.content.volume()?.pending else { return None };
     let task = view.volumes_named(name).filter(|own| node_of(own) == node_of(source)).find_map(|own| view.volume_user(own.id))?;
-    view.service(task.service).filter(|_| task.should_run())
+    // A task that has yet to start fails soon, because its directory is missing.
+    view.service(task.service).filter(|_| task.should_run() && (task.status.state == TaskState::Running || task.status.container.is_some()))
 }
 
 fn check_volume(view: &View, named: &Named, node: NodeId) -> Result<(), &'static str> {

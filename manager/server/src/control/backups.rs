@@ -7,6 +7,7 @@
 
 mod agenda;
 mod capture;
+mod catalog;
 mod cleanup;
 mod cluster_data;
 mod hosts;

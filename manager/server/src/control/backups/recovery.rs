@@ -9,9 +9,8 @@ use cluster_state::View;
 use cluster_types::backup::{BackupTarget, Recovery, Repository};
 use cluster_types::{Change, Named, NamedContent, Object};
 
-use super::repository::Location;
 use super::run::Run;
-use super::{failed, owner};
+use super::{catalog, failed, owner};
 use crate::control::ControlService;
 use crate::request::IdempotencyKey;
 
@@ -60,14 +59,11 @@ fn forget_lists(view: &View) -> Vec<Change> {
 /// next backup does.
 async fn take_over(run: Run) {
     let view = run.view();
-    futures::future::join_all(targets(&view).map(|(_, target)| owner::check(&view, target))).await;
-    let mut all: Vec<&Repository> = repositories(&view).map(|(_, stored)| stored).collect();
-    all.sort_by_key(|stored| stored.restored.is_none());
-    for stored in all {
-        if let Err(error) = (Location { target: stored.target, subject: stored.subject.clone() }).discover(&run).await {
-            run.warn(format!("the backups of {} cannot be listed: {}", stored.subject, error.message)).await;
-        }
-    }
+    let take = async |(named, target): (&Arc<Named>, &BackupTarget)| {
+        let _ = owner::check(&view, target).await;
+        catalog::read(&run, named.id).await;
+    };
+    futures::future::join_all(Vec::from_iter(targets(&view).map(take))).await;
 }
 
 /// Returns the change that sets the progress of the recovery from a target.

@@ -8,6 +8,7 @@ use cluster_api::pb::RepositoryFile;
 use cluster_api::pb::backup_job::What;
 use cluster_api::{ApiError, pb};
 use cluster_backup_store::{Access, Grant, Process, RepositoryLock, S3Store, Store};
+use cluster_decide::backup::recovery;
 use cluster_decide::volume::reverts::notice_newer_backups;
 use cluster_state::View;
 use cluster_types::backup::{BackupRecord, BackupTarget, CaptureMethod, INCARNATION_TAG, Operation, Repository, RepositoryStep, Subject};
@@ -113,7 +114,7 @@ impl Location {
     /// Reads the list of backups from the repository, if it exists and the record may lack some. Until a
     /// recovery is confirmed, the old cluster can add backups to a bucket.
     pub(super) async fn discover(&self, run: &Run) -> Result<(), ApiError> {
-        let is_shared = self.target(&run.view()).is_ok_and(|(_, target)| target.recovery.is_some() && target.bucket.is_some());
+        let is_shared = self.target(&run.view()).is_ok_and(|(_, target)| target.bucket.is_some()) && recovery(&run.view()).is_some();
         let is_current = || self.record(&run.view()).key.is_some() && !is_shared;
         if is_current() {
             return Ok(());
@@ -184,7 +185,9 @@ impl Location {
     async fn read_list(&self, run: &Run, store: Arc<dyn Store>) -> Result<Vec<u8>, ApiError> {
         let pb::JobResult { key, snapshots } = unlock(run, self.target(&run.view())?.1, store, true).await?;
         let (view, listed) = (run.view(), Vec::from_iter(snapshots.iter().map(backup_record)));
-        let report = notice_newer_backups(&view, run.control.core.clock.now(), &self.record(&view), &listed);
+        let own = require_cluster(&view)?.incarnation;
+        let foreign = Vec::from_iter(snapshots.iter().filter(|snapshot| incarnation(snapshot) != own).map(backup_record));
+        let report = notice_newer_backups(&view, &self.record(&view), &foreign);
         let changes = self.changes(&view, RepositoryStep::Opened(key.clone().into(), listed))?;
         run.propose(changes.into_iter().chain(report).collect()).await?;
         Ok(key)
@@ -239,6 +242,11 @@ pub(super) async fn start(
         Grant { store: Arc::clone(&opened.store), access, fence: Some(Arc::new(fence)) }
     };
     backup_process::start(&run.control, node, job, repositories.iter().map(grant).collect()).await
+}
+
+/// Returns the incarnation of the cluster that stored a snapshot. Older versions did not record it.
+fn incarnation(snapshot: &pb::JobSnapshot) -> u64 {
+    snapshot.tags.iter().find_map(|tag| tag.strip_prefix(INCARNATION_TAG)?.parse().ok()).unwrap_or_default()
 }
 
 pub(super) fn backup_record(snapshot: &pb::JobSnapshot) -> BackupRecord {

@@ -12,7 +12,7 @@ use cluster_types::{Author, Change, FormatVersion, Meta, Named, NamedContent, Na
 
 use super::repository::{Location, bucket_store, lock_owner, unlock};
 use super::run::{self, ProgressStream, Run};
-use super::{cluster_data, failed, owner};
+use super::{catalog, cluster_data, failed, owner};
 use crate::control::caller::Requester;
 use crate::control::{ControlService, named, reference, required};
 use crate::core::{Core, require_cluster};
@@ -63,20 +63,9 @@ async fn create(run: Run, name: String, author: Author, target: BackupTarget) ->
         run.propose(removal(&run.view(), id)).await?;
         return Err(ApiError { message: format!("the target was not created, because a first backup failed: {}", error.message), ..error });
     }
-    find_earlier_backups(&run, id).await;
+    catalog::read(&run, id).await;
     run.outcome(format!("Created backup target {name} at {location}.")).await;
     Ok(())
-}
-
-/// Lists the backups that an earlier target with the same location has made of the current volumes.
-async fn find_earlier_backups(run: &Run, target: NamedId) {
-    let keys: Vec<String> = run.view().named_of(NamedKind::Volume, "").map(|named| named.key()).collect();
-    for key in keys {
-        let location = Location { target, subject: Subject::Volume(key) };
-        if let Err(error) = location.discover(run).await {
-            run.warn(format!("the earlier backups of {} cannot be read: {}", location.subject, error.message)).await;
-        }
-    }
 }
 
 async fn update(run: Run, known: Arc<Named>, author: Author, target: BackupTarget) -> Result<(), ApiError> {

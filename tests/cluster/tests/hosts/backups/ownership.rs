@@ -12,7 +12,8 @@ fn recover(lab: &mut Lab, host: &str) {
     lab.power_on(host);
     let recovered = lab.with_credentials(host, &format!("cluster recover --yes --from {LOCATION} --passphrase-file $RESTIC_PASSWORD_FILE"));
     assert_eq!(recovered.code, 0, "{recovered:?}");
-    assert_fails(&lab.try_run(host, &["recover", "--confirm"]), "has yet to restore");
+    let awaits_volume = || lab.try_run(host, &["recover", "--confirm"]).err.contains("has yet to restore volume data");
+    lab.until("the images are back", || awaits_volume().then_some(()));
     lab.until("the volume is back", || lab.try_run(host, &["volume", "ls"]).out.contains("data-replaced-").then_some(()));
 }
 
@@ -42,7 +43,10 @@ fn a_rehearsal_changes_nothing_and_a_replaced_cluster_stops_writing() {
     run(&lab, "volume backup data");
     let last =
         backups(&lab, "m1", "data").iter().max_by_key(|it| it["CreatedAt"].to_string()).unwrap()["ID"].as_str().unwrap()[..8].to_owned();
+    run(&lab, "volume create --node m1 late");
+    run(&lab, "volume backup late");
     lab.run_ok("n1", &["recover", "--confirm"]);
+    lab.until("the unknown volume is listed", || (lab.try_run("n1", &["volume", "backups", "late"]).code == 0).then_some(()));
     let advice = format!("cluster volume restore --at {last} data");
     lab.until("the last backup is offered", || lab.try_run("n1", &["status"]).out.contains(&advice).then_some(()));
     lab.run_ok("n1", &["volume", "restore", "--yes", "--at", &last, "data"]);
