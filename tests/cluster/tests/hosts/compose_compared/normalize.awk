@@ -15,7 +15,8 @@ function name_address(address,    subnet, name) {
   if (address ~ /^(0|127|192\.0\.2)\./ || address ~ /^172\.29\.[0-9]+\.(0|53)$/) return address
   subnet = address ~ /^172\.29\./ ? address : ""
   sub(/[0-9]+$/, "", subnet)
-  if (!(address in owner)) return subnet (address ~ /\.0$/ ? "<subnet>" : "<no container>")
+  # In a subnet that is larger than /24, the virtual address of a service can end in .0 too.
+  if (!(address in owner)) return subnet (address ~ /\.0$/ && $0 !~ /resolve / ? "<subnet>" : "<no container>")
   name = owner[address]
   # The replicas of `pool` report under one name, and are never replaced.
   if (address in instance && name != "pool" && instance[address] != latest[name]) name = "former " name
