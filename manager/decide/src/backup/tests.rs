@@ -564,7 +564,7 @@ fn an_empty_start_by_policy_is_reported_and_keeps_the_last_backup_until_it_is_ac
     assert_ne!(home(&bed), lost);
     identify(&mut bed, 2);
     let [problem] = &problems(&bed.view())[..] else { panic!("{:?}", problems(&bed.view())) };
-    assert!(problem.what.contains("has started empty") && problem.fix.ends_with("restore --at g1 data"), "{problem:?}");
+    assert!(problem.what.contains("its policy lets it start empty") && problem.fix.ends_with("restore --at g1 data"), "{problem:?}");
     assert_eq!(expired(&bed).len(), 0);
     bed.apply(Vec::from_iter(crate::volume::reverts::accept_revert(&volume(&bed))));
     assert_eq!((problems(&bed.view()), expired(&bed)), (Vec::new(), vec!["g1".to_owned()]));

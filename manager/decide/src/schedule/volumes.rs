@@ -12,12 +12,12 @@ use std::sync::Arc;
 use cluster_types::volume::is_node_local;
 use cluster_types::{
     Change, DesiredState, IdStream, Meta, Named, NamedContent, NamedId, NamedStep, Node, NodeId, NodeLossPolicy, NodeState, ONE_OFF_LABEL,
-    Object, ServiceMode, ServiceSpec, Task, TaskStep, Volume, VolumeMount, VolumeStep, bug,
+    Object, ServiceMode, ServiceSpec, Task, TaskStep, Volume, VolumeMount, bug,
 };
 
 use crate::draft::Draft;
 use crate::template::TemplateContext;
-use crate::volume::{file_copies, step, users};
+use crate::volume::{file_copies, reverts, users};
 use crate::{backup, constraint, enforce, stop_timeout};
 
 /// The volumes that this pass has created or placed, by name and ID.
@@ -197,9 +197,9 @@ impl TaskVolumes<'_> {
             let name = self.name(mount);
             let (id, volume, change) = self.assign_volume(mount, &name, node, ids.next_id());
             // Only a volume that is given up gets another node here.
-            let had_data = self.draft.view.named(id).and_then(|named| named.content.volume()).is_some_and(|it| it.generation.is_some());
-            let report = change.as_ref().filter(|_| had_data).map(|_| step(id, VolumeStep::Reverted(Some(self.draft.now))));
-            changes.extend(change.into_iter().chain(report));
+            let given_up = self.draft.view.named(id).filter(|_| change.is_some());
+            changes.extend(change);
+            changes.extend(given_up.into_iter().flat_map(|named| reverts::report_empty_start(self.draft.view, named, self.draft.now)));
             given.push(id);
             self.placed.insert((name, id), volume);
         }

@@ -17,7 +17,7 @@ use cluster_types::{
 };
 
 use super::users::is_dispensable;
-use super::{file_copies, require_unchanged, step};
+use super::{file_copies, require_unchanged, reverts, step};
 use crate::backup::{awaits_rename, predates_recovery, set_aside};
 use crate::validate;
 
@@ -129,9 +129,13 @@ impl Survey<'_> {
         let is_replaceable = self.is_disposable(named) && (actual.is_some() || file_copies::is_unchanged(named));
         if actual == volume.generation || volume.generation.is_none() || is_replaceable {
             let is_emptied = volume.generation.is_some_and(|own| Some(own) != actual) && !file_copies::is_unchanged(named);
-            let report = is_emptied.then_some([VolumeStep::Identify(None), VolumeStep::Reverted(Some(self.now))]);
-            let steps = report.into_iter().flatten().chain([VolumeStep::Identify(actual)]);
-            return [require_unchanged(named)].into_iter().chain(steps.map(|it| step(named.id, it))).collect();
+            let mut changes = vec![require_unchanged(named)];
+            if is_emptied {
+                changes.push(step(named.id, VolumeStep::Identify(None)));
+                changes.extend(reverts::report_empty_start(self.view, named, self.now));
+            }
+            changes.push(step(named.id, VolumeStep::Identify(actual)));
+            return changes;
         }
         // A task that may start empty creates a directory. Without one, the loss must be reported, or the
         // volume's backups would fail forever.

@@ -50,6 +50,8 @@ pub(crate) enum Operation {
     AddBackupTarget,
     /// Sends an HTTP request to a service that has scaled to zero.
     Wake(String),
+    /// Scales a service to zero. Unlike an update, this also stops an autoscaled one.
+    Stop(String),
     /// Adds the notification channel.
     AddChannel,
     /// Silences all alerts for this long.
@@ -205,6 +207,7 @@ impl fmt::Display for Operation {
             Self::EncryptOverlay(is_on) => write!(f, "overlay encryption: {is_on}"),
             Self::CreateVolume(name, node) => write!(f, "create volume {name} on node {:?}", node.map(NodeId::short)),
             Self::AddBackupTarget => f.write_str("add a backup target"),
+            Self::Stop(name) => write!(f, "scale {name} to 0"),
             Self::Wake(name) => write!(f, "wake {name}"),
             Self::AddChannel => f.write_str("add a channel"),
             Self::Silence(duration) => write!(f, "silence alerts for {duration:?}"),

@@ -124,6 +124,7 @@ fn changes(view: &View, request: &Request, now: Timestamp) -> Result<Vec<Change>
             Ok(create_named(request.key, name, NamedContent::Volume(Volume { node: *node, ..Volume::default() })))
         }
         Operation::AddBackupTarget => Ok(vec![super::backups::create_target("15s")]),
+        Operation::Stop(name) => Ok(Vec::from_iter(stop(view, name))),
         Operation::Wake(name) => Ok(Vec::from_iter(cluster_decide::autoscale::wake(view, name))),
         Operation::AddChannel => Ok(create_named(request.key, &request.key.short(), NamedContent::Channel(Box::default()))),
         Operation::Silence(duration) => Ok(create_named(
@@ -203,4 +204,13 @@ fn rollout_action_changes(service: &Service, steer: RolloutAction) -> Vec<Change
         RolloutAction::Resume => ResponseStats::default(),
     };
     canary::analyze(service, &canary::CanaryComparison { new, old: answers(0) }, std::time::Duration::ZERO)
+}
+
+fn stop(view: &View, name: &str) -> Option<Change> {
+    let service = view.service_by_name(name)?;
+    let spec = cluster_types::ServiceSpec { mode: service.spec.mode.scaled(0)?, ..(*service.spec).clone() };
+    Some(Change::Update {
+        object: Object::Service(Arc::new(Service::new(service.id, spec, Author::default()))),
+        expect: service.meta.version,
+    })
 }

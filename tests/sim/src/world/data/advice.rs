@@ -5,7 +5,7 @@ use cluster_seeds::SeededRng;
 use cluster_state::View;
 use cluster_types::Availability;
 
-use crate::client::{BackupAction, NodeEdit, Operation, SpecEdit};
+use crate::client::{BackupAction, NodeEdit, Operation};
 
 /// Returns a request that the advice suggests. The operator prefers the first problem and its first
 /// command, but may choose any.
@@ -43,7 +43,7 @@ fn request(view: &View, words: &[&str]) -> Option<Operation> {
         }
         ["volume", "create", "--node", host, name] => Operation::CreateVolume(name.to_owned(), Some(node(host)?)),
         ["node", "update", "--availability", "active", host] => Operation::Node(node(host)?, NodeEdit::Availability(Availability::Active)),
-        ["service", "scale", change] => Operation::Update(change.strip_suffix("=0")?.to_owned(), SpecEdit::Replicas(0)),
+        ["service", "scale", change] => Operation::Stop(change.strip_suffix("=0")?.to_owned()),
         ["node", "rm", "--force", host] => Operation::RemoveNode(node(host)?),
         _ => return None,
     })
