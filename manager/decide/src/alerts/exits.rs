@@ -34,7 +34,7 @@ pub(super) fn conditions(view: &View, service: &Service, now: Timestamp) -> Vec<
 
 /// Returns the crashes with the current task template in the last ten minutes, the oldest first. A container
 /// that was lost in a reboot has no exit code, and does not count.
-fn recent_crashes<'v>(view: &'v View, service: &Service, now: Timestamp) -> Vec<&'v Task> {
+pub(super) fn recent_crashes<'v>(view: &'v View, service: &Service, now: Timestamp) -> Vec<&'v Task> {
     if service.job.as_ref().is_some_and(|job| !job.is_running()) || service.spec.mode.tasks() == Some(0) {
         return Vec::new();
     }

@@ -99,17 +99,19 @@ fn failed_update(view: &View, service: &Service, now: Timestamp) -> Option<Condi
         _ => return None,
     };
     let condition = about(service, Rule::UpdateFailed, format!("the update of service {} failed and {outcome}", service.spec.name));
-    let is_resumable = is_paused && serves_current_revision(view, service, now);
+    let is_resumable = is_paused && is_safe_to_resume(view, service, now);
     let condition = if is_resumable { condition.next(format!("cluster rollout resume {}", service.spec.name)) } else { condition };
     let output = exits::last_failure(view, service).and_then(|task| task.status.output.as_deref()).unwrap_or_default();
     Some(condition.details([exits::without_output(reason).to_owned()]).output(output))
 }
 
-/// Returns whether all replicas serve, and one has the current revision. The cause of a failure has then passed.
-fn serves_current_revision(view: &View, service: &Service, now: Timestamp) -> bool {
+/// Returns whether all replicas serve, and one has the current revision. A revision that has crashed lately
+/// may only be between two crashes, so it must not spread to other replicas.
+fn is_safe_to_resume(view: &View, service: &Service, now: Timestamp) -> bool {
     let replicas = Replicas::of(view, service, now);
-    let mut serving = view.tasks_of_service(service.id).filter(|task| task.should_run() && task.status.is_serving());
-    replicas.serving == replicas.desired && serving.any(|task| task.spec_version == service.spec_version)
+    let serving = view.tasks_of_service(service.id).filter(|task| task.should_run() && task.status.is_serving());
+    let (new, old): (Vec<_>, Vec<_>) = serving.partition(|task| task.spec_version == service.spec_version);
+    replicas.serving == replicas.desired && !new.is_empty() && (old.is_empty() || exits::recent_crashes(view, service, now).is_empty())
 }
 
 fn availability(view: &View, service: &Service, now: Timestamp) -> Option<Condition> {

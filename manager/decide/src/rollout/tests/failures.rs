@@ -66,6 +66,18 @@ fn status_advises_to_resume_a_paused_update_once_its_replica_serves() {
     assert_eq!((state(&bed, web), advice(&bed)), (Some(UpdateState::Paused), vec!["cluster rollout resume web".to_owned()]));
 }
 
+#[test]
+fn status_does_not_advise_to_spread_a_revision_that_has_just_crashed() {
+    let (mut bed, web) = settled(3, 3, |_| ());
+    let task = first_new(&mut bed, web);
+    end_with_output(&mut bed, &task, TaskState::Failed, "panic");
+    bed.settle();
+    let advice =
+        |now| Vec::from_iter(crate::alerts::overview(&bed.view(), &crate::alerts::Readings::default(), now).into_iter().map(|it| it.next));
+    assert_eq!((running(&bed, web, "web:2").len(), advice(bed.now)), (1, vec!["cluster why web".to_owned()]));
+    assert_eq!(advice(bed.now.plus(Duration::from_secs(600))), ["cluster rollout resume web"]);
+}
+
 /// Runs the cluster while each new task crashes `after` it starts. Returns the lowest number of old
 /// tasks running at any time.
 fn run_with_crashes(bed: &mut Testbed, web: ServiceId, after: Duration) -> usize {
