@@ -42,7 +42,7 @@ pub use restore_plan::{
     PlannedVolume, RestoreOptions, RestorePlan, SelectedBackup, dump_loader, is_on_lost_node, plan_restore, select_backup,
 };
 pub use retention::expired_backups;
-pub use shrink::detect_shrink;
+pub use shrink::{detect_missed_shrink, detect_shrink};
 pub use signs_of_life::{LifeProbe, life_probe};
 pub use test_plan::{TestPlan, plan_test};
 pub use trial::{Trial, TrialState, trial, trial_state};

@@ -96,7 +96,7 @@ impl State {
             VolumeStep::Leave(next) => Some(next.to),
             VolumeStep::Arrive(_) | VolumeStep::Restored(..) => moving.map(|moving| moving.to),
             VolumeStep::Stay(_) | VolumeStep::Clear(_) | VolumeStep::Renamed(_) => None,
-            VolumeStep::Identify(_) | VolumeStep::Missing | VolumeStep::Reverted(_) => None,
+            VolumeStep::Identify(_) | VolumeStep::Missing | VolumeStep::Reverted(_) | VolumeStep::Hold(_) | VolumeStep::Release(_) => None,
         };
         if let (VolumeStep::Leave(next), Some((name, volume))) = (step, self.volume(id)) {
             let is_unfinished = volume.pending.is_some() && volume.node.is_some_and(|node| self.is_node_up(node));

@@ -143,11 +143,7 @@ impl Named {
             NamedContent::BackupTarget(target) if target.bucket.as_ref().is_some_and(Bucket::is_in_host_name) => FormatVersion::GENERATIONS,
             NamedContent::BackupTarget(_) => FormatVersion::BACKUPS,
             NamedContent::BackupRepository(repository) => repository.format(),
-            NamedContent::Volume(volume)
-                if volume.generation.is_some() || volume.reverted.is_some() || !volume.stale_generations.is_empty() =>
-            {
-                FormatVersion::GENERATIONS
-            }
+            NamedContent::Volume(volume) if volume.has_identity() => FormatVersion::GENERATIONS,
             NamedContent::Volume(volume) if volume.is_being_restored() || volume.pending.is_some() => FormatVersion::BACKUPS,
             NamedContent::Volume(volume) if plugin(&volume.options).is_some() => FormatVersion::COMPOSE,
             NamedContent::Volume(volume) if volume.has_moved() => FormatVersion::VOLUME_MOVES,

@@ -111,6 +111,13 @@ pub struct Volume {
     /// When a restore replaced data that was out of reach, and so could not be kept in another volume.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reverted: Option<Timestamp>,
+    /// The generations that the current data had before its last moves, the oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub moved_from: Vec<Generation>,
+    /// The IDs of the last backups of data that the volume has given up. They do not expire until a user
+    /// restores them or accepts the current data.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub held_backups: BTreeSet<String>,
 }
 
 impl Volume {
@@ -121,6 +128,18 @@ impl Volume {
             Some(node) => Self::key_on(name, node),
             None => name.to_owned(),
         }
+    }
+
+    /// Returns whether the record has any field of [`crate::FormatVersion::GENERATIONS`].
+    pub(crate) fn has_identity(&self) -> bool {
+        let has_history = !self.stale_generations.is_empty() || !self.moved_from.is_empty() || !self.held_backups.is_empty();
+        self.generation.is_some() || self.reverted.is_some() || has_history
+    }
+
+    /// Returns whether the volume still has the data of a generation, which only a move may have changed.
+    #[must_use]
+    pub fn continues(&self, generation: Option<Generation>) -> bool {
+        self.generation == generation || generation.is_some_and(|it| self.moved_from.contains(&it))
     }
 
     /// Returns the start of the names of the volumes that hold replaced data of the volume `name`.

@@ -264,6 +264,9 @@ pub fn fingerprint(view: &View, subject: &Subject) -> u64 {
     let created = view.networks().map(|network| network.meta.created.0).chain(view.nodes().map(|node| node.meta.created.0));
     // Only the state says which hosts have a repository.
     let holders = repositories(view).flat_map(|(_, stored)| &stored.holders).flat_map(|node| node.bits().to_le_bytes()).map(u64::from);
+    // Nor does a repository say that a backup has failed its test, or that a user has accepted a smaller size.
+    let findings = repositories(view)
+        .flat_map(|(_, stored)| stored.backups.iter().filter(|it| it.has_failed_test).map(|it| &it.id).chain(&stored.shrunk_from));
     // A node's version also changes with its status, so its labels are hashed instead.
     let labels = view.nodes().flat_map(|node| node.spec.labels.iter().map(|(key, value)| format!("{} {key}={value}", node.id)));
     let labels = labels.flat_map(String::into_bytes).map(u64::from);
@@ -271,6 +274,7 @@ pub fn fingerprint(view: &View, subject: &Subject) -> u64 {
         .chain(services)
         .chain(created)
         .chain(holders)
+        .chain(findings.flat_map(|id| id.bytes()).map(u64::from))
         .chain(labels)
         .chain(view.cluster().map(|cluster| cluster.meta.version.0))
         .fold(1, mix)

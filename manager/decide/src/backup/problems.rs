@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use cluster_state::View;
-use cluster_types::backup::{BackupRecord, Operation, Recovery, Repository, Subject};
+use cluster_types::backup::{Operation, Recovery, Repository, Subject};
 use cluster_types::bytes::format_bytes;
 use cluster_types::{Named, NamedKind, NodeState};
 
@@ -11,8 +11,9 @@ use super::pauses::long_pause;
 use super::policy::{Policies, is_eligible};
 use super::restore::is_given_up;
 use super::restore_plan::is_on_lost_node;
-use super::shrink::shrunk_from;
+use super::shrink::{has_shrunk, shrunk_from};
 use super::{recovery, repositories, repositories_of, targets};
+use crate::volume::reverts::last_restore;
 use crate::volume::{hostname, node_of};
 
 /// The number of volumes that one problem names.
@@ -90,10 +91,13 @@ fn recovery_problem(recovery: Recovery) -> BackupProblem {
 pub(crate) fn shrink_problem(view: &View, stored: &Repository) -> Option<BackupProblem> {
     let Subject::Volume(key) = &stored.subject else { return None };
     let named = view.named_by_name(NamedKind::Volume, key)?;
-    // If the small data has been replaced, only the next backup can tell.
-    let is_current =
-        |last: &&BackupRecord| last.generation.is_none() || named.content.volume().is_some_and(|it| it.generation == last.generation);
-    let (before, now) = (shrunk_from(stored, named)?, stored.backups.last().filter(is_current)?);
+    let (before, now) = (shrunk_from(stored, named)?, stored.backups.last()?);
+    let is_current = now.generation.is_none() || named.content.volume().is_some_and(|it| it.continues(now.generation));
+    let is_restored_small = last_restore(view, &stored.subject).is_some_and(|(backup, at)| *at > now.at && has_shrunk(before, backup));
+    if !is_current && !is_restored_small {
+        // The small data has been replaced, and only the next backup can tell.
+        return None;
+    }
     Some(BackupProblem {
         what: format!("volume {key} has shrunk from {} to {}", format_bytes(before.size), format_bytes(now.size)),
         fix: format!(
@@ -108,7 +112,10 @@ fn repository_problems(view: &View, stored: &Repository) -> Vec<BackupProblem> {
     let fix = |operation| match (subject, operation) {
         (Subject::Volume(key), Operation::Backup) => format!("remove the cause, then run: cluster volume backup {key}"),
         (Subject::Volume(key), Operation::Verify) => format!("remove the cause, then run: cluster volume verify {key}"),
-        (Subject::Volume(key), Operation::Restore) => format!("remove the cause, or choose another backup: cluster volume backups {key}"),
+        (Subject::Volume(key), Operation::Restore) => match other_target(view, stored) {
+            Some(other) => format!("remove the cause, or use another target: cluster volume restore --target {other} {key}"),
+            None => format!("remove the cause, or choose another backup: cluster volume backups {key}"),
+        },
         _ => format!("remove the cause; the cluster retries by itself. To test the target: cluster backup-target update {target}"),
     };
     let mut problems = Vec::from_iter(shrink_problem(view, stored).into_iter().chain(long_pause(view, stored, LONG_PAUSES)));
@@ -129,6 +136,16 @@ fn repository_problems(view: &View, stored: &Repository) -> Vec<BackupProblem> {
         problems.push(BackupProblem { what, fix: "start one of them, or give up those backups: cluster node rm --force HOST".to_owned() });
     }
     problems
+}
+
+/// Returns the name of another target that has backups of the same volume, and from which no restore has failed.
+fn other_target<'v>(view: &'v View, stored: &Repository) -> Option<&'v str> {
+    let Subject::Volume(key) = &stored.subject else { return None };
+    let named = view.named_by_name(NamedKind::Volume, key)?;
+    let is_usable = |other: &&Repository| {
+        other.failure(Operation::Restore).is_none() && !is_given_up(view, other) && other.backups_of(named).next().is_some()
+    };
+    view.named(repositories_of(view, &stored.subject).find(is_usable)?.target).map(|target| target.name.as_str())
 }
 
 /// Describes a volume whose backups would be lost with its own node, after a move or a node's removal.

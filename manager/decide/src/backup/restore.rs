@@ -10,7 +10,6 @@ use std::sync::Arc;
 
 use cluster_state::View;
 use cluster_types::backup::{BackupRecord, REPLACED_LABEL, Repository, SCRATCH_LABEL, Subject};
-use cluster_types::volume::FOUND_LABEL;
 use cluster_types::{
     Author, Change, IdStream, Meta, Named, NamedContent, NamedId, NamedKind, NamedStep, NodeId, NodeState, Object, ObjectKey,
     PendingRename, RequestId, Timestamp, Volume, VolumeMove, VolumeStep, bug,
@@ -18,7 +17,7 @@ use cluster_types::{
 
 use super::repositories_of;
 use crate::enforce::is_lost;
-use crate::volume::reverts::accept_revert;
+use crate::volume::reverts::{NewData, replace_data};
 use crate::volume::{node_of, step};
 
 /// The author of the volumes that a restore creates.
@@ -103,6 +102,8 @@ pub struct RestoredVolume {
     pub id: Option<NamedId>,
     /// The volume that has the data, with its generation if the cluster records generations.
     pub scratch: Arc<Named>,
+    /// The backup that the data is from, unless it is a directory that was set aside or found.
+    pub backup: Option<BackupRecord>,
 }
 
 /// Returns the changes that complete the restore `owner`, which must be applied atomically, and the
@@ -110,7 +111,7 @@ pub struct RestoredVolume {
 #[must_use]
 pub fn commit_restore(view: &View, now: Timestamp, owner: RequestId, volumes: &[RestoredVolume]) -> (Vec<Change>, Vec<String>) {
     let (mut changes, mut kept, mut ids) = (Vec::new(), BTreeSet::new(), IdStream::new(u64::MAX, owner.bits()));
-    for RestoredVolume { name, id, scratch } in volumes {
+    for RestoredVolume { name, id, scratch, backup } in volumes {
         changes.push(Change::Remove { key: ObjectKey::Named(scratch.id), expect: None });
         let (node, generation) = (node_of(scratch), scratch.content.volume().and_then(|volume| volume.generation));
         let Some(id) = id else {
@@ -126,8 +127,8 @@ pub fn commit_restore(view: &View, now: Timestamp, owner: RequestId, volumes: &[
             changes.extend(replace_per_node_volume(view, owner, old, (id, volume)));
         } else {
             changes.push(step(id, VolumeStep::Restored(owner, scratch.name.clone())));
-            // The data that was out of reach is back.
-            changes.extend(old.filter(|_| scratch.labels.contains_key(FOUND_LABEL)).and_then(|old| accept_revert(old)));
+            let new = generation.map(|generation| backup.as_ref().map_or(NewData::Directory(generation), NewData::Backup));
+            changes.extend(old.zip(new).into_iter().flat_map(|(old, new)| replace_data(view, old, new)).map(|it| step(id, it)));
         }
         changes.extend(generation.map(|_| step(id, VolumeStep::Identify(generation))));
         let Some(old) = old.filter(|_| !bug!(ReplacedDataForgotten)) else { continue };

@@ -6,8 +6,6 @@ use cluster_types::backup::{Repository, Retention};
 use cluster_types::{Named, Timestamp};
 use jiff::tz::TimeZone;
 
-use crate::volume::reverts::is_undecided;
-
 const HOUR_MS: u64 = 3_600_000;
 const DAY_MS: u64 = 24 * HOUR_MS;
 
@@ -33,7 +31,7 @@ pub fn expired_backups(repository: &Repository, volume: Option<&Named>, retentio
         let newest_of_each = newest_first().filter(|backup| seen.insert(period(backup.at)));
         kept.extend(newest_of_each.take(count as usize).map(|backup| backup.id.as_str()));
     }
-    kept.extend(newest_first().filter(|backup| volume.is_some_and(|volume| is_undecided(volume, backup))).take(1).map(|it| it.id.as_str()));
+    kept.extend(volume.and_then(|named| named.content.volume()).into_iter().flat_map(|it| &it.held_backups).map(String::as_str));
     let ids = newest_first().map(|backup| &backup.id);
     ids.filter(|id| !kept.contains(id.as_str()) && !repository.is_protected(id)).cloned().collect()
 }

@@ -2,7 +2,7 @@
 //! the schedule does not replace it with backups of the damage.
 
 use cluster_types::Named;
-use cluster_types::backup::{BackupRecord, CaptureMethod, Repository};
+use cluster_types::backup::{BackupRecord, CaptureMethod, Repository, RepositoryStep};
 
 /// The smallest size whose halving counts. A smaller volume must become empty.
 const MIN_BYTES: u64 = 4 << 10;
@@ -23,7 +23,30 @@ pub fn detect_shrink<'r>(stored: &'r Repository, volume: &Named, next: &BackupRe
         // The sizes cannot be compared, so an earlier finding stands.
         return Some(before);
     }
-    let was_restored = before.generation != next.generation && stored.restored.as_ref().is_some_and(|(_, at)| *at > before.at);
-    let has_shrunk = next.size.saturating_mul(2) < before.size && (before.size >= MIN_BYTES || next.size == 0);
-    (has_shrunk && !was_restored).then_some(before)
+    let is_same_data = before.generation == next.generation || volume.content.volume().is_some_and(|it| it.continues(before.generation));
+    // A user may go back to a smaller backup, but a restore of the damage does not repair it.
+    let was_restored =
+        !is_same_data && shrunk_from(stored, volume).is_none() && stored.restored.as_ref().is_some_and(|(_, at)| *at > before.at);
+    (has_shrunk(before, next) && !was_restored).then_some(before)
+}
+
+/// Returns whether `next` lacks most of the data of `before`.
+pub(super) fn has_shrunk(before: &BackupRecord, next: &BackupRecord) -> bool {
+    next.size.saturating_mul(2) < before.size && (before.size >= MIN_BYTES || next.size == 0)
+}
+
+/// Returns the step that records what the `listed` backups show, if they are newer than all that the state knows.
+/// A recovery finds such backups.
+#[must_use]
+pub fn detect_missed_shrink(stored: &Repository, volume: &Named, listed: &[BackupRecord]) -> Option<RepositoryStep> {
+    let is_missed = |backup: &&BackupRecord| {
+        backup.is_of(volume) && !stored.expired.contains(&backup.id) && stored.backups.iter().all(|known| known.at < backup.at)
+    };
+    let (mut missed, mut replayed) = (Vec::from_iter(listed.iter().filter(is_missed)), stored.clone());
+    missed.sort_by_key(|backup| backup.at);
+    for backup in missed {
+        replayed.shrunk_from = detect_shrink(&replayed, volume, backup).map(|larger| larger.id.clone());
+        replayed.backups.push(backup.clone());
+    }
+    (replayed.shrunk_from != stored.shrunk_from).then_some(RepositoryStep::ShrunkFrom(replayed.shrunk_from))
 }

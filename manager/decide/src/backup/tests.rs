@@ -9,6 +9,8 @@ use cluster_types::*;
 use super::*;
 use crate::testbed::{Testbed, node_id, spec};
 
+mod given_up_data;
+
 const HOUR: Duration = Duration::from_secs(3_600);
 const TARGET: NamedId = NamedId::from_bits(1);
 const RECORD: NamedId = NamedId::from_bits(2);
@@ -144,7 +146,8 @@ fn a_restore_after_a_node_loss_starts_the_task_only_on_the_restored_data() {
     let (scratch, leave) = (scratch_volume(owner, 0, to), VolumeStep::Leave(VolumeMove { id: owner, to, is_restore: true }));
     bed.apply(vec![Change::Create(Object::Named(Arc::clone(&scratch))), Change::Named(id, NamedStep::Move(leave))]);
     bed.settle();
-    let (changes, kept) = commit_restore(&bed.view(), bed.now, owner, &[RestoredVolume { name: "data".to_owned(), id: Some(id), scratch }]);
+    let (changes, kept) =
+        commit_restore(&bed.view(), bed.now, owner, &[RestoredVolume { name: "data".to_owned(), id: Some(id), scratch, backup: None }]);
     bed.apply(changes);
     bed.settle();
     assert!(!bed.running(db).contains_key(&to.bits()));
@@ -254,7 +257,8 @@ fn an_alert_has_the_output_of_a_failed_command_only_in_its_output_field() {
 /// Stores a backup one second after the last, and returns the one that shows that the volume has shrunk.
 fn store_size(bed: &mut Testbed, id: &str, size: u64) -> Option<String> {
     bed.now = bed.now.plus(Duration::from_secs(1));
-    let (backup, view) = (BackupRecord { id: id.to_owned(), at: bed.now, size, ..BackupRecord::default() }, bed.view());
+    let generation = volume(bed).content.volume().unwrap().generation;
+    let (backup, view) = (BackupRecord { id: id.to_owned(), at: bed.now, size, generation, ..BackupRecord::default() }, bed.view());
     let larger = detect_shrink(repository(&view, TARGET, &subject()).unwrap(), &volume(bed), &backup).map(|larger| larger.id.clone());
     step(bed, RepositoryStep::Stored(backup));
     step(bed, RepositoryStep::ShrunkFrom(larger.clone()));
@@ -545,49 +549,4 @@ fn a_failed_test_of_one_volume_takes_both_back_to_the_same_instant() {
     step(&mut bed, RepositoryStep::FailedTest("d2".to_owned()));
     bed.set_node(home(&bed).bits(), NodeState::Down);
     assert_eq!(["data", "wal"].map(|name| planned_backups(&bed, name, BackupChoice::Best)), [["d1", "w1"]; 2]);
-}
-
-#[test]
-fn an_empty_start_by_policy_is_reported_and_keeps_the_last_backup_until_it_is_accepted() {
-    let (mut bed, _) = cluster(|spec| spec.task.on_node_lost = "fresh=1m".parse().unwrap());
-    let identify = |bed: &mut Testbed, bits| {
-        let generation = Some(Generation::from_bits(bits));
-        bed.apply(vec![crate::volume::step(volume(bed).id, VolumeStep::Identify(generation))]);
-        let backup = BackupRecord { id: format!("g{bits}"), at: bed.now, generation, ..BackupRecord::default() };
-        step(bed, RepositoryStep::Stored(backup));
-    };
-    identify(&mut bed, 1);
-    let lost = home(&bed);
-    bed.set_node(lost.bits(), NodeState::Down);
-    bed.now = bed.now.plus(HOUR);
-    bed.settle();
-    assert_ne!(home(&bed), lost);
-    identify(&mut bed, 2);
-    let [problem] = &problems(&bed.view())[..] else { panic!("{:?}", problems(&bed.view())) };
-    assert!(problem.what.contains("its policy lets it start empty") && problem.fix.ends_with("restore --at g1 data"), "{problem:?}");
-    assert_eq!(expired(&bed).len(), 0);
-    bed.apply(Vec::from_iter(crate::volume::reverts::accept_revert(&volume(&bed))));
-    assert_eq!((problems(&bed.view()), expired(&bed)), (Vec::new(), vec!["g1".to_owned()]));
-}
-
-#[test]
-fn a_newer_backup_that_another_target_lists_after_the_restore_is_offered() {
-    let (mut bed, _) = cluster(|spec| spec.task.on_node_lost = "fresh=1m".parse().unwrap());
-    let describe = |node: &Arc<Node>| NodeStep::Describe(NodeDescription { format: FormatVersion::NEWEST, ..node.description.clone() });
-    bed.apply(bed.view().nodes().map(|node| Change::Node(node.id, describe(node))).collect());
-    store(&mut bed, "older");
-    let restored = RepositoryStep::Restored(newest(&bed).backup);
-    step(&mut bed, restored);
-    bed.apply(vec![crate::volume::step(volume(&bed).id, VolumeStep::Identify(Some(Generation::from_bits(1))))]);
-    bed.now = bed.now.plus(HOUR);
-    let (bucket, newer) = (NamedId::from_bits(3), vec![BackupRecord { id: "newer".to_owned(), at: bed.now, ..BackupRecord::default() }]);
-    let report = crate::volume::reverts::notice_newer_backups(&bed.view(), &Repository::new(bucket, subject()), &newer).unwrap();
-    let record = NamedContent::BackupRepository(Box::new(Repository { backups: newer, ..Repository::new(bucket, subject()) }));
-    let target = bed.view().named(TARGET).unwrap().content.clone();
-    bed.apply(vec![
-        create(bucket, "offsite".to_owned(), target),
-        create(NamedId::from_bits(4), subject().record_name(bucket), record),
-        report,
-    ]);
-    assert_eq!(problems(&bed.view())[0].what, "volume data was restored from an older backup than newer");
 }

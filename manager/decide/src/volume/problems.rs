@@ -24,7 +24,7 @@ pub(crate) fn problems(view: &View, coverage: &Coverage) -> Vec<BackupProblem> {
     let mut all: Vec<BackupProblem> = volumes().filter_map(|named| unreachable_problem(view, named, coverage)).collect();
     all.extend(view.nodes().filter(|node| node.status.state != NodeState::Down).flat_map(|node| found_problems(view, node)));
     all.extend(volumes().filter_map(|named| set_aside_problem(view, named)));
-    all.extend(volumes().filter_map(|named| reverts::problem(view, named)));
+    all.extend(volumes().flat_map(|named| reverts::problems(view, named)));
     all.extend(volumes().filter_map(|named| drained_problem(view, named)));
     all.extend(volumes().filter_map(|named| leftover_problem(view, named)));
     all.extend(volumes().filter_map(|named| orphan_problem(view, named)));
@@ -34,7 +34,7 @@ pub(crate) fn problems(view: &View, coverage: &Coverage) -> Vec<BackupProblem> {
 }
 
 /// Returns whether a volume's node is lost, or lacks the data.
-fn is_unreachable(view: &View, named: &Named) -> bool {
+pub(super) fn is_unreachable(view: &View, named: &Named) -> bool {
     is_on_lost_node(view, named) || named.content.volume().is_some_and(|volume| volume.is_missing)
 }
 

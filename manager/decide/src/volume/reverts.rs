@@ -1,66 +1,151 @@
-//! Reports volumes that have gone back to older data, or to none, until a user accepts that.
+//! Reports volumes that have gone back to older data, or to none, and keeps the last backups of the data
+//! that they gave up, until a user accepts that.
+
+use std::collections::BTreeMap;
 
 use cluster_state::View;
 use cluster_types::backup::{BackupRecord, Repository, Subject};
-use cluster_types::{Change, FormatVersion, Named, NamedKind, Timestamp, VolumeStep};
+use cluster_types::{Change, FormatVersion, Generation, Named, NamedKind, Timestamp, VolumeStep};
 
-use super::problems::reference;
+use super::problems::{is_unreachable, reference};
 use super::step;
 use super::users::is_dispensable;
 use crate::backup::{BackupProblem, Policies, recovery_time, repositories_of, targets};
 
-/// Returns the change with which a user accepts that a volume has gone back, if it has.
+/// The data that replaces that of a volume.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum NewData<'b> {
+    /// The content of a backup.
+    Backup(&'b BackupRecord),
+    /// A directory that was set aside or found.
+    Directory(Generation),
+}
+
+impl NewData<'_> {
+    /// Returns whether this is the data of `backup`, or a later state of it.
+    fn continues(self, backup: &BackupRecord) -> bool {
+        match self {
+            Self::Backup(source) => source.generation == backup.generation && source.at >= backup.at,
+            Self::Directory(generation) => backup.generation == Some(generation),
+        }
+    }
+
+    /// Returns whether a volume with this data lacks what its newest `backup` has.
+    fn lacks(self, backup: &BackupRecord) -> bool {
+        match self {
+            Self::Backup(source) => source.at < backup.at,
+            Self::Directory(_) => !self.continues(backup),
+        }
+    }
+}
+
+/// Returns the changes with which a user accepts that a volume has gone back, if it has.
 #[must_use]
-pub fn accept_revert(named: &Named) -> Option<Change> {
-    named.content.volume()?.reverted.map(|_| step(named.id, VolumeStep::Reverted(None)))
+pub fn accept_revert(named: &Named) -> Vec<Change> {
+    let Some(volume) = named.content.volume() else { return Vec::new() };
+    let releases = volume.held_backups.iter().cloned().map(VolumeStep::Release);
+    volume.reverted.map(|_| VolumeStep::Reverted(None)).into_iter().chain(releases).map(|it| step(named.id, it)).collect()
+}
+
+/// Returns the steps that release the backups whose data is back, and that hold the newest ones if their
+/// data is out of reach. Reachable data is kept in another volume instead.
+pub(crate) fn replace_data(view: &View, named: &Named, new: NewData) -> Vec<VolumeStep> {
+    let releases = held(view, named).into_iter().filter(|backup| new.continues(backup)).map(|it| VolumeStep::Release(it.id.clone()));
+    let is_own = matches!(new, NewData::Directory(it) if named.content.volume().is_some_and(|volume| volume.generation == Some(it)));
+    let lost = newest_backups(view, named).into_iter().filter(|backup| !is_own && is_unreachable(view, named) && new.lacks(backup));
+    releases.chain(lost.map(hold)).collect()
 }
 
 /// Returns the changes that report the empty start of a volume that had data. For one that has opted out
 /// of backups, they only cause an event.
 pub(crate) fn report_empty_start(view: &View, named: &Named, now: Timestamp) -> Vec<Change> {
     let Some(volume) = named.content.volume().filter(|volume| volume.generation.is_some()) else { return Vec::new() };
-    let has_opted_out = Policies::of(view).volume(named).settings.enabled == Some(false);
-    [Some(now)].into_iter().chain(has_opted_out.then_some(volume.reverted)).map(|at| step(named.id, VolumeStep::Reverted(at))).collect()
+    let mut steps = vec![VolumeStep::Reverted(Some(now))];
+    if Policies::of(view).volume(named).settings.enabled == Some(false) {
+        steps.push(VolumeStep::Reverted(volume.reverted));
+    } else {
+        steps.extend(newest_backups(view, named).into_iter().map(hold));
+    }
+    steps.into_iter().map(|it| step(named.id, it)).collect()
 }
 
-/// Returns the change that reports a volume which was restored after a recovery, if `foreign` has newer
-/// backups that its record lacked. Those are the ones that earlier incarnations stored in the repository.
+/// Returns the changes that report a volume which was restored or started empty after a recovery, if `foreign`
+/// has newer backups that its record lacked. Those are the ones that earlier incarnations stored in the repository.
 #[must_use]
-pub fn notice_newer_backups(view: &View, stored: &Repository, foreign: &[BackupRecord]) -> Option<Change> {
-    let Subject::Volume(key) = &stored.subject else { return None };
-    let named = view.named_by_name(NamedKind::Volume, key).filter(|_| view.supports(FormatVersion::GENERATIONS))?;
-    let (restored, at) = last_restore(view, &stored.subject).filter(|(_, at)| *at >= recovery_time(view))?;
-    let is_known = |backup: &BackupRecord| stored.expired.contains(&backup.id) || stored.backups.iter().any(|it| it.id == backup.id);
-    foreign.iter().any(|backup| backup.at > restored.at && !is_known(backup)).then(|| step(named.id, VolumeStep::Reverted(Some(*at))))
+pub fn notice_newer_backups(view: &View, stored: &Repository, foreign: &[BackupRecord]) -> Vec<Change> {
+    let Subject::Volume(key) = &stored.subject else { return Vec::new() };
+    let named = view.named_by_name(NamedKind::Volume, key).filter(|_| view.supports(FormatVersion::GENERATIONS));
+    let Some((named, since)) = named.and_then(|named| Some((named, start_after_recovery(view, named)?))) else { return Vec::new() };
+    let missed = foreign.iter().filter(|backup| backup.at > since && !is_known(stored, backup));
+    last_of_each_generation(missed).map(|backup| step(named.id, hold(backup))).collect()
+}
+
+/// Returns the time of the data with which a volume has started since the recovery, unless it kept its own.
+fn start_after_recovery(view: &View, named: &Named) -> Option<Timestamp> {
+    let restored = last_restore(view, &Subject::Volume(named.key())).filter(|(_, at)| *at >= recovery_time(view));
+    let emptied = named.content.volume()?.reverted.filter(|at| *at >= recovery_time(view));
+    restored.map(|(backup, _)| backup.at).or(emptied.map(|_| Timestamp::default()))
+}
+
+fn is_known(stored: &Repository, backup: &BackupRecord) -> bool {
+    stored.expired.contains(&backup.id) || stored.backups.iter().any(|it| it.id == backup.id)
+}
+
+fn hold(backup: &BackupRecord) -> VolumeStep {
+    VolumeStep::Hold(backup.id.clone())
 }
 
 /// Returns the backup that was last restored from any target, and when.
-fn last_restore<'v>(view: &'v View, subject: &Subject) -> Option<&'v (BackupRecord, Timestamp)> {
+pub(crate) fn last_restore<'v>(view: &'v View, subject: &Subject) -> Option<&'v (BackupRecord, Timestamp)> {
     repositories_of(view, subject).filter_map(|stored| stored.restored.as_ref()).max_by_key(|(_, at)| *at)
 }
 
-/// Returns whether a backup has the data from before a volume went back, and no user has accepted that yet.
-pub(crate) fn is_undecided(named: &Named, backup: &BackupRecord) -> bool {
-    named.content.volume().is_some_and(|volume| volume.reverted.is_some() && volume.generation != backup.generation)
+/// Returns the newest backup of a volume in each target.
+fn newest_backups<'v>(view: &'v View, named: &Named) -> Vec<&'v BackupRecord> {
+    repositories_of(view, &Subject::Volume(named.key())).filter_map(|stored| stored.backups_of(named).next_back()).collect()
 }
 
-/// Reports a return to older data, or an empty start, that no `-replaced-` volume shows.
-pub(super) fn problem(view: &View, named: &Named) -> Option<BackupProblem> {
+fn held<'v>(view: &'v View, named: &Named) -> Vec<&'v BackupRecord> {
+    let Some(ids) = named.content.volume().map(|volume| &volume.held_backups).filter(|ids| !ids.is_empty()) else { return Vec::new() };
+    repositories_of(view, &Subject::Volume(named.key())).flat_map(|stored| &stored.backups).filter(|it| ids.contains(&it.id)).collect()
+}
+
+/// Returns the newest of the backups that have the same generation, the oldest first.
+fn last_of_each_generation<'b>(backups: impl IntoIterator<Item = &'b BackupRecord>) -> impl Iterator<Item = &'b BackupRecord> {
+    let mut sorted = Vec::from_iter(backups);
+    sorted.sort_by_key(|backup| backup.at);
+    let last: BTreeMap<_, _> = sorted.iter().map(|backup| (backup.generation, &backup.id)).collect();
+    Vec::from_iter(sorted.iter().copied().filter(|backup| last.get(&backup.generation) == Some(&&backup.id))).into_iter()
+}
+
+/// Reports the data that a volume has given up, and that no `-replaced-` volume within reach shows.
+pub(super) fn problems(view: &View, named: &Named) -> Vec<BackupProblem> {
     // Without a target, there would be no way to accept the data.
-    let since = named.content.volume()?.reverted.filter(|_| targets(view).next().is_some())?;
-    let (name, subject) = (reference(view, named), Subject::Volume(named.key()));
-    let backups = repositories_of(view, &subject).flat_map(|stored| stored.backups_of(named));
-    let (earlier, restored) = (backups.filter(|it| is_undecided(named, it)).max_by_key(|it| it.at), last_restore(view, &subject));
+    let since = named.content.volume().and_then(|volume| volume.reverted).filter(|_| targets(view).next().is_some());
+    let mut others = Vec::from_iter(last_of_each_generation(held(view, named)).map(Some));
+    if others.is_empty() && since.is_some() {
+        others.push(None);
+    }
+    others.into_iter().map(|other| problem(view, named, since, other)).collect()
+}
+
+fn problem(view: &View, named: &Named, since: Option<Timestamp>, other: Option<&BackupRecord>) -> BackupProblem {
+    let (name, restored) = (reference(view, named), last_restore(view, &Subject::Volume(named.key())));
     // An earlier restore is not the cause.
-    let restored = restored.filter(|(_, at)| *at >= since);
-    let is_fresh = is_dispensable(view, &named.name) && restored.is_none();
-    let other = earlier.filter(|earlier| is_fresh || restored.is_some_and(|(backup, _)| backup.at < earlier.at));
+    let restored = restored.filter(|(_, at)| Some(*at) >= since).map(|(backup, _)| backup);
     let what = match other {
-        _ if is_fresh => format!("volume {name} lacks its previous data, which was out of reach; its policy lets it start empty"),
-        Some(newer) => format!("volume {name} was restored from an older backup than {}", newer.short_id()),
+        _ if since.is_some() && restored.is_none() && is_dispensable(view, &named.name) => {
+            format!("volume {name} lacks its previous data, which was out of reach; its policy lets it start empty")
+        }
+        Some(newer) if restored.is_some_and(|backup| backup.at < newer.at) => {
+            format!("volume {name} was restored from an older backup than {}", newer.short_id())
+        }
+        Some(other) => {
+            format!("volume {name} may lack the data of backup {}, which was replaced while it was out of reach", other.short_id())
+        }
         None => format!("volume {name} was restored while its previous data, which may be newer, was out of reach"),
     };
     let restore = other.map(|backup| format!("; or use its last backup: cluster volume restore --at {} {name}", backup.short_id()));
     let fix = format!("check the data, and accept it with a backup: cluster volume backup {name}{}", restore.unwrap_or_default());
-    Some(BackupProblem { what, fix })
+    BackupProblem { what, fix }
 }

@@ -37,7 +37,7 @@ pub fn plan_swap(view: &View, now: Timestamp, volume: &Arc<Named>, source: &Arc<
     let node = check_source(view, source).map_err(|reason| format!("volume {} {reason}", source.name))?;
     let swap = |volume: &Arc<Named>, source: &Arc<Named>| {
         check_volume(view, volume, node).map_err(|reason| format!("volume {} {reason}", volume.name))?;
-        Ok::<_, String>(RestoredVolume { name: volume.name.clone(), id: Some(volume.id), scratch: Arc::clone(source) })
+        Ok::<_, String>(RestoredVolume { name: volume.name.clone(), id: Some(volume.id), scratch: Arc::clone(source), backup: None })
     };
     let mut plan = SwapPlan { node, volumes: vec![swap(volume, source)?], emptied: Vec::new(), warnings: Vec::new() };
     let companions = Companions::of(view, volume);

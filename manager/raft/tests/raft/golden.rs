@@ -170,3 +170,14 @@ fn the_generation_of_a_stale_copy_keeps_its_stored_encoding() {
     assert_eq!(bytes, fs::read(cluster_golden::golden_paths("stale-generations").remove(0)).unwrap());
     assert_eq!(codec::read::<Volume>(&bytes).unwrap(), volume);
 }
+
+#[test]
+fn the_moves_and_held_backups_of_a_volume_keep_their_stored_encoding() {
+    use cluster_types::{Generation, NodeId, Volume, VolumeStep};
+    let (moved_from, held_backups) = (vec![Generation::from_bits(3)], ["a".to_owned()].into());
+    let volume = Volume { node: Some(NodeId::from_bits(1)), moved_from, held_backups, ..Volume::default() };
+    let (all, mut bytes) = ((volume, VolumeStep::Hold("b".to_owned()), VolumeStep::Release("a".to_owned())), Vec::new());
+    codec::write(&mut bytes, &all).unwrap();
+    assert_eq!(bytes, fs::read(cluster_golden::golden_paths("volume-history").remove(0)).unwrap());
+    assert_eq!(codec::read::<(Volume, VolumeStep, VolumeStep)>(&bytes).unwrap(), all);
+}

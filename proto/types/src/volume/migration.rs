@@ -8,6 +8,9 @@ use serde::{Deserialize, Serialize};
 use super::Volume;
 use crate::{FormatVersion, Generation, NodeId, RequestId, Timestamp};
 
+/// The number of moves whose generations a volume remembers.
+const MAX_REMEMBERED_MOVES: usize = 32;
+
 /// A volume move in progress.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -58,13 +61,17 @@ pub enum VolumeStep {
     Missing,
     /// Records the time of a restore that could not keep the replaced data, or that a user has accepted it.
     Reverted(Option<Timestamp>),
+    /// Adds the backup with this ID to [`Volume::held_backups`].
+    Hold(String),
+    /// Removes it from them.
+    Release(String),
 }
 
 impl VolumeStep {
     /// Returns the format that a node must support to read this step.
     pub(crate) fn format(&self) -> FormatVersion {
         match self {
-            Self::Identify(_) | Self::Missing | Self::Reverted(_) => FormatVersion::GENERATIONS,
+            Self::Identify(_) | Self::Missing | Self::Reverted(_) | Self::Hold(_) | Self::Release(_) => FormatVersion::GENERATIONS,
             Self::Leave(VolumeMove { is_restore: true, .. }) | Self::Restored(..) | Self::Renamed(_) => FormatVersion::BACKUPS,
             Self::Leave(_) | Self::Arrive(_) | Self::Stay(_) | Self::Clear(_) => FormatVersion::VOLUME_MOVES,
         }
@@ -108,6 +115,8 @@ impl Volume {
             VolumeStep::Arrive(id) => {
                 let to = self.end_move(*id)?;
                 self.stale_generations.extend(self.node.zip(self.generation));
+                self.moved_from.extend(self.generation);
+                self.moved_from.drain(..self.moved_from.len().saturating_sub(MAX_REMEMBERED_MOVES));
                 let left = self.set_node(to);
                 self.remains.extend(left.filter(|_| !crate::bug!(OldCopyStays)));
             }
@@ -124,10 +133,14 @@ impl Volume {
                 self.returned = self.set_node(to) == Some(to);
                 self.pending = Some(PendingRename::Adopt(scratch.clone()));
                 (self.generation, self.is_missing, self.reverted) = (None, false, None);
+                self.moved_from.clear();
             }
             VolumeStep::Identify(generation) => (self.generation, self.is_missing) = (*generation, false),
             VolumeStep::Missing => self.is_missing = self.generation.is_some(),
-            VolumeStep::Reverted(at) => self.reverted = *at,
+            VolumeStep::Reverted(None) => self.reverted = None,
+            VolumeStep::Reverted(at) => (self.reverted, self.moved_from) = (*at, Vec::new()),
+            VolumeStep::Hold(id) => drop(self.held_backups.insert(id.clone())),
+            VolumeStep::Release(id) => drop(self.held_backups.remove(id)),
             VolumeStep::Renamed(done) => drop(self.pending.take_if(|pending| pending == done)),
             VolumeStep::Clear(node) => self.clear_copy(*node),
         }

@@ -8,6 +8,7 @@ mod capture;
 mod choice;
 mod faults;
 mod format;
+mod given_up_data;
 mod hosts_target;
 mod identity;
 mod large;

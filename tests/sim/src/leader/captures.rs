@@ -128,7 +128,7 @@ impl Capture {
                 // Each volume's changes create the target if it is missing.
                 changes.extend(Some(change).filter(|change| !changes.contains(change)));
             }
-            changes.extend(accept_revert(named).filter(|_| self.origin.is_some() && named.key() == self.volume));
+            changes.extend(accept_revert(named).into_iter().filter(|_| self.origin.is_some() && named.key() == self.volume));
         }
         changes
     }

@@ -128,6 +128,7 @@ impl Manager {
             name: to.name.clone(),
             id: to.replaces,
             scratch: scratch_volume(id, number, plan.node),
+            backup: Some(to.source.backup.clone()),
         });
         let backups = plan.volumes.iter().map(|volume| volume.source.clone()).collect();
         self.launch(id, Restore { backups, ..Restore::new(origin, plan.node, volumes.collect(), plan.emptied.clone()) }, context)

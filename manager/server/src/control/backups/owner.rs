@@ -12,11 +12,11 @@ use crate::core::require_cluster;
 /// Fails if a later incarnation owns the target's bucket. Otherwise this one becomes the owner.
 pub(super) async fn check(view: &View, target: &BackupTarget) -> Result<(), ApiError> {
     let Some(store) = bucket_store(target, &Subject::State)? else { return Ok(()) };
-    if read(view, target).await? { Ok(()) } else { store.set_owner(require_cluster(view)?.incarnation).await.map_err(failed) }
+    if is_owner(view, target).await? { Ok(()) } else { store.set_owner(require_cluster(view)?.incarnation).await.map_err(failed) }
 }
 
 /// Returns whether this incarnation owns the target's bucket. Fails if a later one does.
-pub(super) async fn read(view: &View, target: &BackupTarget) -> Result<bool, ApiError> {
+pub(super) async fn is_owner(view: &View, target: &BackupTarget) -> Result<bool, ApiError> {
     let Some(store) = bucket_store(target, &Subject::State)? else { return Ok(true) };
     let (own, owner) = (Some(require_cluster(view)?.incarnation), store.owner().await.map_err(failed)?);
     if owner > own {

@@ -8,7 +8,7 @@ use cluster_api::pb::RepositoryFile;
 use cluster_api::pb::backup_job::What;
 use cluster_api::{ApiError, pb};
 use cluster_backup_store::{Access, Grant, Process, RepositoryLock, S3Store, Store};
-use cluster_decide::backup::recovery;
+use cluster_decide::backup::{detect_missed_shrink, recovery};
 use cluster_decide::volume::reverts::notice_newer_backups;
 use cluster_state::View;
 use cluster_types::backup::{BackupRecord, BackupTarget, CaptureMethod, INCARNATION_TAG, Operation, Repository, RepositoryStep, Subject};
@@ -82,17 +82,22 @@ impl Location {
 
     /// Returns the changes that apply a step to the record, which is created first if necessary.
     pub(super) fn changes(&self, view: &View, step: RepositoryStep) -> Result<Vec<Change>, ApiError> {
+        self.changes_for(view, [step])
+    }
+
+    fn changes_for(&self, view: &View, steps: impl IntoIterator<Item = RepositoryStep>) -> Result<Vec<Change>, ApiError> {
         self.target(view)?;
-        let Some(step) = (if view.supports(FormatVersion::GENERATIONS) { Some(step) } else { step.for_older_nodes() }) else {
-            return Ok(Vec::new());
-        };
-        let (name, step) = (self.name(), NamedStep::Repository(step));
-        if let Some(record) = view.named_by_name(NamedKind::BackupRepository, &name) {
-            return Ok(vec![Change::Named(record.id, step)]);
+        let readable = |step: RepositoryStep| if view.supports(FormatVersion::GENERATIONS) { Some(step) } else { step.for_older_nodes() };
+        let existing = view.named_by_name(NamedKind::BackupRepository, &self.name());
+        let id = existing.map_or_else(|| NamedId::from_bits(rand::random()), |record| record.id);
+        let mut changes = Vec::from_iter(steps.into_iter().filter_map(readable).map(|step| Change::Named(id, NamedStep::Repository(step))));
+        if existing.is_none() && !changes.is_empty() {
+            let content = NamedContent::BackupRepository(Box::new(self.record(view)));
+            let record =
+                Named { meta: Meta::default(), id, name: self.name(), labels: BTreeMap::new(), author: Author::default(), content };
+            changes.insert(0, Change::Create(Object::Named(Arc::new(record))));
         }
-        let (id, content) = (NamedId::from_bits(rand::random()), NamedContent::BackupRepository(Box::new(self.record(view))));
-        let record = Named { meta: Meta::default(), id, name, labels: BTreeMap::new(), author: Author::default(), content };
-        Ok(vec![Change::Create(Object::Named(Arc::new(record))), Change::Named(id, step)])
+        Ok(changes)
     }
 
     /// Applies a step to the record.
@@ -187,9 +192,11 @@ impl Location {
         let (view, listed) = (run.view(), Vec::from_iter(snapshots.iter().map(backup_record)));
         let own = require_cluster(&view)?.incarnation;
         let foreign = Vec::from_iter(snapshots.iter().filter(|snapshot| incarnation(snapshot) != own).map(backup_record));
-        let report = notice_newer_backups(&view, &self.record(&view), &foreign);
-        let changes = self.changes(&view, RepositoryStep::Opened(key.clone().into(), listed))?;
-        run.propose(changes.into_iter().chain(report).collect()).await?;
+        let stored = self.record(&view);
+        let shrink = self.volume(&view).and_then(|volume| detect_missed_shrink(&stored, volume, &listed));
+        let mut changes = self.changes_for(&view, [RepositoryStep::Opened(key.clone().into(), listed)].into_iter().chain(shrink))?;
+        changes.extend(notice_newer_backups(&view, &stored, &foreign));
+        run.propose(changes).await?;
         Ok(key)
     }
 }

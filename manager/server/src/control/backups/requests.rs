@@ -54,8 +54,8 @@ pub(crate) async fn back_up(control: &ControlService, request: pb::BackUpVolumeR
         }
         let all = failures.into_iter().reduce(|one, other| ApiError { message: format!("{}; {}", one.message, other.message), ..one });
         all.map_or(Ok(()), Err)?;
-        let Some(change) = accept_revert(&volume) else { return Ok(()) };
-        run.propose(vec![change]).await.map(drop)
+        let changes = accept_revert(&volume);
+        if changes.is_empty() { Ok(()) } else { run.propose(changes).await.map(drop) }
     })
 }
 

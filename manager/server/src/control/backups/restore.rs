@@ -98,7 +98,12 @@ pub(super) async fn execute(run: &Run, plan: &RestorePlan, is_automatic: bool) -
     let backups: Vec<SelectedBackup> = plan.volumes.iter().map(|volume| volume.source.clone()).collect();
     let filled = scratch::fill(run, plan.node, &backups).await?;
     let sources = plan.volumes.iter().zip(&filled);
-    let restored = sources.map(|(to, from)| RestoredVolume { name: to.name.clone(), id: to.replaces, scratch: from.volume.clone() });
+    let restored = sources.map(|(to, from)| RestoredVolume {
+        name: to.name.clone(),
+        id: to.replaces,
+        scratch: from.volume.clone(),
+        backup: Some(to.source.backup.clone()),
+    });
     let records = |view: &View| {
         let record = |selected: &SelectedBackup| Location::from(selected).changes(view, RepositoryStep::Restored(selected.backup.clone()));
         backups.iter().map(record).collect::<Result<Vec<_>, _>>().map(|changes| changes.concat())

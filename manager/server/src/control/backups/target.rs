@@ -74,7 +74,7 @@ async fn update(run: Run, known: Arc<Named>, author: Author, target: BackupTarge
     if key.zip(stored).is_some_and(|(key, stored)| key != stored.bytes()) {
         return Err(failed("these settings lead to another repository than the target's").hint("create a new target for it"));
     }
-    if let Err(error) = owner::read(&view, &target).await {
+    if let Err(error) = owner::is_owner(&view, &target).await {
         run.warn(format!("backups will fail: {}", error.message)).await;
     }
     let content = NamedContent::BackupTarget(Box::new(target));

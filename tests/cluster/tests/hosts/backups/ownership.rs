@@ -6,7 +6,7 @@ use cluster_lab::bucket::{LOCATION, S3};
 use super::{MANUAL, assert_fails, backups, create_db, exec, run, try_run};
 
 /// Recovers the cluster from the bucket on a host with an empty disk, and waits for its database.
-fn recover(lab: &mut Lab, host: &str) {
+pub(super) fn recover(lab: &mut Lab, host: &str) {
     lab.power_off(host);
     lab.replace_disk(host);
     lab.power_on(host);

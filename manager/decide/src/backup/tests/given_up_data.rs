@@ -1,0 +1,157 @@
+//! Tests of the warnings about data that a volume has lost, and of the backups that are kept for it.
+
+use super::*;
+
+fn identify(bed: &mut Testbed, generation: u128) {
+    bed.apply(vec![crate::volume::step(volume(bed).id, VolumeStep::Identify(Some(Generation::from_bits(generation))))]);
+}
+
+/// Gives the volume a directory on another node, by a move or by a restore.
+fn relocate(bed: &mut Testbed, generation: u128, is_restore: bool) {
+    let (id, request) = (volume(bed).id, RequestId::from_bits(generation));
+    let from = home(bed);
+    let to = bed.view().nodes().find(|node| node.id != from && node.status.state == NodeState::Ready).unwrap().id;
+    bed.apply(vec![crate::volume::step(id, VolumeStep::Leave(VolumeMove { id: request, to, is_restore }))]);
+    bed.settle();
+    let end = if is_restore { VolumeStep::Restored(request, "scratch".to_owned()) } else { VolumeStep::Arrive(request) };
+    bed.apply([end, VolumeStep::Clear(from)].map(|it| crate::volume::step(id, it)).into());
+    identify(bed, generation);
+}
+
+#[test]
+fn a_shrunken_volume_is_reported_after_a_move_but_not_after_a_restore() {
+    let (mut bed, _) = cluster(|_| {});
+    let is_reported = |bed: &Testbed| problems(&bed.view()).iter().any(|problem| problem.what.contains("has shrunk"));
+    identify(&mut bed, 1);
+    assert_eq!([("a", 90_000), ("b", 100)].map(|(id, size)| store_size(&mut bed, id, size)), [None, Some("a".to_owned())]);
+    relocate(&mut bed, 2, false);
+    assert!(is_reported(&bed));
+    relocate(&mut bed, 3, true);
+    assert!(!is_reported(&bed));
+}
+
+/// Restores a backup to a node that is up, as the leader does, and gives the data a generation.
+fn restore_backup(bed: &mut Testbed, id: &str, generation: u128) {
+    let backup = select_backup(&bed.view(), &subject(), None, &BackupChoice::Id(id.to_owned())).unwrap().backup;
+    let (owner, id) = (RequestId::from_bits(generation), volume(bed).id);
+    let to = bed.view().nodes().find(|node| node.status.state == NodeState::Ready).unwrap().id;
+    let content = NamedContent::Volume(Volume { node: Some(to), generation: Some(Generation::from_bits(generation)), ..Volume::default() });
+    let scratch = Arc::new(Named { content, ..Named::clone(&scratch_volume(owner, 0, to)) });
+    bed.apply(
+        [Change::Create(Object::Named(Arc::clone(&scratch)))].into_iter().chain(begin_restore(&bed.view(), owner, to, &[id])).collect(),
+    );
+    bed.settle();
+    bed.now = bed.now.plus(Duration::from_secs(1));
+    let restored = RestoredVolume { name: "data".to_owned(), id: Some(id), scratch, backup: Some(backup.clone()) };
+    bed.apply(commit_restore(&bed.view(), bed.now, owner, &[restored]).0);
+    step(bed, RepositoryStep::Restored(backup));
+    let next = |bed: &Testbed| {
+        next_renames(&bed.view()).pop().map(|(named, _, it)| crate::volume::step(named.id, VolumeStep::Renamed(it.clone())))
+    };
+    while let Some(change) = next(bed) {
+        bed.apply(vec![change]);
+    }
+}
+
+fn is_offered(bed: &Testbed, id: &str) -> bool {
+    problems(&bed.view()).iter().any(|problem| problem.fix.ends_with(&format!("restore --at {id} data")))
+}
+
+#[test]
+fn the_last_backup_of_lost_data_is_kept_and_offered_until_it_is_restored() {
+    let (mut bed, _) = cluster(|_| {});
+    identify(&mut bed, 1);
+    store_size(&mut bed, "older", 10);
+    store_size(&mut bed, "precious", 10);
+    bed.set_node(home(&bed).bits(), NodeState::Down);
+    restore_backup(&mut bed, "older", 2);
+    restore_backup(&mut bed, "older", 3);
+    store_size(&mut bed, "second", 10);
+    relocate(&mut bed, 4, false);
+    store_size(&mut bed, "third", 10);
+    bed.set_node(home(&bed).bits(), NodeState::Down);
+    restore_backup(&mut bed, "third", 5);
+    store_size(&mut bed, "fourth", 10);
+    assert_eq!((is_offered(&bed, "precious"), expired(&bed)), (true, ["older", "second", "third"].map(str::to_owned).to_vec()));
+    restore_backup(&mut bed, "precious", 6);
+    assert_eq!((is_offered(&bed, "precious"), expired(&bed).contains(&"precious".to_owned())), (false, true));
+}
+
+#[test]
+fn each_empty_start_keeps_the_backup_before_it() {
+    let (mut bed, _) = cluster(|spec| spec.task.on_node_lost = "fresh=1m".parse().unwrap());
+    for (generation, id) in [(1, "first"), (2, "second")] {
+        identify(&mut bed, generation);
+        store_size(&mut bed, id, 10);
+        bed.set_node(home(&bed).bits(), NodeState::Down);
+        bed.now = bed.now.plus(HOUR);
+        bed.settle();
+    }
+    identify(&mut bed, 3);
+    store_size(&mut bed, "third", 10);
+    assert_eq!((is_offered(&bed, "first"), is_offered(&bed, "second"), expired(&bed)), (true, true, Vec::new()));
+}
+
+#[test]
+fn a_shrink_that_a_recovery_finds_is_reported_even_after_the_small_backup_is_restored() {
+    let (mut bed, _) = cluster(|_| {});
+    identify(&mut bed, 1);
+    store_size(&mut bed, "large", 90_000);
+    let (large, before) = (newest(&bed).backup, fingerprint(&bed.view(), &Subject::State));
+    bed.now = bed.now.plus(HOUR);
+    let listed = vec![BackupRecord { id: "small".to_owned(), at: bed.now, size: 4, ..large.clone() }, large];
+    let found = detect_missed_shrink(repository(&bed.view(), TARGET, &subject()).unwrap(), &volume(&bed), &listed).unwrap();
+    step(&mut bed, RepositoryStep::Opened(vec![1].into(), listed));
+    step(&mut bed, found);
+    assert_ne!(fingerprint(&bed.view(), &Subject::State), before);
+    restore_backup(&mut bed, "small", 2);
+    assert!(is_offered(&bed, "large"));
+    assert_eq!((store_size(&mut bed, "later", 4).as_deref(), expired(&bed)), (Some("large"), vec!["small".to_owned()]));
+    restore_backup(&mut bed, "large", 3);
+    assert_eq!((is_offered(&bed, "large"), store_size(&mut bed, "repaired", 90_000)), (false, None));
+}
+
+#[test]
+fn an_empty_start_by_policy_is_reported_and_keeps_the_last_backup_until_it_is_accepted() {
+    let (mut bed, _) = cluster(|spec| spec.task.on_node_lost = "fresh=1m".parse().unwrap());
+    let identify = |bed: &mut Testbed, bits| {
+        let generation = Some(Generation::from_bits(bits));
+        identify(bed, bits);
+        let backup = BackupRecord { id: format!("g{bits}"), at: bed.now, generation, ..BackupRecord::default() };
+        step(bed, RepositoryStep::Stored(backup));
+    };
+    identify(&mut bed, 1);
+    let lost = home(&bed);
+    bed.set_node(lost.bits(), NodeState::Down);
+    bed.now = bed.now.plus(HOUR);
+    bed.settle();
+    assert_ne!(home(&bed), lost);
+    identify(&mut bed, 2);
+    let [problem] = &problems(&bed.view())[..] else { panic!("{:?}", problems(&bed.view())) };
+    assert!(problem.what.contains("its policy lets it start empty") && problem.fix.ends_with("restore --at g1 data"), "{problem:?}");
+    assert_eq!(expired(&bed).len(), 0);
+    bed.apply(crate::volume::reverts::accept_revert(&volume(&bed)));
+    assert_eq!((problems(&bed.view()), expired(&bed)), (Vec::new(), vec!["g1".to_owned()]));
+}
+
+#[test]
+fn a_newer_backup_that_another_target_lists_after_the_restore_is_offered() {
+    let (mut bed, _) = cluster(|spec| spec.task.on_node_lost = "fresh=1m".parse().unwrap());
+    let describe = |node: &Arc<Node>| NodeStep::Describe(NodeDescription { format: FormatVersion::NEWEST, ..node.description.clone() });
+    bed.apply(bed.view().nodes().map(|node| Change::Node(node.id, describe(node))).collect());
+    store(&mut bed, "older");
+    let restored = RepositoryStep::Restored(newest(&bed).backup);
+    step(&mut bed, restored);
+    bed.apply(vec![crate::volume::step(volume(&bed).id, VolumeStep::Identify(Some(Generation::from_bits(1))))]);
+    bed.now = bed.now.plus(HOUR);
+    let (bucket, newer) = (NamedId::from_bits(3), vec![BackupRecord { id: "newer".to_owned(), at: bed.now, ..BackupRecord::default() }]);
+    let report = crate::volume::reverts::notice_newer_backups(&bed.view(), &Repository::new(bucket, subject()), &newer).remove(0);
+    let record = NamedContent::BackupRepository(Box::new(Repository { backups: newer, ..Repository::new(bucket, subject()) }));
+    let target = bed.view().named(TARGET).unwrap().content.clone();
+    bed.apply(vec![
+        create(bucket, "offsite".to_owned(), target),
+        create(NamedId::from_bits(4), subject().record_name(bucket), record),
+        report,
+    ]);
+    assert_eq!(problems(&bed.view())[0].what, "volume data was restored from an older backup than newer");
+}
