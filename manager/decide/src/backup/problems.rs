@@ -11,7 +11,7 @@ use super::pauses::long_pause;
 use super::policy::{Policies, is_eligible};
 use super::restore::is_given_up;
 use super::restore_plan::is_on_lost_node;
-use super::shrink::{has_shrunk, shrunk_from};
+use super::shrink::{has_shrunk, later_shrinks, shrunk_from};
 use super::{recovery, repositories, repositories_of, targets};
 use crate::volume::reverts::last_restore;
 use crate::volume::{hostname, node_of};
@@ -98,8 +98,14 @@ pub(crate) fn shrink_problem(view: &View, stored: &Repository) -> Option<BackupP
         // The small data has been replaced, and only the next backup can tell.
         return None;
     }
+    let again = later_shrinks(stored, named).into_iter().map(|[larger, _]| format!(", and again after backup {}", larger.short_id()));
     Some(BackupProblem {
-        what: format!("volume {key} has shrunk from {} to {}", format_bytes(before.size), format_bytes(now.size)),
+        what: format!(
+            "volume {key} has shrunk from {} to {}{}",
+            format_bytes(before.size),
+            format_bytes(now.size),
+            String::from_iter(again)
+        ),
         fix: format!(
             "if that was intended: cluster volume backup --accept-size {key}; otherwise: cluster volume restore --at {} {key}",
             before.short_id()

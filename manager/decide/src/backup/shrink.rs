@@ -6,6 +6,8 @@ use cluster_types::backup::{BackupRecord, CaptureMethod, Repository, RepositoryS
 
 /// The smallest size whose halving counts. A smaller volume must become empty.
 const MIN_BYTES: u64 = 4 << 10;
+/// The number of further shrinks whose backups are kept while the first is reported.
+const MAX_LATER_SHRINKS: usize = 10;
 
 /// Returns the backup from before the volume shrank, unless a user has accepted that.
 pub(super) fn shrunk_from<'r>(stored: &'r Repository, volume: &Named) -> Option<&'r BackupRecord> {
@@ -13,11 +15,22 @@ pub(super) fn shrunk_from<'r>(stored: &'r Repository, volume: &Named) -> Option<
     stored.backups_of(volume).find(|backup| backup.id == *id)
 }
 
+/// Returns the backups before and after each further shrink since the one that is reported. Both are kept,
+/// so that the shrink remains visible when the backups after them expire.
+pub(super) fn later_shrinks<'r>(stored: &'r Repository, volume: &Named) -> Vec<[&'r BackupRecord; 2]> {
+    let Some(first) = shrunk_from(stored, volume) else { return Vec::new() };
+    let later = Vec::from_iter(stored.backups_of(volume).filter(|it| it.at > first.at && is_dump(it) == is_dump(first)));
+    later.windows(2).map(|pair| [pair[0], pair[1]]).filter(|[before, next]| has_shrunk(before, next)).take(MAX_LATER_SHRINKS).collect()
+}
+
+/// Returns whether a backup has the size of a dump. The dumps that replace a pause have that of their volumes.
+fn is_dump(backup: &BackupRecord) -> bool {
+    backup.method == CaptureMethod::Dump
+}
+
 /// Returns the backup compared with which the `next` one of `volume` has lost most of its data.
 #[must_use]
 pub fn detect_shrink<'r>(stored: &'r Repository, volume: &Named, next: &BackupRecord) -> Option<&'r BackupRecord> {
-    // The dumps that replace a pause have the size of their volumes.
-    let is_dump = |backup: &BackupRecord| backup.method == CaptureMethod::Dump;
     let before = shrunk_from(stored, volume).or_else(|| stored.backups_of(volume).rfind(|it| is_dump(it) == is_dump(next)))?;
     if is_dump(before) != is_dump(next) {
         // The sizes cannot be compared, so an earlier finding stands.

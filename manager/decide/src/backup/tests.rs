@@ -103,7 +103,7 @@ fn retention_keeps_the_newest_backup_of_each_period_and_the_last_verified_one() 
     stored.backups =
         (0..72).map(|hour| BackupRecord { id: hour.to_string(), at: Timestamp(hour * 3_600_000), ..BackupRecord::default() }).collect();
     stored.backups[5].verified = Some(Verification { at: Timestamp(0), summary: String::new() });
-    let expired = expired_backups(&stored, None, "hourly=2,daily=3".parse().unwrap());
+    let expired = expired_backups(&Testbed::new(1).view(), &stored, "hourly=2,daily=3".parse().unwrap());
     let kept: Vec<&str> = stored.backups.iter().map(|backup| backup.id.as_str()).filter(|id| !expired.contains(*id)).collect();
     assert_eq!(kept, ["5", "23", "47", "70", "71"]);
 }
@@ -267,7 +267,7 @@ fn store_size(bed: &mut Testbed, id: &str, size: u64) -> Option<String> {
 
 fn expired(bed: &Testbed) -> Vec<String> {
     let view = bed.view();
-    Vec::from_iter(expired_backups(repository(&view, TARGET, &subject()).unwrap(), Some(&volume(bed)), "last=1".parse().unwrap()))
+    Vec::from_iter(expired_backups(&view, repository(&view, TARGET, &subject()).unwrap(), "last=1".parse().unwrap()))
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Reports volumes that have gone back to older data, or to none, and keeps the last backups of the data
 //! that they gave up, until a user accepts that.
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use cluster_state::View;
@@ -69,14 +70,21 @@ pub(crate) fn report_empty_start(view: &View, named: &Named, now: Timestamp) -> 
     steps.into_iter().map(|it| step(named.id, it)).collect()
 }
 
-/// Returns the changes that report a volume which was restored or started empty after a recovery, if `foreign`
-/// has newer backups that its record lacked. Those are the ones that earlier incarnations stored in the repository.
+/// Returns the changes that hold the last backups of other clusters with data that a volume lacks. `listed` has all
+/// backups in the repository, each with the incarnation of the cluster that stored it.
 #[must_use]
-pub fn notice_newer_backups(view: &View, stored: &Repository, foreign: &[BackupRecord]) -> Vec<Change> {
+pub fn notice_newer_backups(view: &View, stored: &Repository, listed: &[(u64, BackupRecord)]) -> Vec<Change> {
     let Subject::Volume(key) = &stored.subject else { return Vec::new() };
     let named = view.named_by_name(NamedKind::Volume, key).filter(|_| view.supports(FormatVersion::GENERATIONS));
-    let Some((named, since)) = named.and_then(|named| Some((named, start_after_recovery(view, named)?))) else { return Vec::new() };
-    let missed = foreign.iter().filter(|backup| backup.at > since && !is_known(stored, backup));
+    let Some((named, cluster)) = named.zip(view.cluster()) else { return Vec::new() };
+    let since = start_after_recovery(view, named);
+    let is_missed = |(incarnation, backup): &&(u64, BackupRecord)| match incarnation.cmp(&cluster.incarnation) {
+        Ordering::Less => since.is_some_and(|since| backup.at > since),
+        Ordering::Equal => false,
+        // This cluster has taken the bucket back from one that was recovered from it.
+        Ordering::Greater => backup.is_of(named) && named.content.volume().is_some_and(|volume| !volume.continues(backup.generation)),
+    };
+    let missed = listed.iter().filter(is_missed).map(|(_, backup)| backup).filter(|backup| !is_known(stored, backup));
     last_of_each_generation(missed).map(|backup| step(named.id, hold(backup))).collect()
 }
 
@@ -141,7 +149,7 @@ fn problem(view: &View, named: &Named, since: Option<Timestamp>, other: Option<&
             format!("volume {name} was restored from an older backup than {}", newer.short_id())
         }
         Some(other) => {
-            format!("volume {name} may lack the data of backup {}, which was replaced while it was out of reach", other.short_id())
+            format!("volume {name} may lack data that is only in backup {}", other.short_id())
         }
         None => format!("volume {name} was restored while its previous data, which may be newer, was out of reach"),
     };

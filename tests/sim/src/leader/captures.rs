@@ -140,7 +140,7 @@ impl Capture {
         let is_accepted = self.accepts_size && named.key() == self.volume;
         stored.shrunk_from = detect_shrink(&stored, named, &backup).filter(|_| !is_accepted).map(|larger| larger.id.clone());
         stored.backups.push(backup.clone());
-        let expired = expired_backups(&stored, Some(named), retention);
+        let expired = expired_backups(view, &stored, retention);
         [RepositoryStep::Stored(backup), RepositoryStep::ShrunkFrom(stored.shrunk_from), RepositoryStep::Expire(expired)]
     }
 }

@@ -53,6 +53,14 @@ fn restore_backup(bed: &mut Testbed, id: &str, generation: u128) {
     }
 }
 
+/// Gives all nodes the newest format, and the cluster a predecessor.
+fn upgrade(bed: &mut Testbed) {
+    let cluster = Cluster { incarnation: 1, ..Cluster::clone(bed.view().cluster().unwrap()) };
+    bed.apply(vec![Change::Update { expect: cluster.meta.version, object: Object::Cluster(Arc::new(cluster)) }]);
+    let describe = |node: &Arc<Node>| NodeStep::Describe(NodeDescription { format: FormatVersion::NEWEST, ..node.description.clone() });
+    bed.apply(bed.view().nodes().map(|node| Change::Node(node.id, describe(node))).collect());
+}
+
 fn is_offered(bed: &Testbed, id: &str) -> bool {
     problems(&bed.view()).iter().any(|problem| problem.fix.ends_with(&format!("restore --at {id} data")))
 }
@@ -137,15 +145,15 @@ fn an_empty_start_by_policy_is_reported_and_keeps_the_last_backup_until_it_is_ac
 #[test]
 fn a_newer_backup_that_another_target_lists_after_the_restore_is_offered() {
     let (mut bed, _) = cluster(|spec| spec.task.on_node_lost = "fresh=1m".parse().unwrap());
-    let describe = |node: &Arc<Node>| NodeStep::Describe(NodeDescription { format: FormatVersion::NEWEST, ..node.description.clone() });
-    bed.apply(bed.view().nodes().map(|node| Change::Node(node.id, describe(node))).collect());
+    upgrade(&mut bed);
     store(&mut bed, "older");
     let restored = RepositoryStep::Restored(newest(&bed).backup);
     step(&mut bed, restored);
     bed.apply(vec![crate::volume::step(volume(&bed).id, VolumeStep::Identify(Some(Generation::from_bits(1))))]);
     bed.now = bed.now.plus(HOUR);
     let (bucket, newer) = (NamedId::from_bits(3), vec![BackupRecord { id: "newer".to_owned(), at: bed.now, ..BackupRecord::default() }]);
-    let report = crate::volume::reverts::notice_newer_backups(&bed.view(), &Repository::new(bucket, subject()), &newer).remove(0);
+    let report =
+        crate::volume::reverts::notice_newer_backups(&bed.view(), &Repository::new(bucket, subject()), &[(0, newer[0].clone())]).remove(0);
     let record = NamedContent::BackupRepository(Box::new(Repository { backups: newer, ..Repository::new(bucket, subject()) }));
     let target = bed.view().named(TARGET).unwrap().content.clone();
     bed.apply(vec![
@@ -154,4 +162,57 @@ fn a_newer_backup_that_another_target_lists_after_the_restore_is_offered() {
         report,
     ]);
     assert_eq!(problems(&bed.view())[0].what, "volume data was restored from an older backup than newer");
+}
+
+#[test]
+fn the_last_backup_of_a_recovered_cluster_is_offered_to_the_one_that_takes_the_bucket_back() {
+    let (mut bed, _) = cluster(|_| {});
+    upgrade(&mut bed);
+    identify(&mut bed, 1);
+    let own = bed.view().cluster().unwrap().incarnation;
+    let listed = [(own, "own", 1), (own + 1, "first", 2), (own + 1, "last", 2), (own, "newest", 1)].map(|(incarnation, id, generation)| {
+        bed.now = bed.now.plus(HOUR);
+        (
+            incarnation,
+            BackupRecord { id: id.to_owned(), at: bed.now, generation: Some(Generation::from_bits(generation)), ..BackupRecord::default() },
+        )
+    });
+    let changes = crate::volume::reverts::notice_newer_backups(&bed.view(), &Repository::new(TARGET, subject()), &listed);
+    step(&mut bed, RepositoryStep::Opened(vec![1].into(), listed.map(|(_, backup)| backup).into()));
+    bed.apply(changes);
+    assert_eq!((is_offered(&bed, "last"), expired(&bed)), (true, vec!["first".to_owned(), "own".to_owned()]));
+}
+
+#[test]
+fn the_backup_before_a_second_shrink_is_kept_and_named_too() {
+    let (mut bed, _) = cluster(|_| {});
+    for (id, size) in [("a", 100_000), ("b", 4), ("c", 30_000), ("d", 4), ("e", 20_000), ("f", 20_000)] {
+        store_size(&mut bed, id, size);
+        let expire = RepositoryStep::Expire(expired(&bed).into_iter().collect());
+        step(&mut bed, expire);
+    }
+    let view = bed.view();
+    assert_eq!(Vec::from_iter(repository(&view, TARGET, &subject()).unwrap().backups.iter().map(|it| &it.id)), ["a", "c", "d", "f"]);
+    assert!(problems(&view)[0].what.ends_with(", and again after backup c"), "{:?}", problems(&view));
+}
+
+#[test]
+fn a_kept_backup_keeps_that_of_the_log_from_the_same_instant() {
+    let mut bed = cluster_with_log();
+    for (id, size) in [("large", 90_000), ("small", 4), ("last", 4)] {
+        store_size(&mut bed, id, size);
+        let log = RepositoryStep::Stored(BackupRecord { id: format!("log-{id}"), at: bed.now, ..BackupRecord::default() });
+        bed.apply(vec![Change::Named(NamedId::from_bits(3), NamedStep::Repository(log))]);
+    }
+    let expired_logs = |bed: &Testbed| {
+        let view = bed.view();
+        Vec::from_iter(expired_backups(
+            &view,
+            repository(&view, TARGET, &Subject::Volume("wal".to_owned())).unwrap(),
+            "last=1".parse().unwrap(),
+        ))
+    };
+    assert_eq!(expired_logs(&bed), ["log-small", "w1"]);
+    bed.apply(vec![crate::volume::step(volume(&bed).id, VolumeStep::Hold("small".to_owned()))]);
+    assert_eq!(expired_logs(&bed), ["w1"]);
 }

@@ -143,7 +143,8 @@ pub(super) async fn record(
         }
         // A backup that is being restored or tested must stay, so a later run drops it instead.
         let Ok(_unread) = run.control.backups.readers.get(location.name()).try_write_owned() else { continue };
-        let expired = expired_backups(&location.record(&run.view()), location.volume(&view).map(|named| &**named), retention);
+        let current = run.view();
+        let expired = expired_backups(&current, &location.record(&current), retention);
         if !expired.is_empty() {
             // The next backup tries again.
             let _ = location.step(run, RepositoryStep::Expire(expired)).await;

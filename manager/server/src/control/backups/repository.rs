@@ -190,12 +190,11 @@ impl Location {
     async fn read_list(&self, run: &Run, store: Arc<dyn Store>) -> Result<Vec<u8>, ApiError> {
         let pb::JobResult { key, snapshots } = unlock(run, self.target(&run.view())?.1, store, true).await?;
         let (view, listed) = (run.view(), Vec::from_iter(snapshots.iter().map(backup_record)));
-        let own = require_cluster(&view)?.incarnation;
-        let foreign = Vec::from_iter(snapshots.iter().filter(|snapshot| incarnation(snapshot) != own).map(backup_record));
+        let authored = Vec::from_iter(snapshots.iter().map(incarnation).zip(listed.iter().cloned()));
         let stored = self.record(&view);
         let shrink = self.volume(&view).and_then(|volume| detect_missed_shrink(&stored, volume, &listed));
         let mut changes = self.changes_for(&view, [RepositoryStep::Opened(key.clone().into(), listed)].into_iter().chain(shrink))?;
-        changes.extend(notice_newer_backups(&view, &stored, &foreign));
+        changes.extend(notice_newer_backups(&view, &stored, &authored));
         run.propose(changes).await?;
         Ok(key)
     }
