@@ -116,7 +116,9 @@ impl RepositoryLock {
         }
         let LockFile { username, hostname, time, .. } = other;
         Err(format!(
-            "the repository has been locked by {username} on {hostname} since {time}; if that program has ended, run `restic unlock --remove-all`"
+            "the repository has been locked by {username} on {hostname} since {time}; if that program has ended, \
+             wait until the lock is {} minutes old, or run `restic unlock --remove-all` on that repository",
+            STALE_AFTER.as_mins()
         ))
     }
 

@@ -114,8 +114,10 @@ impl Model {
 
     /// Notes if `status` reports a restore. The database may start on that data only after the report has ended.
     pub(crate) fn note_report<'p>(&mut self, volume: &str, mut problems: impl Iterator<Item = &'p String>) {
-        if problems.any(|problem| problem.contains(volume) && (problem.contains(" was restored") || problem.contains(" the replaced data")))
-        {
+        if problems.any(|problem| {
+            problem.contains(volume)
+                && [" was restored", " may lack data", " the replaced data"].iter().any(|words| problem.contains(words))
+        }) {
             self.awaits_report = false;
             self.permission.iter_mut().for_each(|permission| permission.needs_report = false);
         }

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use cluster_api::ApiError;
-use cluster_decide::backup::repositories;
+use cluster_decide::backup::{repositories, targets};
 use cluster_decide::volume::stale_copies::Keeper;
 use cluster_raft::RecoveredState;
 use cluster_state::{State, View};
@@ -74,7 +74,7 @@ pub fn recover(
     let mut changes = vec![next_incarnation(require_cluster(&view)?, &view, survivor, now)];
     changes.extend(view.nodes().filter(|node| node.id != survivor.node && node.role() == Role::Manager).flat_map(|node| demote(node)));
     changes.extend(make_sole_manager(&view, survivor, RaftMember { raft_id, address: survivor.address }));
-    changes.extend(source.map(|source| begin_restore(&view, source)).transpose()?.into_iter().flatten());
+    changes.extend(source.map_or_else(|| Ok(forget_lists(&view)), |source| begin_restore(&view, source))?);
     changes.extend(view.nodes().filter(|node| source.is_some() && node.id != survivor.node).map(|node| forget_session(node)));
     changes.extend(Keeper::new(&view, now, rand::random()).after_recovery());
     changes.extend(retire_pending_tasks(&view));
@@ -99,10 +99,6 @@ fn retire_pending_tasks(view: &View) -> impl Iterator<Item = Change> {
 /// Marks the target as the source of a recovery. All keys are dropped, so that each repository is
 /// opened again and the backups that are newer than the state are found.
 fn begin_restore(view: &View, source: &RecoverySource) -> Result<Vec<Change>, ApiError> {
-    let update = |named: &Named, content| Change::Update {
-        object: Object::Named(Arc::new(Named { content, ..named.clone() })),
-        expect: named.meta.version,
-    };
     let found = repositories(view).find(|(_, stored)| stored.key.as_ref().is_some_and(|key| key.bytes() == source.key));
     let target = found.and_then(|(_, stored)| view.named(stored.target)).and_then(|named| Some((named, named.content.backup_target()?)));
     let (named, target) =
@@ -119,6 +115,21 @@ fn begin_restore(view: &View, source: &RecoverySource) -> Result<Vec<Change>, Ap
         |stored: &Repository| NamedContent::BackupRepository(Box::new(Repository { key: None, failures: Vec::new(), ..stored.clone() }));
     let records = repositories(view).map(|(named, stored)| update(named, reopen(stored)));
     Ok(records.chain([update(named, NamedContent::BackupTarget(Box::new(target)))]).collect())
+}
+
+/// Returns the changes after which the buckets' lists of backups are read again, because the old
+/// cluster may have changed them.
+pub(crate) fn forget_lists(view: &View) -> Vec<Change> {
+    let is_in_bucket = |stored: &Repository| targets(view).any(|(named, target)| named.id == stored.target && target.bucket.is_some());
+    let opened = repositories(view).filter(|(_, stored)| stored.key.is_some() && is_in_bucket(stored));
+    opened
+        .map(|(named, stored)| update(named, NamedContent::BackupRepository(Box::new(Repository { key: None, ..stored.clone() }))))
+        .collect()
+}
+
+/// Returns the change that replaces the content of a named object, unless that has changed.
+pub(crate) fn update(named: &Named, content: NamedContent) -> Change {
+    Change::Update { object: Object::Named(Arc::new(Named { content, ..named.clone() })), expect: named.meta.version }
 }
 
 fn next_incarnation(cluster: &Arc<Cluster>, view: &View, survivor: &Survivor, now: Timestamp) -> Change {

@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_api::{ApiError, pb};
-use cluster_decide::backup::{repositories, targets, unfinished_recovery};
-use cluster_state::View;
-use cluster_types::backup::{BackupTarget, Recovery, Repository};
-use cluster_types::{Change, Named, NamedContent, Object};
+use cluster_decide::backup::{targets, unfinished_recovery};
+use cluster_types::backup::{BackupTarget, Recovery};
+use cluster_types::{Change, Named, NamedContent};
 
 use super::run::Run;
 use super::{catalog, failed, owner};
 use crate::control::ControlService;
+use crate::manager::recovery::{forget_lists, update};
 use crate::request::IdempotencyKey;
 
 /// How long the confirmation waits for the buckets.
@@ -45,16 +45,6 @@ pub(crate) async fn confirm(
     Ok(pb::ConfirmRecoveryResponse {})
 }
 
-/// Returns the changes after which the buckets' lists of backups are read again, because the old
-/// cluster may have added to them.
-fn forget_lists(view: &View) -> Vec<Change> {
-    let is_in_bucket = |stored: &Repository| targets(view).any(|(named, target)| named.id == stored.target && target.bucket.is_some());
-    let opened = repositories(view).filter(|(_, stored)| stored.key.is_some() && is_in_bucket(stored));
-    opened
-        .map(|(named, stored)| update(named, NamedContent::BackupRepository(Box::new(Repository { key: None, ..stored.clone() }))))
-        .collect()
-}
-
 /// Locks the old cluster out of the buckets, and then reads what it has stored. Whatever fails here, the
 /// next backup does.
 async fn take_over(run: Run) {
@@ -69,8 +59,4 @@ async fn take_over(run: Run) {
 /// Returns the change that sets the progress of the recovery from a target.
 pub(super) fn with_recovery(named: &Named, recovery: Option<Recovery>) -> Option<Change> {
     Some(update(named, NamedContent::BackupTarget(Box::new(BackupTarget { recovery, ..named.content.backup_target()?.clone() }))))
-}
-
-fn update(named: &Named, content: NamedContent) -> Change {
-    Change::Update { object: Object::Named(Arc::new(Named { content, ..named.clone() })), expect: named.meta.version }
 }

@@ -159,7 +159,8 @@ impl Location {
         owner::check(&view, self.target(&view)?.1).await?;
         let opened = Opened { tags: self.tags(&view)?, ..self.open(run, store).await? };
         let lock = RepositoryLock::acquire(Arc::clone(&opened.store), &opened.key, &lock_owner(&run.view())?, is_exclusive).await;
-        Ok(Writer { location: self.clone(), opened, lock: lock.map_err(failed)?, reads_everything: false, guard })
+        let lock = lock.map_err(|error| failed(format!("{}: {error}", self.subject.path())))?;
+        Ok(Writer { location: self.clone(), opened, lock, reads_everything: false, guard })
     }
 
     /// Returns the tags that say whose data a new snapshot holds.

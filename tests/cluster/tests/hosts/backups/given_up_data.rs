@@ -59,3 +59,21 @@ fn a_recovery_notices_that_a_volume_has_shrunk_since_the_state_was_stored() {
     lab.run_ok("n1", &["volume", "restore", "--yes", "--at", &large, "data"]);
     assert_eq!(exec(&lab, "n1", "db", "wc -l </data/rows"), "50000\n");
 }
+
+#[test]
+fn a_recovery_from_an_older_state_reads_the_list_of_backups_again() {
+    let mut lab = Lab::cluster_with_extra_hosts(&["m1"], &["w1"], &[S3]);
+    lab.start_s3("garage");
+    lab.create_bucket_target("m1", MANUAL);
+    create_db(&lab, "w1", &[], "");
+    back_up(&lab, "m1", "echo first >/data/rows");
+    let state = lab.directory().join("state").display().to_string();
+    lab.run_ok("m1", &["backup", &state]);
+    let later = back_up(&lab, "m1", "echo later >/data/rows");
+    lab.power_off("m1");
+    lab.replace_disk("m1");
+    lab.power_on("m1");
+    lab.run_ok("m1", &["recover", "--yes", "--from", &state]);
+    back_up(&lab, "m1", "echo last >/data/rows");
+    assert_eq!(run(&lab, &format!("volume restore --at {later} --file rows data")).out, "later\n");
+}
