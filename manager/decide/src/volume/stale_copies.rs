@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use cluster_state::View;
-use cluster_types::{Change, FormatVersion, IdStream, Named, NamedKind, NodeId, Object, Timestamp, VolumeMove, VolumeStep};
+use cluster_types::{Change, FormatVersion, IdStream, Named, NamedKind, NodeId, Object, Timestamp, Volume, VolumeMove, VolumeStep};
 
 use super::step;
 use crate::backup::set_aside;
@@ -23,11 +23,13 @@ pub enum Presence {
     Unknown,
 }
 
-/// Returns whether a stale copy may be deleted, given what the volume's own node has. Deleting an
+/// Returns whether the stale copy on `node` may be deleted, given what the volume's own node has. Deleting an
 /// absent copy discards the rest of an interrupted transfer.
 #[must_use]
-pub fn may_delete(own: Presence, copy: Presence) -> bool {
-    own == Presence::Present || copy == Presence::Absent
+pub fn may_delete(named: &Named, node: NodeId, own: Presence, copy: Presence) -> bool {
+    // After a restore or an empty start, the volume's directory does not have the data of the copy.
+    let is_replaced = |volume: &Volume| volume.stale_generations.get(&node).is_some_and(|it| !volume.continues(Some(*it)));
+    (own == Presence::Present && !named.content.volume().is_some_and(is_replaced)) || copy == Presence::Absent
 }
 
 /// Plans the changes that keep copies instead of deleting them.
@@ -96,7 +98,7 @@ impl<'v> Keeper<'v> {
 mod tests {
     use std::sync::Arc;
 
-    use cluster_types::{Author, Meta, NamedContent, NamedId, NodeDescription, NodeStep, RequestId, Volume};
+    use cluster_types::{Author, Generation, Meta, NamedContent, NamedId, NodeDescription, NodeStep, RequestId};
 
     use super::Presence::{Absent, Present, Unknown};
     use super::*;
@@ -146,6 +148,25 @@ mod tests {
             bed.apply(keeper.end_recovered_move(view.named(DATA).unwrap(), (node_id(1), source), (node_id(2), target)));
             assert_eq!(nodes(&bed), expected, "{source:?} to {target:?}");
         }
+    }
+
+    #[test]
+    fn a_stale_copy_is_kept_if_the_volume_has_started_empty_since_the_move() {
+        let ([from, to], id) = ([1, 2].map(node_id), RequestId::from_bits(9));
+        let identify = |bits| VolumeStep::Identify(Some(Generation::from_bits(bits)));
+        let mut volume = Volume { node: Some(from), ..Volume::default() };
+        let mut is_deleted_after = |steps: &[VolumeStep]| {
+            for next in steps {
+                volume.step(next).unwrap();
+            }
+            let content = NamedContent::Volume(volume.clone());
+            let named =
+                Named { meta: Meta::default(), id: DATA, name: "data".into(), labels: [].into(), author: Author::default(), content };
+            may_delete(&named, from, Present, Present)
+        };
+        let leave = VolumeStep::Leave(VolumeMove { id, to, is_restore: false });
+        assert!(is_deleted_after(&[identify(1), leave, VolumeStep::Arrive(id), identify(2)]));
+        assert!(!is_deleted_after(&[VolumeStep::Reverted(Some(Timestamp(5))), identify(3)]));
     }
 
     #[test]

@@ -179,7 +179,9 @@ impl Manager {
                 let (expected, actual) = (volume(named).and_then(|volume| volume.generation), inventory.generation(&named.name));
                 CleanupAction::CheckCopy(Arc::clone(named), *node, presence(actual.is_some() && expected.or(actual) == actual))
             }
-            Some(CleanupAction::CheckCopy(named, node, own)) if may_delete(*own, presence(inventory.generation(&named.name).is_some())) => {
+            Some(CleanupAction::CheckCopy(named, node, own))
+                if may_delete(named, *node, *own, presence(inventory.generation(&named.name).is_some())) =>
+            {
                 CleanupAction::Delete(Arc::clone(named), *node)
             }
             Some(CleanupAction::CheckCopy(named, node, _)) => CleanupAction::Keep(Arc::clone(named), *node),

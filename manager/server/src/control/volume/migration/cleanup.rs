@@ -85,10 +85,10 @@ async fn clear_copy(control: &ControlService, named: &Named, home: Option<NodeId
         return None;
     }
     let own = presence(control, home?, named).await?;
-    let copy = if own == Presence::Present { Presence::Unknown } else { presence(control, node, named).await? };
+    let copy = if may_delete(named, node, own, Presence::Unknown) { Presence::Unknown } else { presence(control, node, named).await? };
     let copies = inventory::of_node(&control.core, node).await.ok()?;
     let is_in_use = copies.is_some_and(|copies| copies.directories.get(&named.name).is_some_and(|copy| !copy.containers.is_empty()));
-    if is_in_use || !may_delete(own, copy) {
+    if is_in_use || !may_delete(named, node, own, copy) {
         tracing::warn!(volume = named.name, node = holder.description.hostname, is_in_use, "keeping a copy that may have the only data");
         return propose_kept(control, |keeper| keeper.keep(named, node)).await;
     }
