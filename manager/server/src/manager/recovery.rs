@@ -6,16 +6,17 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use cluster_api::ApiError;
-use cluster_decide::backup::{repositories, targets};
+use cluster_decide::backup::repositories;
 use cluster_decide::volume::stale_copies::Keeper;
 use cluster_raft::RecoveredState;
 use cluster_state::{State, View};
 use cluster_types::backup::{BackupTarget, Bucket, Recovery, Repository};
 use cluster_types::{
-    Change, Cluster, DesiredState, Entry, EntryMode, Meta, Named, NamedContent, Node, NodeDescription, NodeId, NodeNetwork, NodeSpec,
-    NodeStatus, NodeStep, Object, RaftMember, RequestId, Role, TaskState, TaskStep, Timestamp,
+    Change, Cluster, DesiredState, Entry, EntryMode, Meta, NamedContent, Node, NodeDescription, NodeId, NodeNetwork, NodeSpec, NodeStatus,
+    NodeStep, Object, RaftMember, RequestId, Role, TaskState, TaskStep, Timestamp,
 };
 
+use crate::control::{forget_lists, update_content};
 use crate::core::require_cluster;
 
 /// The number of log indexes that a recovery skips. The other managers may already have used the
@@ -113,23 +114,8 @@ fn begin_restore(view: &View, source: &RecoverySource) -> Result<Vec<Change>, Ap
     let target = BackupTarget { bucket: source.bucket.clone(), recovery, ..target.clone() };
     let reopen =
         |stored: &Repository| NamedContent::BackupRepository(Box::new(Repository { key: None, failures: Vec::new(), ..stored.clone() }));
-    let records = repositories(view).map(|(named, stored)| update(named, reopen(stored)));
-    Ok(records.chain([update(named, NamedContent::BackupTarget(Box::new(target)))]).collect())
-}
-
-/// Returns the changes after which the buckets' lists of backups are read again, because the old
-/// cluster may have changed them.
-pub(crate) fn forget_lists(view: &View) -> Vec<Change> {
-    let is_in_bucket = |stored: &Repository| targets(view).any(|(named, target)| named.id == stored.target && target.bucket.is_some());
-    let opened = repositories(view).filter(|(_, stored)| stored.key.is_some() && is_in_bucket(stored));
-    opened
-        .map(|(named, stored)| update(named, NamedContent::BackupRepository(Box::new(Repository { key: None, ..stored.clone() }))))
-        .collect()
-}
-
-/// Returns the change that replaces the content of a named object, unless that has changed.
-pub(crate) fn update(named: &Named, content: NamedContent) -> Change {
-    Change::Update { object: Object::Named(Arc::new(Named { content, ..named.clone() })), expect: named.meta.version }
+    let records = repositories(view).map(|(named, stored)| update_content(named, reopen(stored)));
+    Ok(records.chain([update_content(named, NamedContent::BackupTarget(Box::new(target)))]).collect())
 }
 
 fn next_incarnation(cluster: &Arc<Cluster>, view: &View, survivor: &Survivor, now: Timestamp) -> Change {

@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_api::{ApiError, pb};
-use cluster_decide::backup::{targets, unfinished_recovery};
-use cluster_types::backup::{BackupTarget, Recovery};
-use cluster_types::{Change, Named, NamedContent};
+use cluster_decide::backup::{repositories, targets, unfinished_recovery};
+use cluster_state::View;
+use cluster_types::backup::{BackupTarget, Recovery, Repository};
+use cluster_types::{Change, Named, NamedContent, Object};
 
 use super::run::Run;
 use super::{catalog, failed, owner};
 use crate::control::ControlService;
-use crate::manager::recovery::{forget_lists, update};
 use crate::request::IdempotencyKey;
 
 /// How long the confirmation waits for the buckets.
@@ -58,5 +58,20 @@ async fn take_over(run: Run) {
 
 /// Returns the change that sets the progress of the recovery from a target.
 pub(super) fn with_recovery(named: &Named, recovery: Option<Recovery>) -> Option<Change> {
-    Some(update(named, NamedContent::BackupTarget(Box::new(BackupTarget { recovery, ..named.content.backup_target()?.clone() }))))
+    Some(update_content(named, NamedContent::BackupTarget(Box::new(BackupTarget { recovery, ..named.content.backup_target()?.clone() }))))
+}
+
+/// Returns the changes after which the buckets' lists of backups are read again, because the old
+/// cluster may have changed them.
+pub(crate) fn forget_lists(view: &View) -> Vec<Change> {
+    let is_in_bucket = |stored: &Repository| targets(view).any(|(named, target)| named.id == stored.target && target.bucket.is_some());
+    let opened = repositories(view).filter(|(_, stored)| stored.key.is_some() && is_in_bucket(stored));
+    opened
+        .map(|(named, stored)| update_content(named, NamedContent::BackupRepository(Box::new(Repository { key: None, ..stored.clone() }))))
+        .collect()
+}
+
+/// Returns the change that replaces the content of a named object, unless that has changed.
+pub(crate) fn update_content(named: &Named, content: NamedContent) -> Change {
+    Change::Update { object: Object::Named(Arc::new(Named { content, ..named.clone() })), expect: named.meta.version }
 }
