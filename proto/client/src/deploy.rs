@@ -53,6 +53,8 @@ pub enum DeployEvent<'a> {
         /// The source of its mount.
         source: &'a str,
     },
+    /// A removal is being retried for this reason.
+    Waiting(&'a str),
     /// The named volume was kept, with its data, although its stack was removed.
     VolumeKept(&'a str),
     /// A volume's data was kept, because the cluster never deletes what a plugin stores.

@@ -168,6 +168,7 @@ pub(crate) fn show(event: DeployEvent<'_>) {
             "warning: your change to {path} was not applied, because it could damage what containers have written to {source}; \
              to apply all of your changes to {source} anyway, deploy the services that write there with `--overwrite {source}`"
         ),
+        DeployEvent::Waiting(reason) => format!("retrying for up to a minute: {reason}"),
         DeployEvent::Removed { noun, name } => format!("removed {noun} {name}"),
         DeployEvent::Kept { noun, name, users } => format!("kept {noun} {name}: it is used by {}", users.join(", ")),
         DeployEvent::PluginDataKept { volume, plugin } => format!("kept the data of volume {volume}, which the plugin {plugin} stores"),

@@ -18,6 +18,8 @@ use crate::{Client, Config, Exit, Failure, NetworkView, Secret, VersionedFileRes
 /// How long to wait for the tasks that use an object to stop, so that it can be removed. The
 /// default stop grace period is ten seconds.
 const IN_USE_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long such a wait may last before the user is told its reason.
+const QUIET_WAIT: Duration = Duration::from_secs(15);
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// An object that has the stack's label but is no longer in the stack.
@@ -73,7 +75,7 @@ pub(super) async fn prune(client: &Client, stack: &Stack, before: &[Leftover], o
                 }
                 continue;
             }
-            Some(_) => retry_while_in_use(|| remove(client, leftover)).await?,
+            Some(_) => retry_while_in_use(|| remove(client, leftover), observer).await?,
             None => {}
         }
         observer(DeployEvent::Removed { noun, name });
@@ -95,12 +97,18 @@ async fn remove(client: &Client, leftover: &Leftover) -> Result<(), Failure> {
 }
 
 /// Retries a removal while the tasks that use the object are stopping.
-pub(super) async fn retry_while_in_use<F: Future<Output = Result<(), Failure>>>(remove: impl Fn() -> F) -> Result<(), Failure> {
-    let deadline = Instant::now() + IN_USE_TIMEOUT;
+pub(super) async fn retry_while_in_use<F: Future<Output = Result<(), Failure>>>(
+    remove: impl Fn() -> F,
+    observer: DeployObserver<'_>,
+) -> Result<(), Failure> {
+    let (started, mut is_explained) = (Instant::now(), false);
     loop {
         match remove().await {
-            Err(failure) if failure.code.as_deref() == Some(code::PRECONDITION) && Instant::now() < deadline => {
-                tokio::time::sleep(RETRY_INTERVAL).await
+            Err(failure) if failure.code.as_deref() == Some(code::PRECONDITION) && started.elapsed() < IN_USE_TIMEOUT => {
+                if started.elapsed() >= QUIET_WAIT && !std::mem::replace(&mut is_explained, true) {
+                    observer(DeployEvent::Waiting(&failure.what));
+                }
+                tokio::time::sleep(RETRY_INTERVAL).await;
             }
             removed => return removed,
         }

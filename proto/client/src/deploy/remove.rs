@@ -111,7 +111,7 @@ pub async fn remove_volumes(client: &Client, stack: &str, chosen: &[VolumeView],
     for view in &volumes_of(&client.waiting_for_leader(), stack).await? {
         let is_chosen = chosen.iter().any(|other| other.named.id == view.named.id);
         if is_chosen {
-            retry_while_in_use(|| remove_volume(client, view)).await?;
+            retry_while_in_use(|| remove_volume(client, view), observer).await?;
         }
         observer(match plugin(&view.volume.options) {
             Some(plugin) => DeployEvent::PluginDataKept { volume: view.name(), plugin },

@@ -199,3 +199,16 @@ fn a_deploy_names_the_anonymous_volume_that_a_named_one_replaces() {
     assert!(!deploy("/data").contains("stays in volume"));
     assert!(deploy("data:/data").contains(&format!("stays in volume {anonymous}")));
 }
+
+#[test]
+fn down_says_why_it_cannot_delete_the_volume_of_a_host_that_is_down() {
+    let mut lab = Lab::cluster(&["m1"], &["w1"]);
+    let project = Project::new(&lab, "app");
+    let service = "{image: web, init: true, volumes: [data:/data], deploy: {placement: {constraints: [node.hostname==w1]}}}";
+    project.write("compose.yaml", &format!("services: {{db: {service}}}\nvolumes: {{data: }}\n"));
+    project.run_ok(&lab, "m1", "deploy --yes");
+    lab.power_off("w1");
+    let output = project.try_run(&lab, "m1", "down --volumes --yes");
+    assert!(output.code != 0 && output.err.contains("w1") && output.err.contains("retrying for up to a minute: "), "{output:?}");
+    assert_eq!(volume_names(&lab), ["app_data"]);
+}
