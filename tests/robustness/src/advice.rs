@@ -12,6 +12,11 @@ fn command(advice: &str) -> Option<&str> {
     advice[at + name.len()..].split(['`', ';', ',']).next().filter(|words| !words.contains("--help"))
 }
 
+/// Returns the advice without its request to look at the data first, which changes nothing.
+fn decision(advice: &str) -> &str {
+    advice.strip_prefix("check it with `").and_then(|rest| rest.split_once("`; ")).map_or(advice, |(_, rest)| rest)
+}
+
 impl Run {
     pub(crate) fn follow_advice(&mut self) {
         // The operator knows whether a host or the old cluster will return.
@@ -22,8 +27,8 @@ impl Run {
         for name in &self.volume_names {
             self.model.note_report(name, problems.iter().map(|problem| &problem.text));
         }
-        let advice = problems.into_iter().map(|problem| problem.advice).filter(|it| !(may_return && it.starts_with("if ")));
-        let commands: BTreeSet<String> = advice.filter_map(|advice| command(&advice).map(String::from)).collect();
+        let advice = problems.iter().map(|problem| decision(&problem.advice)).filter(|it| !(may_return && it.starts_with("if ")));
+        let commands: BTreeSet<String> = advice.filter_map(|advice| command(advice).map(String::from)).collect();
         for words in commands {
             let words = words.replace("NODE", self.host(Role::Other));
             if words.starts_with("volume rm") {
@@ -50,8 +55,9 @@ mod tests {
             ("run `cluster volume backup data`, and wait", Some("volume backup data")),
             ("protect all volumes: cluster backup-target create --help", None),
             ("check the node", None),
+            ("check it with `cluster volume export -o FILE old`; if it is not needed: cluster volume rm old", Some("volume rm old")),
         ] {
-            assert_eq!(command(advice), expected);
+            assert_eq!(command(decision(advice)), expected);
         }
     }
 }

@@ -155,8 +155,11 @@ fn set_aside_problem(view: &View, named: &Named) -> Option<BackupProblem> {
             (format!("{host}, where it is missing"), format!("if it is lost: cluster volume rm {name}"))
         }
         Some(_) => (
-            host,
-            format!("if it is not needed: cluster volume rm {name}; to use it instead: cluster volume restore --from {name} {origin}"),
+            format!("{host}; it may have newer writes than the data in use"),
+            format!(
+                "check it with `cluster volume export -o FILE {name}`; if it is not needed: cluster volume rm {name}; \
+                 to use it instead: cluster volume restore --from {name} {origin}"
+            ),
         ),
     };
     Some(BackupProblem { what: format!("volume {name} keeps {kind} data of volume {origin}, on {place}"), fix })
