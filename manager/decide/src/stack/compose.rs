@@ -33,8 +33,8 @@ impl StackSpec {
             if let Some(old) = old {
                 keep_hostname(&old.spec, &mut service.spec);
                 keep_bind_sources(&old.spec, &mut service.spec);
-                warnings.extend(crate::volume::rollbacks::removal_warnings(view, old, &service.spec));
             }
+            warnings.extend(crate::volume::rollbacks::removal_warnings(view, old.map(|old| &**old), &service.spec));
         }
         let specs = self.specs_with(&kept);
         warnings.extend(uploads::left_behind::warnings(view, &self.name, &specs));

@@ -373,7 +373,10 @@ fn a_rollback_keeps_a_volume_from_a_prune_and_warns_after_its_removal() {
         };
         let observe = |bed: &Testbed| {
             let view = bed.view();
-            (rollbacks::former_services(&view, name).count(), rollbacks::removal_warnings(&view, view.service(db).unwrap(), &first).len())
+            (
+                rollbacks::former_services(&view, name).count(),
+                rollbacks::removal_warnings(&view, Some(view.service(db).unwrap()), &first).len(),
+            )
         };
         bed.settle();
         assert_eq!(observe(&bed), (0, 0));

@@ -45,6 +45,7 @@ pub(super) async fn create(
         warnings = prepare_spec(&view, &mut spec, None)?;
         warnings.extend(pin(core, &mut spec, None, request.resolve).await);
         warnings.extend(image_volumes::apply(core, &mut spec, None).await);
+        warnings.extend(removal_warnings(&view, None, &spec));
     }
     let service = Service::new(id, spec, by.author(request.message)?);
     let view = core.propose(key, vec![Change::Create(Object::Service(Arc::new(service)))]).await?;
@@ -68,7 +69,7 @@ pub(super) async fn update(
     }
     warnings.extend(pin(core, &mut spec, Some(service), request.resolve).await);
     warnings.extend(image_volumes::apply(core, &mut spec, Some(service)).await);
-    warnings.extend(removal_warnings(&view, service, &spec));
+    warnings.extend(removal_warnings(&view, Some(service), &spec));
     let expect = if request.expect == 0 { service.meta.version } else { Version(request.expect) };
     let id = service.id;
     let resubmitted = (request.always_advance && spec == *service.spec).then(|| cluster_decide::resubmission::step(&view, service));
@@ -93,7 +94,7 @@ pub(super) async fn roll_back(
         let to = find_revision(&view, service, request.to)?;
         by.authorize(&view, [Some(&service.spec), view.spec(id, to)].into_iter().flatten().map(|spec| Target::Service(spec)))?;
         let step = ServiceStep::RollBack { from: service.spec_version, to, author: by.author(request.message)? };
-        let warnings = view.spec(id, to).map(|spec| removal_warnings(&view, service, spec)).unwrap_or_default();
+        let warnings = view.spec(id, to).map(|spec| removal_warnings(&view, Some(service), spec)).unwrap_or_default();
         let view = core.propose(key, vec![Change::Service(id, step)]).await?;
         return Ok(pb::RollBackServiceResponse { service: Some(current_message(&view, id)?), warnings });
     }
