@@ -38,7 +38,7 @@ pub fn expired_backups(view: &View, repository: &Repository, retention: Retentio
     }
     // A database needs the backup of its log from the same instant.
     let others = repositories(view).map(|(_, other)| other).filter(|other| other.target == repository.target);
-    let instants: BTreeSet<Timestamp> = others.chain([repository]).flat_map(|stored| undecided(view, stored)).map(|it| it.at).collect();
+    let instants: BTreeSet<Timestamp> = others.chain([repository]).flat_map(|stored| fallbacks(view, stored)).map(|it| it.at).collect();
     kept.extend(newest_first().filter(|backup| volume.is_some() && instants.contains(&backup.at)).map(|backup| backup.id.as_str()));
     let ids = newest_first().map(|backup| &backup.id);
     ids.filter(|id| !kept.contains(id.as_str()) && !repository.is_protected(id)).cloned().collect()
@@ -48,11 +48,11 @@ fn volume_of<'v>(view: &'v View, stored: &Repository) -> Option<&'v Named> {
     if let Subject::Volume(key) = &stored.subject { view.named_by_name(NamedKind::Volume, key).map(|named| &**named) } else { None }
 }
 
-/// Returns the backups that are kept until a user decides about data that their volume has lost.
-fn undecided<'r>(view: &View, stored: &'r Repository) -> Vec<&'r BackupRecord> {
+/// Returns the backups to which a user may have to go back: the last verified one, and those of lost data.
+fn fallbacks<'r>(view: &View, stored: &'r Repository) -> Vec<&'r BackupRecord> {
     let Some((named, volume)) = volume_of(view, stored).and_then(|named| Some((named, named.content.volume()?))) else { return Vec::new() };
     let held = volume.held_backups.iter().filter_map(|id| stored.backups.iter().find(|backup| backup.id == *id));
-    held.chain(shrunk_from(stored, named)).chain(later_shrinks(stored, named).into_iter().flatten()).collect()
+    held.chain(stored.last_verified()).chain(shrunk_from(stored, named)).chain(later_shrinks(stored, named).into_iter().flatten()).collect()
 }
 
 /// Returns the number of months since the year 0.
