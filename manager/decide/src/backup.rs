@@ -4,6 +4,7 @@
 mod agenda;
 mod capture;
 mod instants;
+mod lists;
 mod lost_images;
 mod pauses;
 mod placement;
@@ -28,6 +29,7 @@ use cluster_types::{Named, NamedId, NamedKind, ServiceSpec};
 pub use agenda::{Job, Lane, agenda, fingerprint, image_blobs, lane, unfinished_recovery};
 pub(crate) use agenda::{predates_recovery, recovery_time};
 pub use capture::{CapturePlan, DataVersion, is_dumped, plan_capture};
+pub use lists::{absent_holders, complete_list, forget_lists, is_known, restored_with, update_content, was_recovered};
 pub use pauses::long_pause;
 pub(crate) use placement::Placement;
 pub use placement::{SpareBytes, choose_holders};

@@ -55,7 +55,6 @@ use tonic::metadata::MetadataValue;
 use tonic::{Request, Response, Status, Streaming};
 
 use self::backups::BackupLocks;
-pub(crate) use self::backups::recovery::{forget_lists, update_content};
 use self::caller::Requester;
 use self::volume::migration::{self, ActiveMoves};
 use crate::authors::acting_as;

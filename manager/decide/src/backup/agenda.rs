@@ -9,6 +9,7 @@ use cluster_types::backup::{BackupPolicy, BackupTarget, Operation, Recovery, Rep
 use cluster_types::{Blob, Named, NamedId, NamedKind, NodeId, NodeLossPolicy, NodeState, Timestamp};
 
 use super::capture::is_dumped;
+use super::lists::has_outdated_lists;
 use super::policy::{Policies, is_eligible};
 use super::schedule::Cadence;
 use super::{lost_images, recovery, repositories, repositories_of, repository, targets};
@@ -42,6 +43,8 @@ pub enum Job {
     MarkOverdue(NamedId, Subject),
     /// Restores the images, after a recovery or the loss of a layer.
     RestoreImages(NamedId),
+    /// Reads the lists of backups in this target, which a recovery has outdated.
+    ReadLists(NamedId),
     /// Restores the volume with this ID, whose node is lost.
     Restore(NamedId),
     /// Copies the services' policy to the labels of the volume with this ID.
@@ -73,7 +76,7 @@ pub fn lane(view: &View, job: &Job) -> Lane {
         Job::Restore(volume) => {
             view.named(*volume).and_then(|named| Some(Lane::Only(Job::Restore(mounted_together(view, named).first()?.id))))
         }
-        Job::BackUp(..) | Job::MarkOverdue(..) | Job::RestoreImages(_) | Job::Inherit(_) => None,
+        Job::BackUp(..) | Job::MarkOverdue(..) | Job::RestoreImages(_) | Job::ReadLists(_) | Job::Inherit(_) => None,
     };
     shared.unwrap_or_else(|| Lane::Only(job.clone()))
 }
@@ -103,6 +106,7 @@ pub fn agenda(view: &View) -> Agenda {
         agenda.extend(due.map(|at| (at.max(retry_time(images, Operation::Restore)), Job::RestoreImages(target.id))));
         if recovery.is_none() {
             add_cluster_jobs(&mut agenda, view, target, settings);
+            agenda.extend(has_outdated_lists(view, target.id).then(|| (Timestamp::default(), Job::ReadLists(target.id))));
         }
     }
     for (_, stored) in repositories(view).filter(|(_, stored)| recovery.is_none() && !stored.expired.is_empty()) {

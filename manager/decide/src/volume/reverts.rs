@@ -11,7 +11,7 @@ use cluster_types::{Change, FormatVersion, Generation, Named, NamedKind, Timesta
 use super::problems::{is_unreachable, reference};
 use super::step;
 use super::users::is_dispensable;
-use crate::backup::{BackupProblem, Policies, recovery_time, repositories_of, targets};
+use crate::backup::{BackupProblem, Policies, is_known, recovery_time, repositories_of, targets};
 
 /// The data that replaces that of a volume.
 #[derive(Debug, Clone, Copy)]
@@ -53,8 +53,26 @@ pub fn accept_revert(named: &Named) -> Vec<Change> {
 pub(crate) fn replace_data(view: &View, named: &Named, new: NewData) -> Vec<VolumeStep> {
     let releases = held(view, named).into_iter().filter(|backup| new.continues(backup)).map(|it| VolumeStep::Release(it.id.clone()));
     let is_own = matches!(new, NewData::Directory(it) if named.content.volume().is_some_and(|volume| volume.generation == Some(it)));
-    let lost = newest_backups(view, named).into_iter().filter(|backup| !is_own && is_unreachable(view, named) && new.lacks(backup));
-    releases.chain(lost.map(hold)).collect()
+    let newest = newest_backups(view, named).into_iter().filter(|backup| new.lacks(backup));
+    let is_own_backup = matches!(new, NewData::Backup(source) if has_data_of(named, source));
+    let lost = newest.chain(
+        overtaken_backups(view, named).into_iter().filter(|backup| if is_own_backup { new.lacks(backup) } else { !new.continues(backup) }),
+    );
+    releases.chain(lost.filter(|_| !is_own && is_unreachable(view, named)).map(hold)).collect()
+}
+
+fn has_data_of(named: &Named, backup: &BackupRecord) -> bool {
+    backup.generation.is_some() && named.content.volume().is_some_and(|volume| volume.continues(backup.generation))
+}
+
+/// Returns the last backup of a volume's own data in each target that has later ones of other data. That
+/// happens after a recovery or a swap.
+fn overtaken_backups<'v>(view: &'v View, named: &Named) -> Vec<&'v BackupRecord> {
+    let overtaken = |stored: &'v Repository| {
+        let (later, own) = stored.backups_of(named).rev().enumerate().find(|(_, backup)| has_data_of(named, backup))?;
+        (later > 0).then_some(own)
+    };
+    repositories_of(view, &Subject::Volume(named.key())).filter_map(overtaken).collect()
 }
 
 /// Returns the changes that report the empty start of a volume that had data. For one that has opted out
@@ -65,7 +83,7 @@ pub(crate) fn report_empty_start(view: &View, named: &Named, now: Timestamp) -> 
     if Policies::of(view).volume(named).settings.enabled == Some(false) {
         steps.push(VolumeStep::Reverted(volume.reverted));
     } else {
-        steps.extend(newest_backups(view, named).into_iter().map(hold));
+        steps.extend(newest_backups(view, named).into_iter().chain(overtaken_backups(view, named)).map(hold));
     }
     steps.into_iter().map(|it| step(named.id, it)).collect()
 }
@@ -78,14 +96,28 @@ pub fn notice_newer_backups(view: &View, stored: &Repository, listed: &[(u64, Ba
     let named = view.named_by_name(NamedKind::Volume, key).filter(|_| view.supports(FormatVersion::GENERATIONS));
     let Some((named, cluster)) = named.zip(view.cluster()) else { return Vec::new() };
     let since = start_after_recovery(view, named);
+    let unknown = || listed.iter().filter(|(_, backup)| !is_known(stored, &backup.id));
+    // A target that was created again lists backups that the user has long known.
+    let is_new_target = unknown().any(|(incarnation, _)| *incarnation == cluster.incarnation);
+    let newest = unknown().map(|(_, backup)| backup.at).max();
+    let is_successor = |backup: &BackupRecord| {
+        !is_new_target && (backup.is_of(named) || Some(backup.at) == newest) && is_of_later_directory(view, stored, named, backup)
+    };
     let is_missed = |(incarnation, backup): &&(u64, BackupRecord)| match incarnation.cmp(&cluster.incarnation) {
-        Ordering::Less => since.is_some_and(|since| backup.at > since),
+        Ordering::Less => since.map_or_else(|| is_successor(backup), |since| backup.at > since),
         Ordering::Equal => false,
         // This cluster has taken the bucket back from one that was recovered from it.
         Ordering::Greater => backup.is_of(named) && named.content.volume().is_some_and(|volume| !volume.continues(backup.generation)),
     };
-    let missed = listed.iter().filter(is_missed).map(|(_, backup)| backup).filter(|backup| !is_known(stored, backup));
+    let missed = unknown().filter(is_missed).map(|(_, backup)| backup);
     last_of_each_generation(missed).map(|backup| step(named.id, hold(backup))).collect()
+}
+
+/// Returns whether a backup is from after the recovered state, and from another directory than the volume has.
+fn is_of_later_directory(view: &View, stored: &Repository, named: &Named, backup: &BackupRecord) -> bool {
+    let volume = named.content.volume().filter(|volume| volume.generation.is_some() && backup.generation.is_some());
+    let mut recovered = stored.backups.iter().filter(|known| known.at < recovery_time(view));
+    volume.is_some_and(|volume| !volume.continues(backup.generation)) && recovered.all(|known| known.at < backup.at)
 }
 
 /// Returns the time of the data with which a volume has started since the recovery, unless it kept its own.
@@ -93,10 +125,6 @@ fn start_after_recovery(view: &View, named: &Named) -> Option<Timestamp> {
     let restored = last_restore(view, &Subject::Volume(named.key())).filter(|(_, at)| *at >= recovery_time(view));
     let emptied = named.content.volume()?.reverted.filter(|at| *at >= recovery_time(view));
     restored.map(|(backup, _)| backup.at).or(emptied.map(|_| Timestamp::default()))
-}
-
-fn is_known(stored: &Repository, backup: &BackupRecord) -> bool {
-    stored.expired.contains(&backup.id) || stored.backups.iter().any(|it| it.id == backup.id)
 }
 
 fn hold(backup: &BackupRecord) -> VolumeStep {
@@ -127,7 +155,8 @@ fn last_of_each_generation<'b>(backups: impl IntoIterator<Item = &'b BackupRecor
 }
 
 /// Reports the data that a volume has given up, and that no `-replaced-` volume within reach shows.
-pub(super) fn problems(view: &View, named: &Named) -> Vec<BackupProblem> {
+#[must_use]
+pub fn problems(view: &View, named: &Named) -> Vec<BackupProblem> {
     // Without a target, there would be no way to accept the data.
     let since = named.content.volume().and_then(|volume| volume.reverted).filter(|_| targets(view).next().is_some());
     let mut others = Vec::from_iter(last_of_each_generation(held(view, named)).map(Some));
@@ -140,7 +169,7 @@ pub(super) fn problems(view: &View, named: &Named) -> Vec<BackupProblem> {
 fn problem(view: &View, named: &Named, since: Option<Timestamp>, other: Option<&BackupRecord>) -> BackupProblem {
     let (name, restored) = (reference(view, named), last_restore(view, &Subject::Volume(named.key())));
     // An earlier restore is not the cause.
-    let restored = restored.filter(|(_, at)| Some(*at) >= since).map(|(backup, _)| backup);
+    let restored = restored.filter(|(_, at)| *at >= since.unwrap_or(recovery_time(view))).map(|(backup, _)| backup);
     let what = match other {
         _ if since.is_some() && restored.is_none() && is_dispensable(view, &named.name) => {
             format!("volume {name} lacks its previous data, which was out of reach; its policy lets it start empty")

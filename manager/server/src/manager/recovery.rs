@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use cluster_api::ApiError;
-use cluster_decide::backup::repositories;
+use cluster_decide::backup::{forget_lists, repositories, update_content};
 use cluster_decide::volume::stale_copies::Keeper;
 use cluster_raft::RecoveredState;
 use cluster_state::{State, View};
@@ -16,7 +16,6 @@ use cluster_types::{
     NodeStep, Object, RaftMember, RequestId, Role, TaskState, TaskStep, Timestamp,
 };
 
-use crate::control::{forget_lists, update_content};
 use crate::core::require_cluster;
 
 /// The number of log indexes that a recovery skips. The other managers may already have used the
@@ -75,7 +74,7 @@ pub fn recover(
     let mut changes = vec![next_incarnation(require_cluster(&view)?, &view, survivor, now)];
     changes.extend(view.nodes().filter(|node| node.id != survivor.node && node.role() == Role::Manager).flat_map(|node| demote(node)));
     changes.extend(make_sole_manager(&view, survivor, RaftMember { raft_id, address: survivor.address }));
-    changes.extend(source.map_or_else(|| Ok(forget_lists(&view)), |source| begin_restore(&view, source))?);
+    changes.extend(source.map_or_else(|| Ok(forget_lists(&view, |_| true)), |source| begin_restore(&view, source))?);
     changes.extend(view.nodes().filter(|node| source.is_some() && node.id != survivor.node).map(|node| forget_session(node)));
     changes.extend(Keeper::new(&view, now, rand::random()).after_recovery());
     changes.extend(retire_pending_tasks(&view));

@@ -216,3 +216,86 @@ fn a_kept_backup_keeps_that_of_the_log_from_the_same_instant() {
     bed.apply(vec![crate::volume::step(volume(&bed).id, VolumeStep::Hold("small".to_owned()))]);
     assert_eq!(expired_logs(&bed), ["w1"]);
 }
+
+#[test]
+fn the_last_verified_backup_keeps_that_of_the_log_from_the_same_instant() {
+    let mut bed = cluster_with_log();
+    for id in ["good", "damaged"] {
+        store_size(&mut bed, id, 10);
+        let log = RepositoryStep::Stored(BackupRecord { id: format!("log-{id}"), at: bed.now, ..BackupRecord::default() });
+        bed.apply(vec![Change::Named(NamedId::from_bits(3), NamedStep::Repository(log))]);
+    }
+    let test = Verification { at: bed.now, summary: String::new() };
+    step(&mut bed, RepositoryStep::Verified("good".to_owned(), test));
+    let view = bed.view();
+    let log = repository(&view, TARGET, &Subject::Volume("wal".to_owned())).unwrap();
+    assert_eq!(Vec::from_iter(expired_backups(&view, log, "last=1".parse().unwrap())), ["w1"]);
+}
+
+/// Returns a recovered cluster whose volume has generation 1, and which has found backups of these generations.
+fn recovered_with(later: &[(&str, u128)]) -> Testbed {
+    let (mut bed, _) = cluster(|_| {});
+    upgrade(&mut bed);
+    identify(&mut bed, 1);
+    let listed = Vec::from_iter(later.iter().map(|(id, generation)| {
+        bed.now = bed.now.plus(HOUR);
+        let generation = Some(Generation::from_bits(*generation));
+        (0, BackupRecord { id: (*id).to_owned(), at: bed.now, generation, ..BackupRecord::default() })
+    }));
+    let changes = crate::volume::reverts::notice_newer_backups(&bed.view(), &Repository::new(TARGET, subject()), &listed);
+    step(&mut bed, RepositoryStep::Opened(vec![1].into(), listed.into_iter().map(|(_, backup)| backup).collect()));
+    bed.apply(changes);
+    bed
+}
+
+#[test]
+fn a_recovered_volume_is_offered_the_last_backup_of_each_later_directory() {
+    let mut bed = recovered_with(&[("a", 1), ("b", 2), ("c", 2), ("d", 3), ("e", 1)]);
+    store_size(&mut bed, "own", 10);
+    assert_eq!(["a", "b", "c", "d", "e"].map(|id| is_offered(&bed, id)), [false, false, true, true, false]);
+    assert_eq!(expired(&bed), ["a", "b", "e"]);
+}
+
+#[test]
+fn a_recovered_volume_on_a_lost_node_keeps_its_last_backup_beside_later_ones_of_other_data() {
+    let mut bed = recovered_with(&[("precious", 1), ("other", 2)]);
+    bed.set_node(home(&bed).bits(), NodeState::Down);
+    restore_backup(&mut bed, "other", 3);
+    store_size(&mut bed, "own", 10);
+    assert_eq!((is_offered(&bed, "precious"), expired(&bed)), (true, vec!["other".to_owned()]));
+}
+
+#[test]
+fn a_recovered_cluster_reads_its_lists_without_waiting_for_a_backup() {
+    let (mut bed, _) = cluster(|_| {});
+    upgrade(&mut bed);
+    let opened = RepositoryStep::Opened(vec![1].into(), vec![BackupRecord::default()]);
+    step(&mut bed, opened.clone());
+    bed.apply(forget_lists(&bed.view(), |_| true));
+    assert_eq!(due_in(&bed, &Job::ReadLists(TARGET)), Some(Duration::ZERO));
+    step(&mut bed, opened);
+    assert_eq!(due_in(&bed, &Job::ReadLists(TARGET)), None);
+}
+
+#[test]
+fn a_restore_needs_the_list_of_the_log_too() {
+    let bed = cluster_with_log();
+    assert_eq!(restored_with(&bed.view(), &subject(), Some(volume(&bed).id)), [Subject::Volume("wal".to_owned())].into());
+}
+
+#[test]
+fn an_outdated_copy_does_not_drop_the_later_backups_of_a_host_that_is_down() {
+    let (mut bed, _) = cluster(|_| {});
+    for id in ["pruned", "shared", "later"] {
+        store_size(&mut bed, id, 10);
+    }
+    step(&mut bed, RepositoryStep::Holder(node_id(2), true));
+    let recorded = |bed: &Testbed| {
+        let view = bed.view();
+        let stored = repository(&view, TARGET, &subject()).unwrap();
+        Vec::from_iter(complete_list(&view, stored, vec![stored.backups[1].clone()]).into_iter().map(|backup| backup.id))
+    };
+    assert_eq!(recorded(&bed), ["shared"]);
+    bed.set_node(node_id(2).bits(), NodeState::Down);
+    assert_eq!(recorded(&bed), ["shared", "later"]);
+}

@@ -12,11 +12,13 @@ use tokio::task::JoinSet;
 
 use super::repository::Location;
 use super::run::Run;
-use super::{capture, cluster_data, failed, prune, restore, verify};
+use super::{capture, catalog, cluster_data, failed, prune, restore, verify};
 use crate::control::ControlService;
 
 /// The interval at which the agenda is computed.
 const TICK: Duration = Duration::from_secs(1);
+/// The time between attempts to read outdated lists of backups.
+const LIST_RETRY_DELAY: Duration = Duration::from_secs(30);
 /// The number of nodes that make scheduled backups at once.
 const MAX_BUSY_NODES: usize = 8;
 
@@ -63,6 +65,12 @@ async fn perform(run: &Run, job: &Job) -> Result<(), ApiError> {
         Job::Prune(target, subject) => prune::prune(run, &location(target, subject)).await,
         Job::MarkOverdue(target, subject) => location(target, subject).step(run, RepositoryStep::Overdue).await,
         Job::RestoreImages(target) => cluster_data::restore_images(run, *target).await,
+        Job::ReadLists(target) => {
+            catalog::take_over(run, *target).await;
+            // No failure is recorded, so the job stays due. Its lane delays the next attempt.
+            tokio::time::sleep(LIST_RETRY_DELAY).await;
+            Ok(())
+        }
         Job::Restore(volume) => restore::automatically(run, *volume).await,
         Job::Inherit(volume) => {
             let Some(named) = view.named(*volume) else { return Ok(()) };

@@ -10,12 +10,22 @@ use cluster_decide::validate;
 use cluster_types::backup::Subject;
 use cluster_types::{NamedContent, NamedId, NamedKind, NodeId, Volume};
 
-use super::failed;
 use super::repository::Location;
 use super::run::Run;
+use super::{failed, owner};
 
 /// The most volumes that are listed although the state has no record of them.
 const MAX_UNKNOWN_VOLUMES: usize = 1_000;
+
+/// Locks the old cluster out of a target, and then reads what it has stored.
+pub(super) async fn take_over(run: &Run, target: NamedId) {
+    let view = run.view();
+    let Some(settings) = view.named(target).and_then(|named| named.content.backup_target()) else { return };
+    // The next backup reports a failure.
+    if owner::check(&view, settings).await.is_ok() {
+        read(run, target).await;
+    }
+}
 
 /// Reads the lists of all repositories in a target that have not been opened, and warns about failures.
 pub(super) async fn read(run: &Run, target: NamedId) {

@@ -8,7 +8,7 @@ use cluster_api::pb::RepositoryFile;
 use cluster_api::pb::backup_job::What;
 use cluster_api::{ApiError, pb};
 use cluster_backup_store::{File, MirroredStore, RemoteStore, Store};
-use cluster_decide::backup::choose_holders;
+use cluster_decide::backup::{absent_holders, choose_holders, is_known, was_recovered};
 use cluster_state::View;
 use cluster_types::backup::RepositoryStep;
 use cluster_types::{Change, FormatVersion, NamedKind, NodeId, NodeState, ObjectKey};
@@ -40,8 +40,15 @@ pub(super) async fn prepare(run: &Run, location: &Location, source: Option<NodeI
     }
     forget_removed_holders(run, location).await?;
     adopt_unknown_copy(run, location, &chosen).await?;
+    if was_recovered(&run.view()) {
+        record_copies(run, location, Vec::from_iter(chosen.iter().copied())).await?;
+    }
     let mut copies = if location.record(&run.view()).holders.is_empty() { Copies::new() } else { connect_holders(run, location).await? };
     let (existing, mut outcomes) = (mirror(&copies), Vec::new());
+    // Only recorded backups are copied, so an outdated list must be read before any copy is deleted.
+    if is_list_outdated(run, location, &existing).await? {
+        location.read_list(run, Arc::new(mirror(&copies))).await?;
+    }
     // A host with a full disk fails the backup, but must not keep the earlier ones from reaching another host.
     for node in chosen {
         outcomes.push(complete_copy(run, location, &existing, node, copies.remove(&node)).await.map(|copy| Some((node, copy?))));
@@ -58,6 +65,16 @@ pub(super) async fn prepare(run: &Run, location: &Location, source: Option<NodeI
         }
     }
     Ok(Arc::new(mirror(&wanted)))
+}
+
+/// Returns whether the copies may have backups that the record lacks. A host that was down during a recovery
+/// can bring such backups at any later time.
+async fn is_list_outdated(run: &Run, location: &Location, copies: &MirroredStore) -> Result<bool, ApiError> {
+    let record = location.record(&run.view());
+    if record.key.is_some() && !was_recovered(&run.view()) {
+        return Ok(false);
+    }
+    Ok(copies.list(RepositoryFile::FileSnapshot).await.map_err(failed)?.keys().any(|id| !is_known(&record, id)))
 }
 
 /// Gives a node all that the `existing` copies have, and records it as a holder. Returns `None` if the
@@ -101,17 +118,40 @@ async fn has_only_copy(copy: &dyn Store, others: &dyn Store, recorded: &BTreeSet
     Ok(recorded.iter().any(|id| own.contains_key(*id) && !elsewhere.contains_key(*id)))
 }
 
-/// Looks for the recorded backups on all hosts if those that stored them were removed. A host keeps its
-/// copies when it leaves and joins again, but becomes another node.
+/// Looks for copies on all hosts if the record may name the wrong ones. The copies may have moved since a
+/// recovered state was saved, and a host that leaves and joins again keeps its copies as another node.
 async fn find_copies(run: &Run, location: &Location) -> Result<(), ApiError> {
-    let (view, record) = (run.view(), location.record(&run.view()));
-    if record.holders.is_empty() || record.holders.iter().any(|node| view.node(*node).is_some()) {
+    let record = location.record(&run.view());
+    if record.holders.is_empty() || (record.key.is_some() && record.holders.iter().any(|node| run.view().node(*node).is_some())) {
         return Ok(());
     }
-    for node in view.nodes().filter(|node| is_ready(&view, node.id) && node.supports(FormatVersion::BACKUPS)) {
-        let stored = connect_node(run, location, node.id).await?.list(RepositoryFile::FileSnapshot).await.map_err(failed)?;
-        if record.backups.iter().any(|backup| stored.contains_key(&backup.id)) {
-            location.step(run, RepositoryStep::Holder(node.id, true)).await?;
+    let nodes = Vec::from_iter(run.view().nodes().filter(|node| node.supports(FormatVersion::BACKUPS)).map(|node| node.id));
+    run.control.core.wait_for_reconnects(&nodes).await;
+    record_copies(run, location, nodes).await
+}
+
+/// Records those of the `nodes` as holders that have backups in the same repository.
+async fn record_copies(run: &Run, location: &Location, mut nodes: Vec<NodeId>) -> Result<(), ApiError> {
+    let (view, record) = (run.view(), location.record(&run.view()));
+    nodes.retain(|node| is_ready(&view, *node) && !record.holders.contains(node));
+    if nodes.is_empty() {
+        return Ok(());
+    }
+    let mut known = mirror(&connect_ready(run, location, &record.holders).await);
+    let may_have_moved = record.key.is_none() && known.0.len() == record.holders.iter().filter(|node| view.node(**node).is_some()).count();
+    for node in nodes {
+        let copy = connect_node(run, location, node).await?;
+        let stored = copy.list(RepositoryFile::FileSnapshot).await.map_err(failed)?;
+        if stored.is_empty() {
+            continue;
+        }
+        let is_same_repository = match config(&known).await? {
+            Some(own) => config(copy.as_ref()).await? == Some(own),
+            None => may_have_moved || record.backups.iter().any(|backup| stored.contains_key(&backup.id)),
+        };
+        if is_same_repository {
+            location.step(run, RepositoryStep::Holder(node, true)).await?;
+            known.0.push(copy);
         }
     }
     Ok(())
@@ -163,19 +203,26 @@ async fn forget_removed_holders(run: &Run, location: &Location) -> Result<(), Ap
     Ok(())
 }
 
-/// Connects to the holders that are ready. Fails if none can be reached.
+/// Connects to the holders that are ready. Fails if only hosts that are out of reach can have the backups.
 async fn connect_holders(run: &Run, location: &Location) -> Result<Copies, ApiError> {
-    let view = run.view();
-    let holders = location.record(&view).holders;
-    let ready: Vec<NodeId> = holders.iter().copied().filter(|node| is_ready(&view, *node)).collect();
+    let (view, record) = (run.view(), location.record(&run.view()));
+    let (copies, absent) = (connect_ready(run, location, &record.holders).await, absent_holders(&view, &record));
+    let needed = if copies.is_empty() {
+        Vec::from_iter(record.holders)
+    } else if !absent.is_empty() && !record.backups.is_empty() && config(&mirror(&copies)).await?.is_none() {
+        absent
+    } else {
+        return Ok(copies);
+    };
+    let hosts = needed.iter().map(|node| hostname(&view, *node)).collect::<Vec<_>>().join(", ");
+    let error = failed(format!("none of the hosts that store the backups of {} can be reached: {hosts}", location.subject));
+    Err(error.hint("start one of them, or give up those backups by removing the hosts: cluster node rm --force HOST"))
+}
+
+async fn connect_ready(run: &Run, location: &Location, nodes: &BTreeSet<NodeId>) -> Copies {
+    let ready: Vec<NodeId> = nodes.iter().copied().filter(|node| is_ready(&run.view(), *node)).collect();
     let outcomes = join_all(ready.iter().map(|node| connect_node(run, location, *node))).await;
-    let copies: Copies = ready.into_iter().zip(outcomes).filter_map(|(node, copy)| Some((node, copy.ok()?))).collect();
-    if copies.is_empty() {
-        let hosts = holders.iter().map(|node| hostname(&view, *node)).collect::<Vec<_>>().join(", ");
-        let error = failed(format!("none of the hosts that store the backups of {} can be reached: {hosts}", location.subject));
-        return Err(error.hint("start one of them, or give up those backups by removing the hosts: cluster node rm --force HOST"));
-    }
-    Ok(copies)
+    ready.into_iter().zip(outcomes).filter_map(|(node, copy)| Some((node, copy.ok()?))).collect()
 }
 
 fn is_ready(view: &View, node: NodeId) -> bool {

@@ -1,16 +1,14 @@
 //! Ends the recovery from a backup target, when the user confirms that the old cluster is gone.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_api::{ApiError, pb};
-use cluster_decide::backup::{repositories, targets, unfinished_recovery};
-use cluster_state::View;
-use cluster_types::backup::{BackupTarget, Recovery, Repository};
-use cluster_types::{Change, Named, NamedContent, Object};
+use cluster_decide::backup::{forget_lists, targets, unfinished_recovery, update_content};
+use cluster_types::backup::{BackupTarget, Recovery};
+use cluster_types::{Change, Named, NamedContent};
 
 use super::run::Run;
-use super::{catalog, failed, owner};
+use super::{catalog, failed};
 use crate::control::ControlService;
 use crate::request::IdempotencyKey;
 
@@ -33,8 +31,8 @@ pub(crate) async fn confirm(
     let recovering = targets(&view).filter(|(_, target)| target.recovery.is_some());
     let changes: Vec<Change> = recovering.filter_map(|(named, _)| with_recovery(named, None)).collect();
     if !changes.is_empty() {
-        // All records together could exceed the size of an entry.
-        for change in forget_lists(&view) {
+        // The old cluster may have changed the buckets. All records together could exceed the size of an entry.
+        for change in forget_lists(&view, |target| target.bucket.is_some()) {
             core.propose(IdempotencyKey::random(), vec![change]).await?;
         }
         core.propose(key, changes).await?;
@@ -45,33 +43,13 @@ pub(crate) async fn confirm(
     Ok(pb::ConfirmRecoveryResponse {})
 }
 
-/// Locks the old cluster out of the buckets, and then reads what it has stored. Whatever fails here, the
-/// next backup does.
+/// Takes all targets over at once. The agenda repeats whatever fails here.
 async fn take_over(run: Run) {
-    let view = run.view();
-    let take = async |(named, target): (&Arc<Named>, &BackupTarget)| {
-        let _ = owner::check(&view, target).await;
-        catalog::read(&run, named.id).await;
-    };
-    futures::future::join_all(Vec::from_iter(targets(&view).map(take))).await;
+    let ids = Vec::from_iter(targets(&run.view()).map(|(named, _)| named.id));
+    futures::future::join_all(ids.into_iter().map(|target| catalog::take_over(&run, target))).await;
 }
 
 /// Returns the change that sets the progress of the recovery from a target.
 pub(super) fn with_recovery(named: &Named, recovery: Option<Recovery>) -> Option<Change> {
     Some(update_content(named, NamedContent::BackupTarget(Box::new(BackupTarget { recovery, ..named.content.backup_target()?.clone() }))))
-}
-
-/// Returns the changes after which the buckets' lists of backups are read again, because the old
-/// cluster may have changed them.
-pub(crate) fn forget_lists(view: &View) -> Vec<Change> {
-    let is_in_bucket = |stored: &Repository| targets(view).any(|(named, target)| named.id == stored.target && target.bucket.is_some());
-    let opened = repositories(view).filter(|(_, stored)| stored.key.is_some() && is_in_bucket(stored));
-    opened
-        .map(|(named, stored)| update_content(named, NamedContent::BackupRepository(Box::new(Repository { key: None, ..stored.clone() }))))
-        .collect()
-}
-
-/// Returns the change that replaces the content of a named object, unless that has changed.
-pub(crate) fn update_content(named: &Named, content: NamedContent) -> Change {
-    Change::Update { object: Object::Named(Arc::new(Named { content, ..named.clone() })), expect: named.meta.version }
 }

@@ -8,7 +8,7 @@ use cluster_api::pb::RepositoryFile;
 use cluster_api::pb::backup_job::What;
 use cluster_api::{ApiError, pb};
 use cluster_backup_store::{Access, Grant, Process, RepositoryLock, S3Store, Store};
-use cluster_decide::backup::{detect_missed_shrink, recovery};
+use cluster_decide::backup::{complete_list, detect_missed_shrink, is_known, recovery};
 use cluster_decide::volume::reverts::notice_newer_backups;
 use cluster_state::View;
 use cluster_types::backup::{BackupRecord, BackupTarget, CaptureMethod, INCARNATION_TAG, Operation, Repository, RepositoryStep, Subject};
@@ -188,13 +188,17 @@ impl Location {
     }
 
     /// Opens the repository with the passphrase, records its backups, and returns its key.
-    async fn read_list(&self, run: &Run, store: Arc<dyn Store>) -> Result<Vec<u8>, ApiError> {
-        let pb::JobResult { key, snapshots } = unlock(run, self.target(&run.view())?.1, store, true).await?;
-        let (view, listed) = (run.view(), Vec::from_iter(snapshots.iter().map(backup_record)));
+    pub(super) async fn read_list(&self, run: &Run, store: Arc<dyn Store>) -> Result<Vec<u8>, ApiError> {
+        let pb::JobResult { key, mut snapshots } = unlock(run, self.target(&run.view())?.1, store, true).await?;
+        let view = run.view();
+        let (stored, own) = (self.record(&view), require_cluster(&view)?.incarnation);
+        // If this cluster has stored a snapshot without recording it, that backup has failed or was pruned.
+        snapshots.retain(|snapshot| stored.key.is_none() || incarnation(snapshot) != own || is_known(&stored, &snapshot.id));
+        let listed = Vec::from_iter(snapshots.iter().map(backup_record));
         let authored = Vec::from_iter(snapshots.iter().map(incarnation).zip(listed.iter().cloned()));
-        let stored = self.record(&view);
         let shrink = self.volume(&view).and_then(|volume| detect_missed_shrink(&stored, volume, &listed));
-        let mut changes = self.changes_for(&view, [RepositoryStep::Opened(key.clone().into(), listed)].into_iter().chain(shrink))?;
+        let opened = RepositoryStep::Opened(key.clone().into(), complete_list(&view, &stored, listed));
+        let mut changes = self.changes_for(&view, [opened].into_iter().chain(shrink))?;
         changes.extend(notice_newer_backups(&view, &stored, &authored));
         run.propose(changes).await?;
         Ok(key)

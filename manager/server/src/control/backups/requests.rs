@@ -8,13 +8,13 @@ use cluster_api::pb::backup_selector::Choice;
 use cluster_api::{ApiError, ApiErrorKind, pb};
 use cluster_backup_store::Access;
 use cluster_decide::backup::{
-    BackupChoice, RestoreOptions, SelectedBackup, parse_policy, per_node_subjects, plan_capture, plan_restore, recovery, repositories_of,
-    select_backup, targets,
+    BackupChoice, BackupProblem, RestoreOptions, SelectedBackup, parse_policy, per_node_subjects, plan_capture, plan_restore, recovery,
+    repositories_of, select_backup, targets,
 };
 use cluster_decide::influence::Target;
 use cluster_decide::validate;
 use cluster_decide::volume::node_of;
-use cluster_decide::volume::reverts::accept_revert;
+use cluster_decide::volume::reverts;
 use cluster_decide::volume::swap::plan_swap;
 use cluster_state::View;
 use cluster_types::backup::{POLICY_LABEL, Subject};
@@ -41,6 +41,7 @@ pub(crate) async fn back_up(control: &ControlService, request: pb::BackUpVolumeR
     }
     let chosen: Vec<Arc<Named>> =
         targets(&view).map(|(named, _)| named).filter(|named| only.is_none_or(|id| id == named.id)).cloned().collect();
+    let reported = reverts::problems(&view, &volume);
     run::stream(control, async move |run| {
         wait_for_nodes(&run, Some(volume.id), None).await;
         chosen.iter().try_for_each(|target| plan_capture(&run.view(), target.id, volume.id).map(drop).map_err(failed))?;
@@ -54,9 +55,22 @@ pub(crate) async fn back_up(control: &ControlService, request: pb::BackUpVolumeR
         }
         let all = failures.into_iter().reduce(|one, other| ApiError { message: format!("{}; {}", one.message, other.message), ..one });
         all.map_or(Ok(()), Err)?;
-        let changes = accept_revert(&volume);
-        if changes.is_empty() { Ok(()) } else { run.propose(changes).await.map(drop) }
+        accept_data(&run, &volume, reported).await
     })
+}
+
+/// Ends the problems about lost data that were `reported` for `volume` before a user asked for its backup, and
+/// shows those that the backup has revealed.
+async fn accept_data(run: &Run, volume: &Named, reported: Vec<BackupProblem>) -> Result<(), ApiError> {
+    let changes = reverts::accept_revert(volume);
+    let view = if changes.is_empty() { run.view() } else { run.propose(changes).await? };
+    for problem in reported {
+        run.warn(format!("{}; this backup accepts the current data, so the earlier backups expire as usual", problem.what)).await;
+    }
+    for problem in view.named(volume.id).map(|current| reverts::problems(&view, current)).unwrap_or_default() {
+        run.warn(format!("{}; {}", problem.what, problem.fix)).await;
+    }
+    Ok(())
 }
 
 pub(crate) async fn verify(control: &ControlService, request: pb::VerifyBackupRequest) -> Result<ProgressStream, ApiError> {

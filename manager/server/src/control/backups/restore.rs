@@ -8,10 +8,9 @@ use std::time::Duration;
 use cluster_api::ApiError;
 use cluster_decide::backup::{
     BackupChoice, DataVersion, RestoreOptions, RestorePlan, RestoredVolume, SelectedBackup, begin_restore, commit_empty, commit_restore,
-    is_on_lost_node, life_probe, plan_restore, recovery, repositories_of, select_backup, targets,
+    is_on_lost_node, life_probe, plan_restore, recovery, repositories_of, restored_with, select_backup, targets,
 };
 use cluster_decide::volume::swap::SwapPlan;
-use cluster_decide::volume::users::mounted_together;
 use cluster_decide::volume::{node_of, require_unchanged};
 use cluster_state::View;
 use cluster_types::backup::{Operation, RepositoryStep, Subject};
@@ -26,17 +25,18 @@ use crate::control::volume::inventory;
 /// How long the host of a lost node may take to show that it is alive.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Reads the lists of backups that the state lacks, for a subject and for the volumes that were lost
+/// Reads the lists of backups that the state lacks, for a subject and for the volumes that are restored
 /// with it. A target that fails is skipped if another one has backups.
 pub(super) async fn discover(run: &Run, subject: &Subject, volume: Option<NamedId>) -> Result<(), ApiError> {
     let view = run.view();
-    let lost = volume.and_then(|id| view.named(id)).filter(|named| is_on_lost_node(&view, named));
-    let companions = lost.map(|named| mounted_together(&view, named)).unwrap_or_default();
-    let subjects: Vec<Subject> = companions.iter().map(|named| Subject::Volume(named.key())).chain([subject.clone()]).collect();
-    for subject in subjects {
+    let (others, is_lost) =
+        (restored_with(&view, subject, volume), volume.and_then(|id| view.named(id)).is_some_and(|it| is_on_lost_node(&view, it)));
+    for (subject, is_needed) in others.into_iter().map(|other| (other, is_lost)).chain([(subject.clone(), true)]) {
         for target in targets(&view).map(|(target, _)| target.id).collect::<Vec<_>>() {
             match (Location { target, subject: subject.clone() }).discover(run).await {
-                Err(error) if repositories_of(&run.view(), &subject).all(|stored| stored.backups.is_empty()) => return Err(error),
+                Err(error) if is_needed && repositories_of(&run.view(), &subject).all(|stored| stored.backups.is_empty()) => {
+                    return Err(error);
+                }
                 Err(error) => run.warn(format!("a backup target cannot be read: {}", error.message)).await,
                 Ok(()) => {}
             }

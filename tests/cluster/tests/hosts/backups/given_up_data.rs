@@ -4,7 +4,7 @@ use cluster_lab::Lab;
 use cluster_lab::bucket::S3;
 
 use super::ownership::recover;
-use super::{MANUAL, backups, create_db, exec, run, until_identified, until_reported};
+use super::{MANUAL, backups, create_db, exec, run, try_run, until_identified, until_reported};
 
 /// Runs a script in the database, backs it up, and returns the backup's short ID.
 fn back_up(lab: &Lab, manager: &str, script: &str) -> String {
@@ -67,13 +67,107 @@ fn a_recovery_from_an_older_state_reads_the_list_of_backups_again() {
     lab.create_bucket_target("m1", MANUAL);
     create_db(&lab, "w1", &[], "");
     back_up(&lab, "m1", "echo first >/data/rows");
+    let state = save_state(&lab);
+    let later = back_up(&lab, "m1", "echo later >/data/rows");
+    replace_manager(&mut lab, &state);
+    back_up(&lab, "m1", "echo last >/data/rows");
+    assert_eq!(run(&lab, &format!("volume restore --at {later} --file rows data")).out, "later\n");
+}
+
+/// Saves the state in a file, and returns its path.
+fn save_state(lab: &Lab) -> String {
     let state = lab.directory().join("state").display().to_string();
     lab.run_ok("m1", &["backup", &state]);
-    let later = back_up(&lab, "m1", "echo later >/data/rows");
+    state
+}
+
+fn replace_manager(lab: &mut Lab, state: &str) {
     lab.power_off("m1");
     lab.replace_disk("m1");
     lab.power_on("m1");
-    lab.run_ok("m1", &["recover", "--yes", "--from", &state]);
-    back_up(&lab, "m1", "echo last >/data/rows");
+    lab.run_ok("m1", &["recover", "--yes", "--from", state]);
+}
+
+#[test]
+fn a_recovery_finds_later_backups_on_hosts_that_its_state_does_not_name() {
+    let mut lab = Lab::cluster(&["m1"], &["w1", "w2"]);
+    create_db(&lab, "w1", &[], "");
+    lab.create_hosts_target("m1", MANUAL);
+    back_up(&lab, "m1", "echo first >/data/rows");
+    let state = save_state(&lab);
+    // The backups move from w2 to w1, and the only copy of the volume is then lost.
+    run(&lab, "volume move --to w2 data");
+    let later = back_up(&lab, "m1", "echo later >/data/rows");
+    lab.until("the old copy is deleted", || (!lab.disk("w1").join("volumes/data").exists()).then_some(()));
+    lab.power_off("w2");
+    replace_manager(&mut lab, &state);
+    until_reported(&lab, "the data of volume data is missing on w1");
+    assert!(run(&lab, "volume restore --yes data").err.contains(&later));
+    assert_eq!(exec(&lab, "m1", "db", "cat /data/rows"), "later\n");
+}
+
+#[test]
+fn a_service_that_a_recovery_starts_on_an_older_copy_is_offered_the_later_backup() {
+    let mut lab = Lab::cluster_with_extra_hosts(&["m1"], &["w1", "w2"], &[S3]);
+    lab.start_s3("garage");
+    lab.create_bucket_target("m1", &format!("{MANUAL} --retention last=1"));
+    run(&lab, "update --node-timeout 6s");
+    create_db(&lab, "w1", &[], "");
+    back_up(&lab, "m1", "echo first >/data/rows");
+    let state = save_state(&lab);
+    lab.power_off("w1");
+    until_reported(&lab, "volume data is on w1, which is down");
+    run(&lab, "volume restore --yes --node w2 data");
+    let later = back_up(&lab, "m1", "echo later >/data/rows");
+    lab.power_off("w2");
+    replace_manager(&mut lab, &state);
+    lab.power_on("w1");
+    assert_eq!(exec(&lab, "m1", "db", "cat /data/rows"), "first\n");
+    until_reported(&lab, &format!("volume data may lack data that is only in backup {later}"));
+    run(&lab, &format!("volume restore --yes --at {later} data"));
+    assert_eq!(exec(&lab, "m1", "db", "cat /data/rows"), "later\n");
+}
+
+#[test]
+fn a_new_service_is_offered_the_last_backup_of_its_removed_volume() {
+    let lab = Lab::cluster(&["m1"], &["w1"]);
+    create_db(&lab, "w1", &[], "");
+    lab.create_hosts_target("m1", MANUAL);
+    back_up(&lab, "m1", "echo kept >/data/rows");
+    let create = "service create --name db --mount source=data,target=/data web";
+    run(&lab, "service rm db");
+    assert!(!run(&lab, create).err.contains("warning"));
+    run(&lab, "service rm db");
+    lab.until("the volume is removed", || (try_run(&lab, "volume rm data").code == 0).then_some(()));
+    let output = run(&lab, create).err;
+    let advice = output.lines().find_map(|line| line.split_once("to get its data back: cluster ")).unwrap().1;
+    run(&lab, &format!("{advice} --yes"));
+    assert_eq!(exec(&lab, "m1", "db", "cat /data/rows"), "kept\n");
+}
+
+#[test]
+fn a_host_that_returns_after_a_recovery_keeps_the_backup_that_only_it_has() {
+    let mut lab = Lab::cluster(&["m1"], &["w1", "w2"]);
+    run(&lab, "update --node-timeout 6s");
+    create_db(&lab, "m1", &[], "");
+    lab.create_hosts_target("m1", MANUAL);
+    back_up(&lab, "m1", "echo first >/data/rows");
+    let state = save_state(&lab);
+    let until_node_is = |lab: &Lab, host: &str, status: &str| {
+        lab.until(status, || lab.list("m1", &["node", "ls"]).into_iter().find(|it| it["Hostname"] == host && it["Status"] == status));
+    };
+    lab.power_off("w1");
+    until_node_is(&lab, "w1", "Down");
+    let later = back_up(&lab, "m1", "echo later >/data/rows");
+    lab.power_off("w2");
+    lab.power_off("m1");
+    lab.power_on("w1");
+    replace_manager(&mut lab, &state);
+    until_node_is(&lab, "w2", "Down");
+    until_reported(&lab, "volume data is on m1, which is down");
+    run(&lab, "volume restore --yes --node w1 data");
+    lab.power_on("w2");
+    until_node_is(&lab, "w2", "Ready");
+    assert!(run(&lab, "volume backup data").err.contains(&format!("restore --at {later} data")));
     assert_eq!(run(&lab, &format!("volume restore --at {later} --file rows data")).out, "later\n");
 }

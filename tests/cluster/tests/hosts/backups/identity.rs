@@ -52,7 +52,7 @@ fn a_database_waits_for_a_missing_disk_and_gets_its_newer_data_back_after_a_rest
     follow(&lab, &until_reported(&lab, "to use the data that was found on w1"), "--yes");
     assert_eq!(exec(&lab, "m1", "db", "cat /data/rows"), "saved\nunsaved\n");
     assert!(until_reported(&lab, "volume data may lack data that is only in backup").contains("cluster volume backup data;"));
-    run(&lab, "volume backup data");
+    assert!(run(&lab, "volume backup data").err.contains("this backup accepts the current data"));
     until_data_is_safe(&lab);
 }
 
