@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::client::pause;
-use crate::database::{self, NEIGHBOR};
+use crate::database::{self, NEIGHBOR, OPEN};
 use crate::hosts::ALL;
 use crate::model::{BACKUP_INTERVAL, Records};
 use crate::observe::{Volume, text};
@@ -172,7 +172,7 @@ impl Run {
     /// Runs a command that appends a record. Its success is the acknowledgment.
     fn append_with(&mut self, host: &'static str, command: &str) -> bool {
         let record = self.client.next_record();
-        let is_written = self.hosts.run(host, &format!("{command} sh -c 'echo {} >>/data/rows'", database::encode(record)));
+        let is_written = self.hosts.run(host, &format!("{command} sh -c '{OPEN}; echo {} >>/data/rows'", database::encode(record)));
         if is_written {
             self.model.promise(record, self.client.now());
         }

@@ -17,9 +17,11 @@ pub(crate) const UPLOADED_FILE: &str = "file";
 /// A file of an uploaded directory that the database reads but never changes, and its only record.
 pub(crate) const TABLE: (&str, u64) = ("table-rows", 0);
 
-/// As real databases do, it initializes an empty directory, and applies a journal that it finds.
+/// As with real databases, each program that opens the files first applies a journal that it finds.
+pub(crate) const OPEN: &str = "[ ! -e /data/rows-wal ] || mv /data/rows-wal /data/rows";
+
+/// As real databases do, it initializes an empty directory.
 const SERVER: &str = r#"
-[ ! -e /data/rows-wal ] || mv /data/rows-wal /data/rows
 : >>/data/rows
 export INSTANCE=$(cat /proc/sys/kernel/random/uuid)
 exec nc -ll -p 80 -e /bin/sh -c 'read -r record && echo "$record" >>/data/rows && echo "$INSTANCE $NODE" $(cat /data/*rows) end'
@@ -98,7 +100,7 @@ impl Checkout {
         };
         let mut service = json!({
             "image": "web", "init": true, "restart": "always", "ports": [format!("{PORT}:80")],
-            "command": ["sh", "-c", if self.has_defect { "exit 1".to_owned() } else { SERVER.replace('$', "$$") }],
+            "command": ["sh", "-c", if self.has_defect { "exit 1".to_owned() } else { format!("{OPEN}{SERVER}").replace('$', "$$") }],
             "environment": {"NODE": "{{.Node.Hostname}}", "VERSION": self.version.to_string()},
             "volumes": Vec::from_iter([mount].into_iter().chain(self.has_cache.then_some("cache:/cache"))),
         });
