@@ -2,6 +2,7 @@
 //! and recording it.
 
 use cluster_decide::backup::{self, CapturePlan, DataVersion, detect_shrink, expired_backups, is_on_lost_node, plan_capture};
+use cluster_decide::volume::node_of;
 use cluster_decide::volume::reverts::accept_revert;
 use cluster_state::View;
 use cluster_types::backup::{BackupRecord, Operation, Repository, RepositoryStep, Retention, Subject};
@@ -40,10 +41,15 @@ fn versions(view: &View, plan: &CapturePlan) -> Vec<DataVersion> {
 }
 
 impl Manager {
-    /// Returns whether a backup is running on the node of a volume. The backups of a node take turns.
+    /// Returns whether a backup of a volume, or one on its node, is running. The real leader has a lock for each
+    /// node and for each repository.
     pub(super) fn is_capturing_beside(&self, volume: &str) -> bool {
-        let node = self.state.view().named_by_name(NamedKind::Volume, volume).and_then(|named| named.content.volume()?.node);
-        self.leader.iter().flat_map(|leader| leader.captures.values()).any(|capture| Some(capture.plan.node) == node)
+        let view = self.state.view();
+        let node = view.named_by_name(NamedKind::Volume, volume).and_then(|named| node_of(named));
+        // A volume that has come to this node since its backup began may be captured together with this one.
+        let is_here = |named: &Named| view.named_by_name(NamedKind::Volume, &named.key()).is_some_and(|now| node_of(now) == node);
+        let mut plans = self.leader.iter().flat_map(|leader| leader.captures.values()).map(|capture| &capture.plan);
+        plans.any(|plan| Some(plan.node) == node || plan.volumes.iter().any(|(named, _)| is_here(named)))
     }
 
     /// Starts the backup of a volume, and of those that are captured with it.
