@@ -179,7 +179,8 @@ fn add_cluster_jobs(agenda: &mut Agenda, view: &View, target: &Named, settings: 
 fn restore_time(view: &View, named: &Named, policy: &BackupPolicy, recovery: Option<Recovery>) -> Option<Timestamp> {
     let volume = named.content.volume().filter(|volume| volume.moving.is_none() && can_change_node(view, named))?;
     let node = view.node(volume.node?);
-    if !is_lost(node) || has_found_data(view, named) {
+    // Found data may be newer than the backup, so a user must choose.
+    if !is_lost(node) || found_data(view, named).is_some() {
         return None;
     }
     let subject = Subject::Volume(named.key());
@@ -196,12 +197,6 @@ fn restore_time(view: &View, named: &Named, policy: &BackupPolicy, recovery: Opt
     };
     let retry = repositories_of(view, &subject).map(|stored| retry_time(Some(stored), Operation::Restore)).max().unwrap_or_default();
     Some(node.map(|node| node.status.since.plus(delay)).unwrap_or_default().max(retry))
-}
-
-/// Returns whether data of a volume was found after its last backup. It may be newer, so a user must choose.
-fn has_found_data(view: &View, named: &Named) -> bool {
-    let last = repositories_of(view, &Subject::Volume(named.key())).filter_map(|stored| Some(stored.backups.last()?.at)).max();
-    found_data(view, named).is_some_and(|found| Some(found.meta.created) > last)
 }
 
 /// Returns whether the recovered cluster has had no sign of a volume's data. A recovery clears the
@@ -231,7 +226,7 @@ pub fn unfinished_recovery(view: &View) -> Option<String> {
     let is_awaited = |named: &&Arc<Named>| {
         let stored: Vec<&Repository> = repositories_of(view, &Subject::Volume(named.key())).collect();
         (node_of(named).is_some() && can_change_node(view, named) && is_unseen(view, named))
-            && (policies.volume(named).settings.enabled != Some(false) && !has_found_data(view, named))
+            && (policies.volume(named).settings.enabled != Some(false) && found_data(view, named).is_none())
             && stored.iter().all(|stored| stored.failure(Operation::Restore).is_none())
             && (stored.iter().all(|stored| stored.key.is_none()) || stored.iter().any(|stored| stored.backups_of(named).next().is_some()))
     };

@@ -61,7 +61,9 @@ pub(super) fn choose_backup<'v>(
     };
     // A backup whose hosts are all lost is chosen only if there is no other.
     let is_readable = |stored: &Repository| stored.holders.is_empty() || stored.holders.iter().any(|node| !is_lost(view.node(*node)));
-    match (choice, all.iter().filter(matches).max_by_key(|(stored, backup)| (is_readable(stored), backup.at))) {
+    let suspects = if *choice == BackupChoice::Best { counterparts_of_failed(view, subject) } else { BTreeSet::new() };
+    let rank = |(stored, backup): &&(&Repository, &BackupRecord)| (is_readable(stored), !suspects.contains(&backup.id), backup.at);
+    match (choice, all.iter().filter(matches).max_by_key(rank)) {
         (BackupChoice::Id(prefix), _) if all.iter().filter(matches).count() > 1 => Err(format!("several backups start with `{prefix}`")),
         (_, Some(found)) => Ok(*found),
         (BackupChoice::At(_), None) if !all.is_empty() => Err(format!("{subject} has no backup from that time or earlier")),
@@ -72,6 +74,21 @@ pub(super) fn choose_backup<'v>(
         (BackupChoice::Confirmed(_), None) => Err(format!("{subject} does not have the backup that was confirmed")),
         (_, None) => Err(format!("{subject} has no backups")),
     }
+}
+
+/// Returns the IDs of the untested backups whose counterpart in another target has failed its test. Each target
+/// gets a backup of its own, so the two that are closest in time have nearly the same data.
+pub(super) fn counterparts_of_failed<'v>(view: &'v View, subject: &Subject) -> BTreeSet<&'v String> {
+    let closest = |stored: &'v Repository, to: &BackupRecord| stored.backups.iter().min_by_key(|backup| backup.at.0.abs_diff(to.at.0));
+    let (all, mut suspects) = (Vec::from_iter(repositories_of(view, subject)), BTreeSet::new());
+    for &own in &all {
+        for failed in own.backups.iter().filter(|backup| backup.has_failed_test) {
+            let others = all.iter().filter(|other| other.target != own.target).filter_map(|other| closest(other, failed));
+            let untested = others.filter(|it| it.verified.is_none() && !it.has_failed_test && it.generation == failed.generation);
+            suspects.extend(untested.filter(|it| closest(own, it) == Some(failed)).map(|it| &it.id));
+        }
+    }
+    suspects
 }
 
 /// Returns whether all hosts that stored a repository have been removed from the cluster. Its backups

@@ -11,7 +11,7 @@ use cluster_types::{Named, NamedId, NamedKind, NodeId, NodeState, Service, Times
 use super::instants::{backup_at, common_backup};
 use super::placement::{Placement, SpareBytes};
 use super::policy::Policies;
-use super::restore::{BackupChoice, choose_backup, keeping_node};
+use super::restore::{BackupChoice, choose_backup, counterparts_of_failed, keeping_node};
 use super::shrink::shrunk_from;
 use super::{per_node_subjects, repositories, repositories_of, repository};
 use crate::enforce::is_lost;
@@ -69,6 +69,9 @@ impl SelectedBackup {
         let larger = repository(view, self.target, &self.subject).zip(volume).and_then(|(stored, volume)| shrunk_from(stored, volume));
         let doubts = [
             backup.has_failed_test.then(|| format!("has failed its test{better}")),
+            counterparts_of_failed(view, &self.subject)
+                .contains(&backup.id)
+                .then(|| format!("was made together with one that has failed its test{better}")),
             volume.filter(|volume| !backup.is_of(volume)).map(|_| "is that of a removed volume with the same name".to_owned()),
             larger
                 .filter(|it| it.at < backup.at)

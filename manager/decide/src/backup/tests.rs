@@ -441,6 +441,11 @@ fn data_that_was_found_after_the_last_backup_prevents_an_automatic_restore() {
     found.labels.insert(cluster_types::volume::FOUND_LABEL.to_owned(), String::new());
     bed.apply(vec![Change::Create(Object::Named(Arc::new(found)))]);
     assert_eq!(due_in(&bed, &job), None);
+    assert!(problems(&bed.view())[0].fix.contains("restore --from"));
+    bed.now = bed.now.plus(HOUR);
+    store(&mut bed, "newer");
+    let [lost, found] = &problems(&bed.view())[..] else { panic!("{:?}", problems(&bed.view())) };
+    assert!(due_in(&bed, &job).is_some() && lost.fix.ends_with("restore data") && found.what.contains("keeps other data"), "{lost:?}");
 }
 
 #[test]

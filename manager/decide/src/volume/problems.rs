@@ -112,14 +112,20 @@ fn restore_command(view: &View, named: &Named, name: &str) -> Option<String> {
     Some(format!("cluster volume restore {}{name}", better.map(|best| format!("--at {} ", best.backup.short_id())).unwrap_or_default()))
 }
 
-/// Returns the volume with found data that is most likely to be the unreachable data of `named`.
+/// Returns the volume with found data that is most likely to be the unreachable data of `named`. Another
+/// directory does not count if the volume has been backed up since it was found.
 pub(crate) fn found_data<'v>(view: &'v View, named: &Named) -> Option<&'v Arc<Named>> {
     let (own, prefix) = (named.content.volume()?.generation, Volume::replaced_prefix(&named.name));
     let candidates = view.named_of(NamedKind::Volume, &prefix).take_while(|other| other.name.starts_with(&prefix));
     let is_usable = |other: &&Arc<Named>| {
         other.labels.contains_key(FOUND_LABEL) && other.labels.get(REPLACED_LABEL) == Some(&named.name) && !is_unreachable(view, other)
     };
-    candidates.filter(is_usable).max_by_key(|other| (other.content.volume().is_some_and(|it| it.generation == own), other.meta.created))
+    let subject = Subject::Volume(named.key());
+    let readable = repositories_of(view, &subject).filter(|stored| !is_given_up(view, stored));
+    let last_backup = readable.filter_map(|stored| Some(stored.backups.last()?.at)).max();
+    let is_own = |other: &Named| other.content.volume().is_some_and(|it| it.generation == own);
+    let best = candidates.filter(is_usable).max_by_key(|other| (is_own(other), other.meta.created));
+    best.filter(|found| (own.is_some() && is_own(found)) || Some(found.meta.created) > last_backup)
 }
 
 fn found_problems(view: &View, node: &Node) -> Vec<BackupProblem> {

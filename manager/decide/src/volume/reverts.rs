@@ -182,7 +182,8 @@ fn problem(view: &View, named: &Named, since: Option<Timestamp>, other: Option<&
         }
         None => format!("volume {name} was restored while its previous data, which may be newer, was out of reach"),
     };
-    let restore = other.map(|backup| format!("; or use its last backup: cluster volume restore --at {} {name}", backup.short_id()));
+    let doubt = if other.is_some_and(|backup| backup.has_failed_test) { ", which has failed its test" } else { "" };
+    let restore = other.map(|backup| format!("; or use its last backup{doubt}: cluster volume restore --at {} {name}", backup.short_id()));
     let fix = format!("check the data, and accept it with a backup: cluster volume backup {name}{}", restore.unwrap_or_default());
     BackupProblem { what, fix }
 }

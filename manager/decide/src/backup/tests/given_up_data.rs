@@ -299,3 +299,20 @@ fn an_outdated_copy_does_not_drop_the_later_backups_of_a_host_that_is_down() {
     bed.set_node(node_id(2).bits(), NodeState::Down);
     assert_eq!(recorded(&bed), ["shared", "later"]);
 }
+
+#[test]
+fn a_failed_test_also_counts_against_the_same_backup_in_another_target() {
+    let (mut bed, _) = cluster(|_| {});
+    let backups = Vec::from(["good", "damaged"].map(|id| {
+        bed.now = bed.now.plus(HOUR);
+        store(&mut bed, id);
+        BackupRecord { id: format!("other-{id}"), at: bed.now.plus(Duration::from_secs(5)), ..BackupRecord::default() }
+    }));
+    let (bucket, target) = (NamedId::from_bits(3), bed.view().named(TARGET).unwrap().content.clone());
+    let record = NamedContent::BackupRepository(Box::new(Repository { backups, ..Repository::new(bucket, subject()) }));
+    bed.apply(vec![create(bucket, "offsite".to_owned(), target), create(NamedId::from_bits(4), subject().record_name(bucket), record)]);
+    let best = |bed: &Testbed| select_backup(&bed.view(), &subject(), None, &BackupChoice::Best).unwrap().backup.id;
+    assert_eq!(best(&bed), "other-damaged");
+    step(&mut bed, RepositoryStep::FailedTest("damaged".to_owned()));
+    assert_eq!(best(&bed), "other-good");
+}

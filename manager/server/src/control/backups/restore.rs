@@ -37,7 +37,7 @@ pub(super) async fn discover(run: &Run, subject: &Subject, volume: Option<NamedI
                 Err(error) if is_needed && repositories_of(&run.view(), &subject).all(|stored| stored.backups.is_empty()) => {
                     return Err(error);
                 }
-                Err(error) => run.warn(format!("a backup target cannot be read: {}", error.message)).await,
+                Err(error) => run.warn(format!("a backup target cannot be read for {subject}: {}", error.message)).await,
                 Ok(()) => {}
             }
         }
