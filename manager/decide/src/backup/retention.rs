@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use cluster_state::View;
 use cluster_types::backup::{BackupRecord, Repository, Retention, Subject};
-use cluster_types::{Named, NamedKind, Timestamp};
+use cluster_types::{Named, NamedKind, Timestamp, bug};
 use jiff::tz::TimeZone;
 
 use super::repositories;
@@ -52,7 +52,8 @@ fn volume_of<'v>(view: &'v View, stored: &Repository) -> Option<&'v Named> {
 fn fallbacks<'r>(view: &View, stored: &'r Repository) -> Vec<&'r BackupRecord> {
     let Some((named, volume)) = volume_of(view, stored).and_then(|named| Some((named, named.content.volume()?))) else { return Vec::new() };
     let held = volume.held_backups.iter().filter_map(|id| stored.backups.iter().find(|backup| backup.id == *id));
-    held.chain(stored.last_verified()).chain(shrunk_from(stored, named)).chain(later_shrinks(stored, named).into_iter().flatten()).collect()
+    let verified = stored.last_verified().filter(|_| !bug!(VerifiedBackupExpires));
+    held.chain(verified).chain(shrunk_from(stored, named)).chain(later_shrinks(stored, named).into_iter().flatten()).collect()
 }
 
 /// Returns the number of months since the year 0.
