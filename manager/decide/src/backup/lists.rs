@@ -67,7 +67,11 @@ pub fn absent_holders(view: &View, stored: &Repository) -> Vec<NodeId> {
 /// copies may have missed the last backups, which stay on record while their host is absent.
 #[must_use]
 pub fn complete_list(view: &View, stored: &Repository, mut listed: Vec<BackupRecord>) -> Vec<BackupRecord> {
-    if !absent_holders(view, stored).is_empty() {
+    if stored.key.is_some() && !stored.holders.is_empty() {
+        // This list is read only for additions. A host that counts as ready may have failed to respond.
+        listed.retain(|backup| !is_known(stored, &backup.id));
+        listed.extend(stored.backups.iter().cloned());
+    } else if !absent_holders(view, stored).is_empty() {
         let newest = listed.iter().map(|backup| backup.at).max();
         listed.extend(stored.backups.iter().filter(|backup| Some(backup.at) > newest).cloned());
     }

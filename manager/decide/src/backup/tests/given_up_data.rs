@@ -316,3 +316,13 @@ fn a_failed_test_also_counts_against_the_same_backup_in_another_target() {
     step(&mut bed, RepositoryStep::FailedTest("damaged".to_owned()));
     assert_eq!(best(&bed), "other-good");
 }
+
+#[test]
+fn a_copy_that_adds_backups_to_a_current_list_drops_none() {
+    let (bed, _) = cluster(|_| {});
+    let backups = |ids: [&str; 2]| Vec::from(ids.map(|id| BackupRecord { id: id.to_owned(), ..BackupRecord::default() }));
+    let (key, holders) = (Some(vec![1].into()), [node_id(2)].into());
+    let stored = Repository { key, holders, backups: backups(["shared", "own"]), ..Repository::new(TARGET, subject()) };
+    let recorded = complete_list(&bed.view(), &stored, backups(["shared", "found"]));
+    assert_eq!(Vec::from_iter(recorded.iter().map(|backup| &backup.id)), ["found", "shared", "own"]);
+}
