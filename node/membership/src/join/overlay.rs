@@ -5,7 +5,7 @@
 //! A check that cannot be run is reported as skipped and does not prevent the join.
 
 use std::net::Ipv4Addr;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use cluster_api::pb::ca_client::CaClient;
 use cluster_api::{ApiError, pb};
@@ -25,6 +25,10 @@ use cluster_host::pool;
 /// How long this host listens for probes. It listens longer than the manager, because the manager
 /// only starts once the request has reached it.
 const LISTEN_DURATION: Duration = Duration::from_millis(2_800);
+/// If an exchange takes longer, the manager may have begun to listen only after this host's last probe.
+const MAX_EXCHANGE_DURATION: Duration = Duration::from_millis(3_300);
+/// How often an exchange is repeated if it took too long and probes were missing.
+const MAX_REPEATS: usize = 2;
 /// The names of the checks.
 const POOL: &str = "pool";
 const DATA_PORT: &str = "data port";
@@ -87,6 +91,19 @@ impl OverlayCheck<'_> {
             }
         };
         let _held = probe::bind_port(ends.port).await.map_err(|reason| ends.port_in_use(&reason))?;
+        for _ in 0..MAX_REPEATS {
+            let began = Instant::now();
+            let outcome = self.exchange(ends.clone(), local).await?;
+            let lacks_probes = outcome.as_ref().is_ok_and(|outcome| !outcome.here.all() || !outcome.there.all());
+            if !lacks_probes || began.elapsed() <= MAX_EXCHANGE_DURATION {
+                return Ok(outcome);
+            }
+        }
+        self.exchange(ends, local).await
+    }
+
+    /// Makes one attempt of [`Self::probe`], from the source address `local`.
+    async fn exchange(&self, ends: ProbeEndpoints, local: Ipv4Addr) -> Result<Result<ProbeOutcome, String>, DaemonError> {
         let nonce: probe::Nonce = rand::random();
         let way = ProbePath { own: local, peer: ends.there.address, port: ends.port, nonce };
         let exchange = match ProbeExchange::open(way, ends.here.mtu).await {

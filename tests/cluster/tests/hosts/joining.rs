@@ -116,6 +116,18 @@ fn a_join_fails_if_the_data_port_is_blocked_in_either_direction() {
 }
 
 #[test]
+fn a_manager_that_listens_late_is_not_mistaken_for_a_firewall() {
+    let (lab, token) = manager_and_joining_host(&[]);
+    // The first probe holds back the request that makes the manager listen, until the last probe has been sent.
+    let rules = "nft 'add table ip slow; add set ip slow hosts { type ipv4_addr; flags dynamic; timeout 2s; };
+        add chain ip slow c { type filter hook input priority -10; };
+        add rule ip slow c udp dport 4789 limit rate 1/hour burst 1 packets add @hosts { ip saddr };
+        add rule ip slow c ip saddr @hosts tcp dport 4740 drop'";
+    assert_eq!(lab.shell("m1", rules).code, 0);
+    assert_join_succeeds(&lab, &token, &["UDP 4789 is open both ways"]);
+}
+
+#[test]
 fn an_encrypted_cluster_accepts_a_host_whose_link_drops_full_size_packets() {
     let (lab, token) = manager_and_joining_host(&[]);
     lab.set_link_mtu("w1", 1400);
