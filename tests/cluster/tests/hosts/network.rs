@@ -53,7 +53,7 @@ fn published_ports_and_dns_work_on_every_host_and_networks_are_isolated() {
         let answers = load(&lab, host, 100);
         assert_eq!(answers["failed"], 0, "{host}: {answers}");
         let counts: Vec<u64> = answers["containers"].as_object().unwrap().values().map(|count| count.as_u64().unwrap()).collect();
-        assert_eq!(counts.len(), 5, "{host}: {answers}");
+        assert_eq!(counts.len(), 5, "{host}: {answers}\n{}", lab.logs());
         let (least, most) = (counts.iter().min().unwrap(), counts.iter().max().unwrap());
         assert!(most * 2 <= least * 3, "{host}: not evenly spread: {answers}");
         assert_eq!(answers["clients"].as_object().unwrap().keys().collect::<Vec<_>>(), [&client], "{host}: {answers}");
@@ -66,7 +66,7 @@ fn published_ports_and_dns_work_on_every_host_and_networks_are_isolated() {
     for probe in &probes {
         let vip = addresses(&lab, probe, "web");
         assert_eq!(vip.len(), 1, "{probe:?}: {vip:?}");
-        assert_eq!(addresses(&lab, probe, "tasks.web").len(), 5, "{probe:?}");
+        assert_eq!(addresses(&lab, probe, "tasks.web").len(), 5, "{probe:?}\n{}", lab.logs());
         assert_eq!(addresses(&lab, probe, "web.default"), vip, "{probe:?}");
         assert_eq!(reached(&lab, probe, vip.first().unwrap(), 10), 10, "{probe:?}");
     }
