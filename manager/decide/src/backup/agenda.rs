@@ -106,6 +106,9 @@ pub fn agenda(view: &View) -> Agenda {
         agenda.extend(due.map(|at| (at.max(retry_time(images, Operation::Restore)), Job::RestoreImages(target.id))));
         if recovery.is_none() {
             add_cluster_jobs(&mut agenda, view, target, settings);
+        }
+        // The hosts that store backups may not have joined yet.
+        if recovery.is_none_or(|stage| stage == Recovery::RestoringVolumes && settings.bucket.is_some()) {
             agenda.extend(has_outdated_lists(view, target.id).then(|| (Timestamp::default(), Job::ReadLists(target.id))));
         }
     }

@@ -66,7 +66,7 @@ async fn perform(run: &Run, job: &Job) -> Result<(), ApiError> {
         Job::MarkOverdue(target, subject) => location(target, subject).step(run, RepositoryStep::Overdue).await,
         Job::RestoreImages(target) => cluster_data::restore_images(run, *target).await,
         Job::ReadLists(target) => {
-            catalog::take_over(run, *target).await;
+            catalog::refresh(run, *target).await;
             // No failure is recorded, so the job stays due. Its lane delays the next attempt.
             tokio::time::sleep(LIST_RETRY_DELAY).await;
             Ok(())

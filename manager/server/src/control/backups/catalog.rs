@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use cluster_api::ApiError;
 use cluster_backup_store::S3Store;
-use cluster_decide::backup::{repositories, repository};
+use cluster_decide::backup::{recovery, repositories, repository};
 use cluster_decide::validate;
 use cluster_types::backup::Subject;
 use cluster_types::{NamedContent, NamedId, NamedKind, NodeId, Volume};
@@ -17,12 +17,12 @@ use super::{failed, owner};
 /// The most volumes that are listed although the state has no record of them.
 const MAX_UNKNOWN_VOLUMES: usize = 1_000;
 
-/// Locks the old cluster out of a target, and then reads what it has stored.
-pub(super) async fn take_over(run: &Run, target: NamedId) {
+/// Reads what the old cluster has stored in a target. Once the recovery is confirmed, it is locked out first.
+pub(super) async fn refresh(run: &Run, target: NamedId) {
     let view = run.view();
     let Some(settings) = view.named(target).and_then(|named| named.content.backup_target()) else { return };
     // The next backup reports a failure.
-    if owner::check(&view, settings).await.is_ok() {
+    if recovery(&view).is_some() || owner::check(&view, settings).await.is_ok() {
         read(run, target).await;
     }
 }
@@ -41,7 +41,9 @@ pub(super) async fn read(run: &Run, target: NamedId) {
     }
     for subject in ordered {
         let location = Location { target, subject };
-        if let Err(error) = location.discover(run).await {
+        if location.record(&run.view()).key.is_none()
+            && let Err(error) = location.discover(run).await
+        {
             run.warn(format!("the earlier backups of {} cannot be read: {}", location.subject, error.message)).await;
         }
     }

@@ -46,7 +46,7 @@ pub(crate) async fn confirm(
 /// Takes all targets over at once. The agenda repeats whatever fails here.
 async fn take_over(run: Run) {
     let ids = Vec::from_iter(targets(&run.view()).map(|(named, _)| named.id));
-    futures::future::join_all(ids.into_iter().map(|target| catalog::take_over(&run, target))).await;
+    futures::future::join_all(ids.into_iter().map(|target| catalog::refresh(&run, target))).await;
 }
 
 /// Returns the change that sets the progress of the recovery from a target.

@@ -5,13 +5,18 @@ use cluster_lab::bucket::{LOCATION, S3};
 
 use super::{MANUAL, assert_fails, backups, create_db, exec, run, try_run};
 
-/// Recovers the cluster from the bucket on a host with an empty disk, and waits for its database.
-pub(super) fn recover(lab: &mut Lab, host: &str) {
+/// Recovers the cluster from the bucket on a host with an empty disk.
+fn recover_manager(lab: &mut Lab, host: &str) {
     lab.power_off(host);
     lab.replace_disk(host);
     lab.power_on(host);
     let recovered = lab.with_credentials(host, &format!("cluster recover --yes --from {LOCATION} --passphrase-file $RESTIC_PASSWORD_FILE"));
     assert_eq!(recovered.code, 0, "{recovered:?}");
+}
+
+/// Like [`recover_manager`], and waits for the database.
+pub(super) fn recover(lab: &mut Lab, host: &str) {
+    recover_manager(lab, host);
     let awaits_volume = || lab.try_run(host, &["recover", "--confirm"]).err.contains("has yet to restore volume data");
     lab.until("the images are back", || awaits_volume().then_some(()));
     lab.until("the volume is back", || lab.try_run(host, &["volume", "ls"]).out.contains("data-replaced-").then_some(()));
@@ -58,4 +63,18 @@ fn a_rehearsal_changes_nothing_and_a_replaced_cluster_stops_writing() {
     assert!(run(&lab, "backup-target update offsite").err.contains("has taken it over"));
     assert_eq!(lab.restic("volumes/data", "dump latest /data/rows"), "recovered\n");
     lab.restic("cluster", "--no-lock check");
+}
+
+#[test]
+fn an_unconfirmed_recovery_lists_the_backups_that_are_newer_than_its_state() {
+    let mut lab = Lab::cluster_with_extra_hosts(&["m1"], &["w1"], &[S3]);
+    lab.start_s3("garage");
+    lab.create_bucket_target("m1", MANUAL);
+    create_db(&lab, "w1", &[], "");
+    lab.until("a backup is newer than the state", || (!run(&lab, "volume backup data").out.contains("cluster state")).then_some(()));
+    run(&lab, "volume backup data");
+    let newest = backups(&lab, "m1", "data").iter().max_by_key(|it| it["CreatedAt"].to_string()).unwrap()["ID"].clone();
+
+    recover_manager(&mut lab, "m1");
+    lab.until("the backup is listed", || backups(&lab, "m1", "data").iter().any(|it| it["ID"] == newest).then_some(()));
 }
