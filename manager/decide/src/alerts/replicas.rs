@@ -7,6 +7,8 @@ use cluster_state::View;
 use cluster_types::{JobStatus, Node, NodeId, NodeState, Service, ServiceMode, Task, TaskState, Timestamp};
 
 use super::nodes::was_interrupted;
+use crate::volume::file_copies::can_change_node;
+use crate::volume::node_of;
 
 /// How long a container must run after repeated failures before it counts as serving.
 const STABLE_TIME: Duration = Duration::from_secs(10);
@@ -30,10 +32,10 @@ pub(super) struct Replicas<'v> {
 
 impl<'v> Replicas<'v> {
     pub(super) fn of(view: &'v View, service: &Service, now: Timestamp) -> Self {
-        let awaits_dependency = awaits_dependency(view, service);
+        let may_wait = awaits_dependency(view, service) || awaits_predecessor(view, service);
         let mut replicas: BTreeMap<(u64, Option<NodeId>), (ReplicaState, &Task)> = BTreeMap::new();
         for task in view.tasks_of_service(service.id).filter(|task| task.should_run()) {
-            let state = classify(view, service, task, awaits_dependency, now);
+            let state = classify(view, service, task, may_wait, now);
             let best = replicas.entry((task.slot, task.node.filter(|_| task.slot == 0))).or_insert((state, task));
             if state < best.0 {
                 *best = (state, task);
@@ -45,10 +47,9 @@ impl<'v> Replicas<'v> {
     }
 }
 
-fn classify(view: &View, service: &Service, task: &Task, awaits_dependency: bool, now: Timestamp) -> ReplicaState {
+fn classify(view: &View, service: &Service, task: &Task, may_wait: bool, now: Timestamp) -> ReplicaState {
     let is_unstable = task.failures > 1 && task.status.is_serving() && task.life.ran.is_some_and(|ran| now.since(ran) < STABLE_TIME);
     let has_obstacle = task.unschedulable_reason().is_some() || service.unschedulable_reason(task).is_some();
-    let may_wait = awaits_dependency || crate::routes::is_updating(service);
     let is_new =
         task.failures == 0 && !task.status.state.is_terminal() && now.since(task.meta.created) < service.spec.update.progress_deadline;
     if (task.status.state != TaskState::Complete && down_node(view, task.node).is_some()) || task.status.is_unhealthy() || is_unstable {
@@ -77,6 +78,12 @@ fn awaits_dependency(view: &View, service: &Service) -> bool {
     })
 }
 
+/// Returns whether an update may still stop a task that has what the new ones need.
+fn awaits_predecessor(view: &View, service: &Service) -> bool {
+    let is_placed = |task: &Task| task.node.is_some() && !task.status.state.is_terminal();
+    crate::routes::is_updating(service) && view.tasks_of_service(service.id).any(|task| is_placed(task))
+}
+
 fn down_node(view: &View, node: Option<NodeId>) -> Option<&Node> {
     view.node(node?).map(|node| &**node).filter(|node| node.status.state == NodeState::Down)
 }
@@ -88,7 +95,7 @@ pub(super) fn lost_node<'v>(view: &'v View, task: &Task) -> Option<&'v Node> {
         return down_node(view, task.node);
     }
     let volumes = view.spec_of(task)?.task.container.volumes().flat_map(|mount| view.volumes_named(&mount.name));
-    let holders = volumes.filter_map(|named| named.content.volume()).filter(|volume| !volume.each_node).map(|volume| volume.node);
+    let holders = volumes.filter(|named| can_change_node(view, named)).map(|named| node_of(named));
     let predecessors = view.tasks_of_slot(task.service, task.slot).filter(|other| was_interrupted(other));
     holders.chain(predecessors.map(|other| other.node)).find_map(|node| down_node(view, node))
 }

@@ -16,7 +16,7 @@ use super::shrink::shrunk_from;
 use super::{per_node_subjects, repositories, repositories_of, repository};
 use crate::enforce::is_lost;
 use crate::events::age;
-use crate::volume::file_copies::{can_change_node, is_changed};
+use crate::volume::file_copies::{can_change_node, is_only_changed_copy};
 use crate::volume::hostname;
 use crate::volume::moves::tasks_using;
 use crate::volume::users::{may_write_volume, mounted_together, services_using, written_together};
@@ -51,7 +51,7 @@ impl SelectedBackup {
     /// may be on another node.
     fn successor<'v>(&self, view: &'v View) -> Option<&'v Arc<Named>> {
         let namesakes = || view.volumes_named(self.name()).filter(|named| named.content.volume().is_some_and(|it| it.each_node));
-        let changed = namesakes().find(|named| is_changed(named) && can_change_node(view, named));
+        let changed = view.volumes_named(self.name()).find(|named| is_only_changed_copy(view, named));
         changed.or_else(|| namesakes().next().filter(|_| namesakes().count() == 1))
     }
 
@@ -98,7 +98,7 @@ pub fn select_backup(view: &View, subject: &Subject, target: Option<NamedId>, ch
 /// has a backup of its own. Each node's copy is a separate subject.
 fn origin(view: &View, subject: &Subject) -> Option<Subject> {
     let Subject::Volume(key) = subject else { return None };
-    let named = view.named_by_name(NamedKind::Volume, key).filter(|named| is_changed(named) && can_change_node(view, named))?;
+    let named = view.named_by_name(NamedKind::Volume, key).filter(|named| is_only_changed_copy(view, named))?;
     if repositories_of(view, subject).any(|stored| stored.backups_of(named).next().is_some()) {
         return None;
     }

@@ -51,7 +51,7 @@ impl TaskVolumes<'_> {
     /// Returns the volume affinities of a task that has no node yet.
     pub(super) fn affinities(&self) -> Vec<VolumeAffinity> {
         let affinity =
-            |mount: &VolumeMount| if mount.is_copy() { self.copy_affinity(&mount.name) } else { self.affinity(mount, &self.name(mount)) };
+            |mount: &VolumeMount| if mount.is_copy() { self.copy_affinity(mount) } else { self.affinity(mount, &self.name(mount)) };
         self.spec.task.container.volumes().filter_map(affinity).collect()
     }
 
@@ -66,7 +66,13 @@ impl TaskVolumes<'_> {
     }
 
     /// Restricts a task to the nodes on which containers have changed an uploaded file, if any.
-    fn copy_affinity(&self, name: &str) -> Option<VolumeAffinity> {
+    fn copy_affinity(&self, mount: &VolumeMount) -> Option<VolumeAffinity> {
+        let name = mount.name.as_str();
+        match self.volumes_named(name).first() {
+            None => return self.existing_data_affinity(name),
+            Some((_, volume)) if !volume.each_node => return self.affinity(mount, name),
+            Some(_) => {}
+        }
         if let Some(waiting) = self.transit_affinity(name, self.draft.view.volumes_named(name).filter_map(|it| it.content.volume())) {
             return Some(waiting);
         }

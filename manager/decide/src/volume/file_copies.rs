@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cluster_state::View;
-use cluster_types::compose::upload::{COPY_CHANGED, COPY_LABEL};
+use cluster_types::compose::upload::{COPY_CHANGED, COPY_LABEL, is_upload_volume};
 use cluster_types::{Change, Named, NodeId, Object, ServiceMode, ServiceSpec, Task, VolumeMount};
 
 use super::users::services_using;
@@ -60,9 +60,20 @@ pub(crate) fn can_change_node(view: &View, named: &Named) -> bool {
     named.content.volume().is_some_and(|volume| !volume.each_node || (is_only_change() && !is_global()))
 }
 
+/// Returns whether an upload has one volume for all nodes. A file gets one if its removed copy is restored, or if a
+/// user creates a volume for found data. That volume counts as a changed copy.
+fn is_ordinary(named: &Named) -> bool {
+    is_upload_volume(&named.name) && named.content.volume().is_some_and(|volume| !volume.each_node)
+}
+
+/// Returns whether a volume is the only one that has what containers have written to an upload.
+pub(crate) fn is_only_changed_copy(view: &View, named: &Named) -> bool {
+    is_ordinary(named) || (is_changed(named) && can_change_node(view, named))
+}
+
 /// Returns the nodes that have a changed copy with this name.
 pub(crate) fn changed_nodes(draft: &Draft<'_>, name: &str) -> Vec<NodeId> {
-    let changed = draft.view.volumes_named(name).filter(|volume| is_changed(volume) || draft.changed_copies.contains(&volume.id));
+    let changed = draft.view.volumes_named(name).filter(|it| is_changed(it) || is_ordinary(it) || draft.changed_copies.contains(&it.id));
     changed.filter_map(|volume| volume.content.volume()?.node).collect()
 }
 
@@ -101,7 +112,7 @@ mod tests {
     use cluster_types::*;
 
     use super::*;
-    use crate::testbed::{Testbed, spec};
+    use crate::testbed::{Testbed, node_id, spec, with_volume};
 
     fn site(replicas: u64) -> ServiceSpec {
         let labels = [(COPY_LABEL.to_owned(), COPY_UNCHANGED.to_owned())].into();
@@ -109,6 +120,13 @@ mod tests {
         let mut spec = spec("web", replicas);
         spec.task.container.mounts = vec![Mount { kind, target: "/app.db".to_owned(), read_only: false }];
         spec
+    }
+
+    fn create_volume(bed: &mut Testbed, name: &str, node: u128) {
+        let (id, name) = (NamedId::from_bits(7), name.to_owned());
+        let content = NamedContent::Volume(Volume { node: Some(node_id(node)), ..Volume::default() });
+        let volume = Named { meta: Meta::default(), id, name, labels: [].into(), author: Author::default(), content };
+        bed.apply(vec![Change::Create(Object::Named(Arc::new(volume)))]);
     }
 
     fn exit_with_change(bed: &mut Testbed, task: &Task) {
@@ -130,6 +148,51 @@ mod tests {
             let one_off = bed.create(2, ServiceSpec { name: "web-run".to_owned(), labels, mode, ..site(1) });
             bed.settle();
             assert_eq!(bed.view().tasks_of_service(one_off).next().unwrap().node.unwrap() == node, is_together);
+        }
+    }
+
+    #[test]
+    fn tasks_follow_an_ordinary_volume_with_the_name_of_their_copy_and_wait_for_its_node() {
+        for (holder, state) in [(1, NodeState::Ready), (2, NodeState::Ready), (2, NodeState::Down)] {
+            let mut bed = Testbed::new(3);
+            create_volume(&mut bed, "app.copy", holder);
+            bed.set_node(holder, state);
+            let web = bed.create(1, site(2));
+            bed.settle();
+            assert_eq!(Vec::from_iter(bed.running(web)), Vec::from_iter((state == NodeState::Ready).then_some((holder, 2))));
+        }
+    }
+
+    #[test]
+    fn an_update_that_needs_a_changed_copy_and_a_volume_on_another_node_is_reported_at_once() {
+        let mut bed = Testbed::new(2);
+        let web = bed.create(1, site(1));
+        bed.settle();
+        let task = bed.wanted(web)[0].clone();
+        exit_with_change(&mut bed, &task);
+        bed.settle();
+        create_volume(&mut bed, "cache", 3 - task.node.unwrap().bits());
+        bed.update(web, |spec| spec.task.container.mounts.splice(..0, with_volume("web", "cache").task.container.mounts).for_each(drop));
+        for _ in 0..10 {
+            bed.pass();
+            bed.agents();
+        }
+        let view = bed.view();
+        let advice = format!("cluster volume move --to {} cache", crate::volume::hostname(&view, task.node.unwrap()));
+        assert!(crate::backup::problems(&view).iter().any(|problem| problem.fix.ends_with(&advice)));
+        assert!(crate::routes::is_updating(view.service(web).unwrap()));
+        let alerts = format!("{:?}", crate::alerts::overview(&view, &crate::alerts::Readings::default(), bed.now));
+        assert!(alerts.contains("service web is down"), "{alerts}");
+    }
+
+    #[test]
+    fn the_first_task_starts_on_a_copy_that_was_found() {
+        for holder in 1..=3 {
+            let mut bed = Testbed::new(3);
+            bed.apply(vec![Change::Node(node_id(holder), NodeStep::FoundVolumes(["app.copy".to_owned()].into()))]);
+            let web = bed.create(1, site(1));
+            bed.settle();
+            assert_eq!(bed.running(web), [(holder, 1)].into());
         }
     }
 

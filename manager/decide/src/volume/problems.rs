@@ -14,7 +14,7 @@ use super::inventory::awaiting_found_data;
 use super::swap::blocking_service;
 use super::users::{awaited_by, leftover_copies, may_write_volume, services_using};
 use super::{file_copies, hostname, node_of, reverts};
-use crate::backup::{BackupChoice, BackupProblem, Coverage, is_given_up, is_on_lost_node, repositories_of, select_backup};
+use crate::backup::{BackupChoice, BackupProblem, Coverage, awaits_rename, is_given_up, is_on_lost_node, repositories_of, select_backup};
 use crate::constraint::is_eligible;
 use crate::enforce::is_lost;
 
@@ -152,6 +152,7 @@ fn set_aside_problem(view: &View, named: &Named) -> Option<BackupProblem> {
     }
     let (node, host) = (view.node(id), hostname(view, id));
     let kind = if named.labels.contains_key(FOUND_LABEL) { "other" } else { "the replaced" };
+    let writer = if awaits_rename(view, named) { ", and a container there may still write to it" } else { "" };
     let (place, fix) = match node {
         None => ("a node that was removed".to_owned(), format!("if that host will not join again: cluster volume rm {name}")),
         Some(_) if is_lost(node) => {
@@ -161,7 +162,7 @@ fn set_aside_problem(view: &View, named: &Named) -> Option<BackupProblem> {
             (format!("{host}, where it is missing"), format!("if it is lost: cluster volume rm {name}"))
         }
         Some(_) => (
-            format!("{host}; it may have newer writes than the data in use"),
+            format!("{host}; it may have newer writes than the data in use{writer}"),
             format!(
                 "check it with `cluster volume export -o FILE {name}`; if it is not needed: cluster volume rm {name}; \
                  to use it instead: cluster volume restore --from {name} {origin}"
@@ -220,14 +221,15 @@ fn orphan_problem(view: &View, named: &Named) -> Option<BackupProblem> {
 /// Reports a task that no node can run, because its volumes are on different nodes.
 fn split_problem(view: &View, task: &Task, coverage: &Coverage) -> Option<BackupProblem> {
     let (spec, mut volumes) = (view.spec_of(task)?, awaited_by(view, task));
-    volumes.retain(|named| named.content.volume().is_some_and(|it| it.node.is_some() && !it.each_node && it.options.is_empty()));
+    volumes.retain(|named| named.content.volume().is_some_and(|it| it.node.is_some() && it.options.is_empty()));
+    volumes.retain(|named| file_copies::can_change_node(view, named));
     let is_busy = |named: &Named| named.content.volume().is_some_and(|it| it.moving.is_some() || it.pending.is_some());
     let first = node_of(volumes.first()?);
     if volumes.iter().all(|named| node_of(named) == first) || volumes.iter().any(|named| is_busy(named) || is_unreachable(view, named)) {
         return None;
     }
-    // Moving a cache is cheaper than moving a database.
-    volumes.sort_by_key(|named| !coverage.includes(named));
+    // The copy of a file cannot be moved, and moving a cache is cheaper than moving a database.
+    volumes.sort_by_key(|named| (!file_copies::is_changed(named), !coverage.includes(named)));
     let suits = |id: &NodeId| view.node(*id).is_some_and(|node| node.is_schedulable() && is_eligible(node, &spec.task.placement));
     let to = volumes.iter().filter_map(|named| node_of(named)).find(suits);
     let place = |named: &&Arc<Named>| Some(format!("{} on {}", named.name, hostname(view, node_of(named)?)));

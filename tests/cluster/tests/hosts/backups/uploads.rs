@@ -102,6 +102,30 @@ fn the_backups_of_a_changed_file_are_found_by_its_name_after_it_was_removed() {
 }
 
 #[test]
+fn a_deploy_uses_a_changed_file_that_was_restored_while_its_stack_was_down() {
+    let lab = Lab::cluster(&["m1"], &["w1"]);
+    let project = Project::new(&lab, "app");
+    project.write("compose.yaml", "services:\n  db: {image: web, init: true, volumes: [./rows:/rows]}\n");
+    project.write("rows", "");
+    project.run_ok(&lab, "m1", "deploy --yes");
+    lab.create_hosts_target("m1", MANUAL);
+    exec(&lab, "m1", "app-db", "echo written >/rows");
+    lab.until("the copy is backed up", || (lab.try_run("m1", &["volume", "backup", "app_rows.copy"]).code == 0).then_some(()));
+    let id = backups(&lab, "m1", "app_rows.copy")[0]["ID"].as_str().unwrap().to_owned();
+    // The scheduler would choose at most one of these hosts by itself.
+    for host in ["m1", "w1"] {
+        project.run_ok(&lab, "m1", "down --yes");
+        lab.until("the volume is removed", || (lab.try_run("m1", &["volume", "rm", "app_rows.copy"]).code == 0).then_some(()));
+        run(&lab, &format!("volume restore --yes --node {host} app_rows.copy"));
+        project.run_ok(&lab, "m1", "deploy --yes");
+        assert_eq!(exec(&lab, "m1", "app-db", "cat /rows; echo later >/rows"), "written\n");
+    }
+    run(&lab, "volume backup app_rows.copy");
+    run(&lab, &format!("volume restore --yes --at {id} app_rows.copy"));
+    assert_eq!(exec(&lab, "m1", "app-db", "cat /rows"), "written\n");
+}
+
+#[test]
 fn a_restore_test_reads_the_files_of_its_host_but_reaches_no_socket() {
     let lab = Lab::cluster(&["m1"], &["w1"]);
     let (project, shared) = (Project::new(&lab, "app"), lab.directory().join("shared"));
