@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::hosts::ALL;
 use crate::plan::{Fault, Role};
 use crate::run::Run;
 
@@ -39,6 +40,16 @@ impl Run {
             } else {
                 self.cluster(&words);
             }
+            self.stop_named_importer();
+        }
+    }
+
+    /// Stops the `docker run` container if the last command was refused with that advice.
+    fn stop_named_importer(&mut self) {
+        let is_named =
+            |host: &&str| self.hosts.transcript.last().is_some_and(|it| it.ends_with(&format!("on {host}: docker stop importer")));
+        if let Some(host) = ALL.into_iter().find(is_named) {
+            self.hosts.run(host, "docker stop -t 0 importer");
         }
     }
 }

@@ -82,7 +82,11 @@ async fn ask_leader(control: &ControlService, caller: Caller, id: &str, errand: 
 }
 
 /// Runs on the leader: resolves the caller's target and asks its node to connect back.
-pub(super) async fn request_connect_back(core: &Core, by: &Requester, request: pb::SummonRequest) -> Result<pb::SummonResponse, ApiError> {
+pub(super) async fn request_connect_back(
+    core: &Arc<Core>,
+    by: &Requester,
+    request: pb::SummonRequest,
+) -> Result<pb::SummonResponse, ApiError> {
     let mut errand = required("errand", request.errand)?;
     let volume = volume::resolve_relay_target(core, by, &mut errand).await?;
     let view = core.read_current().await?;

@@ -73,7 +73,7 @@ pub(super) async fn remove(
         if let Some(task) = view.volume_user(named.id) {
             return Err(in_use_error(&view, named, task));
         }
-        check_not_moving(&view, named)?;
+        check_not_moving(&control.core, &view, named).await?;
         if named.labels.get(SCRATCH_LABEL).is_some_and(|owner| owner.parse::<RequestId>().is_ok()) {
             return Err(ApiError::precondition(format!("volume `{}` belongs to a restore, and is removed automatically", named.name)));
         }
@@ -108,7 +108,7 @@ fn nodes_with_data<'v>(view: &'v View, named: &Named) -> impl Iterator<Item = &'
 /// Resolves the volume of an export or import request, and rewrites the request with the volume's
 /// name and node. For an import, assigns the volume to a node if it has none yet. Returns a
 /// description of the volume for messages.
-pub(super) async fn resolve_relay_target(core: &Core, by: &Requester, errand: &mut pb::Errand) -> Result<String, ApiError> {
+pub(super) async fn resolve_relay_target(core: &Arc<Core>, by: &Requester, errand: &mut pb::Errand) -> Result<String, ApiError> {
     let (name, comes) = match &mut errand.what {
         Some(What::ExportVolume(wanted)) => (&mut wanted.name, false),
         Some(What::ImportVolume(wanted)) => (&mut wanted.name, true),
@@ -127,7 +127,7 @@ pub(super) async fn resolve_relay_target(core: &Core, by: &Requester, errand: &m
         return Err(in_use_error(&view, named, task));
     }
     if comes || awaits_rename(&view, named) {
-        check_not_moving(&view, named)?;
+        check_not_moving(core, &view, named).await?;
     }
     if let Some(What::ExportVolume(wanted @ pb::ExportVolume { max_pause_ms: 0, .. })) = &mut errand.what {
         wanted.max_pause_ms = pause_limit(&view, named).as_millis().try_into().unwrap_or(u64::MAX);
@@ -163,7 +163,8 @@ async fn assign_node(core: &Core, view: &View, volume: NamedId) -> Result<NodeId
 }
 
 /// Fails if the volume is being restored, or moved to another node.
-fn check_not_moving(view: &View, named: &Named) -> Result<(), ApiError> {
+async fn check_not_moving(core: &Arc<Core>, view: &View, named: &Named) -> Result<(), ApiError> {
+    inventory::check_rename_is_possible(core, named).await?;
     if named.content.volume().is_some_and(Volume::is_being_restored) || awaits_rename(view, named) {
         let error = ApiError::precondition(format!("a restore of volume `{}` has not finished", named.name));
         return Err(error.hint("wait for it to finish; if the volume's node is gone for good, run `cluster node rm --force HOST` first"));

@@ -120,6 +120,7 @@ async fn swap(run: &Run, by: &Requester, ids: [NamedId; 2], request: &pb::Restor
     wait_for_nodes(run, Some(ids[0]), run.view().named(ids[1]).and_then(|source| node_of(source))).await;
     let view = run.view();
     let (volume, source) = view.named(ids[0]).zip(view.named(ids[1])).ok_or_else(|| failed("the volume was removed"))?;
+    inventory::check_rename_is_possible(&run.control.core, source).await?;
     let plan = plan_swap(&view, run.control.core.clock.now(), volume, source, request.only).map_err(failed)?;
     authorize(&view, by, plan.volumes.iter().flat_map(|volume| [volume.name.as_str(), &volume.scratch.name]), &plan.emptied)?;
     for warning in plan.warnings.clone() {

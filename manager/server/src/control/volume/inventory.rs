@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use cluster_api::pb::errand::What;
 use cluster_api::{ApiError, pb};
-use cluster_decide::backup::SpareBytes;
+use cluster_decide::backup::{SpareBytes, awaits_rename};
 use cluster_decide::volume::generations::{deletion, has_inventory};
 use cluster_decide::volume::inventory::{claims, expectations, reconcile};
 use cluster_decide::volume::node_of;
 use cluster_decide::volume::surveys::{affected_nodes, is_unsettled, nodes_with_data};
 use cluster_raft::StateUpdate;
 use cluster_types::volume::{Deletion, VolumeInventory};
-use cluster_types::{FormatVersion, Generation, Named, NamedId, Node, NodeId, NodeState};
+use cluster_types::{FormatVersion, Generation, Named, NamedId, Node, NodeId, NodeState, PendingRename};
 use tokio::time::{Instant, sleep_until};
 
 use crate::control::explain::hostname;
@@ -171,6 +171,14 @@ pub(crate) async fn check_names_are_unused(core: &Arc<Core>, node: NodeId, names
     let host = hostname(&view, node);
     let error = ApiError::precondition(format!("volume {name} is used by the container {container} on {host}"));
     Err(error.hint(format!("stop it first, on {host}: docker stop {container}")))
+}
+
+/// Fails if a volume waits for a rename that a standalone container prevents. That wait does not end by itself.
+pub(crate) async fn check_rename_is_possible(core: &Arc<Core>, named: &Named) -> Result<(), ApiError> {
+    let Some(node) = node_of(named).filter(|_| awaits_rename(&core.raft.view(), named)) else { return Ok(()) };
+    let pending = named.content.volume().and_then(|volume| volume.pending.as_ref());
+    let source = pending.map_or(&named.name, |(PendingRename::SetAside(from) | PendingRename::Adopt(from))| from);
+    check_names_are_unused(core, node, &[source, &named.name]).await
 }
 
 /// Has a node delete the data or the stale copy of a volume.

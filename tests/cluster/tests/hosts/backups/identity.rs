@@ -162,6 +162,29 @@ fn a_volume_is_neither_moved_nor_restored_under_a_standalone_container() {
 }
 
 #[test]
+fn a_standalone_container_that_outlives_a_restore_is_named_and_its_writes_are_kept() {
+    let mut lab = Lab::cluster(&["m1"], &["w1"]);
+    create_db(&lab, "w1", &[], "");
+    lab.create_hosts_target("m1", MANUAL);
+    run(&lab, "volume backup data");
+    docker::script_ok(&lab, "w1", "docker run -d --name import -v data:/data web sleep 9999");
+    lab.kill_daemon("w1", "KILL");
+    until_reported(&lab, "volume data is on w1, which is down");
+    run(&lab, "volume restore --yes data");
+    lab.start("w1");
+
+    until_reported(&lab, "a container there may still write to it");
+    let (kept, _) = volumes(&lab, "m1").into_iter().find(|(name, _)| name != "data").unwrap();
+    let (swap, file) = (format!("volume restore --yes --from {kept} data"), lab.directory().join("kept.tar"));
+    for command in [&format!("volume rm {kept}"), &format!("volume export -o {} {kept}", file.display()), &swap] {
+        assert_fails(&try_run(&lab, command), "on w1: docker stop import");
+    }
+    docker::script_ok(&lab, "w1", "docker exec import sh -c 'echo imported >/data/rows' && docker stop -t 0 import");
+    lab.until("the data is used", || (try_run(&lab, &swap).code == 0).then_some(()));
+    assert_eq!(exec(&lab, "m1", "db", "cat /data/rows"), "imported\n");
+}
+
+#[test]
 fn docker_does_not_delete_a_volume_that_a_service_has_taken_over() {
     let lab = Lab::cluster(&["m1"], &["w1"]);
     docker::script_ok(&lab, "w1", "docker run --rm -v data:/data web sh -c 'echo old >/data/rows'");
