@@ -120,11 +120,11 @@ fn membership_error(error: RaftError<TypeConfig, ClientWriteError<TypeConfig>>) 
             MembershipError::NotLeader { leader: forward.leader_node.and_then(|node| node.addr.parse().ok()) }
         }
         RaftError::APIError(ClientWriteError::LogEntryDiscarded(_)) => MembershipError::Timeout,
-        RaftError::APIError(ClientWriteError::ChangeMembershipError(
-            ChangeMembershipError::InProgress(_) | ChangeMembershipError::UncommittedLeaderLog(_),
-        )) => MembershipError::Busy,
-        RaftError::APIError(error @ (ClientWriteError::ChangeMembershipError(_) | ClientWriteError::PreconditionFailed(_))) => {
-            MembershipError::Refused(error.to_string())
-        }
+        // A precondition fails if another change was made between the two entries of this one.
+        RaftError::APIError(
+            ClientWriteError::PreconditionFailed(_)
+            | ClientWriteError::ChangeMembershipError(ChangeMembershipError::InProgress(_) | ChangeMembershipError::UncommittedLeaderLog(_)),
+        ) => MembershipError::Busy,
+        RaftError::APIError(error @ ClientWriteError::ChangeMembershipError(_)) => MembershipError::Refused(error.to_string()),
     }
 }
