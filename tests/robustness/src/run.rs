@@ -146,10 +146,14 @@ impl Run {
 
     fn check(&mut self) {
         let mut last = None;
-        self.wait_until(PERSISTENCE, |run| {
+        let mut holds = |run: &mut Self| {
             last = run.observe();
             last.as_ref().map_or(run.fault.is_some(), |seen| run.model.check(seen).iter().all(|violation| run.is_repeated(violation)))
-        });
+        };
+        // One observation can take longer than a violation must last.
+        if !holds(self) {
+            self.wait_until(PERSISTENCE, holds);
+        }
         let Some(seen) = last else { return self.hosts.transcript.push("   the managers do not respond".to_owned()) };
         self.hosts.transcript.push(format!("   writers: {:?}, problems: {:?}", seen.writers, seen.problems));
         for violation in self.model.check(&seen) {
