@@ -81,8 +81,8 @@ fn a_changed_file_and_a_volume_are_swapped_back_together_and_restored_together_a
     assert_eq!(exec(&lab, "m1", "app-db", "cat /data/a /log/a"), "22");
 }
 
-#[test]
-fn the_backups_of_a_changed_file_are_found_by_its_name_after_it_was_removed() {
+/// Deploys a service with a writable file, changes that file in the container, and backs it up.
+fn cluster_with_changed_file() -> (Lab, Project) {
     let lab = Lab::cluster(&["m1"], &["w1"]);
     let project = Project::new(&lab, "app");
     project.write("compose.yaml", "services:\n  db: {image: web, init: true, volumes: [./rows:/rows]}\n");
@@ -91,6 +91,12 @@ fn the_backups_of_a_changed_file_are_found_by_its_name_after_it_was_removed() {
     lab.create_hosts_target("m1", MANUAL);
     exec(&lab, "m1", "app-db", "echo written >/rows");
     lab.until("the copy is backed up", || (lab.try_run("m1", &["volume", "backup", "app_rows.copy"]).code == 0).then_some(()));
+    (lab, project)
+}
+
+#[test]
+fn the_backups_of_a_changed_file_are_found_by_its_name_after_it_was_removed() {
+    let (lab, project) = cluster_with_changed_file();
     let node = lab.running("m1", "app-db")[0]["Node"].as_str().unwrap().to_owned();
     project.run_ok(&lab, "m1", "down --yes --volumes");
     assert_eq!(backups(&lab, "m1", "app_rows.copy").len(), 1);
@@ -103,14 +109,7 @@ fn the_backups_of_a_changed_file_are_found_by_its_name_after_it_was_removed() {
 
 #[test]
 fn a_deploy_uses_a_changed_file_that_was_restored_while_its_stack_was_down() {
-    let lab = Lab::cluster(&["m1"], &["w1"]);
-    let project = Project::new(&lab, "app");
-    project.write("compose.yaml", "services:\n  db: {image: web, init: true, volumes: [./rows:/rows]}\n");
-    project.write("rows", "");
-    project.run_ok(&lab, "m1", "deploy --yes");
-    lab.create_hosts_target("m1", MANUAL);
-    exec(&lab, "m1", "app-db", "echo written >/rows");
-    lab.until("the copy is backed up", || (lab.try_run("m1", &["volume", "backup", "app_rows.copy"]).code == 0).then_some(()));
+    let (lab, project) = cluster_with_changed_file();
     let id = backups(&lab, "m1", "app_rows.copy")[0]["ID"].as_str().unwrap().to_owned();
     // The scheduler would choose at most one of these hosts by itself.
     for host in ["m1", "w1"] {
