@@ -22,6 +22,8 @@ fn scaling_works_after_a_leader_failover_and_containers_are_unaffected() {
     let pinned = ["--constraint", "node.labels.tier==web", "--entrypoint", "/bin/sh"];
     lab.run_ok("m1", &[&["service", "create", "--name", "count", "--replicas", "2"][..], &pinned, &["web", "-c", count]].concat());
     let follower = StreamingCommand::begin(&lab, "m1", &["service", "logs", "--follow", "count"]);
+    // Only a stream that is already open is resumed.
+    let first_line = follower.next_line();
     let mut report = Report::default();
     for round in 1..=KILLS {
         let leader = lab.leader(&managers);
@@ -37,7 +39,7 @@ fn scaling_works_after_a_leader_failover_and_containers_are_unaffected() {
     }
     report.print("leader killed -> next `service scale` accepted");
     assert_eq!(containers(&lab, "m1", "web"), before, "no container was touched");
-    assert_log_is_complete(&lab, follower);
+    assert_log_is_complete(&lab, first_line, follower);
 
     let leader = lab.leader(&managers);
     let down = managers.into_iter().find(|manager| *manager != leader).unwrap();
@@ -52,12 +54,12 @@ fn scaling_works_after_a_leader_failover_and_containers_are_unaffected() {
 
 /// Waits until the log follower has caught up, and asserts that it received each task's numbers
 /// exactly once and in order.
-fn assert_log_is_complete(lab: &Lab, mut follower: StreamingCommand) {
+fn assert_log_is_complete(lab: &Lab, first_line: String, mut follower: StreamingCommand) {
     let last = numbers(lab.run_ok("m1", &["service", "logs", "--tail", "1", "count"]).out.lines().map(str::to_owned));
-    let mut heard = BTreeMap::new();
+    let mut heard = numbers([first_line].into_iter());
     lab.until("the follower has received the last numbers", || {
         for (task, said) in numbers(follower.new_lines()) {
-            heard.entry(task).or_insert_with(Vec::new).extend(said);
+            heard.entry(task).or_default().extend(said);
         }
         last.iter().all(|(task, said)| heard.get(task).is_some_and(|heard| heard.last() >= said.last())).then_some(())
     });
