@@ -150,7 +150,9 @@ impl TestNamespace {
              ip -4 rule | sort; ip -4 route show table all | sort; ip neigh show nud permanent | sort; bridge fdb | grep -v '33:33\\|01:00' | sort; nft list ruleset | sort",
         );
         // The number of prepared namespaces varies, so their interfaces are excluded.
-        text.lines().filter(|line| !line.starts_with("clu")).map(|line| format!("{line}\n")).collect()
+        // `ip` also warns about any named namespace on the machine that is just being created or removed.
+        let is_stable = |line: &&str| !line.starts_with("clu") && !line.contains("Peer netns reference is invalid");
+        text.lines().filter(is_stable).map(|line| format!("{line}\n")).collect()
     }
 }
 
