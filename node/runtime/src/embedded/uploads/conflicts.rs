@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use cluster_archive::inventory::{self, Content, Inventory};
 
+use super::adopted::Adopted;
 use super::open_files::open_for_writing;
 
 /// The endings of the files that SQLite and DuckDB keep beside a database and apply to it.
@@ -52,16 +53,31 @@ impl Uploads<'_> {
         Ok(changed.iter().copied().filter(is_file).filter(is_in_data).map(Path::to_owned).collect())
     }
 
+    /// Returns the changed files that a container has already given their new content, each with its old one.
+    pub(super) fn matched_writes(&self) -> io::Result<Vec<(PathBuf, Option<Content>)>> {
+        let unapplied = BTreeSet::from_iter(self.unapplied()?);
+        let is_file = |path: &&Path| matches!(content(self.new, path), Some(Content::File(_))) && !is_cache(path);
+        let matched = self.changed().into_iter().filter(is_file).filter(|path| !unapplied.contains(path));
+        Ok(matched.map(|path| (path.to_owned(), content(self.old, path).cloned())).collect())
+    }
+
+    /// Returns the adopted files that the new upload, which has this digest, would take back to an earlier state.
+    pub(super) fn reverted_writes(&self, adopted: &Adopted, digest: &str) -> io::Result<Vec<PathBuf>> {
+        let is_reverted = |path: &&Path| content(self.new, path).is_some_and(|new| adopted.is_reverted_by(digest, path, new));
+        Ok(self.unapplied()?.into_iter().filter(is_reverted).map(Path::to_owned).collect())
+    }
+
     /// Returns the files that were deleted locally, if containers have added data to the mount at `root`.
     /// That data may refer to them, and a checkout often lacks the files that version control ignores.
-    pub(super) fn deletions_beside_data(&self, root: &Path) -> io::Result<Vec<PathBuf>> {
+    pub(super) fn deletions_beside_data(&self, root: &Path, adopted: &Adopted) -> io::Result<Vec<PathBuf>> {
         // A file that makes room for another kind of entry is part of an edit.
         let is_replaced =
             |path: &Path| path.ancestors().any(|it| content(self.new, it).is_some_and(|new| it == path || *new != Content::Directory));
         let is_deleted = |path: &&Path| !is_replaced(path) && content(self.old, path) != Some(&Content::Directory);
         let deleted: Vec<PathBuf> = self.unapplied()?.into_iter().filter(is_deleted).map(Path::to_owned).collect();
         let is_data = |path: &Path, metadata: &Metadata| has_content(metadata) && !self.new.contains_key(path) && !is_cache(path);
-        Ok(if !deleted.is_empty() && self.has_written(root, is_data)? { deleted } else { Vec::new() })
+        let has_adopted = deleted.iter().any(|path| adopted.files.contains_key(path));
+        Ok(if has_adopted || (!deleted.is_empty() && self.has_written(root, is_data)?) { deleted } else { Vec::new() })
     }
 
     /// Returns the local changes to files that a running container has open for writing.

@@ -79,7 +79,8 @@ pub(super) fn is_changed(directory: &Path, path: &Path) -> io::Result<bool> {
     let lock = File::open(directory)?;
     flock(&lock, FlockOperation::LockShared)?;
     let (manifest, current) = (Manifest::load(directory)?, inventory::item(directory, path)?);
-    Ok(current.is_some_and(|current| manifest.items.get(path).is_none_or(|uploaded| uploaded.content != current.content)))
+    let differs = |current: Item| manifest.items.get(path).is_none_or(|uploaded| uploaded.content != current.content);
+    Ok(current.is_some_and(differs) || manifest.adopted.files.contains_key(path))
 }
 
 impl Merge<'_> {
@@ -144,21 +145,25 @@ impl Merge<'_> {
 
     fn apply(&self, tree: &Tree, manifest: &mut Manifest, mut old: Inventory, new: Inventory, exists: bool) -> io::Result<Skipped> {
         let (uploads, mut deletions) = (Uploads { directory: self.directory, old: &old, new: &new }, Vec::new());
+        manifest.adopted.record_upload(self.digest);
+        let matched = uploads.matched_writes()?;
         let open = uploads.changes_to_open_files()?;
         if !open.is_empty() {
             manifest.items.extend(old);
             return Ok(Skipped { conflicts: open, deletions });
         } else if self.overwrites(manifest) {
+            manifest.adopted.files.retain(|path, _| old.get(path) == new.get(path));
             old = uploads.yielding()?;
         } else if let Some(conflicts) = self.obstacle(manifest, &old, &new, exists)? {
             manifest.items.extend(old);
             return Ok(Skipped { conflicts, deletions });
         } else {
-            deletions = uploads.deletions_beside_data(&self.path)?;
+            deletions = uploads.deletions_beside_data(&self.path, &manifest.adopted)?;
             manifest.items.extend(deletions.iter().filter_map(|path| old.remove_entry(path)));
         }
         self.remove_deleted(tree, manifest, &old, &new)?;
         let conflicts = self.apply_changed(tree, &old, &new)?;
+        manifest.adopted.adopt(self.digest, matched);
         manifest.items.extend(new);
         Ok(Skipped { conflicts, deletions })
     }
@@ -170,6 +175,9 @@ impl Merge<'_> {
         }
         let uploads = Uploads { directory: self.directory, old, new };
         let mut conflicts = uploads.conflicts()?;
+        if conflicts.is_empty() && !manifest.adopted.files.is_empty() {
+            conflicts = uploads.reverted_writes(&manifest.adopted, self.digest)?;
+        }
         if conflicts.is_empty() {
             conflicts = uploads.changes_to_data()?;
         }
