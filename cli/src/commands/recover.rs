@@ -90,7 +90,7 @@ impl Recover {
         print::status(&format!("ok  recovered {}: this host is its only manager, at {}", plan.cluster_name, plan.advertise_address));
         print::status(if plan.is_from_target {
             "    Next, add hosts with `cluster join-token worker` and follow the restores with `cluster status`.\n    \
-             A surviving host that `cluster node ls` does not list may have newer data: let it leave and join again.\n    \
+             A surviving host that `cluster node ls` lacks or shows as down may have newer data: let it leave and join again.\n    \
              When the data is back and the old cluster is gone for good, run `cluster recover --confirm`"
         } else {
             "    Next, check the nodes with `cluster node ls` and add managers with `cluster node promote NODE`"

@@ -1,6 +1,7 @@
 //! Control methods that list backup targets, backups and their problems.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
 
 use cluster_api::{ApiError, pb};
 use cluster_decide::backup::{self, Policies, is_eligible, per_node_subjects, repositories_of};
@@ -9,6 +10,7 @@ use cluster_types::backup::{Repository, Subject};
 use cluster_types::{Named, NamedKind};
 
 use super::requests::find_subject;
+use super::restore::NEWER_HOST;
 use crate::control::explain::hostname;
 use crate::control::{named, page};
 use crate::core::{Core, Freshness};
@@ -59,7 +61,13 @@ pub(crate) async fn problems(
     const MAX_PROBLEMS: usize = 200;
     let (view, freshness) = core.read().await;
     let problems = backup::problems(&view).into_iter().take(MAX_PROBLEMS);
-    let problems = problems.map(|problem| pb::BackupProblem { what: problem.what, fix: problem.fix }).collect();
+    let problems = problems.map(|problem| pb::BackupProblem { what: problem.what, fix: problem.fix });
+    let newer_host = (backup::recovery(&view).is_some() && core.has_met_newer_node.load(Ordering::Relaxed)).then(|| pb::BackupProblem {
+        what: NEWER_HOST.to_owned(),
+        fix: "unless you have done so, let each surviving host that `cluster node ls` lacks or shows as down leave and join again"
+            .to_owned(),
+    });
+    let problems = problems.chain(newer_host).collect();
     Ok((pb::ListBackupProblemsResponse { problems }, freshness))
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use cluster_api::ApiError;
 use cluster_decide::backup::{
     BackupChoice, DataVersion, RestoreOptions, RestorePlan, RestoredVolume, SelectedBackup, begin_restore, commit_empty, commit_restore,
-    is_on_lost_node, life_probe, plan_restore, recovery, repositories_of, restored_with, select_backup, targets,
+    daemon_address, is_on_lost_node, life_probe, plan_restore, recovery, repositories_of, restored_with, select_backup, targets,
 };
 use cluster_decide::volume::swap::SwapPlan;
 use cluster_decide::volume::{node_of, require_unchanged};
@@ -24,6 +24,10 @@ use crate::control::volume::inventory;
 
 /// How long the host of a lost node may take to show that it is alive.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long an automatic restore waits for a lost node whose daemon accepts connections.
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(30);
+/// The warning for a recovered cluster that a node has called which its state lacks.
+pub(super) const NEWER_HOST: &str = "a host that joined after the last backup of the state has survived, and may have newer data";
 
 /// Reads the lists of backups that the state lacks, for a subject and for the volumes that are restored
 /// with it. A target that fails is skipped if another one has backups.
@@ -76,8 +80,8 @@ pub(super) async fn automatically(run: &Run, volume: NamedId) -> Result<(), ApiE
 async fn check_host_is_gone(run: &Run, volume: &Named) -> Result<(), ApiError> {
     if recovery(&run.view()).is_some() && run.control.core.has_met_newer_node.load(Ordering::Relaxed) {
         return Err(failed(format!(
-            "a host that joined after the last backup of the state has survived, and may have newer data; run `cluster leave --force` \
-             and `cluster join` on each host that `cluster node ls` lacks; if none has the data: cluster volume restore {}",
+            "{NEWER_HOST}; run `cluster leave --force` and `cluster join` on each host that `cluster node ls` lacks or shows as down; \
+             if none has the data: cluster volume restore {}",
             volume.key()
         )));
     }
@@ -163,6 +167,7 @@ impl<'r> Replacement<'r> {
         first: impl Fn(&View) -> Result<Vec<Change>, ApiError>,
     ) -> Result<(), ApiError> {
         let (run, core) = (self.run, &self.run.control.core);
+        self.wait_for_reachable_node().await;
         self.check_unchanged()?;
         inventory::check_names_are_unused(core, self.node, &Vec::from_iter(volumes.iter().map(|it| it.name.as_str()))).await?;
         self.stop_users().await?;
@@ -182,6 +187,18 @@ impl<'r> Replacement<'r> {
         self.wait_for_renames(&volumes).await?;
         self.report(&volumes, &origins, &kept).await;
         Ok(())
+    }
+
+    /// Gives the lost node of an automatic restore time to reconnect. If it was the leader that had lost its
+    /// network, the download succeeds just when that node becomes reachable. A daemon that hangs also
+    /// accepts connections, so the wait is limited.
+    async fn wait_for_reachable_node(&self) {
+        let view = self.run.view();
+        let node = self.replaced.first().filter(|_| self.is_automatic).and_then(|id| view.node(node_of(view.named(*id)?)?));
+        let Some(address) = node.and_then(|node| daemon_address(&view, node)) else { return };
+        if let Ok(Ok(_)) = tokio::time::timeout(PROBE_TIMEOUT, tokio::net::TcpStream::connect(address)).await {
+            let _ = tokio::time::timeout(RECONNECT_TIMEOUT, self.run.wait_for(|_| self.check_unchanged().err())).await;
+        }
     }
 
     fn check_unchanged(&self) -> Result<(), ApiError> {

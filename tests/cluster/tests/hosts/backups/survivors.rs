@@ -25,6 +25,30 @@ fn a_locked_manager_keeps_its_volumes_until_its_host_is_gone() {
 }
 
 #[test]
+fn an_automatic_restore_waits_for_a_reachable_daemon_to_reconnect() {
+    let lab = Lab::cluster_with_extra_hosts(&["m1"], &["w1"], &[S3]);
+    lab.start_s3("garage");
+    create_db(&lab, "w1", &["--on-node-lost", "restore=1s"], "");
+    lab.create_bucket_target("m1", MANUAL);
+    exec(&lab, "m1", "db", "echo saved >/data/rows");
+    until_identified(&lab, "data");
+    run(&lab, "volume backup data");
+    exec(&lab, "m1", "db", "echo unsaved >/data/rows");
+
+    // The leader loses its network. When that is back, the worker is slower to reconnect than the download is.
+    lab.unplug("m1");
+    let shell = |script: &str| assert_eq!(lab.shell("w1", script).code, 0, "{script}");
+    shell("nft 'add table ip cut; add chain ip cut out { type filter hook output priority 0; }; add rule ip cut out tcp dport 4740 drop'");
+    let scratch = || lab.shell("m1", "cat /var/lib/cluster/volumes/restore-*/data/rows").out;
+    lab.until("the worker is down", || lab.try_run("m1", &["status"]).out.contains("w1 is down").then_some(()));
+    lab.plug("m1");
+    lab.until("the backup is downloaded", || (scratch() == "saved\n").then_some(()));
+    shell("sleep 3; nft delete table ip cut");
+    super::until_tidy(&lab, "m1", &["m1"]);
+    assert_eq!(exec(&lab, "m1", "db", "cat /data/rows"), "unsaved\n");
+}
+
+#[test]
 fn a_recovery_waits_for_a_worker_that_is_still_running() {
     let mut lab = Lab::cluster_with_extra_hosts(&["m1"], &["w1"], &[S3, "n1"]);
     lab.start("n1");
@@ -90,7 +114,8 @@ fn a_recovery_restores_nothing_after_a_worker_that_is_newer_than_its_state_has_c
     lab.plug(S3);
     let recovered = lab.with_credentials("m1", &format!("cluster recover --yes --from {LOCATION} --passphrase-file $RESTIC_PASSWORD_FILE"));
     assert_eq!(recovered.code, 0, "{recovered:?}");
-    super::until_reported(&lab, "a host that joined after the last backup of the state");
+    until_reported(&lab, "let each surviving host");
+    until_reported(&lab, "if none has the data");
     lab.run_ok("w1", &["leave", "--force"]);
     lab.join("m1", "worker", &["w1"]);
     let advice = super::until_reported(&lab, "to use the data that was found on w1");
