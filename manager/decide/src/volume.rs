@@ -1,7 +1,7 @@
 //! Decisions about volumes: who uses them, where their data is, and what may happen to it. The
 //! scheduler places new volumes, and [`crate::backup`] plans their backups.
 
-pub(crate) mod file_copies;
+pub mod file_copies;
 pub mod generations;
 pub mod inventory;
 pub mod moves;

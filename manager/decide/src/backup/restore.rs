@@ -18,7 +18,7 @@ use cluster_types::{
 use super::repositories_of;
 use crate::enforce::is_lost;
 use crate::volume::reverts::{NewData, replace_data};
-use crate::volume::{node_of, step};
+use crate::volume::{file_copies, node_of, step};
 
 /// The author of the volumes that a restore creates.
 pub(crate) const RESTORE_AUTHOR: &str = "restore";
@@ -143,6 +143,7 @@ pub fn commit_restore(view: &View, now: Timestamp, owner: RequestId, volumes: &[
             let volume = Volume { node, each_node: true, pending: Some(PendingRename::Adopt(scratch.name.clone())), ..Volume::default() };
             changes.extend(replace_per_node_volume(view, owner, old, (id, volume)));
         } else {
+            changes.extend(old.and_then(|old| file_copies::mark_for_restore(old)));
             changes.push(step(id, VolumeStep::Restored(owner, scratch.name.clone())));
             let new = generation.map(|generation| backup.as_ref().map_or(NewData::Directory(generation), NewData::Backup));
             changes.extend(old.zip(new).into_iter().flat_map(|(old, new)| replace_data(view, old, new)).map(|it| step(id, it)));

@@ -16,7 +16,7 @@ use super::shrink::shrunk_from;
 use super::{per_node_subjects, repositories, repositories_of, repository};
 use crate::enforce::is_lost;
 use crate::events::age;
-use crate::volume::file_copies::{can_change_node, is_only_changed_copy};
+use crate::volume::file_copies::{can_change_node, is_only_changed_copy, without_node};
 use crate::volume::hostname;
 use crate::volume::moves::tasks_using;
 use crate::volume::users::{may_write_volume, mounted_together, services_using, written_together};
@@ -255,7 +255,8 @@ impl RestorePlan {
         for (_, stored) in repositories(view).filter(|(_, it)| it.target == selected.target && it.subject != selected.subject) {
             let Some(backup) = stored.backups.iter().find(|backup| backup.at == selected.backup.at) else { continue };
             let source = SelectedBackup { target: stored.target, subject: stored.subject.clone(), backup: backup.clone() };
-            if !source.key().is_empty() && source.key() == source.name() && view.volumes_named(source.name()).next().is_none() {
+            let is_free = view.volumes_named(source.name()).next().is_none() && self.volumes.iter().all(|it| it.name != source.name());
+            if !source.key().is_empty() && without_node(source.key()) == source.name() && is_free {
                 self.volumes.push(PlannedVolume { name: source.name().to_owned(), source, replaces: None });
             }
         }

@@ -49,7 +49,8 @@ fn volume_reason(fleet: &NodeSet, demand: &TaskRequirements, refusal: impl Fn(us
         ),
         Some(Some(refusal @ FilterFailure::NotReady(_))) => format!("volume {volume} is on {place}, which {refusal}"),
         Some(refusal) if volume.ends_with(COPY_SUFFIX) => format!(
-            "volume {volume} is on {place}, which {}; to move it, back it up and run `cluster volume restore --node NODE {volume}`",
+            "volume {volume} is on {place}, which {}; to move it, stop the service, back the volume up, and run \
+             `cluster volume restore --node NODE {volume}`",
             refusal?
         ),
         Some(refusal) => {

@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cluster_state::View;
-use cluster_types::compose::upload::{COPY_CHANGED, COPY_LABEL, is_upload_volume};
-use cluster_types::{Change, Named, NodeId, Object, ServiceMode, ServiceSpec, Task, VolumeMount};
+use cluster_types::compose::upload::{COPY_CHANGED, COPY_LABEL, COPY_SUFFIX, is_upload_volume};
+use cluster_types::{Change, MountKind, Named, NodeId, Object, ServiceMode, ServiceSpec, Task, VolumeMount};
 
 use super::users::services_using;
 use crate::draft::Draft;
@@ -20,14 +20,35 @@ pub(crate) fn step(draft: &mut Draft<'_>) {
     for service in draft.services_due().into_iter().filter(may_have_copies) {
         for volume in view.tasks_of_service(service).flat_map(|task| reported(view, task)) {
             if !is_changed(volume) && draft.changed_copies.insert(volume.id) {
-                let mut marked = Named::clone(volume);
-                marked.labels.insert(COPY_LABEL.to_owned(), COPY_CHANGED.to_owned());
-                draft.push(Change::Update { object: Object::Named(Arc::new(marked)), expect: volume.meta.version });
+                draft.push(mark_as_changed(volume));
                 // A rejected change produces no event, so the service is checked once more.
                 draft.recheck_service(service);
             }
         }
     }
+}
+
+fn mark_as_changed(volume: &Named) -> Change {
+    let mut marked = volume.clone();
+    marked.labels.insert(COPY_LABEL.to_owned(), COPY_CHANGED.to_owned());
+    Change::Update { object: Object::Named(Arc::new(marked)), expect: volume.meta.version }
+}
+
+/// Returns the change that makes tasks follow an unchanged copy into which data is restored.
+pub(crate) fn mark_for_restore(volume: &Named) -> Option<Change> {
+    is_unchanged(volume).then(|| mark_as_changed(volume))
+}
+
+/// Returns the same for an import, which has yet to begin. Because it may fail, the copy is not marked
+/// beside a changed one: tasks could then start on the uploaded file.
+#[must_use]
+pub fn mark_for_import(view: &View, volume: &Named) -> Option<Change> {
+    mark_for_restore(volume).filter(|_| view.volumes_named(&volume.name).all(|other| is_unchanged(other)))
+}
+
+/// Returns the name of the volume with this key. The key of a file's copy also names its node.
+pub(crate) fn without_node(key: &str) -> &str {
+    key.split_once('@').map(|(name, _)| name).filter(|name| name.ends_with(COPY_SUFFIX)).unwrap_or(key)
 }
 
 /// Returns the task's own copies that its node has reported as changed.
@@ -40,6 +61,12 @@ fn reported<'v>(view: &'v View, task: &'v Task) -> impl Iterator<Item = &'v Arc<
 /// Returns the service's mounts of per-node copies.
 pub(crate) fn copies(spec: &ServiceSpec) -> impl Iterator<Item = &VolumeMount> {
     spec.task.container.volumes().filter(|volume| volume.is_copy())
+}
+
+/// Returns those of the service's mounts of per-node copies that are not read-only.
+pub(crate) fn writable(spec: &ServiceSpec) -> impl Iterator<Item = &VolumeMount> {
+    let mounts = spec.task.container.mounts.iter().filter(|mount| !mount.read_only);
+    mounts.filter_map(|mount| if let MountKind::Volume(volume) = &mount.kind { Some(volume) } else { None }).filter(|it| it.is_copy())
 }
 
 /// Returns whether a volume is a copy that a container has changed.

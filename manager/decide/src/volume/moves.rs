@@ -99,7 +99,13 @@ fn task_blocker(view: &View, now: Timestamp, task: &Task, names: &[&str], to: No
     Some(match failure_after_volume_move(view, now, task, names, to)? {
         FilterFailure::Volume { volume, place } => MoveBlocker {
             why: format!("{name} also uses volume {volume}, which is on {place}"),
-            fix: format!("move them together: cluster volume move {} {volume} --to {host}", names.join(" ")),
+            fix: if view.volumes_named(&volume).any(|other| file_copies::is_changed(other)) {
+                format!(
+                    "stop the service, back that volume up, run `cluster volume restore --only --node {host} {volume}`, and repeat the move"
+                )
+            } else {
+                format!("move them together: cluster volume move {} {volume} --to {host}", names.join(" "))
+            },
         },
         refusal => MoveBlocker {
             why: format!("{name} uses the volume and cannot move with it: {host} {refusal}"),

@@ -9,6 +9,7 @@ use cluster_types::backup::Subject;
 use cluster_types::volume::is_node_local;
 use cluster_types::{NamedKind, Revision, Service, ServiceSpec, VolumeMount};
 
+use super::file_copies::without_node;
 use super::users::{may_expand_to, may_use_volume};
 use crate::backup::repositories;
 
@@ -32,11 +33,15 @@ pub fn former_services<'v>(view: &'v View, name: &str) -> impl Iterator<Item = &
 /// `old` is the service, unless it is being created.
 #[must_use]
 pub fn removal_warnings(view: &View, old: Option<&Service>, new: &ServiceSpec) -> Vec<String> {
-    let stores_data = |mount: &&VolumeMount| !mount.name.is_empty() && !mount.is_copy() && is_node_local(&mount.options);
+    let stores_data = |mount: &&VolumeMount| !mount.name.is_empty() && is_node_local(&mount.options);
     let is_added = |mount: &&VolumeMount| old.is_none_or(|old| !mounts(&old.spec, &mount.name));
-    let warnings = |VolumeMount { name, .. }: &VolumeMount| {
+    let warnings = |mount @ VolumeMount { name, .. }: &VolumeMount| {
         let restorable = backup_warnings(view, new, name);
-        if restorable.is_empty() { Vec::from_iter(old.and_then(|old| revision_warning(view, old, new, name))) } else { restorable }
+        if restorable.is_empty() && !mount.is_copy() {
+            Vec::from_iter(old.and_then(|old| revision_warning(view, old, new, name)))
+        } else {
+            restorable
+        }
     };
     new.task.container.volumes().filter(stores_data).filter(is_added).flat_map(warnings).collect()
 }
@@ -47,11 +52,12 @@ fn mounts(spec: &ServiceSpec, name: &str) -> bool {
 
 /// Offers the last backup of each removed volume that the mount `name` stands for.
 fn backup_warnings(view: &View, new: &ServiceSpec, name: &str) -> Vec<String> {
-    let has_data = |key: &String| view.volumes_named(key).next().is_some() || view.nodes().any(|node| node.found_volumes.contains(key));
+    let has_data = |key: &str| view.volumes_named(key).next().is_some() || view.nodes().any(|node| node.found_volumes.contains(key));
     let mut last = Vec::from_iter(repositories(view).filter_map(|(_, stored)| match &stored.subject {
-        Subject::Volume(key) if may_expand_to(view, new, name, key) && !has_data(key) => Some((key, stored.backups.last()?)),
+        Subject::Volume(key) => Some((without_node(key), stored.backups.last()?)),
         _ => None,
     }));
+    last.retain(|(key, _)| may_expand_to(view, new, name, key) && !has_data(key));
     last.sort_by_key(|(key, backup)| (*key, Reverse(backup.at)));
     last.dedup_by_key(|(key, _)| *key);
     let describe = |key: &str, id: &str| {

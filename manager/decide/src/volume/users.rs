@@ -8,7 +8,7 @@ use cluster_state::View;
 use cluster_types::compose::upload::COPY_LABEL;
 use cluster_types::{Author, Named, NamedId, Node, NodeId, NodeLossPolicy, Service, ServiceId, ServiceSpec, Task, VolumeMount};
 
-use super::node_of;
+use super::{file_copies, node_of};
 use crate::template::{self, TemplateContext};
 
 /// The length beyond which a text cannot be the name of a directory.
@@ -81,8 +81,10 @@ pub fn mounted_together(view: &View, volume: &Named) -> Vec<Arc<Named>> {
 /// Returns the volumes whose data is valid only together with that of `volume`, because a long-running
 /// container writes to both. The result includes `volume`, and is ordered by ID.
 pub(crate) fn written_together(view: &View, volume: &Named) -> Vec<Arc<Named>> {
+    let is_changed_here = |copy: &Arc<Named>| node_of(copy) == node_of(volume) && file_copies::is_only_changed_copy(view, copy);
     let writes = |spec: &ServiceSpec, mount: &VolumeMount| {
-        !spec.mode.is_job() && spec.task.container.writable_volumes().any(|written| written.name == mount.name)
+        let changed_files = file_copies::writable(spec).filter(|copy| view.volumes_named(&copy.name).any(is_changed_here));
+        !spec.mode.is_job() && spec.task.container.writable_volumes().chain(changed_files).any(|written| written.name == mount.name)
     };
     let sets = mount_sets(view, volume, writes).into_iter().filter(|set| set.contains(&volume.id));
     let found: BTreeSet<NamedId> = sets.flatten().chain([volume.id]).collect();

@@ -13,6 +13,7 @@ use cluster_api::pb::errand::What;
 use cluster_api::status::{ApiError, ApiErrorKind, code};
 use cluster_decide::backup::{Policies, awaits_rename, targets};
 use cluster_decide::influence::Target;
+use cluster_decide::volume::file_copies::mark_for_import;
 use cluster_decide::volume::inventory::awaiting_found_data;
 use cluster_decide::volume::require_unchanged;
 use cluster_decide::volume::rollbacks::former_services;
@@ -142,6 +143,9 @@ pub(super) async fn resolve_relay_target(core: &Arc<Core>, by: &Requester, erran
         None if comes => assign_node(core, &view, named.id).await?,
         None => return Err(ApiError::precondition(format!("volume `{}` has no data yet", named.name))),
     };
+    if let Some(change) = mark_for_import(&view, named).filter(|_| comes) {
+        core.propose(IdempotencyKey::random(), vec![change]).await?;
+    }
     errand.reference = node.to_string();
     Ok(format!("volume {}", named.name))
 }

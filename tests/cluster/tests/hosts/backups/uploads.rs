@@ -4,7 +4,7 @@ use std::os::unix::net::UnixListener;
 
 use cluster_lab::{Lab, Project};
 
-use super::{MANUAL, backups, exec, run, until_identified, until_reported, volumes};
+use super::{MANUAL, assert_fails, backups, exec, run, try_run, until_identified, until_reported, volumes};
 
 #[test]
 fn edits_arrive_after_a_restore_and_a_restore_undoes_an_overwrite() {
@@ -75,10 +75,11 @@ fn a_changed_file_and_a_volume_are_swapped_back_together_and_restored_together_a
     assert_eq!(exec(&lab, "m1", "app-db", "cat /data/a /log/a /rows"), "222");
 
     run(&lab, "volume backup app_data");
+    assert!(run(&lab, "volume restore --yes app_data").err.contains("app_rows.copy is written together with app_data"));
     project.run_ok(&lab, "m1", "down --yes --volumes");
     run(&lab, &format!("volume restore --yes --node {host} app_data"));
     project.run_ok(&lab, "m1", "deploy --yes");
-    assert_eq!(exec(&lab, "m1", "app-db", "cat /data/a /log/a"), "22");
+    assert_eq!(exec(&lab, "m1", "app-db", "cat /data/a /log/a /rows"), "222");
 }
 
 /// Deploys a service with a writable file, changes that file in the container, and backs it up.
@@ -102,7 +103,37 @@ fn the_backups_of_a_changed_file_are_found_by_its_name_after_it_was_removed() {
     assert_eq!(backups(&lab, "m1", "app_rows.copy").len(), 1);
 
     run(&lab, &format!("node update --availability pause {node}"));
+    assert!(project.run_ok(&lab, "m1", "deploy --yes").err.contains("a removed volume with that name has backups"));
+    run(&lab, "volume restore --yes app_rows.copy");
+    assert_eq!(exec(&lab, "m1", "app-db", "cat /rows"), "written\n");
+}
+
+#[test]
+fn a_stopped_service_follows_data_that_was_imported_or_restored_into_an_unchanged_copy() {
+    let (lab, project) = cluster_with_changed_file();
+    project.run_ok(&lab, "m1", "volume export -o rows.tar app_rows.copy");
+    for fill in ["volume restore --yes app_rows.copy", "volume import --replace app_rows.copy rows.tar"] {
+        for words in ["down --yes --volumes", "deploy --yes", "service scale app-db=0"] {
+            project.run_ok(&lab, "m1", words);
+        }
+        lab.until("the copy is filled", || (project.try_run(&lab, "m1", fill).code == 0).then_some(()));
+        let node = volumes(&lab, "m1").into_iter().find(|(name, _)| name == "app_rows.copy").unwrap().1;
+        run(&lab, &format!("node update --availability pause {node}"));
+        assert_fails(&try_run(&lab, "service scale app-db=1"), &format!("app_rows.copy is on {node}"));
+        run(&lab, &format!("node update --availability active {node}"));
+        assert_eq!(exec(&lab, "m1", "app-db", "cat /rows"), "written\n", "{fill}");
+    }
+}
+
+#[test]
+fn a_rollback_and_a_restore_keep_writes_that_were_copied_into_the_project() {
+    let (lab, project) = cluster_with_changed_file();
+    project.write("rows", "written\n");
     project.run_ok(&lab, "m1", "deploy --yes");
+    run(&lab, "volume backup app_rows.copy");
+    let rolled_back = run(&lab, "stack rollback --yes app");
+    assert_eq!(exec(&lab, "m1", "app-db", "cat /rows"), "written\n");
+    assert!(rolled_back.err.contains("your change to rows was not applied"), "{rolled_back:?}");
     run(&lab, "volume restore --yes app_rows.copy");
     assert_eq!(exec(&lab, "m1", "app-db", "cat /rows"), "written\n");
 }
