@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use serde_json::Value;
+
 use crate::hosts::{ALL, Host};
 use crate::observe::text;
 use crate::plan::{Disaster, Role};
@@ -54,14 +56,17 @@ impl Run {
     }
 
     fn replace_manager(&mut self, old: Host, new: Host) {
+        let before = self.nodes();
         self.destroy(old);
         self.hosts.members.retain(|host| *host != old);
         self.hosts.members.insert(0, new);
         self.hosts.managers = vec![new];
         self.recover_from_bucket(new);
-        // At the old address, only the hosts that are newer than the recovered state must join.
+        // At the old address, only the hosts that are newer than the recovered state must join. It may
+        // list one that has left and joined again under its former ID.
         let nodes = self.nodes();
-        let must_join = |host: &Host| new != old || nodes.iter().all(|node| node["Hostname"] != *host);
+        let is_current = |node: &&Value| before.iter().any(|other| other["ID"] == node["ID"] && other["Status"] != "Down");
+        let must_join = |host: &Host| new != old || nodes.iter().filter(is_current).all(|node| node["Hostname"] != *host);
         self.hosts.members.clone().into_iter().skip(1).filter(must_join).for_each(|host| self.join(host));
     }
 

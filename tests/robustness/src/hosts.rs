@@ -87,7 +87,11 @@ impl Hosts {
     }
 
     pub(crate) fn read_disk(&self, host: Host) -> Records {
-        let volumes = fs::read_dir(self.lab.disk(host).join(VOLUME_DIRECTORIES[0])).into_iter().flatten().flatten();
+        self.read_directory(host, VOLUME_DIRECTORIES[0])
+    }
+
+    pub(crate) fn read_directory(&self, host: Host, name: &str) -> Records {
+        let volumes = fs::read_dir(self.lab.disk(host).join(name)).into_iter().flatten().flatten();
         volumes.flat_map(|volume| database::read_volume(&volume.path())).collect()
     }
 

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use crate::database::{self, ROWS, TABLE, UPLOADED_FILE};
-use crate::hosts::{ALL, Host};
+use crate::hosts::{ALL, Host, VOLUME_DIRECTORIES};
 use crate::model::{Observation, Records};
-use crate::plan::{Role, Storage};
+use crate::plan::{Fault, Role, Storage};
 use crate::run::Run;
 
 pub(crate) struct Volume {
@@ -133,6 +133,10 @@ impl Run {
             has_fault: self.fault.is_some(),
             ..Observation::default()
         };
+        if let Some((Fault::MissingDisk(_), host)) = self.fault {
+            // No command can list a disk that is not mounted. Its records must be listed when it is back.
+            seen.stored.extend(self.hosts.read_directory(host, VOLUME_DIRECTORIES[1]));
+        }
         for (index, backup) in self.backups().iter().enumerate() {
             let is_needed = index == 0 || !self.model.lost(&seen).is_empty() || !self.model.unprotected(&seen).is_empty();
             if !is_needed || seen.has_fault && !seen.unreadable.is_empty() {
