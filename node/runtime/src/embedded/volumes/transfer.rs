@@ -7,6 +7,7 @@ use std::io::{self, BufWriter, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use cluster_types::compose::upload::{COPY_SUFFIX, FILE_NAME};
 use rustix::fs::{CWD, FlockOperation, Mode, RenameFlags, chmod, flock, renameat_with, syncfs};
 use tokio_util::sync::CancellationToken;
 
@@ -14,7 +15,7 @@ use super::super::streams::Streams;
 use super::{DELETING_PREFIX, IMPORTING_PREFIX, Shared, VolumeDirectories, container_using, delete_in_background, failed, validate_name};
 use crate::record::private_dir;
 use crate::usage::now_ns;
-use crate::{Execution, RuntimeError};
+use crate::{Execution, RuntimeError, UPLOAD_RECORD};
 use cluster_archive as archive;
 
 /// The size of the export's write buffer.
@@ -93,7 +94,8 @@ impl Import<'_> {
         self.check_can_import(&keeps.join("data"))?;
         let comes = self.shared.config.volumes_dir.join(format!("{IMPORTING_PREFIX}{}-{}", self.name, now_ns()));
         fs::create_dir(&comes).map_err(failed("create a directory for the volume"))?;
-        let taken = unpack(tar, &comes).map_err(failed("write the volume")).and_then(|()| self.swap_in(&comes, &keeps));
+        let taken = unpack(tar, &comes).map_err(failed("write the volume"));
+        let taken = taken.and_then(|()| self.rename_single_file(&comes, &keeps)).and_then(|()| self.swap_in(&comes, &keeps));
         // Delete the temporary directory, which now holds the old data or an incomplete import. The
         // rename fails if the directory no longer exists, and then there is nothing to delete.
         let gone = self.shared.config.volumes_dir.join(format!("{DELETING_PREFIX}{}-{}", self.name, now_ns()));
@@ -101,6 +103,27 @@ impl Import<'_> {
             delete_in_background(vec![gone]);
         }
         taken
+    }
+
+    /// Gives the archive's file the name that containers mount, if the volume holds one uploaded file.
+    /// Under any other name, it would be ignored and the upload would be mounted.
+    fn rename_single_file(&self, unpacked: &Path, volume: &Path) -> Result<(), RuntimeError> {
+        let holds_file = [COPY_SUFFIX, ".file"].iter().any(|suffix| self.name.ends_with(suffix)) && volume.join(UPLOAD_RECORD).exists();
+        let is_file = |path: &Path| path.symlink_metadata().is_ok_and(|metadata| metadata.is_file());
+        if !holds_file || is_file(&unpacked.join(FILE_NAME)) {
+            return Ok(());
+        }
+        let entries = fs::read_dir(unpacked).and_then(|entries| entries.take(2).collect::<io::Result<Vec<_>>>());
+        match entries.map_err(failed("read the imported files"))?.as_slice() {
+            [only] if is_file(&only.path()) => {
+                let renamed = fs::rename(only.path(), unpacked.join(FILE_NAME)).and_then(|()| File::open(unpacked)?.sync_all());
+                renamed.map_err(failed("write the volume"))
+            }
+            _ => Err(RuntimeError::Rejected(format!(
+                "volume `{}` holds one uploaded file; import an archive that has only that file, and no directory",
+                self.name
+            ))),
+        }
     }
 
     /// Swaps the imported data into place. The launcher sets up volumes under the same lock, so a
