@@ -1,7 +1,6 @@
 //! Provides the files that were uploaded from the user's machine: pulls the images of large ones,
 //! merges uploads into their volumes, and notices when a container changes a per-node copy.
 
-mod adopted;
 mod conflicts;
 mod manifest;
 mod merge;

@@ -9,7 +9,6 @@ use std::path::{Path, PathBuf};
 
 use cluster_archive::inventory::{self, Content, Inventory};
 
-use super::adopted::Adopted;
 use super::open_files::open_for_writing;
 
 /// The endings of the files that SQLite and DuckDB keep beside a database and apply to it.
@@ -21,6 +20,8 @@ pub(super) struct Uploads<'a> {
     pub(super) directory: &'a Path,
     pub(super) old: &'a Inventory,
     pub(super) new: &'a Inventory,
+    /// The files that containers have written, although they equal the old upload.
+    pub(super) written: &'a BTreeSet<PathBuf>,
 }
 
 impl Uploads<'_> {
@@ -53,31 +54,16 @@ impl Uploads<'_> {
         Ok(changed.iter().copied().filter(is_file).filter(is_in_data).map(Path::to_owned).collect())
     }
 
-    /// Returns the changed files that a container has already given their new content, each with its old one.
-    pub(super) fn matched_writes(&self) -> io::Result<Vec<(PathBuf, Option<Content>)>> {
-        let unapplied = BTreeSet::from_iter(self.unapplied()?);
-        let is_file = |path: &&Path| matches!(content(self.new, path), Some(Content::File(_))) && !is_cache(path);
-        let matched = self.changed().into_iter().filter(is_file).filter(|path| !unapplied.contains(path));
-        Ok(matched.map(|path| (path.to_owned(), content(self.old, path).cloned())).collect())
-    }
-
-    /// Returns the adopted files that the new upload, which has this digest, would take back to an earlier state.
-    pub(super) fn reverted_writes(&self, adopted: &Adopted, digest: &str) -> io::Result<Vec<PathBuf>> {
-        let is_reverted = |path: &&Path| content(self.new, path).is_some_and(|new| adopted.is_reverted_by(digest, path, new));
-        Ok(self.unapplied()?.into_iter().filter(is_reverted).map(Path::to_owned).collect())
-    }
-
     /// Returns the files that were deleted locally, if containers have added data to the mount at `root`.
     /// That data may refer to them, and a checkout often lacks the files that version control ignores.
-    pub(super) fn deletions_beside_data(&self, root: &Path, adopted: &Adopted) -> io::Result<Vec<PathBuf>> {
+    pub(super) fn deletions_beside_data(&self, root: &Path) -> io::Result<Vec<PathBuf>> {
         // A file that makes room for another kind of entry is part of an edit.
         let is_replaced =
             |path: &Path| path.ancestors().any(|it| content(self.new, it).is_some_and(|new| it == path || *new != Content::Directory));
         let is_deleted = |path: &&Path| !is_replaced(path) && content(self.old, path) != Some(&Content::Directory);
         let deleted: Vec<PathBuf> = self.unapplied()?.into_iter().filter(is_deleted).map(Path::to_owned).collect();
         let is_data = |path: &Path, metadata: &Metadata| has_content(metadata) && !self.new.contains_key(path) && !is_cache(path);
-        let has_adopted = deleted.iter().any(|path| adopted.files.contains_key(path));
-        Ok(if has_adopted || (!deleted.is_empty() && self.has_written(root, is_data)?) { deleted } else { Vec::new() })
+        Ok(if !deleted.is_empty() && self.has_written(root, is_data)? { deleted } else { Vec::new() })
     }
 
     /// Returns the local changes to files that a running container has open for writing.
@@ -112,7 +98,7 @@ impl Uploads<'_> {
     }
 
     /// Returns the local changes that the volume does not have already.
-    fn unapplied(&self) -> io::Result<Vec<&Path>> {
+    pub(super) fn unapplied(&self) -> io::Result<Vec<&Path>> {
         let mut paths = Vec::new();
         for path in self.changed() {
             if inventory::item(self.directory, path)?.map(|item| item.content).as_ref() != content(self.new, path) {
@@ -135,7 +121,7 @@ impl Uploads<'_> {
         if current.as_ref() == content(self.new, path) {
             return Ok(false);
         }
-        if current.as_ref() != content(self.old, path) {
+        if current.as_ref() != content(self.old, path) || self.written.contains(path) {
             return Ok(true);
         }
         if current == Some(Content::Directory) && self.new.contains_key(path) {
@@ -144,7 +130,7 @@ impl Uploads<'_> {
         }
         for other in files_of_same_database(path) {
             let current = inventory::item(self.directory, &other)?.map(|item| item.content);
-            if ![self.old, self.new].iter().any(|upload| content(upload, &other) == current.as_ref()) {
+            if self.written.contains(&other) || ![self.old, self.new].iter().any(|upload| content(upload, &other) == current.as_ref()) {
                 return Ok(true);
             }
         }
@@ -186,7 +172,7 @@ fn has_content(metadata: &Metadata) -> bool {
 }
 
 /// Returns whether a file is one that Python writes beside any source code that it runs.
-fn is_cache(path: &Path) -> bool {
+pub(super) fn is_cache(path: &Path) -> bool {
     path.parent().is_some_and(|parent| parent.ends_with("__pycache__"))
 }
 

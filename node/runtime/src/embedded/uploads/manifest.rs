@@ -7,10 +7,9 @@ use std::io;
 use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
 use std::path::{Component, Path, PathBuf};
 
-use cluster_archive::inventory::{Content, Inventory, Item};
+use cluster_archive::inventory::{Inventory, Item};
 use serde::{Deserialize, Serialize};
 
-use super::adopted::Adopted;
 use crate::record;
 use crate::usage::now_ns;
 
@@ -33,7 +32,11 @@ pub(super) struct Manifest {
     /// A request to overwrite counts only if it is later than this time. It therefore works once, and
     /// not on data that was restored after it.
     pub(super) settled_ms: u64,
-    pub(super) adopted: Adopted,
+    /// The files that a container wrote and that an upload then matched, as when a user copies the
+    /// production database into the project. They equal their upload, but they are still data.
+    pub(super) written: BTreeSet<PathBuf>,
+    /// The digest of the upload that arrived last, even if it was refused or interrupted.
+    pub(super) attempted: String,
 }
 
 /// The stored form. Each character of a path stands for one byte, because JSON strings must be Unicode.
@@ -46,9 +49,9 @@ struct Stored {
     #[serde(default)]
     settled_ms: u64,
     #[serde(default)]
-    adopted: Vec<(String, Option<Content>)>,
+    written: Vec<String>,
     #[serde(default)]
-    digests: Vec<(String, bool)>,
+    attempted: String,
 }
 
 /// Checks the record that a restore has written, and makes it ignore earlier requests to overwrite.
@@ -74,7 +77,7 @@ impl Manifest {
     }
 
     pub(super) fn read(file: &Path) -> io::Result<Self> {
-        let Some(Stored { items, recorded, mounted, applied, settled_ms, adopted, digests }) = record::load(file)? else {
+        let Some(Stored { items, recorded, mounted, applied, settled_ms, written, attempted }) = record::load(file)? else {
             return Ok(Self { settled_ms: now_ms(), ..Self::default() });
         };
         let items = items.into_iter().map(|(path, item)| (decode(path), item)).collect();
@@ -84,18 +87,19 @@ impl Manifest {
             mounted: mounted.into_iter().map(decode).collect(),
             applied,
             settled_ms,
-            adopted: Adopted { files: adopted.into_iter().map(|(path, previous)| (decode(path), previous)).collect(), digests },
+            written: written.into_iter().map(decode).collect(),
+            attempted,
         })
     }
 
     pub(super) fn save(&self, directory: &Path) -> io::Result<()> {
         let items = self.items.iter().map(|(path, item)| (encode(path), item.clone())).collect();
-        let [recorded, mounted] = [&self.recorded, &self.mounted].map(|paths| paths.iter().map(|path| encode(path)).collect());
-        let adopted = self.adopted.files.iter().map(|(path, previous)| (encode(path), previous.clone())).collect();
-        let digests = self.adopted.digests.clone();
+        let [recorded, mounted, written] =
+            [&self.recorded, &self.mounted, &self.written].map(|paths| paths.iter().map(|path| encode(path)).collect());
+        let (applied, attempted) = (self.applied.clone(), self.attempted.clone());
         record::save(
             &directory.join(UPLOAD_RECORD),
-            &Stored { items, recorded, mounted, applied: self.applied.clone(), settled_ms: self.settled_ms, adopted, digests },
+            &Stored { items, recorded, mounted, applied, settled_ms: self.settled_ms, written, attempted },
             true,
         )
     }

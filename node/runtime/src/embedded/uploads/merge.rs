@@ -13,7 +13,7 @@ use cluster_archive::inventory::{self, Access, Content, Inventory, Item};
 use rustix::fs::{FlockOperation, flock};
 
 use super::DATA;
-use super::conflicts::{Uploads, has_visible_files};
+use super::conflicts::{Uploads, has_visible_files, is_cache};
 use super::manifest::Manifest;
 use super::source::Source;
 use super::tree::Tree;
@@ -80,7 +80,7 @@ pub(super) fn is_changed(directory: &Path, path: &Path) -> io::Result<bool> {
     flock(&lock, FlockOperation::LockShared)?;
     let (manifest, current) = (Manifest::load(directory)?, inventory::item(directory, path)?);
     let differs = |current: Item| manifest.items.get(path).is_none_or(|uploaded| uploaded.content != current.content);
-    Ok(current.is_some_and(differs) || manifest.adopted.files.contains_key(path))
+    Ok(current.is_some_and(differs) || manifest.written.contains(path))
 }
 
 impl Merge<'_> {
@@ -139,31 +139,47 @@ impl Merge<'_> {
         let Some(source) = &self.source else { return Ok(Skipped::default()) };
         let new = self.stage(source)?;
         tree.sync()?;
+        self.record_matched_writes(manifest, &new)?;
         let old = Some(manifest.take(&self.path)).filter(|_| exists).unwrap_or_default();
         self.apply(tree, manifest, old, new, exists)
     }
 
+    /// Records the changed files that already have their new content when an upload first arrives. A file that
+    /// matches only at a later attempt was put there by an interrupted merge, or to resolve a conflict.
+    fn record_matched_writes(&self, manifest: &mut Manifest, new: &Inventory) -> io::Result<()> {
+        if manifest.attempted == self.digest {
+            return Ok(());
+        }
+        for (path, item) in new.iter().filter(|(path, item)| matches!(item.content, Content::File(_)) && !is_cache(path)) {
+            let is_edited = manifest.items.get(path).is_none_or(|old| old.content != item.content);
+            if is_edited && inventory::item(self.directory, path)?.is_some_and(|current| current.content == item.content) {
+                manifest.written.insert(path.clone());
+            }
+        }
+        self.digest.clone_into(&mut manifest.attempted);
+        manifest.save(self.directory)
+    }
+
     fn apply(&self, tree: &Tree, manifest: &mut Manifest, mut old: Inventory, new: Inventory, exists: bool) -> io::Result<Skipped> {
-        let (uploads, mut deletions) = (Uploads { directory: self.directory, old: &old, new: &new }, Vec::new());
-        manifest.adopted.record_upload(self.digest);
-        let matched = uploads.matched_writes()?;
+        let (uploads, mut deletions) =
+            (Uploads { directory: self.directory, old: &old, new: &new, written: &manifest.written }, Vec::new());
         let open = uploads.changes_to_open_files()?;
         if !open.is_empty() {
             manifest.items.extend(old);
             return Ok(Skipped { conflicts: open, deletions });
         } else if self.overwrites(manifest) {
-            manifest.adopted.files.retain(|path, _| old.get(path) == new.get(path));
+            let overwritten = uploads.unapplied()?.into_iter().map(Path::to_owned).collect();
             old = uploads.yielding()?;
+            manifest.written = &manifest.written - &overwritten;
         } else if let Some(conflicts) = self.obstacle(manifest, &old, &new, exists)? {
             manifest.items.extend(old);
             return Ok(Skipped { conflicts, deletions });
         } else {
-            deletions = uploads.deletions_beside_data(&self.path, &manifest.adopted)?;
+            deletions = uploads.deletions_beside_data(&self.path)?;
             manifest.items.extend(deletions.iter().filter_map(|path| old.remove_entry(path)));
         }
         self.remove_deleted(tree, manifest, &old, &new)?;
         let conflicts = self.apply_changed(tree, &old, &new)?;
-        manifest.adopted.adopt(self.digest, matched);
         manifest.items.extend(new);
         Ok(Skipped { conflicts, deletions })
     }
@@ -173,11 +189,8 @@ impl Merge<'_> {
         if !exists {
             return Ok(None);
         }
-        let uploads = Uploads { directory: self.directory, old, new };
+        let uploads = Uploads { directory: self.directory, old, new, written: &manifest.written };
         let mut conflicts = uploads.conflicts()?;
-        if conflicts.is_empty() && !manifest.adopted.files.is_empty() {
-            conflicts = uploads.reverted_writes(&manifest.adopted, self.digest)?;
-        }
         if conflicts.is_empty() {
             conflicts = uploads.changes_to_data()?;
         }

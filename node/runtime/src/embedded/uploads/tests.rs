@@ -204,7 +204,7 @@ fn equal_files_end_a_conflict_in_a_directory_that_started_empty() {
 }
 
 #[test]
-fn an_earlier_upload_does_not_replace_writes_that_a_later_one_has_matched() {
+fn writes_that_an_upload_has_matched_are_replaced_only_on_request() {
     let volume = Volume::new();
     volume.upload(&[("db", "0")]);
     volume.upload(&[("db", "1")]);
@@ -212,11 +212,13 @@ fn an_earlier_upload_does_not_replace_writes_that_a_later_one_has_matched() {
     assert_eq!(volume.upload(&[("db", "refused")]), [Path::new("db")]);
     assert!(volume.upload(&[("db", "c")]).is_empty());
     assert!(is_changed(volume.0.path(), Path::new("data/db")).unwrap());
-    for earlier in [&[("db", "refused")][..], &[("db", "1")], &[("db", "0")], &[("db", "1"), ("other", "2")], &[]] {
-        assert_eq!((volume.upload(earlier), volume.files().as_str()), (vec!["db".into()], "db=c"), "{earlier:?}");
+    for next in [&[("db", "refused")][..], &[("db", "1")], &[("db", "0")], &[("db", "new"), ("other", "2")]] {
+        assert_eq!((volume.upload(next), volume.files().as_str()), (vec!["db".into()], "db=c"), "{next:?}");
     }
-    // An edit arrives and can be rolled back. After a request to overwrite, the file is no longer data.
-    for (text, overwrite_ms) in [("edit", 0), ("c", 0), ("1", 7), ("0", 7)] {
+    volume.upload(&[]);
+    assert_eq!(volume.files(), "db=c");
+    // After a request to overwrite, the file is no longer data.
+    for (text, overwrite_ms) in [("1", 7), ("0", 7)] {
         volume.1.set(overwrite_ms);
         assert_eq!((volume.upload(&[("db", text)]).len(), volume.files()), (0, format!("db={text}")));
     }
@@ -301,9 +303,7 @@ fn a_single_file_counts_as_changed_only_if_its_content_differs() {
 #[test]
 fn manifests_of_every_earlier_version_are_loaded() {
     let paths = cluster_golden::golden_paths("uploads.json");
-    let has_adopted =
-        |path: &PathBuf| Manifest::read(path).unwrap().adopted.is_reverted_by("old", Path::new("data/caf\u{e9}"), &Content::Special);
-    assert!(paths.iter().any(has_adopted));
+    assert!(paths.iter().any(|path| Manifest::read(path).unwrap().written.contains(Path::new("data/caf\u{e9}"))));
     for manifest in paths.iter().map(|path| Manifest::read(path).unwrap()) {
         assert!(manifest.is_recorded(Path::new("data/caf\u{e9}")) && manifest.items.contains_key(Path::new("data/caf\u{e9}")));
     }

@@ -134,8 +134,25 @@ fn a_rollback_and_a_restore_keep_writes_that_were_copied_into_the_project() {
     let rolled_back = run(&lab, "stack rollback --yes app");
     assert_eq!(exec(&lab, "m1", "app-db", "cat /rows"), "written\n");
     assert!(rolled_back.err.contains("your change to rows was not applied"), "{rolled_back:?}");
+    exec(&lab, "m1", "app-db", "echo later >/rows");
+    project.write("rows", "later\n");
+    project.run_ok(&lab, "m1", "deploy --yes");
     run(&lab, "volume restore --yes app_rows.copy");
     assert_eq!(exec(&lab, "m1", "app-db", "cat /rows"), "written\n");
+}
+
+#[test]
+fn an_import_into_the_volume_of_a_file_takes_one_file_of_any_name() {
+    let (lab, _project) = cluster_with_changed_file();
+    let script = "cd /run; echo imported | tee a.db b.db; tar cf one.tar a.db; tar cf two.tar a.db b.db";
+    assert_eq!(lab.shell("m1", script).code, 0);
+    for (archive, words, expected) in [("two", "holds one uploaded file", "written\n"), ("one", "imported the data", "imported\n")] {
+        run(&lab, "service scale app-db=0");
+        let import = format!("volume import --replace app_rows.copy /run/{archive}.tar");
+        lab.until(words, || try_run(&lab, &import).err.contains(words).then_some(()));
+        run(&lab, "service scale app-db=1");
+        assert_eq!(exec(&lab, "m1", "app-db", "cat /rows"), expected);
+    }
 }
 
 #[test]
