@@ -10,13 +10,13 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use cluster_api::{FieldError, pb};
-use cluster_types::RolloutReport;
+use cluster_types::{NodeState, RolloutReport, ServiceMode};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tokio::time::{Instant, timeout_at};
 
 use crate::client::if_supported;
-use crate::{Client, Exit, Failure, ServiceView, TaskView, service_from_response};
+use crate::{Client, Exit, Failure, NodeView, ServiceView, TaskView, service_from_response};
 use progress::{Progress, ProgressUpdate, WaitGoal, WaitOutcome};
 
 /// How long the goal must remain reached before the wait succeeds. This keeps a container that
@@ -132,11 +132,16 @@ impl Waiter<'_> {
     async fn poll(&mut self, name: &str, elapsed: Duration) -> Result<ProgressUpdate, Failure> {
         match self.fetch(name, elapsed).await {
             Ok((service, tasks, report)) => {
+                let stopping = stopping_volume_user(self.client, &service, &tasks).await;
                 let awaited = self.awaited.lock().unwrap_or_else(PoisonError::into_inner);
                 self.progress.set_waiting_on_dependency(service.spec().depends_on.iter().any(|other| awaited.contains(&other.service)));
-                Ok(match report {
+                let step = match report {
                     Some(report) => self.progress.observe_report(&service, &tasks, &report, elapsed),
                     None => self.progress.observe(&service, &tasks, elapsed),
+                };
+                Ok(match stopping.filter(|_| step.verdict == WaitOutcome::Reached) {
+                    Some(task) => ProgressUpdate { verdict: WaitOutcome::InProgress, now: format!("{}: stopping", task.name()), ..step },
+                    None => step,
                 })
             }
             Err(failure) if failure.exit == Exit::Unavailable => Ok(self.progress.observe_unavailable(&failure)),
@@ -161,6 +166,22 @@ impl Waiter<'_> {
         let tasks = self.client.tasks_of(&service).await?;
         Ok((service, tasks, report))
     }
+}
+
+/// Returns a task that may still write to a volume although its service is scaled to zero. Users stop a
+/// service in order to work on its data. A task on a lost node does not count, because it may never report.
+async fn stopping_volume_user<'t>(client: &Client, service: &ServiceView, tasks: &'t [TaskView]) -> Option<&'t TaskView> {
+    let spec = service.spec();
+    if !matches!(spec.mode, ServiceMode::Replicated { replicas: 0 }) || spec.task.container.volumes().next().is_none() {
+        return None;
+    }
+    for view in tasks.iter().filter(|view| view.task.holds_resources()) {
+        let node = client.one::<NodeView>(&view.task.node?.to_string()).await;
+        if node.map_or_else(|failure| failure.exit == Exit::Unavailable, |it| it.node.status.state != NodeState::Down) {
+            return Some(view);
+        }
+    }
+    None
 }
 
 /// Notifications of changes to a service. Falls back to polling while the stream is broken.
