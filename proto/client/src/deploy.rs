@@ -37,7 +37,7 @@ pub use remove::{plan_removal, remove_stack, remove_volumes, volumes_to_remove};
 use rollback::DEPLOY_LABEL;
 pub use rollback::{StackRollback, plan_rollback};
 pub use select::{retain_services, with_dependencies};
-pub use uploads::{request_overwrite, upload_images};
+pub use uploads::{request_overwrite, skipped_edits, upload_images};
 
 /// The progress of a deploy or a removal.
 #[derive(Debug, Clone, Copy)]
@@ -250,10 +250,7 @@ impl Deployment<'_> {
     /// Reports the edits of local files that did not arrive. Call this after [`Deployment::wait`].
     pub async fn report_skipped_edits(&self, observer: DeployObserver<'_>) -> Result<(), Failure> {
         let services = self.stack.services.iter().map(|service| &service.spec);
-        uploads::skipped_edits(&self.client, services)
-            .await?
-            .iter()
-            .for_each(|(path, source)| observer(DeployEvent::EditSkipped { path, source }));
+        skipped_edits(&self.client, services).await?.iter().for_each(|(path, source)| observer(DeployEvent::EditSkipped { path, source }));
         Ok(())
     }
 

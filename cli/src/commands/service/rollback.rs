@@ -1,8 +1,9 @@
 //! `cluster service rollback`: restores an earlier spec as a new revision.
 
 use clap::Args;
+use cluster_client::deploy::skipped_edits;
 use cluster_client::update::{self, RollbackStarted};
-use cluster_client::{Client, Failure};
+use cluster_client::{Client, Failure, ServiceView};
 
 use super::message::MessageFlag;
 use crate::print;
@@ -51,5 +52,13 @@ pub(super) async fn roll_back(
         let restores = new.restores.map(|number| format!(" (restores revision {number})")).unwrap_or_default();
         print::status(&format!("{}  revision {} -> {}{restores}", goal.name, old.number, new.number));
     }
-    if flags.detached() { Ok(()) } else { wait(client, vec![goal], flags).await }
+    if flags.detached() {
+        return Ok(());
+    }
+    let spec = client.one::<ServiceView>(&goal.name).await.map(|view| view.service.spec);
+    wait(client, vec![goal], flags).await?;
+    for (path, source) in skipped_edits(client, spec.as_deref().into_iter()).await? {
+        print::status(&format!("warning: {path} was not rolled back, because that could damage what containers have written to {source}"));
+    }
+    Ok(())
 }

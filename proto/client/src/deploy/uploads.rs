@@ -60,10 +60,7 @@ pub fn request_overwrite(stack: &mut Stack, paths: &[String]) -> Result<(), Fail
 
 /// Returns the local paths whose edits the nodes did not apply for the current tasks of `services`, each
 /// with the source of its mount.
-pub(super) async fn skipped_edits(
-    client: &Client,
-    services: impl Iterator<Item = &ServiceSpec>,
-) -> Result<BTreeMap<String, String>, Failure> {
+pub async fn skipped_edits(client: &Client, services: impl Iterator<Item = &ServiceSpec>) -> Result<BTreeMap<String, String>, Failure> {
     let mut paths = BTreeMap::new();
     for spec in services.filter(|spec| spec.task.container.uploads().next().is_some()) {
         let service = client.one::<ServiceView>(&spec.name).await?;
