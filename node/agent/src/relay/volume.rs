@@ -52,7 +52,14 @@ pub(super) async fn import(
     caller: &RelaySender,
 ) -> Result<i32, String> {
     let (pieces, incoming) = mpsc::channel(MAX_QUEUED_CHUNKS);
-    let tar = ChunkReader { pieces: incoming, piece: Bytes::new(), taken: 0, caller: caller.clone(), runtime: Handle::current() };
+    let tar = ChunkReader {
+        pieces: incoming,
+        piece: Bytes::new(),
+        has_ended: false,
+        taken: 0,
+        caller: caller.clone(),
+        runtime: Handle::current(),
+    };
     tokio::select! {
         taken = runtime.import_volume(&name, Box::new(tar), replace) => taken.map(|()| 0).map_err(|error| error.to_string()),
         () = receive_chunks(heard, pieces) => Err("the client disconnected".to_owned()),
@@ -76,6 +83,7 @@ async fn receive_chunks(heard: &mut Streaming<pb::ToNode>, pieces: mpsc::Sender<
 struct ChunkReader {
     pieces: mpsc::Receiver<Bytes>,
     piece: Bytes,
+    has_ended: bool,
     /// The number of bytes consumed since the last window update.
     taken: u32,
     caller: RelaySender,
@@ -84,19 +92,16 @@ struct ChunkReader {
 
 impl Read for ChunkReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        if self.piece.is_empty() {
+        if self.piece.is_empty() && !self.has_ended {
             let gone = || io::Error::new(io::ErrorKind::UnexpectedEof, "the client disconnected");
             self.piece = self.pieces.blocking_recv().ok_or_else(gone)?;
+            self.has_ended = self.piece.is_empty();
         }
         let count = self.piece.len().min(buffer.len());
         self.piece.copy_to_slice(&mut buffer[..count]);
         self.taken += u32::try_from(count).unwrap_or(u32::MAX);
         if self.taken >= WINDOW_UPDATE_BYTES {
             self.runtime.block_on(self.caller.grant_window(std::mem::take(&mut self.taken)));
-        }
-        if count == 0 {
-            // Closing the channel prevents a read after the end from blocking.
-            self.pieces.close();
         }
         Ok(count)
     }

@@ -5,6 +5,7 @@ mod conflicts;
 mod manifest;
 mod merge;
 mod open_files;
+pub(super) mod single_file;
 mod source;
 #[cfg(test)]
 mod tests;
@@ -24,6 +25,7 @@ use super::container::Container;
 use crate::record::{LayerSubtree, Record};
 use crate::usage::now_ns;
 use crate::{ImageLease, RuntimeError, spec};
+pub(super) use manifest::record_import;
 pub use manifest::{UPLOAD_RECORD, mark_upload_record_as_restored};
 use merge::Merge;
 use source::Source;

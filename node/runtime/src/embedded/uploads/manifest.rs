@@ -7,7 +7,7 @@ use std::io;
 use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
 use std::path::{Component, Path, PathBuf};
 
-use cluster_archive::inventory::{Inventory, Item};
+use cluster_archive::inventory::{Content, Inventory, Item};
 use serde::{Deserialize, Serialize};
 
 use crate::record;
@@ -37,6 +37,8 @@ pub(super) struct Manifest {
     pub(super) written: BTreeSet<PathBuf>,
     /// The digest of the upload that arrived last, even if it was refused or interrupted.
     pub(super) attempted: String,
+    /// Whether the paths that were populated without a record have come from an import.
+    pub(super) is_imported: bool,
 }
 
 /// The stored form. Each character of a path stands for one byte, because JSON strings must be Unicode.
@@ -52,6 +54,8 @@ struct Stored {
     written: Vec<String>,
     #[serde(default)]
     attempted: String,
+    #[serde(default)]
+    is_imported: bool,
 }
 
 /// Checks the record that a restore has written, and makes it ignore earlier requests to overwrite.
@@ -67,6 +71,19 @@ pub fn mark_upload_record_as_restored(file: &Path) -> io::Result<()> {
     manifest.save(file.parent().unwrap_or(file))
 }
 
+/// Records that an import replaces a volume's files. They are data even where they equal an upload, and
+/// earlier requests to overwrite do not apply to them.
+pub(crate) fn record_import(directory: &Path) -> io::Result<()> {
+    let mut manifest = Manifest { settled_ms: now_ms(), is_imported: true, ..Manifest::load(directory)? };
+    manifest.written.extend(files(&manifest.items));
+    manifest.save(directory)
+}
+
+/// Returns the paths of the regular files.
+pub(super) fn files(items: &Inventory) -> impl Iterator<Item = PathBuf> {
+    items.iter().filter(|(_, item)| matches!(item.content, Content::File(_))).map(|(path, _)| path.clone())
+}
+
 fn now_ms() -> u64 {
     now_ns() / 1_000_000
 }
@@ -77,7 +94,7 @@ impl Manifest {
     }
 
     pub(super) fn read(file: &Path) -> io::Result<Self> {
-        let Some(Stored { items, recorded, mounted, applied, settled_ms, written, attempted }) = record::load(file)? else {
+        let Some(Stored { items, recorded, mounted, applied, settled_ms, written, attempted, is_imported }) = record::load(file)? else {
             return Ok(Self { settled_ms: now_ms(), ..Self::default() });
         };
         let items = items.into_iter().map(|(path, item)| (decode(path), item)).collect();
@@ -89,6 +106,7 @@ impl Manifest {
             settled_ms,
             written: written.into_iter().map(decode).collect(),
             attempted,
+            is_imported,
         })
     }
 
@@ -99,7 +117,7 @@ impl Manifest {
         let (applied, attempted) = (self.applied.clone(), self.attempted.clone());
         record::save(
             &directory.join(UPLOAD_RECORD),
-            &Stored { items, recorded, mounted, applied, settled_ms: self.settled_ms, written, attempted },
+            &Stored { items, recorded, mounted, applied, settled_ms: self.settled_ms, written, attempted, is_imported: self.is_imported },
             true,
         )
     }

@@ -10,11 +10,13 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use cluster_archive::inventory::{self, Access, Content, Inventory, Item};
+use cluster_types::compose::upload::FILE_NAME;
 use rustix::fs::{FlockOperation, flock};
 
 use super::DATA;
 use super::conflicts::{Uploads, has_visible_files, is_cache};
-use super::manifest::Manifest;
+use super::manifest::{Manifest, files};
+use super::single_file::{is_file_volume, rename_single_file};
 use super::source::Source;
 use super::tree::Tree;
 use crate::record::private_dir;
@@ -90,6 +92,7 @@ impl Merge<'_> {
         // The launcher and imports take the same lock.
         let tree = Tree(File::open(self.directory)?);
         flock(&tree.0, FlockOperation::LockExclusive)?;
+        self.adopt_single_file(&tree)?;
         let mut manifest = self.load_manifest(&tree)?;
         if tree.exists(&self.path) && manifest.has_applied(&self.user, self.digest) && !self.overwrites(&manifest) {
             return Ok(Vec::new());
@@ -105,6 +108,19 @@ impl Merge<'_> {
         tree.sync()?;
         manifest.save(self.directory)?;
         Ok(conflicts.iter().chain(&deletions).filter_map(|path| Some(path.strip_prefix(&self.path).ok()?.to_owned())).collect())
+    }
+
+    /// Uses the data that the volume of a single file got from elsewhere, or fails instead of ignoring it.
+    fn adopt_single_file(&self, tree: &Tree) -> io::Result<()> {
+        let data = Path::new(DATA);
+        let lacks_file = is_file_volume(self.directory) && self.path == data.join(FILE_NAME) && !tree.exists(&self.path);
+        if !lacks_file || !tree.exists(data) || tree.is_empty_directory(data) || rename_single_file(&self.directory.join(data))? {
+            return Ok(());
+        }
+        let name = self.directory.file_name().unwrap_or_default().display();
+        Err(io::Error::other(format!(
+            "volume {name} must hold one file, but has several or a directory; stop the service, and import an archive with only that file"
+        )))
     }
 
     fn overwrites(&self, manifest: &Manifest) -> bool {
@@ -132,7 +148,10 @@ impl Merge<'_> {
             // The volume came without a manifest, or is older than those. Without a baseline, every difference
             // from the upload counts as the work of a container.
             let Some(baseline) = self.baseline.as_ref().or(self.source.as_ref()) else { return Ok(Skipped::default()) };
-            let items: Vec<_> = self.stage(baseline)?.into_iter().filter(|(path, _)| !manifest.is_recorded(path)).collect();
+            let items: Inventory = self.stage(baseline)?.into_iter().filter(|(path, _)| !manifest.is_recorded(path)).collect();
+            if manifest.is_imported && self.baseline.is_none() {
+                manifest.written.extend(files(&items));
+            }
             manifest.items.extend(items);
         }
         manifest.recorded.insert(self.path.clone());

@@ -304,7 +304,26 @@ fn a_single_file_counts_as_changed_only_if_its_content_differs() {
 fn manifests_of_every_earlier_version_are_loaded() {
     let paths = cluster_golden::golden_paths("uploads.json");
     assert!(paths.iter().any(|path| Manifest::read(path).unwrap().written.contains(Path::new("data/caf\u{e9}"))));
+    assert!(paths.iter().any(|path| Manifest::read(path).unwrap().is_imported));
     for manifest in paths.iter().map(|path| Manifest::read(path).unwrap()) {
         assert!(manifest.is_recorded(Path::new("data/caf\u{e9}")) && manifest.items.contains_key(Path::new("data/caf\u{e9}")));
+    }
+}
+
+#[test]
+fn the_volume_of_a_file_uses_imported_data_of_any_name_and_never_ignores_it() {
+    let seed = local(&[("app.db", "seed")]);
+    let cases: [(Files<'_>, _); 3] = [
+        (&[("app.db", "data")], (true, "file=data")),
+        (&[("a", "1"), ("b", "2")], (false, "a=1 b=2")),
+        (&[("db/app.db", "data")], (false, "db/app.db=data")),
+    ];
+    for (imported, expected) in cases {
+        let volume = Volume(tempfile::Builder::new().suffix(".file").tempdir().unwrap(), Cell::new(0));
+        write(&volume.data(), imported);
+        let (directory, source) = (volume.0.path(), Some(Source::Layer(seed.path().join("app.db"))));
+        let merge =
+            Merge { directory, path: "data/file".into(), user: String::new(), digest: "1", overwrite_ms: 0, source, baseline: None };
+        assert_eq!((merge.run().is_ok(), volume.files().as_str()), expected);
     }
 }

@@ -7,15 +7,16 @@ use std::io::{self, BufWriter, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use cluster_types::compose::upload::{COPY_SUFFIX, FILE_NAME};
 use rustix::fs::{CWD, FlockOperation, Mode, RenameFlags, chmod, flock, renameat_with, syncfs};
 use tokio_util::sync::CancellationToken;
 
 use super::super::streams::Streams;
+use super::super::uploads::record_import;
+use super::super::uploads::single_file::{is_mounted_as_file, rename_single_file};
 use super::{DELETING_PREFIX, IMPORTING_PREFIX, Shared, VolumeDirectories, container_using, delete_in_background, failed, validate_name};
 use crate::record::private_dir;
 use crate::usage::now_ns;
-use crate::{Execution, RuntimeError, UPLOAD_RECORD};
+use crate::{Execution, RuntimeError};
 use cluster_archive as archive;
 
 /// The size of the export's write buffer.
@@ -95,7 +96,7 @@ impl Import<'_> {
         let comes = self.shared.config.volumes_dir.join(format!("{IMPORTING_PREFIX}{}-{}", self.name, now_ns()));
         fs::create_dir(&comes).map_err(failed("create a directory for the volume"))?;
         let taken = unpack(tar, &comes).map_err(failed("write the volume"));
-        let taken = taken.and_then(|()| self.rename_single_file(&comes, &keeps)).and_then(|()| self.swap_in(&comes, &keeps));
+        let taken = taken.and_then(|()| self.prepare_single_file(&comes, &keeps)).and_then(|()| self.swap_in(&comes, &keeps));
         // Delete the temporary directory, which now holds the old data or an incomplete import. The
         // rename fails if the directory no longer exists, and then there is nothing to delete.
         let gone = self.shared.config.volumes_dir.join(format!("{DELETING_PREFIX}{}-{}", self.name, now_ns()));
@@ -105,25 +106,13 @@ impl Import<'_> {
         taken
     }
 
-    /// Gives the archive's file the name that containers mount, if the volume holds one uploaded file.
-    /// Under any other name, it would be ignored and the upload would be mounted.
-    fn rename_single_file(&self, unpacked: &Path, volume: &Path) -> Result<(), RuntimeError> {
-        let holds_file = [COPY_SUFFIX, ".file"].iter().any(|suffix| self.name.ends_with(suffix)) && volume.join(UPLOAD_RECORD).exists();
-        let is_file = |path: &Path| path.symlink_metadata().is_ok_and(|metadata| metadata.is_file());
-        if !holds_file || is_file(&unpacked.join(FILE_NAME)) {
+    /// Refuses an archive that containers could not mount, if the volume holds one uploaded file.
+    fn prepare_single_file(&self, unpacked: &Path, volume: &Path) -> Result<(), RuntimeError> {
+        if !is_mounted_as_file(volume) || rename_single_file(unpacked).map_err(failed("write the volume"))? {
             return Ok(());
         }
-        let entries = fs::read_dir(unpacked).and_then(|entries| entries.take(2).collect::<io::Result<Vec<_>>>());
-        match entries.map_err(failed("read the imported files"))?.as_slice() {
-            [only] if is_file(&only.path()) => {
-                let renamed = fs::rename(only.path(), unpacked.join(FILE_NAME)).and_then(|()| File::open(unpacked)?.sync_all());
-                renamed.map_err(failed("write the volume"))
-            }
-            _ => Err(RuntimeError::Rejected(format!(
-                "volume `{}` holds one uploaded file; import an archive that has only that file, and no directory",
-                self.name
-            ))),
-        }
+        let advice = "import an archive that has only that file, and no directory";
+        Err(RuntimeError::Rejected(format!("volume `{}` holds one uploaded file; {advice}", self.name)))
     }
 
     /// Swaps the imported data into place. The launcher sets up volumes under the same lock, so a
@@ -134,9 +123,16 @@ impl Import<'_> {
         let lock = private_dir(keeps).and_then(|()| File::open(keeps)).map_err(failed("open the volume"))?;
         flock(&lock, FlockOperation::LockExclusive).map_err(failed("lock the volume"))?;
         self.check_can_import(&data)?;
+        if has_entries(&data) && !has_entries(comes) {
+            return Err(RuntimeError::Rejected(format!(
+                "the archive has no files, so volume `{0}` keeps its data; to delete that data: cluster volume rm {0}",
+                self.name
+            )));
+        }
         if self.dropped.is_cancelled() {
             return Err(RuntimeError::Failed("the import was canceled".to_owned()));
         }
+        record_import(keeps).map_err(failed("write the volume"))?;
         let how = if data.exists() { RenameFlags::EXCHANGE } else { RenameFlags::NOREPLACE };
         renameat_with(CWD, comes, CWD, &data, how).map_err(failed("move the imported data into place"))?;
         lock.sync_all().map_err(failed("write the volume"))
@@ -147,13 +143,16 @@ impl Import<'_> {
         if let Some(user) = container_using(self.shared, self.name) {
             return Err(RuntimeError::Failed(format!("{user} is using volume `{}`", self.name)));
         }
-        let has_data = fs::read_dir(data).is_ok_and(|mut entries| entries.next().is_some());
-        if has_data && !self.replace {
+        if has_entries(data) && !self.replace {
             let text = format!("this node already has data for volume `{}` in {}", self.name, data.display());
             return Err(RuntimeError::Rejected(text));
         }
         Ok(())
     }
+}
+
+fn has_entries(directory: &Path) -> bool {
+    fs::read_dir(directory).is_ok_and(|mut entries| entries.next().is_some())
 }
 
 fn unpack(tar: impl Read, comes: &Path) -> io::Result<()> {
