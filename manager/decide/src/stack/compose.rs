@@ -39,6 +39,7 @@ impl StackSpec {
         let specs = self.specs_with(&kept);
         warnings.extend(uploads::left_behind::warnings(view, &self.name, &specs));
         warnings.extend(uploads::left_behind::exchanged(view, &specs));
+        warnings.extend(uploads::left_behind::unclaimed(view, &self.name, &specs));
         warnings.extend(crate::volume::file_copies::fork_warnings(view, &specs));
         match outdated.filter(|_| self.services.iter().any(|service| service.spec.compose().is_some())) {
             Some(node) => self.remove_compose_options(&node.description.hostname).map(|warning| vec![warning]),

@@ -8,7 +8,7 @@ use cluster_types::compose::upload::{COPY_LABEL, is_upload_volume, object_name, 
 use cluster_types::{ContainerSpec, FileKind, Named, NamedKind, ServiceSpec, Upload, stack_of};
 
 use super::{copy_location, location_at, outer_directories};
-use crate::volume::users::{may_expand_to, may_use_volume};
+use crate::volume::users::{may_expand_to, may_use_volume, services_using};
 use crate::volume::{file_copies, node_of};
 
 /// Returns a warning for each such volume. `specs` are the services of `stack` after the deploy.
@@ -49,6 +49,25 @@ pub(in crate::stack) fn exchanged(view: &View, specs: &[&ServiceSpec]) -> Vec<St
         written.filter_map(|(old, mount)| warning(old, new, &mount.target)).collect::<Vec<_>>()
     };
     specs.iter().flat_map(|spec| of_service(spec)).collect()
+}
+
+/// Returns a warning if a new service gets a new volume while the stack has data that nothing mounts. After
+/// `down` or a rename, no earlier spec tells whether the service had that data.
+pub(in crate::stack) fn unclaimed(view: &View, stack: &str, specs: &[&ServiceSpec]) -> Option<String> {
+    let volumes = || view.named_of(NamedKind::Volume, "").filter(|it| node_of(it).is_some() && !file_copies::is_unchanged(it));
+    let new_volume = |spec: &&ServiceSpec| {
+        let mut written = spec.task.container.writable_volumes().chain(file_copies::writable(spec));
+        let new = written.find(|mount| !volumes().any(|it| may_expand_to(view, spec, &mount.name, &it.name)))?;
+        Some(format!("service {} starts with the new volume {}", spec.name, new.name))
+    };
+    let start = specs.iter().filter(|spec| view.service_by_name(&spec.name).is_none()).find_map(new_volume)?;
+    let is_mounted = |name: &str| {
+        specs.iter().any(|spec| may_use_volume(view, spec, name))
+            || services_using(view, name).any(|service| stack_of(&service.spec.labels) != Some(stack))
+    };
+    let unused = volumes().filter(|it| stack_of(&it.labels) == Some(stack) && !is_mounted(&it.name));
+    let names = Vec::from_iter(BTreeSet::from_iter(unused.map(|it| it.name.as_str()))).join(", ");
+    (!names.is_empty()).then(|| format!("{start}, and no service mounts the stack's earlier data, which stays in volume {names}"))
 }
 
 /// Returns where a container mounts the file that a volume stores, if it does so read-only. Such a
