@@ -4,6 +4,7 @@
 pub mod file_copies;
 pub mod generations;
 pub mod inventory;
+pub mod marks;
 pub mod moves;
 pub mod problems;
 pub mod reverts;

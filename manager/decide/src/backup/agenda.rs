@@ -15,6 +15,7 @@ use super::schedule::Cadence;
 use super::{lost_images, recovery, repositories, repositories_of, repository, targets};
 use crate::enforce::is_lost;
 use crate::volume::file_copies::can_change_node;
+use crate::volume::marks::{leave_time, predates_import};
 use crate::volume::node_of;
 use crate::volume::problems::found_data;
 use crate::volume::users::{loss_policies, mounted_together};
@@ -132,6 +133,11 @@ fn add_volume_jobs(agenda: &mut Agenda, view: &View, target: &Named, named: &Nam
         Some(last) if last.generation.zip(volume.generation).is_some_and(|(stored, current)| stored != current) => {
             cadence.after(last.at).map(|at| at.min(named.meta.updated.plus(FIRST_BACKUP_DELAY)))
         }
+        // The import has ended once a task uses the volume again.
+        Some(last) if predates_import(last, named) => {
+            let soon = view.volume_user(named.id).map(|task| task.meta.created.max(last.at).plus(FIRST_BACKUP_DELAY));
+            cadence.after(last.at).map(|at| soon.map_or(at, |soon| soon.min(at)))
+        }
         Some(last) => cadence.after(last.at),
         None => cadence.after(named.meta.created).map(|at| at.min(earliest).max(target.meta.created)),
     };
@@ -199,7 +205,8 @@ fn restore_time(view: &View, named: &Named, policy: &BackupPolicy, recovery: Opt
         policies.filter_map(delay).max()?
     };
     let retry = repositories_of(view, &subject).map(|stored| retry_time(Some(stored), Operation::Restore)).max().unwrap_or_default();
-    Some(node.map(|node| node.status.since.plus(delay)).unwrap_or_default().max(retry))
+    let lost = node.map(|node| node.status.since).or_else(|| leave_time(named));
+    Some(lost.map(|at| at.plus(delay)).unwrap_or_default().max(retry))
 }
 
 /// Returns whether the recovered cluster has had no sign of a volume's data. A recovery clears the

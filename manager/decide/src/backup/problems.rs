@@ -13,6 +13,7 @@ use super::restore::is_given_up;
 use super::restore_plan::is_on_lost_node;
 use super::shrink::{has_shrunk, later_shrinks, shrunk_from};
 use super::{recovery, repositories, repositories_of, targets};
+use crate::volume::marks::predates_import;
 use crate::volume::reverts::last_restore;
 use crate::volume::{hostname, node_of};
 
@@ -38,6 +39,7 @@ pub fn problems(view: &View) -> Vec<BackupProblem> {
     problems.extend(crate::volume::problems::problems(view, &coverage));
     problems.extend(coverage.repositories(view).flat_map(|stored| repository_problems(view, stored)));
     problems.extend(coverage.0.iter().filter_map(|key| exposed_problem(view, key)));
+    problems.extend(coverage.0.iter().filter_map(|key| import_problem(view, key)));
     problems.extend(unprotected_problem(view, &coverage.unprotected(view)));
     problems
 }
@@ -163,6 +165,16 @@ fn exposed_problem(view: &View, key: &str) -> Option<BackupProblem> {
     let mut with_backups = repositories_of(view, &subject).filter(|stored| stored.backups_of(named).next().is_some()).peekable();
     (with_backups.peek().is_some() && !with_backups.any(is_elsewhere)).then(|| BackupProblem {
         what: format!("volume {key} is on {}, and no other host has a backup of it", hostname(view, home)),
+        fix: format!("cluster volume backup {key}"),
+    })
+}
+
+/// Describes a volume whose backups all have the data that an import has replaced.
+fn import_problem(view: &View, key: &str) -> Option<BackupProblem> {
+    let (named, subject) = (view.named_by_name(NamedKind::Volume, key)?, Subject::Volume(key.to_owned()));
+    let last = repositories_of(view, &subject).filter_map(|stored| stored.backups_of(named).next_back()).max_by_key(|backup| backup.at)?;
+    (predates_import(last, named) && !is_on_lost_node(view, named)).then(|| BackupProblem {
+        what: format!("volume {key} has no backup from after its last import"),
         fix: format!("cluster volume backup {key}"),
     })
 }

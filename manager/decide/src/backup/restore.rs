@@ -167,7 +167,7 @@ fn replace_per_node_volume(view: &View, owner: RequestId, old: &Named, (id, volu
     let end = old.content.volume().filter(|it| it.moving.is_some()).map(|_| step(old.id, VolumeStep::Stay(owner)));
     let obsolete = view.volumes_named(&old.name).filter(|other| other.id == old.id || node_of(other) == volume.node);
     let removals: Vec<Change> = obsolete.map(|other| Change::Remove { key: ObjectKey::Named(other.id), expect: None }).collect();
-    let new = Named { meta: Meta::default(), id, content: NamedContent::Volume(volume), ..old.clone() };
+    let new = Named { meta: Meta::default(), id, content: NamedContent::Volume(volume), ..file_copies::with_data(old) };
     end.into_iter().chain(removals).chain([Change::Create(Object::Named(Arc::new(new)))]).collect()
 }
 

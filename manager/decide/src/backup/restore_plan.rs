@@ -18,6 +18,7 @@ use crate::enforce::is_lost;
 use crate::events::age;
 use crate::volume::file_copies::{can_change_node, is_only_changed_copy, without_node};
 use crate::volume::hostname;
+use crate::volume::marks::predates_import;
 use crate::volume::moves::tasks_using;
 use crate::volume::users::{may_write_volume, mounted_together, services_using, written_together};
 
@@ -73,6 +74,7 @@ impl SelectedBackup {
                 .contains(&backup.id)
                 .then(|| format!("was made together with one that has failed its test{better}")),
             volume.filter(|volume| !backup.is_of(volume)).map(|_| "is that of a removed volume with the same name".to_owned()),
+            volume.filter(|volume| predates_import(backup, volume)).map(|_| "was made before the last import".to_owned()),
             larger
                 .filter(|it| it.at < backup.at)
                 .map(|it| format!("was made after the volume shrank; backup {} is from before", it.short_id())),

@@ -10,6 +10,7 @@ use super::*;
 use crate::testbed::{Testbed, node_id, spec};
 
 mod given_up_data;
+mod marks;
 
 const HOUR: Duration = Duration::from_secs(3_600);
 const TARGET: NamedId = NamedId::from_bits(1);

@@ -14,6 +14,7 @@ use cluster_types::{DesiredState, NodeId, Service, TaskState, bug};
 use super::remove_all;
 use crate::draft::{Draft, NewTask};
 use crate::slots::Slot;
+use crate::volume::file_copies;
 use crate::{migration, stop_timeout};
 
 /// Adds or removes tasks until exactly `replicas` slots are filled.
@@ -82,7 +83,9 @@ fn surplus_slots<'a>(draft: &Draft<'_>, mut filled: Vec<Slot<'a>>, keep: usize) 
     filled.sort_by_key(|slot| (!has_running_task(*slot), slot.key().slot));
     let mut seen = BTreeMap::new();
     let mut ranked: Vec<(u64, Slot<'a>)> = filled.into_iter().map(|slot| (rank(draft, slot, &mut seen), slot)).collect();
-    ranked.sort_by_key(|(rank, _)| *rank);
+    // The other replicas would hide what a container has written to its copy of an uploaded file.
+    let has_data = |slot: &Slot<'_>| slot.wanted().any(|task| file_copies::uses_changed(draft, task));
+    ranked.sort_by_cached_key(|(rank, slot)| (!has_data(slot), *rank));
     ranked.into_iter().skip(keep).map(|(_, slot)| slot).collect()
 }
 

@@ -29,9 +29,14 @@ pub(crate) fn step(draft: &mut Draft<'_>) {
 }
 
 fn mark_as_changed(volume: &Named) -> Change {
+    Change::Update { object: Object::Named(Arc::new(with_data(volume))), expect: volume.meta.version }
+}
+
+/// Returns the record of a volume that has received data. A copy then counts as changed.
+pub(crate) fn with_data(volume: &Named) -> Named {
     let mut marked = volume.clone();
-    marked.labels.insert(COPY_LABEL.to_owned(), COPY_CHANGED.to_owned());
-    Change::Update { object: Object::Named(Arc::new(marked)), expect: volume.meta.version }
+    marked.labels.entry(COPY_LABEL.to_owned()).and_modify(|state| COPY_CHANGED.clone_into(state));
+    marked
 }
 
 /// Returns the change that makes tasks follow an unchanged copy into which data is restored.
@@ -39,11 +44,19 @@ pub(crate) fn mark_for_restore(volume: &Named) -> Option<Change> {
     is_unchanged(volume).then(|| mark_as_changed(volume))
 }
 
-/// Returns the same for an import, which has yet to begin. Because it may fail, the copy is not marked
-/// beside a changed one: tasks could then start on the uploaded file.
-#[must_use]
-pub fn mark_for_import(view: &View, volume: &Named) -> Option<Change> {
-    mark_for_restore(volume).filter(|_| view.volumes_named(&volume.name).all(|other| is_unchanged(other)))
+/// Returns the record of a volume into which data is imported, or else the changed copy that tasks follow.
+pub(super) fn for_import<'v>(view: &'v View, volume: &Named) -> Result<Named, &'v Arc<Named>> {
+    match view.volumes_named(&volume.name).find(|other| is_unchanged(volume) && is_changed(other)) {
+        None => Ok(with_data(volume)),
+        // The task on that node reports the change.
+        Some(_) if has_global_user(view, volume) => Ok(volume.clone()),
+        Some(followed) => Err(followed),
+    }
+}
+
+/// Returns whether every node has a task that uses its volume of this name.
+pub(super) fn has_global_user(view: &View, volume: &Named) -> bool {
+    services_using(view, &volume.name).any(|service| service.spec.mode.is_global())
 }
 
 /// Returns the name of the volume with this key. The key of a file's copy also names its node.
@@ -82,9 +95,35 @@ pub(crate) fn is_unchanged(volume: &Named) -> bool {
 /// Returns whether a restore may put a volume on another node. Of the per-node volumes, that applies
 /// only to the one changed copy of a file, which its tasks follow.
 pub(crate) fn can_change_node(view: &View, named: &Named) -> bool {
-    let is_only_change = || is_changed(named) && view.volumes_named(&named.name).all(|other| other.id == named.id || !is_changed(other));
-    let is_global = || services_using(view, &named.name).any(|service| service.spec.mode.is_global());
-    named.content.volume().is_some_and(|volume| !volume.each_node || (is_only_change() && !is_global()))
+    named.content.volume().is_some_and(|volume| !volume.each_node || (is_changed(named) && would_be_followed(view, named)))
+}
+
+/// Returns whether all new tasks use this copy of a file once it is changed.
+pub(super) fn would_be_followed(view: &View, named: &Named) -> bool {
+    let has_rival = || view.volumes_named(&named.name).any(|other| other.id != named.id && is_changed(other));
+    named.labels.contains_key(COPY_LABEL) && !has_rival() && !has_global_user(view, named)
+}
+
+/// Returns whether a task uses a copy that a container has changed.
+pub(crate) fn uses_changed(draft: &Draft<'_>, task: &Task) -> bool {
+    task.volumes.iter().any(|id| draft.changed_copies.contains(id) || draft.view.named(*id).is_some_and(|named| is_changed(named)))
+}
+
+/// Returns the changed copies of a file if there are several, and only one replica writes to it. Several
+/// replicas already write to separate copies, so their file is no database.
+pub(super) fn forks<'v>(view: &'v View, name: &str) -> Vec<&'v Arc<Named>> {
+    let changed = Vec::from_iter(view.volumes_named(name).filter(|volume| is_changed(volume)));
+    let writers = services_using(view, name).map(|it| &*it.spec).filter(|spec| writable(spec).any(|copy| copy.name == name));
+    if changed.len() > 1 && total_replicas(writers) <= 1 { changed } else { Vec::new() }
+}
+
+fn total_replicas<'s>(specs: impl Iterator<Item = &'s ServiceSpec>) -> u64 {
+    let replicas = |spec: &ServiceSpec| match spec.mode {
+        ServiceMode::Replicated { replicas } => replicas,
+        ServiceMode::ReplicatedJob { .. } => 0,
+        ServiceMode::Global | ServiceMode::GlobalJob => u64::MAX,
+    };
+    specs.map(replicas).fold(0, u64::saturating_add)
 }
 
 /// Returns whether an upload has one volume for all nodes. A file gets one if its removed copy is restored, or if a
@@ -112,16 +151,11 @@ pub(crate) fn first_changed<'s>(draft: &Draft<'_>, spec: &'s ServiceSpec) -> Opt
 /// Returns a warning for each file that has more changed copies than the given services have
 /// replicas, because a new task can then start with a copy that its predecessor did not use.
 pub(crate) fn fork_warnings(view: &View, specs: &[&ServiceSpec]) -> Vec<String> {
-    let replicas = |spec: &&ServiceSpec| match spec.mode {
-        ServiceMode::Replicated { replicas } => replicas,
-        ServiceMode::ReplicatedJob { .. } => 0,
-        ServiceMode::Global | ServiceMode::GlobalJob => u64::MAX,
-    };
     let warning = |name: &String| {
         let users = specs.iter().filter(|spec| copies(spec).any(|volume| volume.name == *name));
         let nodes = view.volumes_named(name).filter(|volume| is_changed(volume)).filter_map(|it| view.node(it.content.volume()?.node?));
         let hosts: Vec<&str> = nodes.map(|node| node.description.hostname.as_str()).collect();
-        (hosts.len() as u64 > users.map(replicas).fold(0, u64::saturating_add).max(1)).then(|| {
+        (hosts.len() as u64 > total_replicas(users.copied()).max(1)).then(|| {
             format!(
                 "containers on {} have each changed their own copy of volume {name}, and a new task can start with any of them; \
                  compare them with `cluster volume export -o FILE {name}@HOST`, and remove those that you do not need",
@@ -233,6 +267,25 @@ mod tests {
         bed.wanted(web).iter().for_each(|task| exit_with_change(&mut bed, task));
         bed.settle();
         assert_eq!(warnings(&bed), [1, 1, 0]);
+
+        let reports = |bed: &Testbed| crate::backup::problems(&bed.view()).iter().filter(|it| it.what.contains("separate copies")).count();
+        assert_eq!(reports(&bed), 0);
+        bed.update(web, |spec| spec.mode = ServiceMode::Replicated { replicas: 1 });
+        assert_eq!(reports(&bed), 1);
+    }
+
+    #[test]
+    fn scaling_down_keeps_the_replica_with_the_changed_copy() {
+        for writer in 0..3 {
+            let mut bed = Testbed::new(3);
+            let web = bed.create(1, site(3));
+            bed.settle();
+            let task = bed.wanted(web)[writer].clone();
+            bed.apply(vec![mark_as_changed(bed.view().named(task.volumes[0]).unwrap())]);
+            bed.update(web, |spec| spec.mode = ServiceMode::Replicated { replicas: 1 });
+            bed.settle();
+            assert_eq!(Vec::from_iter(bed.wanted(web).iter().map(|kept| kept.id)), [task.id]);
+        }
     }
 
     #[test]

@@ -176,9 +176,9 @@ impl Survey<'_> {
     fn keep_beside(&mut self, namesakes: &[&Arc<Named>], generation: Option<Generation>) -> Vec<Change> {
         let Some(namesake) = namesakes.first() else { return Vec::new() };
         let is_of_other_node = |volume: &Volume| volume.each_node && volume.options.is_empty() && volume.node != Some(self.node);
-        // No task would examine this copy of a file while all of them follow a changed one.
-        let is_followed = namesakes.iter().any(|named| file_copies::can_change_node(self.view, named));
-        if !is_followed && namesakes.iter().all(|named| named.content.volume().is_some_and(is_of_other_node)) {
+        // Only a task can tell whether the copy of a file has data, and only a global service is sure to start one here.
+        let is_unexamined = namesake.labels.contains_key(COPY_LABEL) && !file_copies::has_global_user(self.view, namesake);
+        if !is_unexamined && namesakes.iter().all(|named| named.content.volume().is_some_and(is_of_other_node)) {
             let mut own = Named::clone(namesake);
             // A task that uses the copy reports whether it has been changed.
             own.labels.entry(COPY_LABEL.to_owned()).and_modify(|state| COPY_UNCHANGED.clone_into(state));

@@ -193,9 +193,12 @@ fn drained_problem(view: &View, named: &Named) -> Option<BackupProblem> {
 /// that lacks its writes. Only the first copy is reported.
 fn leftover_problem(view: &View, named: &Named) -> Option<BackupProblem> {
     named.content.volume().filter(|volume| volume.each_node)?;
-    let copies = Some(leftover_copies(view, &named.name)).filter(|copies| copies.first().is_some_and(|first| first.id == named.id))?;
+    let is_file = file_copies::is_changed(named);
+    let copies = if is_file { file_copies::forks(view, &named.name) } else { leftover_copies(view, &named.name) };
+    let copies = Some(copies).filter(|copies| copies.first().is_some_and(|first| first.id == named.id))?;
     let has_fewer = |mode: &ServiceMode| matches!(mode, ServiceMode::Replicated { replicas } if *replicas < copies.len() as u64);
-    let service = services_using(view, &named.name).find(|it| has_fewer(&it.spec.mode) && may_write_volume(view, &it.spec, &named.name))?;
+    let service = services_using(view, &named.name)
+        .find(|it| has_fewer(&it.spec.mode) && (is_file || may_write_volume(view, &it.spec, &named.name)))?;
     let (name, all) = (&named.name, Vec::from_iter(copies.iter().map(|copy| reference(view, copy))).join(", "));
     Some(BackupProblem {
         what: format!("service {} can start on any of the separate copies of volume {name}: {all}", service.spec.name),

@@ -8,7 +8,7 @@ use cluster_types::backup::{REPLACED_LABEL, SCRATCH_LABEL};
 use cluster_types::volume::FOUND_LABEL;
 use cluster_types::{Named, NamedId, NamedKind, NodeId, NodeState, PendingRename, Service, TaskState, Timestamp};
 
-use super::file_copies::can_change_node;
+use super::file_copies::would_be_followed;
 use super::users::{mounted_together, services_using};
 use super::{hostname, node_of};
 use crate::backup::{Companions, Placement, RestoredVolume, awaits_rename, describe_effects, is_on_lost_node};
@@ -92,7 +92,7 @@ fn check_volume(view: &View, named: &Named, node: NodeId) -> Result<(), &'static
     let volume = named.content.volume().filter(|volume| volume.options.is_empty()).ok_or("has driver options")?;
     if volume.moving.is_some() || (volume.pending.is_some() && !is_on_lost_node(view, named)) {
         Err("is being moved or restored; wait for that to finish")
-    } else if volume.each_node && volume.node != Some(node) && !can_change_node(view, named) {
+    } else if volume.each_node && volume.node != Some(node) && !would_be_followed(view, named) {
         Err(
             "belongs to its node, so it cannot get the data on another one; copy the data with `cluster volume export` and `import --replace`",
         )

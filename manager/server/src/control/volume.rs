@@ -13,11 +13,11 @@ use cluster_api::pb::errand::What;
 use cluster_api::status::{ApiError, ApiErrorKind, code};
 use cluster_decide::backup::{Policies, awaits_rename, targets};
 use cluster_decide::influence::Target;
-use cluster_decide::volume::file_copies::mark_for_import;
 use cluster_decide::volume::inventory::awaiting_found_data;
-use cluster_decide::volume::require_unchanged;
+use cluster_decide::volume::marks::before_import;
 use cluster_decide::volume::rollbacks::former_services;
 use cluster_decide::volume::users::services_using;
+use cluster_decide::volume::{node_of, require_unchanged};
 use cluster_state::View;
 use cluster_types::backup::{BackupPolicy, DEFAULT_MAX_PAUSE, SCRATCH_LABEL};
 use cluster_types::privileges::volume_host_access;
@@ -26,6 +26,7 @@ use cluster_types::{
 };
 
 use super::caller::Requester;
+use super::explain::hostname;
 use super::{ControlService, backups, named, page, reference};
 use crate::core::{Core, Freshness};
 use crate::request::IdempotencyKey;
@@ -143,11 +144,17 @@ pub(super) async fn resolve_relay_target(core: &Arc<Core>, by: &Requester, erran
         None if comes => assign_node(core, &view, named.id).await?,
         None => return Err(ApiError::precondition(format!("volume `{}` has no data yet", named.name))),
     };
-    if let Some(change) = mark_for_import(&view, named).filter(|_| comes) {
+    if comes && let Some(change) = before_import(&view, core.clock.now(), named).map_err(|followed| unused_copy_error(&view, followed))? {
         core.propose(IdempotencyKey::random(), vec![change]).await?;
     }
     errand.reference = node.to_string();
     Ok(format!("volume {}", named.name))
+}
+
+fn unused_copy_error(view: &View, followed: &Named) -> ApiError {
+    let (name, host) = (&followed.name, node_of(followed).map(|node| hostname(view, node)).unwrap_or_default());
+    ApiError::precondition(format!("tasks use the copy of volume {name} on {host}, so they would ignore this import"))
+        .hint(format!("import into {name}@{host}; if that host is gone for good, first run: cluster volume rm --force {}", followed.id))
 }
 
 /// Returns how long an export may pause a volume's writers.

@@ -2,6 +2,7 @@
 //! certificate, and its tasks are replaced.
 
 use cluster_api::ApiError;
+use cluster_decide::volume::marks::before_leave;
 use cluster_types::NodeId;
 
 use crate::core::Core;
@@ -12,5 +13,9 @@ use crate::request::IdempotencyKey;
 pub(super) async fn leave(core: &Core, id: NodeId, force: bool) -> Result<(), ApiError> {
     let view = core.read_current().await?;
     let Some(own) = view.node(id) else { return Ok(()) };
+    let marks = before_leave(&view, core.clock.now(), id);
+    if !marks.is_empty() {
+        core.propose(IdempotencyKey::random(), marks).await?;
+    }
     membership::remove_node(core, IdempotencyKey::random(), &view, own, force).await
 }

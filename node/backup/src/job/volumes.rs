@@ -107,7 +107,8 @@ fn has_writers(job: &Job, names: &[String]) -> io::Result<bool> {
 
 fn data_directory(job: &Job, name: &str, may_be_unused: bool) -> io::Result<PathBuf> {
     match job.host.setup.volumes.data(name)? {
-        data if data.is_dir() => Ok(data),
+        // A backup from during an import would pass for one of the imported data.
+        data if data.is_dir() => job.host.setup.volumes.stable_inode(name).map(|_| data),
         _ if may_be_unused => {
             let empty = job.host.work_directory()?.join("empty");
             fs::create_dir_all(&empty).map(|()| empty)

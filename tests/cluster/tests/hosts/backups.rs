@@ -11,6 +11,7 @@ mod format;
 mod given_up_data;
 mod hosts_target;
 mod identity;
+mod imports;
 mod large;
 mod loss;
 mod ownership;

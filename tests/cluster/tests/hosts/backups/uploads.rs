@@ -116,7 +116,7 @@ fn a_stopped_service_follows_data_that_was_imported_or_restored_into_an_unchange
         for words in ["down --yes --volumes", "deploy --yes", "service scale app-db=0"] {
             project.run_ok(&lab, "m1", words);
         }
-        lab.until("the copy is filled", || (project.try_run(&lab, "m1", fill).code == 0).then_some(()));
+        project.run_ok(&lab, "m1", fill);
         let node = volumes(&lab, "m1").into_iter().find(|(name, _)| name == "app_rows.copy").unwrap().1;
         run(&lab, &format!("node update --availability pause {node}"));
         assert_fails(&try_run(&lab, "service scale app-db=1"), &format!("app_rows.copy is on {node}"));
@@ -139,6 +139,7 @@ fn a_rollback_and_a_restore_keep_writes_that_were_copied_into_the_project() {
     project.run_ok(&lab, "m1", "deploy --yes");
     run(&lab, "volume restore --yes app_rows.copy");
     assert_eq!(exec(&lab, "m1", "app-db", "cat /rows"), "written\n");
+    assert!(run(&lab, "service rollback app-db").err.contains("rows was not rolled back"));
 }
 
 #[test]
@@ -149,7 +150,7 @@ fn an_import_into_the_volume_of_a_file_takes_one_file_of_any_name() {
     for (archive, words, expected) in [("two", "holds one uploaded file", "written\n"), ("one", "imported the data", "imported\n")] {
         run(&lab, "service scale app-db=0");
         let import = format!("volume import --replace app_rows.copy /run/{archive}.tar");
-        lab.until(words, || try_run(&lab, &import).err.contains(words).then_some(()));
+        assert!(try_run(&lab, &import).err.contains(words));
         run(&lab, "service scale app-db=1");
         assert_eq!(exec(&lab, "m1", "app-db", "cat /rows"), expected);
     }
@@ -265,4 +266,27 @@ fn a_changed_file_on_a_host_that_has_joined_again_is_swapped_back_with_its_volum
     lab.until("the data is swapped back", || (lab.try_run("m1", &swap).code == 0).then_some(()));
     assert_eq!(exec(&lab, "m1", "app-db", "cat /data/a /rows"), "22");
     assert!(!lab.try_run("m1", &["status"]).out.contains("out of reach"));
+}
+
+#[test]
+fn a_changed_file_that_was_given_up_is_found_and_can_replace_an_unchanged_copy_on_another_host() {
+    let (mut lab, project) = cluster_with_changed_file();
+    for words in ["volume restore --yes --node w1 app_rows.copy", "service scale app-db=0"] {
+        run(&lab, words);
+    }
+    let set_aside = |lab: &Lab| volumes(lab, "m1").into_iter().map(|(name, _)| name).find(|name| name.contains("-replaced-"));
+    lab.until("the replaced data is removed", || (try_run(&lab, &format!("volume rm {}", set_aside(&lab)?)).code == 0).then_some(()));
+    lab.power_off("w1");
+    for words in ["node update --availability pause w1", "volume rm --force app_rows.copy", "service scale app-db=1"] {
+        run(&lab, words);
+    }
+    lab.power_on("w1");
+    run(&lab, "node update --availability active w1");
+    let swap = format!("volume restore --yes --from {} app_rows.copy", lab.until("the data is found", || set_aside(&lab)));
+    lab.until("the data is back", || (try_run(&lab, &swap).code == 0).then_some(()));
+    assert_eq!(exec(&lab, "m1", "app-db", "cat /rows"), "written\n");
+
+    project.run_ok(&lab, "m1", "down --yes");
+    project.write("compose.yaml", "services:\n  db: {image: web, init: true, volumes: [./moved:/rows]}\n");
+    assert!(project.run_ok(&lab, "m1", "deploy --yes").err.contains("earlier data, which stays in volume app_rows.copy"));
 }
