@@ -31,7 +31,7 @@ pub use copy::{CopyOperation, CopySource, PathStat, unpack};
 pub use listing::Listing;
 pub use pack::pack_volume;
 pub use pack::{data_extents, pack, pack_directory};
-pub use unpack::{is_archive, unpack_into, unpack_volume};
+pub use unpack::{is_archive, unpack_into, unpack_volume, unpack_whole};
 pub use unpack::{populate_volume, unpack_upload};
 
 /// The prefix of PAX records that hold extended attributes, as used by GNU tar and others.

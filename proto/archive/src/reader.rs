@@ -30,6 +30,8 @@ pub(crate) struct Reader<R> {
     /// The unread bytes of the current entry, including padding.
     rest: u64,
     chunk: Vec<u8>,
+    /// Whether only zeros may follow the last entry.
+    pub(crate) is_strict: bool,
 }
 
 /// An entry of a tar archive.
@@ -71,7 +73,7 @@ fn invalid_archive(what: &str) -> io::Error {
 
 impl<R: Read> Reader<R> {
     pub(crate) fn new(tar: R) -> Self {
-        Self { tar, rest: 0, chunk: vec![0; CHUNK_BYTES] }
+        Self { tar, rest: 0, chunk: vec![0; CHUNK_BYTES], is_strict: false }
     }
 
     /// Returns the first entry. An empty archive is an error.
@@ -104,7 +106,15 @@ impl<R: Read> Reader<R> {
 
     /// Drains the input after the last entry, so that the sender does not get a broken pipe.
     pub(crate) fn finish(mut self) -> io::Result<()> {
-        io::copy(&mut self.tar, &mut io::sink()).map(drop)
+        loop {
+            self.chunk.clear();
+            if self.tar.by_ref().take(CHUNK_BYTES as u64).read_to_end(&mut self.chunk)? == 0 {
+                return Ok(());
+            }
+            if self.is_strict && self.chunk.iter().any(|byte| *byte != 0) {
+                return Err(invalid_archive("data follows its end marker, so it is damaged or consists of several archives"));
+            }
+        }
     }
 
     /// Writes the content of the current entry to `file`, preserving holes.

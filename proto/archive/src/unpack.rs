@@ -30,6 +30,17 @@ pub fn unpack_volume(tar: impl Read, directory: &Path) -> io::Result<()> {
     Unpacker::new(directory, true, |_| ())?.unpack_all(first, tar)
 }
 
+/// Extracts an archive like [`unpack_volume`], for data that replaces other data.
+///
+/// # Errors
+/// Also fails if data follows the end marker. A header that was overwritten with zeros looks like that marker.
+pub fn unpack_whole(tar: impl Read, directory: &Path) -> io::Result<()> {
+    let mut tar = Reader::new(tar);
+    tar.is_strict = true;
+    let first = tar.first()?;
+    Unpacker::new(directory, true, |_| ())?.unpack_all(first, tar)
+}
+
 /// Returns whether the input starts with a valid tar header.
 #[must_use]
 pub fn is_archive(what: impl Read) -> bool {

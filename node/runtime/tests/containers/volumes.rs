@@ -151,7 +151,14 @@ async fn an_import_is_atomic_and_rejected_while_the_volume_is_in_use() {
     host.run("echo two >/data/file", with("db", "/data")).await;
     assert!(import(&one, false).await.unwrap_err().contains("has data"));
     assert!(import(&one[..one.len() / 2], true).await.is_err());
-    assert_eq!(file(), "two\n", "a truncated archive must not change the volume");
+    let mut damaged = one.clone();
+    let header = one.chunks(512).rposition(|block| block[257..].starts_with(b"ustar")).unwrap();
+    damaged[header * 512..][..512].fill(0);
+    damaged[(header + 1) * 512] = 1;
+    for tar in [damaged, one.repeat(2)] {
+        assert!(import(&tar, true).await.unwrap_err().contains("data follows its end marker"));
+    }
+    assert_eq!(file(), "two\n", "a bad archive must not change the volume");
     let task = host.start("sleep 1000", with("db", "/data")).await;
     assert!(import(&one, true).await.unwrap_err().contains("is using volume"));
     host.runtime().remove(task).await.unwrap();

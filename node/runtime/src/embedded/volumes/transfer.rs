@@ -157,6 +157,6 @@ fn has_entries(directory: &Path) -> bool {
 
 fn unpack(tar: impl Read, comes: &Path) -> io::Result<()> {
     chmod(comes, Mode::from_raw_mode(0o755))?;
-    archive::unpack_volume(tar, comes)?;
+    archive::unpack_whole(tar, comes)?;
     Ok(syncfs(File::open(comes)?)?)
 }
