@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use cluster_state::View;
 use cluster_types::compose::upload::{COPY_CHANGED, COPY_LABEL, COPY_SUFFIX, is_upload_volume};
-use cluster_types::{Change, MountKind, Named, NodeId, Object, ServiceMode, ServiceSpec, Task, VolumeMount};
+use cluster_types::{Change, MountKind, Named, NodeId, Object, Service, ServiceMode, ServiceSpec, Task, VolumeMount};
 
 use super::users::services_using;
 use crate::draft::Draft;
@@ -113,8 +113,22 @@ pub(crate) fn uses_changed(draft: &Draft<'_>, task: &Task) -> bool {
 /// replicas already write to separate copies, so their file is no database.
 pub(super) fn forks<'v>(view: &'v View, name: &str) -> Vec<&'v Arc<Named>> {
     let changed = Vec::from_iter(view.volumes_named(name).filter(|volume| is_changed(volume)));
-    let writers = services_using(view, name).map(|it| &*it.spec).filter(|spec| writable(spec).any(|copy| copy.name == name));
-    if changed.len() > 1 && total_replicas(writers) <= 1 { changed } else { Vec::new() }
+    if changed.len() > 1 && total_replicas(writers(view, name).map(|it| &*it.spec)) <= 1 { changed } else { Vec::new() }
+}
+
+/// Returns the only writer of a file if it runs on an unchanged copy, although `named` has data. That happens
+/// if a node reports its change only after a replica was removed or replaced.
+pub(super) fn writer_without_data<'v>(view: &'v View, named: &'v Named) -> Option<&'v Arc<Service>> {
+    if !is_changed(named) || total_replicas(writers(view, &named.name).map(|it| &*it.spec)) != 1 {
+        return None;
+    }
+    let is_other = |id: &_| view.named(*id).is_some_and(|other| other.name == named.name && is_unchanged(other));
+    let mut services = writers(view, &named.name).filter(|service| !service.spec.mode.is_job());
+    services.find(|service| view.tasks_of_service(service.id).any(|task| task.should_run() && task.volumes.iter().any(is_other)))
+}
+
+fn writers<'v>(view: &'v View, name: &'v str) -> impl Iterator<Item = &'v Arc<Service>> {
+    view.services().filter(move |service| writable(&service.spec).any(|copy| copy.name == name))
 }
 
 fn total_replicas<'s>(specs: impl Iterator<Item = &'s ServiceSpec>) -> u64 {
@@ -272,6 +286,23 @@ mod tests {
         assert_eq!(reports(&bed), 0);
         bed.update(web, |spec| spec.mode = ServiceMode::Replicated { replicas: 1 });
         assert_eq!(reports(&bed), 1);
+    }
+
+    #[test]
+    fn a_replica_that_lacks_a_change_from_before_scaling_down_is_reported_until_it_restarts() {
+        let mut bed = Testbed::new(2);
+        let web = bed.create(1, site(2));
+        bed.settle();
+        bed.update(web, |spec| spec.mode = ServiceMode::Replicated { replicas: 1 });
+        bed.settle();
+        let is_reported = |bed: &Testbed| crate::backup::problems(&bed.view()).iter().any(|it| it.fix.ends_with("service restart web"));
+        assert!(!is_reported(&bed));
+        let (view, kept) = (bed.view(), bed.wanted(web)[0].clone());
+        bed.apply(vec![mark_as_changed(view.volumes_named("app.copy").find(|it| !kept.volumes.contains(&it.id)).unwrap())]);
+        assert!(is_reported(&bed));
+        bed.update(web, |spec| spec.task.force_update += 1);
+        bed.settle();
+        assert!(!is_reported(&bed) && bed.wanted(web)[0].node != kept.node);
     }
 
     #[test]

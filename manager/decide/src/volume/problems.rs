@@ -27,6 +27,7 @@ pub(crate) fn problems(view: &View, coverage: &Coverage) -> Vec<BackupProblem> {
     all.extend(volumes().flat_map(|named| reverts::problems(view, named)));
     all.extend(volumes().filter_map(|named| drained_problem(view, named)));
     all.extend(volumes().filter_map(|named| leftover_problem(view, named)));
+    all.extend(volumes().filter_map(|named| unused_change_problem(view, named)));
     all.extend(volumes().filter_map(|named| orphan_problem(view, named)));
     let waiting = view.tasks().filter(|task| task.node.is_none() && task.should_run());
     all.extend(waiting.filter_map(|task| split_problem(view, task, coverage)));
@@ -203,6 +204,15 @@ fn leftover_problem(view: &View, named: &Named) -> Option<BackupProblem> {
     Some(BackupProblem {
         what: format!("service {} can start on any of the separate copies of volume {name}: {all}", service.spec.name),
         fix: format!("compare them with `cluster volume export -o FILE {name}@HOST`, and remove those that you do not need"),
+    })
+}
+
+/// Reports a service that runs on an uploaded file, while another node has what it has written to that file.
+fn unused_change_problem(view: &View, named: &Named) -> Option<BackupProblem> {
+    let service = &file_copies::writer_without_data(view, named).filter(|_| !is_unreachable(view, named))?.spec.name;
+    Some(BackupProblem {
+        what: format!("service {service} runs on an uploaded file that lacks the writes in volume {}", reference(view, named)),
+        fix: format!("to continue with that volume: cluster service restart {service}"),
     })
 }
 
