@@ -4,6 +4,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Read};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -93,10 +94,13 @@ impl Import<'_> {
     fn run(&self, tar: impl Read) -> Result<(), RuntimeError> {
         let keeps = self.shared.config.volumes_dir.join(self.name);
         self.check_can_import(&keeps.join("data"))?;
+        // While the directory is open, no other one can get its inode.
+        let original = File::open(&keeps).ok();
         let comes = self.shared.config.volumes_dir.join(format!("{IMPORTING_PREFIX}{}-{}", self.name, now_ns()));
         fs::create_dir(&comes).map_err(failed("create a directory for the volume"))?;
         let taken = unpack(tar, &comes).map_err(failed("write the volume"));
-        let taken = taken.and_then(|()| self.prepare_single_file(&comes, &keeps)).and_then(|()| self.swap_in(&comes, &keeps));
+        let taken =
+            taken.and_then(|()| self.prepare_single_file(&comes, &keeps)).and_then(|()| self.swap_in(&comes, &keeps, original.as_ref()));
         // Delete the temporary directory, which now holds the old data or an incomplete import. The
         // rename fails if the directory no longer exists, and then there is nothing to delete.
         let gone = self.shared.config.volumes_dir.join(format!("{DELETING_PREFIX}{}-{}", self.name, now_ns()));
@@ -118,7 +122,11 @@ impl Import<'_> {
     /// Swaps the imported data into place. The launcher sets up volumes under the same lock, so a
     /// container gets either the old or the new data. A container whose launcher has already taken
     /// the lock is registered with the runtime, so the in-use check below detects it.
-    fn swap_in(&self, comes: &Path, keeps: &Path) -> Result<(), RuntimeError> {
+    fn swap_in(&self, comes: &Path, keeps: &Path, original: Option<&File>) -> Result<(), RuntimeError> {
+        let inode = |metadata: io::Result<fs::Metadata>| metadata.ok().map(|metadata| metadata.ino());
+        if original.is_some_and(|original| inode(original.metadata()) != inode(keeps.metadata())) {
+            return Err(RuntimeError::Failed(format!("volume `{}` was restored or removed during the import; import it again", self.name)));
+        }
         let data = keeps.join("data");
         let lock = private_dir(keeps).and_then(|()| File::open(keeps)).map_err(failed("open the volume"))?;
         flock(&lock, FlockOperation::LockExclusive).map_err(failed("lock the volume"))?;
