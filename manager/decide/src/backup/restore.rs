@@ -18,7 +18,7 @@ use cluster_types::{
 use super::repositories_of;
 use crate::enforce::is_lost;
 use crate::volume::reverts::{NewData, replace_data};
-use crate::volume::{file_copies, node_of, step};
+use crate::volume::{marks, node_of, step};
 
 /// The author of the volumes that a restore creates.
 pub(crate) const RESTORE_AUTHOR: &str = "restore";
@@ -141,9 +141,9 @@ pub fn commit_restore(view: &View, now: Timestamp, owner: RequestId, volumes: &[
         if let Some(old) = old.filter(|old| old.content.volume().is_some_and(|it| it.each_node) && node_of(old) != node) {
             id = ids.next_id();
             let volume = Volume { node, each_node: true, pending: Some(PendingRename::Adopt(scratch.name.clone())), ..Volume::default() };
-            changes.extend(replace_per_node_volume(view, owner, old, (id, volume)));
+            changes.extend(replace_per_node_volume(view, owner, &marks::with_data_of(old, scratch, now), (id, volume)));
         } else {
-            changes.extend(old.and_then(|old| file_copies::mark_for_restore(old)));
+            changes.extend(old.and_then(|old| marks::relabel(old, marks::with_data_of(old, scratch, now))));
             changes.push(step(id, VolumeStep::Restored(owner, scratch.name.clone())));
             let new = generation.map(|generation| backup.as_ref().map_or(NewData::Directory(generation), NewData::Backup));
             changes.extend(old.zip(new).into_iter().flat_map(|(old, new)| replace_data(view, old, new)).map(|it| step(id, it)));
@@ -167,7 +167,7 @@ fn replace_per_node_volume(view: &View, owner: RequestId, old: &Named, (id, volu
     let end = old.content.volume().filter(|it| it.moving.is_some()).map(|_| step(old.id, VolumeStep::Stay(owner)));
     let obsolete = view.volumes_named(&old.name).filter(|other| other.id == old.id || node_of(other) == volume.node);
     let removals: Vec<Change> = obsolete.map(|other| Change::Remove { key: ObjectKey::Named(other.id), expect: None }).collect();
-    let new = Named { meta: Meta::default(), id, content: NamedContent::Volume(volume), ..file_copies::with_data(old) };
+    let new = Named { meta: Meta::default(), id, content: NamedContent::Volume(volume), ..old.clone() };
     end.into_iter().chain(removals).chain([Change::Create(Object::Named(Arc::new(new)))]).collect()
 }
 

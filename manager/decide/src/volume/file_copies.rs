@@ -39,11 +39,6 @@ pub(crate) fn with_data(volume: &Named) -> Named {
     marked
 }
 
-/// Returns the change that makes tasks follow an unchanged copy into which data is restored.
-pub(crate) fn mark_for_restore(volume: &Named) -> Option<Change> {
-    is_unchanged(volume).then(|| mark_as_changed(volume))
-}
-
 /// Returns the record of a volume into which data is imported, or else the changed copy that tasks follow.
 pub(super) fn for_import<'v>(view: &'v View, volume: &Named) -> Result<Named, &'v Arc<Named>> {
     match view.volumes_named(&volume.name).find(|other| is_unchanged(volume) && is_changed(other)) {
@@ -116,15 +111,17 @@ pub(super) fn forks<'v>(view: &'v View, name: &str) -> Vec<&'v Arc<Named>> {
     if changed.len() > 1 && total_replicas(writers(view, name).map(|it| &*it.spec)) <= 1 { changed } else { Vec::new() }
 }
 
-/// Returns the only writer of a file if it runs on an unchanged copy, although `named` has data. That happens
-/// if a node reports its change only after a replica was removed or replaced.
+/// Returns a writer of a file that runs only on unchanged copies, although `named` has data that no task uses.
+/// That happens if a node reports its change only after a replica was removed or replaced.
 pub(super) fn writer_without_data<'v>(view: &'v View, named: &'v Named) -> Option<&'v Arc<Service>> {
-    if !is_changed(named) || total_replicas(writers(view, &named.name).map(|it| &*it.spec)) != 1 {
+    if !is_changed(named) || view.volume_user(named.id).is_some() {
         return None;
     }
-    let is_other = |id: &_| view.named(*id).is_some_and(|other| other.name == named.name && is_unchanged(other));
-    let mut services = writers(view, &named.name).filter(|service| !service.spec.mode.is_job());
-    services.find(|service| view.tasks_of_service(service.id).any(|task| task.should_run() && task.volumes.iter().any(is_other)))
+    writers(view, &named.name).filter(|service| matches!(service.spec.mode, ServiceMode::Replicated { .. })).find(|service| {
+        let volumes = view.tasks_of_service(service.id).filter(|task| task.should_run()).flat_map(|task| &task.volumes);
+        let mut used = volumes.filter_map(|id| view.named(*id)).filter(|other| other.name == named.name).peekable();
+        used.peek().is_some() && used.all(|other| is_unchanged(other))
+    })
 }
 
 fn writers<'v>(view: &'v View, name: &'v str) -> impl Iterator<Item = &'v Arc<Service>> {
@@ -289,20 +286,23 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_that_lacks_a_change_from_before_scaling_down_is_reported_until_it_restarts() {
-        let mut bed = Testbed::new(2);
-        let web = bed.create(1, site(2));
-        bed.settle();
-        bed.update(web, |spec| spec.mode = ServiceMode::Replicated { replicas: 1 });
-        bed.settle();
-        let is_reported = |bed: &Testbed| crate::backup::problems(&bed.view()).iter().any(|it| it.fix.ends_with("service restart web"));
-        assert!(!is_reported(&bed));
-        let (view, kept) = (bed.view(), bed.wanted(web)[0].clone());
-        bed.apply(vec![mark_as_changed(view.volumes_named("app.copy").find(|it| !kept.volumes.contains(&it.id)).unwrap())]);
-        assert!(is_reported(&bed));
-        bed.update(web, |spec| spec.task.force_update += 1);
-        bed.settle();
-        assert!(!is_reported(&bed) && bed.wanted(web)[0].node != kept.node);
+    fn replicas_that_lack_a_change_from_before_scaling_down_are_reported_until_they_restart() {
+        for replicas in [1, 2] {
+            let mut bed = Testbed::new(3);
+            let web = bed.create(1, site(3));
+            bed.settle();
+            bed.update(web, |spec| spec.mode = ServiceMode::Replicated { replicas });
+            bed.settle();
+            let is_reported = |bed: &Testbed| crate::backup::problems(&bed.view()).iter().any(|it| it.fix.ends_with("restart web"));
+            assert!(!is_reported(&bed));
+            let view = bed.view();
+            let unused = view.volumes_named("app.copy").find(|it| view.volume_user(it.id).is_none()).unwrap();
+            bed.apply(vec![mark_as_changed(unused)]);
+            assert!(is_reported(&bed));
+            bed.update(web, |spec| spec.task.force_update += 1);
+            bed.settle();
+            assert!(!is_reported(&bed) && bed.view().volume_user(unused.id).is_some());
+        }
     }
 
     #[test]

@@ -13,7 +13,7 @@ use crate::backup::targets;
 
 /// When the last import began. The leader does not learn whether it has succeeded.
 const IMPORTED_LABEL: &str = "cluster.volume.imported";
-/// When the volume's host last left the cluster.
+/// When the volume's host last left the cluster, followed by `@` and the ID that it had.
 const LEFT_LABEL: &str = "cluster.volume.host-left";
 
 /// Returns the change that must precede an import, if any.
@@ -22,15 +22,21 @@ const LEFT_LABEL: &str = "cluster.volume.host-left";
 /// Returns the changed copy of a file that tasks follow instead. They would never see the imported data.
 pub fn before_import<'v>(view: &'v View, now: Timestamp, volume: &Named) -> Result<Option<Change>, &'v Arc<Named>> {
     let mut marked = file_copies::for_import(view, volume)?;
-    if node_of(volume).is_some() && targets(view).next().is_some() {
-        marked = with_time(&marked, IMPORTED_LABEL, now);
+    if targets(view).next().is_some() {
+        marked = with_label(&marked, IMPORTED_LABEL, now.0.to_string());
     }
-    Ok((marked.labels != volume.labels).then(|| update(marked)))
+    Ok(relabel(volume, marked))
+}
+
+/// Returns the record of a volume that takes over the data of `source`, which may have been imported.
+pub(crate) fn with_data_of(volume: &Named, source: &Named, now: Timestamp) -> Named {
+    let marked = file_copies::with_data(volume);
+    if source.labels.contains_key(IMPORTED_LABEL) { with_label(&marked, IMPORTED_LABEL, now.0.to_string()) } else { marked }
 }
 
 /// Returns whether an import has begun since a backup of the volume. Nodes make no backup during one.
 pub(crate) fn predates_import(backup: &BackupRecord, volume: &Named) -> bool {
-    time(volume, IMPORTED_LABEL) > Some(backup.at)
+    volume.labels.get(IMPORTED_LABEL).and_then(|text| parse_time(text)) > Some(backup.at)
 }
 
 /// Returns the changes that start the delays of automatic restores when a host leaves. It may join again.
@@ -38,24 +44,25 @@ pub(crate) fn predates_import(backup: &BackupRecord, volume: &Named) -> bool {
 pub fn before_leave(view: &View, now: Timestamp, node: NodeId) -> Vec<Change> {
     let is_restored = |name: &str| loss_policies(view, name).iter().any(|policy| matches!(policy, NodeLossPolicy::Restore { .. }));
     let volumes = view.named_of(NamedKind::Volume, "").filter(|named| node_of(named) == Some(node) && is_restored(&named.name));
-    volumes.map(|named| update(with_time(named, LEFT_LABEL, now))).collect()
+    volumes.filter_map(|named| relabel(named, with_label(named, LEFT_LABEL, format!("{}@{node}", now.0)))).collect()
 }
 
-/// Returns when the volume's host last left the cluster.
+/// Returns when the volume's current node left the cluster, if it did.
 pub(crate) fn leave_time(volume: &Named) -> Option<Timestamp> {
-    time(volume, LEFT_LABEL)
+    parse_time(volume.labels.get(LEFT_LABEL)?.strip_suffix(&format!("@{}", node_of(volume)?))?)
 }
 
-fn time(volume: &Named, label: &str) -> Option<Timestamp> {
-    volume.labels.get(label)?.parse().ok().map(Timestamp)
+fn parse_time(text: &str) -> Option<Timestamp> {
+    text.parse().ok().map(Timestamp)
 }
 
-fn with_time(volume: &Named, label: &str, at: Timestamp) -> Named {
+fn with_label(volume: &Named, label: &str, value: String) -> Named {
     let mut marked = volume.clone();
-    marked.labels.insert(label.to_owned(), at.0.to_string());
+    marked.labels.insert(label.to_owned(), value);
     marked
 }
 
-fn update(volume: Named) -> Change {
-    Change::Update { expect: volume.meta.version, object: Object::Named(Arc::new(volume)) }
+/// Returns the change that stores `marked`, unless the volume already has its labels.
+pub(crate) fn relabel(volume: &Named, marked: Named) -> Option<Change> {
+    (marked.labels != volume.labels).then(|| Change::Update { expect: volume.meta.version, object: Object::Named(Arc::new(marked)) })
 }

@@ -139,14 +139,14 @@ pub(super) async fn resolve_relay_target(core: &Arc<Core>, by: &Requester, erran
         let advice = format!("import into a new volume, and then use that: cluster volume restore --from NEW-NAME {name}");
         return Err(ApiError::precondition(format!("the data of volume {name} is missing, {why}")).hint(advice));
     }
+    if comes && let Some(change) = before_import(&view, core.clock.now(), named).map_err(|followed| unused_copy_error(&view, followed))? {
+        core.propose(IdempotencyKey::random(), vec![change]).await?;
+    }
     let node = match volume.node {
         Some(node) => node,
         None if comes => assign_node(core, &view, named.id).await?,
         None => return Err(ApiError::precondition(format!("volume `{}` has no data yet", named.name))),
     };
-    if comes && let Some(change) = before_import(&view, core.clock.now(), named).map_err(|followed| unused_copy_error(&view, followed))? {
-        core.propose(IdempotencyKey::random(), vec![change]).await?;
-    }
     errand.reference = node.to_string();
     Ok(format!("volume {}", named.name))
 }

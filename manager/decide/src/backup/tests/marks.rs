@@ -34,3 +34,18 @@ fn the_delay_of_a_restore_applies_to_a_host_that_has_left_but_not_to_one_that_wa
         assert_eq!(due_in(&bed, &Job::Restore(volume(&bed).id)), Some(delay));
     }
 }
+
+#[test]
+fn an_earlier_departure_does_not_delay_the_restore_from_another_node() {
+    let (mut bed, db) = cluster(|spec| spec.task.on_node_lost = NodeLossPolicy::Restore { after: HOUR });
+    bed.update(db, |spec| spec.mode = ServiceMode::Replicated { replicas: 0 });
+    bed.settle();
+    store(&mut bed, "a");
+    let (id, first, second) = (volume(&bed).id, home(&bed), node_id(home(&bed).bits() % 3 + 1));
+    let remove = |node| Change::Remove { key: ObjectKey::Node(node), expect: None };
+    bed.apply(before_leave(&bed.view(), bed.now, first));
+    for change in [remove(first), Change::Named(id, NamedStep::Place(second)), remove(second)] {
+        bed.apply(vec![change]);
+    }
+    assert_eq!(due_in(&bed, &Job::Restore(id)), Some(Duration::ZERO));
+}

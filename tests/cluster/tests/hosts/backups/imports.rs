@@ -90,3 +90,24 @@ fn bad_archives_change_nothing_and_an_import_is_reported_until_it_is_backed_up()
     }
     assert_eq!(exec(&lab, "m1", "app-db", "cat /data/rows"), "imported\n");
 }
+
+#[test]
+fn an_import_fails_if_a_restore_overtakes_it_and_is_reported_after_a_swap() {
+    let (lab, project) = cluster_with_archive("init: true, volumes: [data:/data]");
+    lab.create_hosts_target("m1", MANUAL);
+    run(&lab, "volume import --node m1 app_data /run/rows.tar");
+    run(&lab, "volume backup app_data");
+    let script = format!(
+        "(head -c 512 /run/rows.tar
+          for i in $(seq 300); do find /var/lib/cluster -name '.comes-app_data-*' | grep -q . && break; sleep 0.1; done
+          {0} volume restore --yes app_data >&2
+          tail -c +513 /run/rows.tar) | {0} volume import --replace app_data",
+        cluster_lab::binary().display()
+    );
+    assert_fails(&lab.shell("m1", &script), "was restored or removed during the import");
+
+    for words in ["deploy --yes", "volume backup app_data", "volume import new /run/rows.tar", "volume restore --yes --from new app_data"] {
+        project.run_ok(&lab, "m1", words);
+    }
+    assert!(try_run(&lab, "status").out.contains("app_data has no backup from after its last import"));
+}
