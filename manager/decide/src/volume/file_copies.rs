@@ -104,23 +104,23 @@ pub(crate) fn uses_changed(draft: &Draft<'_>, task: &Task) -> bool {
     task.volumes.iter().any(|id| draft.changed_copies.contains(id) || draft.view.named(*id).is_some_and(|named| is_changed(named)))
 }
 
-/// Returns the changed copies of a file if there are several, and only one replica writes to it. Several
-/// replicas already write to separate copies, so their file is no database.
+/// Returns the changed copies of a file if there are several, and at most one replica writes to it.
 pub(super) fn forks<'v>(view: &'v View, name: &str) -> Vec<&'v Arc<Named>> {
     let changed = Vec::from_iter(view.volumes_named(name).filter(|volume| is_changed(volume)));
     if changed.len() > 1 && total_replicas(writers(view, name).map(|it| &*it.spec)) <= 1 { changed } else { Vec::new() }
 }
 
-/// Returns a writer of a file that runs only on unchanged copies, although `named` has data that no task uses.
-/// That happens if a node reports its change only after a replica was removed or replaced.
+/// Returns a writer of a file that runs on other copies, although `named` has data that no task uses.
+/// That happens after scaling down, or if a node reports its change only after a replica was replaced.
 pub(super) fn writer_without_data<'v>(view: &'v View, named: &'v Named) -> Option<&'v Arc<Service>> {
     if !is_changed(named) || view.volume_user(named.id).is_some() {
         return None;
     }
-    writers(view, &named.name).filter(|service| matches!(service.spec.mode, ServiceMode::Replicated { .. })).find(|service| {
+    writers(view, &named.name).find(|service| {
         let volumes = view.tasks_of_service(service.id).filter(|task| task.should_run()).flat_map(|task| &task.volumes);
-        let mut used = volumes.filter_map(|id| view.named(*id)).filter(|other| other.name == named.name).peekable();
-        used.peek().is_some() && used.all(|other| is_unchanged(other))
+        let placed = volumes.filter_map(|id| view.named(*id)).filter(|other| other.name == named.name).count() as u64;
+        // A replica that has no node yet may still get this copy.
+        matches!(service.spec.mode, ServiceMode::Replicated { replicas } if (1..=placed).contains(&replicas))
     })
 }
 
@@ -302,6 +302,26 @@ mod tests {
             bed.update(web, |spec| spec.task.force_update += 1);
             bed.settle();
             assert!(!is_reported(&bed) && bed.view().volume_user(unused.id).is_some());
+        }
+    }
+
+    #[test]
+    fn an_unused_changed_copy_is_reported_once_even_if_the_remaining_replicas_have_written() {
+        for replicas in [1, 2] {
+            let mut bed = Testbed::new(3);
+            let web = bed.create(1, site(3));
+            bed.settle();
+            bed.apply(bed.view().volumes_named("app.copy").map(|copy| mark_as_changed(copy)).collect());
+            let reports = |bed: &Testbed| crate::backup::problems(&bed.view()).iter().filter(|it| it.fix.starts_with("compare")).count();
+            bed.update(web, |spec| spec.task.force_update += 1);
+            for _ in 0..30 {
+                bed.pass();
+                assert_eq!(reports(&bed), 0);
+                bed.agents();
+            }
+            bed.update(web, |spec| spec.mode = ServiceMode::Replicated { replicas });
+            bed.settle();
+            assert_eq!(reports(&bed), 1);
         }
     }
 

@@ -210,10 +210,18 @@ fn leftover_problem(view: &View, named: &Named) -> Option<BackupProblem> {
 /// Reports a service that runs on an uploaded file, while another node has what it has written to that file.
 fn unused_change_problem(view: &View, named: &Named) -> Option<BackupProblem> {
     let service = &file_copies::writer_without_data(view, named).filter(|_| !is_unreachable(view, named))?.spec.name;
-    Some(BackupProblem {
-        what: format!("service {service} runs on an uploaded file that lacks the writes in volume {}", reference(view, named)),
-        fix: format!("to continue with that volume: cluster service restart {service}"),
-    })
+    let (name, unused) = (&named.name, reference(view, named));
+    let fix = if file_copies::would_be_followed(view, named) {
+        format!("to continue with that volume: cluster service restart {service}")
+    } else if file_copies::forks(view, name).is_empty() {
+        format!(
+            "compare the copies with `cluster volume export -o FILE {name}@HOST`; if this one is not needed: cluster volume rm {unused}"
+        )
+    } else {
+        // `leftover_problem` lists all the copies.
+        return None;
+    };
+    Some(BackupProblem { what: format!("service {service} runs on an uploaded file that lacks the writes in volume {unused}"), fix })
 }
 
 /// Reports the volume of a global service whose node was removed. The service starts empty on a host
