@@ -106,9 +106,10 @@ fn has_writers(job: &Job, names: &[String]) -> io::Result<bool> {
 }
 
 fn data_directory(job: &Job, name: &str, may_be_unused: bool) -> io::Result<PathBuf> {
+    // A backup from during an import would pass for one of the imported data.
+    job.host.setup.volumes.stable_inode(name)?;
     match job.host.setup.volumes.data(name)? {
-        // A backup from during an import would pass for one of the imported data.
-        data if data.is_dir() => job.host.setup.volumes.stable_inode(name).map(|_| data),
+        data if data.is_dir() => Ok(data),
         _ if may_be_unused => {
             let empty = job.host.work_directory()?.join("empty");
             fs::create_dir_all(&empty).map(|()| empty)

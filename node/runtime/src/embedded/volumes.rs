@@ -64,13 +64,23 @@ pub(super) async fn remove(shared: &Arc<Shared>, name: &str, deletion: Deletion)
     if let Some(user) = own.as_ref().and_then(|_| container_using(shared, name)) {
         return Err(RuntimeError::Failed(format!("the volume is in use by {user}")));
     }
-    let mut gone = Vec::new();
     // Move the imports aside first, so that none can complete after the volume is removed.
-    for entry in transfer::imports_in_progress(dir, name).map_err(failed("delete the volume"))?.into_iter().chain(own) {
+    cancel_imports(dir, name).and_then(|()| discard(dir, name, own)).map_err(failed("delete the volume"))
+}
+
+/// Makes the imports into a volume fail, by deleting what they have unpacked.
+fn cancel_imports(dir: &Path, name: &str) -> io::Result<()> {
+    discard(dir, name, transfer::imports_in_progress(dir, name)?)
+}
+
+/// Renames those of a volume's directories that exist, and deletes them in the background.
+fn discard(dir: &Path, name: &str, directories: impl IntoIterator<Item = PathBuf>) -> io::Result<()> {
+    let mut gone = Vec::new();
+    for entry in directories {
         let aside = dir.join(format!("{DELETING_PREFIX}{name}-{}-{}", now_ns(), gone.len()));
         match fs::rename(entry, &aside) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            renamed => renamed.map(|()| gone.push(aside)).map_err(failed("delete the volume"))?,
+            renamed => renamed.map(|()| gone.push(aside))?,
         }
     }
     delete_in_background(gone);

@@ -217,6 +217,15 @@ async fn an_export_fails_if_its_volume_is_removed_or_replaced() {
 /// node has deleted it.
 #[tokio::test(flavor = "multi_thread")]
 async fn removing_a_volume_discards_an_import_in_progress() {
+    assert_cancels_import(async |host| host.runtime().remove_volume("db", Deletion::ByName).await.unwrap()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_on_another_node_discards_the_first_import_of_a_volume() {
+    assert_cancels_import(async |host| host.runtime().rename_volume("db", "db-replaced", true).await.unwrap()).await;
+}
+
+async fn assert_cancels_import(interrupt: impl AsyncFnOnce(&Host)) {
     let host = Host::new().await;
     host.run("echo one >/data/file", with("db", "/data")).await;
     let tar = exported(&host, "db").await;
@@ -230,12 +239,12 @@ async fn removing_a_volume_discards_an_import_in_progress() {
         while !comes() {
             tokio::time::sleep(std::time::Duration::from_millis(10)).await;
         }
-        host.runtime().remove_volume("db", Deletion::ByName).await.unwrap();
+        interrupt(&host).await;
         writer.write_all(&tar[100..]).unwrap();
         drop(writer);
     };
     let (taken, ()) = tokio::join!(host.runtime().import_volume("db", Box::new(reader), false), meanwhile);
-    assert!(taken.is_err(), "the import completed after the volume was removed");
+    assert!(taken.unwrap_err().to_string().contains("restored or removed during the import"));
     assert!(!host.config.volumes_dir.join("db/data").exists());
 }
 

@@ -1,5 +1,5 @@
-//! Renames the directories of volumes to complete a restore. No data is deleted, and a request that
-//! is repeated or arrives late has no effect.
+//! Renames the directories of volumes to complete a restore. Imports in progress fail, no other data
+//! is deleted, and a request that is repeated or arrives late has no effect.
 
 use std::fs::File;
 use std::io;
@@ -7,7 +7,7 @@ use std::path::Path;
 
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
-use super::{Shared, container_using, failed, validate_name};
+use super::{Shared, cancel_imports, container_using, failed, validate_name};
 use crate::record::private_dir;
 use crate::usage::now_ns;
 use crate::{RuntimeError, UPLOAD_RECORD, mark_upload_record_as_restored};
@@ -22,6 +22,7 @@ pub(crate) fn rename(shared: &Shared, from: &str, to: &str, is_replaced: bool) -
         if let Some(user) = [from, to].into_iter().find_map(|name| container_using(shared, name)) {
             return Err(RuntimeError::Failed(format!("{user} is still using the volume")));
         }
+        [from, to].into_iter().try_for_each(|name| cancel_imports(directory, name)).map_err(failed("cancel an import"))?;
         let renamed = if is_replaced { set_aside(&source, &destination) } else { adopt(&source, &destination) };
         renamed.map_err(failed("rename the volume's directory"))?;
     }

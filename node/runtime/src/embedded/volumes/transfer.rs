@@ -4,7 +4,6 @@
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Read};
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -14,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 use super::super::streams::Streams;
 use super::super::uploads::record_import;
 use super::super::uploads::single_file::{is_mounted_as_file, rename_single_file};
-use super::{DELETING_PREFIX, IMPORTING_PREFIX, Shared, VolumeDirectories, container_using, delete_in_background, failed, validate_name};
+use super::{IMPORTING_PREFIX, Shared, VolumeDirectories, container_using, discard, failed, validate_name};
 use crate::record::private_dir;
 use crate::usage::now_ns;
 use crate::{Execution, RuntimeError};
@@ -62,7 +61,11 @@ fn stream_archive(pack: impl FnOnce(BufWriter<File>) -> io::Result<()> + Send + 
 /// Returns the temporary directories of a volume's imports.
 pub(super) fn imports_in_progress(dir: &Path, name: &str) -> io::Result<Vec<PathBuf>> {
     let mut found = Vec::new();
-    for entry in fs::read_dir(dir)? {
+    let entries = match fs::read_dir(dir) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(found),
+        entries => entries?,
+    };
+    for entry in entries {
         let entry = entry?;
         let comes = entry.file_name().to_str().and_then(|entry| Some(entry.strip_prefix(IMPORTING_PREFIX)?.rsplit_once('-')?.0 == name));
         found.extend(comes.filter(|comes| *comes).map(|_| entry.path()));
@@ -94,18 +97,16 @@ impl Import<'_> {
     fn run(&self, tar: impl Read) -> Result<(), RuntimeError> {
         let keeps = self.shared.config.volumes_dir.join(self.name);
         self.check_can_import(&keeps.join("data"))?;
-        // While the directory is open, no other one can get its inode.
-        let original = File::open(&keeps).ok();
         let comes = self.shared.config.volumes_dir.join(format!("{IMPORTING_PREFIX}{}-{}", self.name, now_ns()));
         fs::create_dir(&comes).map_err(failed("create a directory for the volume"))?;
         let taken = unpack(tar, &comes).map_err(failed("write the volume"));
-        let taken =
-            taken.and_then(|()| self.prepare_single_file(&comes, &keeps)).and_then(|()| self.swap_in(&comes, &keeps, original.as_ref()));
-        // Delete the temporary directory, which now holds the old data or an incomplete import. The
-        // rename fails if the directory no longer exists, and then there is nothing to delete.
-        let gone = self.shared.config.volumes_dir.join(format!("{DELETING_PREFIX}{}-{}", self.name, now_ns()));
-        if fs::rename(&comes, &gone).is_ok() {
-            delete_in_background(vec![gone]);
+        let taken = taken.and_then(|()| self.prepare_single_file(&comes, &keeps)).and_then(|()| self.swap_in(&comes, &keeps));
+        if taken.is_err() && !comes.exists() {
+            return Err(RuntimeError::Failed(format!("volume `{}` was restored or removed during the import; import it again", self.name)));
+        }
+        // If the temporary directory still exists, it holds the old data or an incomplete import.
+        if let Err(error) = discard(&self.shared.config.volumes_dir, self.name, [comes]) {
+            tracing::warn!(%error, volume = self.name, "failed to delete the temporary directory of an import");
         }
         taken
     }
@@ -122,11 +123,7 @@ impl Import<'_> {
     /// Swaps the imported data into place. The launcher sets up volumes under the same lock, so a
     /// container gets either the old or the new data. A container whose launcher has already taken
     /// the lock is registered with the runtime, so the in-use check below detects it.
-    fn swap_in(&self, comes: &Path, keeps: &Path, original: Option<&File>) -> Result<(), RuntimeError> {
-        let inode = |metadata: io::Result<fs::Metadata>| metadata.ok().map(|metadata| metadata.ino());
-        if original.is_some_and(|original| inode(original.metadata()) != inode(keeps.metadata())) {
-            return Err(RuntimeError::Failed(format!("volume `{}` was restored or removed during the import; import it again", self.name)));
-        }
+    fn swap_in(&self, comes: &Path, keeps: &Path) -> Result<(), RuntimeError> {
         let data = keeps.join("data");
         let lock = private_dir(keeps).and_then(|()| File::open(keeps)).map_err(failed("open the volume"))?;
         flock(&lock, FlockOperation::LockExclusive).map_err(failed("lock the volume"))?;
