@@ -57,7 +57,11 @@ pub(super) async fn roll_back(
     }
     let spec = client.one::<ServiceView>(&goal.name).await.map(|view| view.service.spec);
     wait(client, vec![goal], flags).await?;
-    for (path, source) in skipped_edits(client, spec.as_deref().into_iter()).await? {
+    let skipped = skipped_edits(client, spec.as_deref().into_iter()).await;
+    if let Err(failure) = &skipped {
+        print::status(&format!("warning: cannot check whether all uploaded files were rolled back: {failure}"));
+    }
+    for (path, source) in skipped.unwrap_or_default() {
         print::status(&format!("warning: {path} was not rolled back, because that could damage what containers have written to {source}"));
     }
     Ok(())
