@@ -113,10 +113,15 @@ pub async fn remove_volumes(client: &Client, stack: &str, chosen: &[VolumeView],
         if is_chosen {
             retry_while_in_use(|| remove_volume(client, view), observer).await?;
         }
+        let reference = if view.volume.each_node && !view.node_hostname.is_empty() {
+            format!("{}@{}", view.name(), view.node_hostname)
+        } else {
+            view.named.key()
+        };
         observer(match plugin(&view.volume.options) {
             Some(plugin) => DeployEvent::PluginDataKept { volume: view.name(), plugin },
             None if is_chosen => DeployEvent::Removed { noun: "volume", name: view.name() },
-            None => DeployEvent::VolumeKept(view.name()),
+            None => DeployEvent::VolumeKept(&reference),
         });
     }
     Ok(())
