@@ -58,9 +58,8 @@ impl Import {
         };
         let taken = self.send(client, made.as_ref().unwrap_or(&reference), tar).await;
         if let (Err(_), Some(made)) = (&taken, made) {
-            // Remove the volume that was created for this import. If that fails, only an empty
-            // volume remains.
-            let _ = remove(client, made, false).await;
+            // The import's error matters more than a volume that remains.
+            let _ = forget_if_unused(client, made).await;
         }
         let host = taken?;
         print::status(&format!("ok  imported the data into {} on {host}", self.volume));
@@ -121,6 +120,17 @@ impl Import {
         }
         Ok(host)
     }
+}
+
+/// Removes the record of a volume that was created for a failed import, unless it has received other data.
+/// Nothing is deleted on the node, so data that arrives after the check is listed as found.
+async fn forget_if_unused(client: &Client, id: String) -> Result<(), Failure> {
+    let mut views = [client.one::<VolumeView>(&id).await?];
+    VolumeView::fetch_sizes(client, &mut views).await?;
+    if views[0].volume.generation.is_none() && views[0].size.as_ref().is_none_or(|usage| usage.size == 0) {
+        remove(client, id, true).await?;
+    }
+    Ok(())
 }
 
 fn unreadable(file: &Path) -> impl Fn(io::Error) -> Failure {
