@@ -10,7 +10,7 @@ use cluster_types::{Checks, ContainerPhase, HostNamespace as Common, NetworkMode
 
 use super::config::LocalImage;
 use super::container::Container;
-use super::{Shared, etc_files, failed, uploads};
+use super::{Shared, etc_files, failed, uploads, volumes};
 use crate::cgroup::{parent, scope};
 use crate::process_id::ProcessId;
 use crate::record::{self, Record, private_dir};
@@ -38,6 +38,7 @@ pub(super) async fn acquire_resources(shared: &Shared, config: &ContainerConfig)
     let (mut image, hold) = shared.config.images.ensure(&config.spec.container.image).await?;
     let uploads::Images { ids: upload_images, trees, leases } = uploads::pull(shared, &config.spec.container).await?;
     image.trees.extend(trees);
+    volumes::check_no_imports(&shared.config.volumes_dir, &config.spec.container)?;
     let cdi_dirs = devices::CDI_DIRS.map(Path::new);
     let mut edits = devices::edits(&config.generic, &cdi_dirs).map_err(RuntimeError::Rejected)?;
     devices::host::add(&config.spec.container.isolation, &cdi_dirs, &mut edits).map_err(RuntimeError::Rejected)?;

@@ -16,8 +16,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cluster_types::ContainerPhase;
 use cluster_types::volume::Deletion;
+use cluster_types::{ContainerPhase, ContainerSpec};
 
 use super::{Shared, failed};
 use crate::usage::now_ns;
@@ -65,12 +65,26 @@ pub(super) async fn remove(shared: &Arc<Shared>, name: &str, deletion: Deletion)
         return Err(RuntimeError::Failed(format!("the volume is in use by {user}")));
     }
     // Move the imports aside first, so that none can complete after the volume is removed.
-    cancel_imports(dir, name).and_then(|()| discard(dir, name, own)).map_err(failed("delete the volume"))
+    transfer::imports_in_progress(dir, name)
+        .and_then(|imports| discard(dir, name, imports.into_iter().chain(own)))
+        .map_err(failed("delete the volume"))
 }
 
-/// Makes the imports into a volume fail, by deleting what they have unpacked.
+/// Fails while data is being imported into one of a container's volumes. The container would run
+/// without that data, and the import could later replace what it has written.
+pub(super) fn check_no_imports(dir: &Path, container: &ContainerSpec) -> Result<(), RuntimeError> {
+    for name in container.volumes().map(|volume| &volume.name) {
+        if !transfer::archive_imports(dir, name).map_err(failed("list the volumes"))?.is_empty() {
+            let advice = "start the container when `cluster volume import` has ended";
+            return Err(RuntimeError::Failed(format!("an import into volume `{name}` is in progress; {advice}")));
+        }
+    }
+    Ok(())
+}
+
+/// Makes the imports of archives into a volume fail, by deleting what they have unpacked.
 fn cancel_imports(dir: &Path, name: &str) -> io::Result<()> {
-    discard(dir, name, transfer::imports_in_progress(dir, name)?)
+    discard(dir, name, transfer::archive_imports(dir, name)?)
 }
 
 /// Renames those of a volume's directories that exist, and deletes them in the background.

@@ -73,6 +73,13 @@ pub(super) fn imports_in_progress(dir: &Path, name: &str) -> io::Result<Vec<Path
     Ok(found)
 }
 
+/// Returns those of the directories into which an archive is being unpacked. They are locked, unlike those
+/// of moves and those that a crash has left.
+pub(super) fn archive_imports(dir: &Path, name: &str) -> io::Result<Vec<PathBuf>> {
+    let is_locked = |path: &PathBuf| File::open(path).is_ok_and(|file| matches!(file.try_lock_shared(), Err(fs::TryLockError::WouldBlock)));
+    Ok(imports_in_progress(dir, name)?.into_iter().filter(is_locked).collect())
+}
+
 /// Imports a tar archive as a volume's data. Dropping the future cancels the import.
 pub(crate) async fn import(shared: &Arc<Shared>, name: &str, tar: Box<dyn Read + Send>, replace: bool) -> Result<(), RuntimeError> {
     validate_name(name)?;
@@ -98,7 +105,8 @@ impl Import<'_> {
         let keeps = self.shared.config.volumes_dir.join(self.name);
         self.check_can_import(&keeps.join("data"))?;
         let comes = self.shared.config.volumes_dir.join(format!("{IMPORTING_PREFIX}{}-{}", self.name, now_ns()));
-        fs::create_dir(&comes).map_err(failed("create a directory for the volume"))?;
+        let created = fs::create_dir(&comes).and_then(|()| File::open(&comes));
+        let _lock = created.and_then(|file| file.lock().map(|()| file)).map_err(failed("create a directory for the volume"))?;
         let taken = unpack(tar, &comes).map_err(failed("write the volume"));
         let taken = taken.and_then(|()| self.prepare_single_file(&comes, &keeps)).and_then(|()| self.swap_in(&comes, &keeps));
         if taken.is_err() && !comes.exists() {

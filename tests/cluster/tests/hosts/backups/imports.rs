@@ -14,6 +14,37 @@ fn cluster_with_archive(settings: &str) -> (Lab, Project) {
     (lab, project)
 }
 
+/// Returns a script that imports `/run/rows.tar` on m1, and runs another command halfway through.
+fn paused_import(arguments: &str, meanwhile: &str) -> String {
+    format!(
+        "(head -c 512 /run/rows.tar
+          for i in $(seq 300); do find /var/lib/cluster -name '.comes-app_data-*' | grep -q . && break; sleep 0.1; done
+          {0} {meanwhile} >&2
+          tail -c +513 /run/rows.tar) | {0} volume import {arguments}",
+        cluster_lab::binary().display()
+    )
+}
+
+#[test]
+fn a_failed_first_import_removes_its_volume_only_if_that_has_no_data() {
+    let (lab, project) = cluster_with_archive("init: true, volumes: [data:/data]");
+    assert_ne!(try_run(&lab, "volume import app_data /run/rows").code, 0);
+    assert!(!try_run(&lab, "volume ls").out.contains("app_data"));
+    assert_fails(&lab.shell("m1", &paused_import("--node m1 app_data", "volume import app_data /run/rows.tar")), "already has data");
+    project.run_ok(&lab, "m1", "deploy --yes");
+    assert_eq!(exec(&lab, "m1", "app-db", "cat /data/rows"), "imported\n");
+}
+
+#[test]
+fn a_database_does_not_start_during_its_import() {
+    let (lab, _) = cluster_with_archive("init: true");
+    let create = "service create --name db --mount type=volume,source=app_data,target=/data web";
+    let import = lab.shell("m1", &paused_import("--node m1 app_data", create));
+    assert!(import.code == 0 && import.err.contains("an import into volume `app_data` is in progress"), "{import:?}");
+    run(&lab, "service restart db");
+    assert_eq!(exec(&lab, "m1", "db", "cat /data/rows"), "imported\n");
+}
+
 #[test]
 fn scaling_to_zero_waits_for_a_slow_database_but_not_for_a_lost_host() {
     let (mut lab, project) = cluster_with_archive(
@@ -97,14 +128,10 @@ fn an_import_fails_if_a_restore_overtakes_it_and_is_reported_after_a_swap() {
     lab.create_hosts_target("m1", MANUAL);
     run(&lab, "volume import --node m1 app_data /run/rows.tar");
     run(&lab, "volume backup app_data");
-    let script = format!(
-        "(head -c 512 /run/rows.tar
-          for i in $(seq 300); do find /var/lib/cluster -name '.comes-app_data-*' | grep -q . && break; sleep 0.1; done
-          {0} volume restore --yes app_data >&2
-          tail -c +513 /run/rows.tar) | {0} volume import --replace app_data",
-        cluster_lab::binary().display()
+    assert_fails(
+        &lab.shell("m1", &paused_import("--replace app_data", "volume restore --yes app_data")),
+        "was restored or removed during the import",
     );
-    assert_fails(&lab.shell("m1", &script), "was restored or removed during the import");
 
     for words in ["deploy --yes", "volume backup app_data", "volume import new /run/rows.tar", "volume restore --yes --from new app_data"] {
         project.run_ok(&lab, "m1", words);
