@@ -7,9 +7,10 @@ use std::sync::Arc;
 use cluster_state::View;
 use cluster_types::backup::Subject;
 use cluster_types::volume::is_node_local;
-use cluster_types::{NamedKind, Revision, Service, ServiceSpec, VolumeMount};
+use cluster_types::{Named, NamedKind, Revision, Service, ServiceMode, ServiceSpec, VolumeMount};
 
 use super::file_copies::without_node;
+use super::generations::is_unused;
 use super::users::{may_expand_to, may_use_volume};
 use crate::backup::repositories;
 
@@ -29,21 +30,23 @@ pub fn former_services<'v>(view: &'v View, name: &str) -> impl Iterator<Item = &
     })
 }
 
-/// Returns a warning for each volume that `new` begins to mount, and that starts empty because it was removed.
+/// Returns a warning for each volume that `new` begins to use, and that starts empty because it was removed.
 /// `old` is the service, unless it is being created.
 #[must_use]
 pub fn removal_warnings(view: &View, old: Option<&Service>, new: &ServiceSpec) -> Vec<String> {
     let stores_data = |mount: &&VolumeMount| !mount.name.is_empty() && is_node_local(&mount.options);
     let is_added = |mount: &&VolumeMount| old.is_none_or(|old| !mounts(&old.spec, &mount.name));
+    let is_stopped = |spec: &ServiceSpec| spec.mode == ServiceMode::Replicated { replicas: 0 };
+    let is_resumed = old.is_some_and(|old| is_stopped(&old.spec)) && !is_stopped(new);
     let warnings = |mount @ VolumeMount { name, .. }: &VolumeMount| {
         let restorable = backup_warnings(view, new, name);
-        if restorable.is_empty() && !mount.is_copy() {
+        if restorable.is_empty() && !mount.is_copy() && is_added(&mount) {
             Vec::from_iter(old.and_then(|old| revision_warning(view, old, new, name)))
         } else {
             restorable
         }
     };
-    new.task.container.volumes().filter(stores_data).filter(is_added).flat_map(warnings).collect()
+    new.task.container.volumes().filter(stores_data).filter(|mount| is_resumed || is_added(mount)).flat_map(warnings).collect()
 }
 
 fn mounts(spec: &ServiceSpec, name: &str) -> bool {
@@ -52,22 +55,31 @@ fn mounts(spec: &ServiceSpec, name: &str) -> bool {
 
 /// Offers the last backup of each removed volume that the mount `name` stands for.
 fn backup_warnings(view: &View, new: &ServiceSpec, name: &str) -> Vec<String> {
-    let has_data = |key: &str| view.volumes_named(key).next().is_some() || view.nodes().any(|node| node.found_volumes.contains(key));
+    let is_found = |key: &str| view.nodes().any(|node| node.found_volumes.contains(key));
     let mut last = Vec::from_iter(repositories(view).filter_map(|(_, stored)| match &stored.subject {
         Subject::Volume(key) => Some((without_node(key), stored.backups.last()?)),
         _ => None,
     }));
-    last.retain(|(key, _)| may_expand_to(view, new, name, key) && !has_data(key));
+    last.retain(|(key, _)| may_expand_to(view, new, name, key) && !is_found(key));
+    last.retain(|(key, backup)| view.volumes_named(key).all(|named| backup.at < named.meta.created && has_no_known_data(view, named)));
     last.sort_by_key(|(key, backup)| (*key, Reverse(backup.at)));
     last.dedup_by_key(|(key, _)| *key);
     let describe = |key: &str, id: &str| {
+        // The leader learns of imported or restored data only from the node's next inventory.
+        let doubt = if view.volumes_named(key).next().is_some() { " (empty, unless an import or a restore fills it)" } else { "" };
         format!(
-            "service {} starts with a new volume {key}, but a removed volume with that name has backups; \
+            "service {} starts with a new volume {key}{doubt}, but a removed volume with that name has backups; \
              to get its data back: cluster volume restore --at {id} {key}",
             new.name
         )
     };
     last.into_iter().map(|(key, backup)| describe(key, backup.short_id())).collect()
+}
+
+/// Returns whether a volume is only a record, such as the one that an interrupted import leaves.
+fn has_no_known_data(view: &View, named: &Named) -> bool {
+    let is_plain = named.content.volume().is_some_and(|volume| volume.options.is_empty() && volume.moved_from.is_empty());
+    is_plain && (super::node_of(named).is_none() || is_unused(view, named))
 }
 
 fn revision_warning(view: &View, old: &Service, new: &ServiceSpec, name: &str) -> Option<String> {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use cluster_api::pb;
 use cluster_api::status::{ApiError, ApiErrorKind};
 use cluster_decide::influence::Target;
+use cluster_decide::volume::rollbacks::removal_warnings;
 use cluster_types::{Change, Object, Service, ServiceSpec, Version};
 
 use super::caller::Requester;
@@ -69,7 +70,9 @@ async fn scale_once(
 pub(super) fn scaled_spec(view: &cluster_state::View, service: &Service, replicas: u64) -> Result<(ServiceSpec, Vec<String>), ApiError> {
     let mode = service.spec.mode.scaled(replicas).ok_or_else(|| not_scalable(&service.spec.name))?;
     let mut spec = ServiceSpec { mode, ..ServiceSpec::clone(&service.spec) };
-    check_spec(view, &mut spec, Some(service)).map(|warnings| (spec, warnings))
+    let mut warnings = check_spec(view, &mut spec, Some(service))?;
+    warnings.extend(removal_warnings(view, Some(service), &spec));
+    Ok((spec, warnings))
 }
 
 fn not_scalable(name: &str) -> ApiError {

@@ -138,3 +138,19 @@ fn an_import_fails_if_a_restore_overtakes_it_and_is_reported_after_a_swap() {
     }
     assert!(try_run(&lab, "status").out.contains("app_data has no backup from after its last import"));
 }
+
+#[test]
+fn scaling_up_offers_the_backups_of_a_removed_volume_even_if_an_empty_one_has_its_name() {
+    let (lab, project) = cluster_with_archive("init: true, volumes: [data:/data]");
+    lab.create_hosts_target("m1", MANUAL);
+    project.run_ok(&lab, "m1", "deploy --yes");
+    run(&lab, "volume backup app_data");
+    let remove = "volume rm app_data";
+    for commands in [&[remove][..], &[remove, "volume create app_data"], &[remove, "volume create --node w1 app_data"], &[]] {
+        for words in ["service scale app-db=0"].iter().chain(commands) {
+            run(&lab, words);
+        }
+        let scaled = project.run_ok(&lab, "m1", "service scale app-db=1");
+        assert_eq!(scaled.err.contains("a removed volume with that name has backups"), !commands.is_empty(), "{commands:?}: {scaled:?}");
+    }
+}
