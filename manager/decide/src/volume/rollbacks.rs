@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 use cluster_state::View;
-use cluster_types::backup::Subject;
+use cluster_types::backup::{BackupRecord, Subject};
 use cluster_types::volume::is_node_local;
 use cluster_types::{Named, NamedKind, Revision, Service, ServiceMode, ServiceSpec, VolumeMount};
 
@@ -53,16 +53,18 @@ fn mounts(spec: &ServiceSpec, name: &str) -> bool {
     spec.task.container.volumes().any(|mount| mount.name == name)
 }
 
-/// Offers the last backup of each removed volume that the mount `name` stands for.
+/// Offers the last backup of each removed volume that the mount `name` stands for. Empty backups count only
+/// if there are no others, because the schedule also backs up a successor that was never used.
 fn backup_warnings(view: &View, new: &ServiceSpec, name: &str) -> Vec<String> {
     let is_found = |key: &str| view.nodes().any(|node| node.found_volumes.contains(key));
+    let rank = |backup: &BackupRecord| (backup.size > 0, backup.at);
     let mut last = Vec::from_iter(repositories(view).filter_map(|(_, stored)| match &stored.subject {
-        Subject::Volume(key) => Some((without_node(key), stored.backups.last()?)),
+        Subject::Volume(key) => Some((without_node(key), stored.backups.iter().max_by_key(|backup| rank(backup))?)),
         _ => None,
     }));
     last.retain(|(key, _)| may_expand_to(view, new, name, key) && !is_found(key));
     last.retain(|(key, backup)| view.volumes_named(key).all(|named| backup.at < named.meta.created && has_no_known_data(view, named)));
-    last.sort_by_key(|(key, backup)| (*key, Reverse(backup.at)));
+    last.sort_by_key(|(key, backup)| (*key, Reverse(rank(backup))));
     last.dedup_by_key(|(key, _)| *key);
     let describe = |key: &str, id: &str| {
         // The leader learns of imported or restored data only from the node's next inventory.

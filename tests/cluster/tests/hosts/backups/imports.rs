@@ -144,9 +144,11 @@ fn scaling_up_offers_the_backups_of_a_removed_volume_even_if_an_empty_one_has_it
     let (lab, project) = cluster_with_archive("init: true, volumes: [data:/data]");
     lab.create_hosts_target("m1", MANUAL);
     project.run_ok(&lab, "m1", "deploy --yes");
+    exec(&lab, "m1", "app-db", "echo written >/data/rows");
     run(&lab, "volume backup app_data");
-    let remove = "volume rm app_data";
-    for commands in [&[remove][..], &[remove, "volume create app_data"], &[remove, "volume create --node w1 app_data"], &[]] {
+    let (remove, place) = ("volume rm app_data", "volume create --node w1 app_data");
+    for commands in [&[remove][..], &[remove, "volume create app_data"], &[remove, place], &[remove, place, "volume backup app_data"], &[]]
+    {
         for words in ["service scale app-db=0"].iter().chain(commands) {
             run(&lab, words);
         }
