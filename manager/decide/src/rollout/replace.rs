@@ -127,6 +127,8 @@ pub(super) fn release_held(draft: &mut Draft<'_>, service: &Service, slot: Slot<
     // without the managers seeing it, and the node could still receive the order to start the new
     // task.
     if held.node.is_some_and(|node| enforce::is_lost(draft.node(node))) {
+        // This wait has no timer, and the node may return with nothing new to report.
+        draft.recheck_service(service.id);
         return false;
     }
     let others = slot.0.iter().filter(|task| task.id != held.id);

@@ -19,6 +19,22 @@ fn a_paused_node_is_updated_when_it_becomes_active_again() {
 }
 
 #[test]
+fn a_prepared_task_starts_when_its_node_returns() {
+    let mut bed = Testbed::new(1);
+    let web = bed.create(1, spec("web", 1));
+    bed.settle();
+    image(&mut bed, web, "web:2");
+    pass_until_one_stops(&mut bed, web);
+    bed.agents();
+    bed.set_node(1, NodeState::Down);
+    bed.settle();
+    assert_eq!(Vec::from_iter(bed.wanted(web).iter().map(|task| task.desired)), [DesiredState::Ready]);
+    bed.set_node(1, NodeState::Ready);
+    bed.settle();
+    assert!(all_run(&bed, web, "web:2", 1));
+}
+
+#[test]
 fn a_stopping_task_on_a_lost_node_does_not_block_the_update() {
     let mut bed = Testbed::new(2);
     let web = bed.create(1, spec("web", 2));
