@@ -6,6 +6,7 @@ use std::net::Ipv4Addr;
 use cluster_types::{ViewItem, ViewItems};
 
 use super::{CONVERGENCE_TIMEOUT_MS, World};
+use crate::client::{Client, Operation};
 use crate::invariants::convergence;
 
 /// The interval between convergence checks.
@@ -39,13 +40,17 @@ impl World {
         self.context.watch.fail("convergence", format!("{} s after the last fault: {wrong}", CONVERGENCE_TIMEOUT_MS / 1_000));
     }
 
-    /// Schedules another join for a host whose join request was lost.
+    /// Schedules another join for a host whose join request was lost. If that request is committed
+    /// after all, its node has no host, and is removed as an operator would remove it.
     pub(super) fn retry_joins(&mut self) {
-        if self.rejoins.is_empty()
-            && !self.clients.iter().any(crate::client::Client::is_waiting)
-            && let Some(lost) = self.hosts.iter().find(|host| !host.is_member)
-        {
+        if !self.rejoins.is_empty() || self.clients.iter().any(Client::is_waiting) {
+            return;
+        }
+        let view = self.newest().state.view();
+        if let Some(lost) = self.hosts.iter().find(|host| !host.is_member) {
             self.rejoins.push((self.context.now, lost.index));
+        } else if let Some(abandoned) = view.nodes().find(|node| self.hosts.iter().all(|host| host.node != node.id)) {
+            self.clients[0].submit(Operation::RemoveNode(abandoned.id), &mut self.context);
         }
     }
 
