@@ -175,7 +175,7 @@ async fn list(client: &Client) -> Vec<ServiceView> {
 }
 
 fn warn_unreadable(reference: &str, failure: &Failure) {
-    if !failure.what.contains("no Compose file found") && reference.len() < SHORT_ID_LENGTH {
+    if !cluster_types::wording::is_missing_project(&failure.what) && reference.len() < SHORT_ID_LENGTH {
         let reason = failure.what.lines().next().unwrap_or_default();
         print::status(&format!("warning: cannot look `{reference}` up in the Compose file: {reason}"));
     }

@@ -97,7 +97,7 @@ impl Run {
         // The container's anonymous volumes are meant to be temporary.
         warnings
             .iter()
-            .filter(|warning| !warning.contains("anonymous volume"))
+            .filter(|warning| !cluster_types::wording::is_anonymous_volume_warning(warning))
             .for_each(|warning| print::status(&format!("warning: {warning}")));
         let timeout = Some(self.timeout).filter(|timeout| !timeout.is_zero());
         let task = tokio::select! {

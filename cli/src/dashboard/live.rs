@@ -105,7 +105,7 @@ fn task_json(view: &TaskView) -> Value {
         "Service": view.service_name,
         "Slot": view.task.slot,
         "NodeID": view.task.node.map(|node| node.to_string()),
-        "State": if status.is_unhealthy() { "unhealthy" } else { status.state.as_str() },
+        "State": if status.is_unknown() { "unknown" } else if status.is_unhealthy() { "unhealthy" } else { status.state.as_str() },
         "CreatedAt": rfc3339(view.task.meta.created),
         "Error": view.error(),
     })

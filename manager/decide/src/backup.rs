@@ -24,7 +24,7 @@ use std::sync::Arc;
 
 use cluster_state::View;
 use cluster_types::backup::{BackupTarget, Recovery, Repository, Subject};
-use cluster_types::{Named, NamedId, NamedKind, ServiceSpec};
+use cluster_types::{Named, NamedId, NamedKind};
 
 pub use agenda::{Job, Lane, agenda, fingerprint, image_blobs, lane, unfinished_recovery};
 pub(crate) use agenda::{predates_recovery, recovery_time};
@@ -82,16 +82,6 @@ pub fn per_node_subjects(view: &View, name: &str) -> BTreeSet<Subject> {
 #[must_use]
 pub fn recovery(view: &View) -> Option<Recovery> {
     targets(view).find_map(|(_, target)| target.recovery)
-}
-
-/// Returns the reason if a recovery prevents a service's tasks from being scheduled.
-pub(crate) fn recovery_hold(view: &View, spec: &ServiceSpec) -> Option<String> {
-    match recovery(view)? {
-        Recovery::RestoringImages => Some("waits for the images to be restored from the backup target".to_owned()),
-        Recovery::RestoringVolumes => {
-            spec.schedule.is_some().then(|| "scheduled jobs are off until `cluster recover --confirm` is run".to_owned())
-        }
-    }
 }
 
 #[cfg(test)]

@@ -67,7 +67,7 @@ pub fn analyze(service: &Service, sides: &CanaryComparison, watched: Duration) -
         None => ("the canaries perform as well as the old tasks".to_owned(), true),
     };
     let verdict = format!("{what}; measured over {} s: new: {}; old: {}", watched.as_secs(), summarize(&sides.new), summarize(&sides.old));
-    let (target, author) = (service.spec_version, Author { by: "judge".to_owned(), message: verdict.clone() });
+    let (target, author) = (service.spec_version, Author { by: Author::CANARY_ANALYSIS.to_owned(), message: verdict.clone() });
     let back = back.map(|to| ServiceStep::RollBack { from: target, to, author });
     [ServiceStep::Judge { target, verdict, promotes }].into_iter().chain(back).map(|step| Change::Service(service.id, step)).collect()
 }

@@ -31,6 +31,7 @@ mod merge_join;
 mod migration;
 pub mod network;
 pub mod network_view;
+mod obstacle;
 mod orchestrate;
 pub mod overlay;
 mod pass;

@@ -118,7 +118,7 @@ fn store(draft: &mut Draft<'_>, service: &Service, status: UpdateStatus) {
 
 fn roll_back(draft: &mut Draft<'_>, service: &Service, to: Version, why: String) {
     note(draft, service.id, format!("rolling back the update: {why}"));
-    let author = Author { by: "rollout".to_owned(), message: why };
+    let author = Author { by: Author::ROLLOUT.to_owned(), message: why };
     draft.roll_back(service, to, author);
 }
 

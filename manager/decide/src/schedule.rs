@@ -8,6 +8,7 @@
 mod address;
 mod affinity;
 mod capacity;
+mod causes;
 mod dependency;
 mod explain;
 mod filters;
@@ -30,8 +31,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_state::View;
+use cluster_types::backup::Recovery;
 use cluster_types::{
-    Change, GenericGrant, NodeId, NodeLossPolicy, ServiceId, ServiceSpec, ServiceStep, Task, TaskId, TaskState, TaskStep, Timestamp,
+    Cause, Change, GenericGrant, NodeId, NodeLossPolicy, ServiceId, ServiceSpec, ServiceStep, Task, TaskId, TaskState, TaskStep, Timestamp,
     UnschedulableReason, Version,
 };
 
@@ -40,8 +42,10 @@ use self::affinity::Affinities;
 use self::place::TaskPlacement;
 use self::volumes::TaskVolumes;
 use crate::draft::Draft;
+use crate::obstacle::Obstacle;
 use crate::{Dirty, enforce, sidecar};
 
+pub use causes::TaskExplainer;
 pub use filters::{FilterFailure, TaskRequirements};
 pub use fits::never_fits;
 pub(crate) use generic::RetainedInstances;
@@ -62,7 +66,7 @@ pub struct Decision {
     /// The task.
     pub task: TaskId,
     /// The chosen node, or the reason why there is none.
-    pub outcome: Result<NodeId, Arc<str>>,
+    pub outcome: Result<NodeId, Arc<Obstacle>>,
     /// The generic resources assigned to the task.
     pub generic: GenericGrant,
     /// The changes that must precede the assignment: placing the task's volumes and recording its
@@ -86,7 +90,7 @@ pub(crate) fn step(draft: &mut Draft<'_>) {
                 before.into_iter().for_each(|change| draft.push(change));
                 match (outcome, draft.task(task)) {
                     (Ok(node), _) => draft.push(Change::Task(task, TaskStep::Assign(node, source.take_allocated(task), generic))),
-                    (Err(reason), Some(task)) if has_own_reason(draft, &task) => record_task_reason(draft, &task, &reason),
+                    (Err(reason), Some(task)) if has_own_reason(draft, &task) => record_task_reason(draft, &task, &reason.text),
                     (Err(reason), Some(task)) => {
                         reasons.entry(task.spec_version).or_insert(reason);
                     }
@@ -150,19 +154,19 @@ fn decide_group(
     decisions: &mut Vec<Decision>,
 ) {
     let Some(spec) = draft.spec_of(group[0]) else { return };
-    if let Some(reason) = crate::backup::recovery_hold(draft.view, spec) {
-        return refuse_all(group, &Arc::from(reason), decisions);
+    if let Some(reason) = recovery_hold(draft.view, spec) {
+        return refuse_all(group, &Arc::new(reason), decisions);
     }
     let unmet = dependency::unmet(draft, spec);
     let (group, blocked): (Vec<&Task>, Vec<&Task>) =
         group.iter().partition(|task| unmet.is_none() || dependency::is_restart(draft, spec, task));
     if let Some(reason) = unmet.filter(|_| !blocked.is_empty()) {
-        refuse_all(&blocked, &Arc::from(reason), decisions);
+        refuse_all(&blocked, &Arc::new(reason), decisions);
     }
     let group @ [_, ..] = &group[..] else { return };
     let addresses = match GroupAddresses::of(source, &spec.task) {
         Ok(addresses) => addresses,
-        Err(lack) => return refuse_all(group, &Arc::from(lack.to_string()), decisions),
+        Err(lack) => return refuse_all(group, &Arc::new(lack.to_string().into()), decisions),
     };
     let demand = TaskRequirements::of(spec);
     fleet.load_usage(draft, &demand);
@@ -171,7 +175,7 @@ fn decide_group(
     let mut ready = Vec::new();
     for task in group {
         match placing.blocked_by_volume(task) {
-            Some(reason) => decisions.push(Decision::of(task, Err(Arc::from(reason)))),
+            Some(reason) => decisions.push(Decision::of(task, Err(Arc::new(reason)))),
             None => ready.push(*task),
         }
     }
@@ -203,7 +207,7 @@ impl<'a> GroupScheduler<'a, '_, '_> {
     }
 
     /// Returns the reason if a task must wait until one of its volumes can be used.
-    fn blocked_by_volume(&mut self, task: &Task) -> Option<String> {
+    fn blocked_by_volume(&mut self, task: &Task) -> Option<Obstacle> {
         if has_volumes(self.spec) { self.volumes(task).blocker() } else { None }
     }
 
@@ -217,7 +221,7 @@ impl<'a> GroupScheduler<'a, '_, '_> {
             let spot = place::admit(self.fleet, &self.demand, &mut self.stats, node, |node| addresses.allocate(task.id, node))?;
             Ok((spot, companion.map(|companion| companion.id)))
         });
-        let (outcome, beside) = outcome.map_or_else(|reason| (Err(Arc::from(reason)), None), |(spot, beside)| (Ok(spot), beside));
+        let (outcome, beside) = outcome.map_or_else(|reason| (Err(Arc::new(reason)), None), |(spot, beside)| (Ok(spot), beside));
         let mut decision = Decision::of(task, outcome).with_volumes(self.draft, self.fleet, self.spec, task);
         decision.before.extend(beside.map(|other| Change::Task(task.id, TaskStep::Beside(other))));
         decision
@@ -241,7 +245,17 @@ impl<'a> GroupScheduler<'a, '_, '_> {
         decisions.extend(placed.iter().zip(places).map(settle));
         if !refused.is_empty() {
             let why = explain::unschedulable_reason(self.fleet, &self.demand, &self.stats, self.addresses.errors());
-            refuse_all(refused, &Arc::from(why), decisions);
+            refuse_all(refused, &Arc::new(why), decisions);
+        }
+    }
+}
+
+/// Returns why the tasks of a spec must wait during a recovery from a backup target.
+fn recovery_hold(view: &View, spec: &ServiceSpec) -> Option<Obstacle> {
+    match crate::backup::recovery(view)? {
+        Recovery::RestoringImages => Some(Obstacle::new(Cause::Recovery, "waits for the images to be restored from the backup target")),
+        Recovery::RestoringVolumes => {
+            spec.schedule.is_some().then(|| Obstacle::new(Cause::Other, "scheduled jobs are off until `cluster recover --confirm` is run"))
         }
     }
 }
@@ -272,7 +286,7 @@ fn service_stats(
 }
 
 impl Decision {
-    fn of(task: &Task, outcome: Result<TaskPlacement, Arc<str>>) -> Self {
+    fn of(task: &Task, outcome: Result<TaskPlacement, Arc<Obstacle>>) -> Self {
         match outcome {
             Ok(TaskPlacement { node, generic }) => Self { task: task.id, outcome: Ok(node), generic, before: Vec::new() },
             Err(reason) => Self { task: task.id, outcome: Err(reason), generic: GenericGrant::new(), before: Vec::new() },
@@ -288,7 +302,7 @@ impl Decision {
     }
 }
 
-fn refuse_all(tasks: &[&Task], reason: &Arc<str>, decisions: &mut Vec<Decision>) {
+fn refuse_all(tasks: &[&Task], reason: &Arc<Obstacle>, decisions: &mut Vec<Decision>) {
     decisions.extend(tasks.iter().map(|task| Decision::of(task, Err(Arc::clone(reason)))));
 }
 
@@ -317,16 +331,16 @@ fn wake_for_fresh(draft: &mut Draft<'_>, task: &Task) {
 
 /// Records on the service why its tasks are unschedulable. This is done once per spec, because
 /// there may be thousands of tasks.
-fn record_service_reasons(draft: &mut Draft<'_>, id: ServiceId, reasons: BTreeMap<Version, Arc<str>>) {
+fn record_service_reasons(draft: &mut Draft<'_>, id: ServiceId, reasons: BTreeMap<Version, Arc<Obstacle>>) {
     let Some(service) = draft.service(id) else { return };
     if !reasons.is_empty() {
         draft.mark_starved(id);
     }
-    let explain = |(spec_version, reason): (Version, Arc<str>)| {
+    let explain = |(spec_version, reason): (Version, Arc<Obstacle>)| {
         let known = service.unplaced.iter().find(|known| known.spec_version == spec_version);
-        match known.filter(|known| !should_update_reason(draft, id, Some((&known.reason, known.since)), &reason)) {
+        match known.filter(|known| !should_update_reason(draft, id, Some((&known.reason, known.since)), &reason.text)) {
             Some(known) => known.clone(),
-            None => UnschedulableReason { spec_version, reason: reason.to_string(), since: draft.now },
+            None => UnschedulableReason { spec_version, reason: reason.text.clone(), since: draft.now },
         }
     };
     let unplaced: Vec<UnschedulableReason> = reasons.into_iter().map(explain).collect();

@@ -9,9 +9,10 @@
 
 use std::sync::Arc;
 
-use cluster_types::{NetworkMode, ObjectKey, Service, ServiceMode, ServiceSpec, Task, TaskId, TaskState, bug};
+use cluster_types::{Cause, NetworkMode, ObjectKey, Service, ServiceMode, ServiceSpec, Task, TaskId, TaskState, bug};
 
 use crate::draft::Draft;
+use crate::obstacle::Obstacle;
 use crate::{enforce, migration};
 
 /// Stops the sidecar tasks whose parent has stopped or is stopping. Their replacements wait for the
@@ -33,7 +34,7 @@ fn has_ended(task: &Task) -> bool {
 /// Returns the task whose network a sidecar task should share, or the reason why there is none. If
 /// the parent's slot has two running tasks, prefers the task that is not being moved, then the
 /// newer task.
-pub(crate) fn parent_task(draft: &Draft<'_>, name: &str, spec: &ServiceSpec, task: &Task) -> Result<Arc<Task>, String> {
+pub(crate) fn parent_task(draft: &Draft<'_>, name: &str, spec: &ServiceSpec, task: &Task) -> Result<Arc<Task>, Obstacle> {
     let shares_network = spec.task.sidecar_of().is_some();
     let shared = if shares_network { "network" } else { "namespace" };
     let service = draft.view.service_by_name(name).and_then(|service| draft.service(service.id));
@@ -49,7 +50,7 @@ pub(crate) fn parent_task(draft: &Draft<'_>, name: &str, spec: &ServiceSpec, tas
     let companions = found.into_iter().filter_map(|id| draft.task(id)).filter(runs);
     let chosen = companions.max_by_key(|other| (!migration::must_move(draft, other), other.meta.created, other.id));
     match sharing_error(&service).filter(|_| shares_network) {
-        Some(reason) => Err(reason),
+        Some(reason) => Err(reason.into()),
         None => chosen.ok_or_else(|| missing_parent_reason(&service, task.slot, shared)),
     }
 }
@@ -68,17 +69,19 @@ pub(crate) fn sharing_error(service: &Service) -> Option<String> {
     }
 }
 
-fn missing_parent_reason(service: &Service, slot: u64, shared: &str) -> String {
+fn missing_parent_reason(service: &Service, slot: u64, shared: &str) -> Obstacle {
     let name = &service.spec.name;
     match service.spec.mode {
         ServiceMode::Global | ServiceMode::GlobalJob if slot > 0 => {
-            format!("shares the {shared} of the global service {name}: make this service global too")
+            format!("shares the {shared} of the global service {name}: make this service global too").into()
         }
         ServiceMode::Replicated { replicas } if slot > replicas => {
-            format!("service {name} has no replica {slot} to share a {shared} with: scale it to {slot}")
+            format!("service {name} has no replica {slot} to share a {shared} with: scale it to {slot}").into()
         }
-        _ if slot == 0 => format!("waiting for a task of service {name} on the same node, to share its {shared}"),
-        _ => format!("waiting for {name}.{slot} to start, to share its {shared}"),
+        _ if slot == 0 => {
+            Obstacle::new(Cause::Parent, format!("waiting for a task of service {name} on the same node, to share its {shared}"))
+        }
+        _ => Obstacle::new(Cause::Parent, format!("waiting for {name}.{slot} to start, to share its {shared}")),
     }
 }
 

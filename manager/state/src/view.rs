@@ -6,7 +6,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use cluster_types::{
-    Cluster, FormatVersion, Named, NamedId, NamedKind, Network, NetworkId, Node, NodeId, NodeState, Protocol, Rejection, RequestId,
+    Cause, Cluster, FormatVersion, Named, NamedId, NamedKind, Network, NetworkId, Node, NodeId, NodeState, Protocol, Rejection, RequestId,
     Service, ServiceId, ServiceSpec, StateVersion, Subnet, Task, TaskId, TaskState, TaskStatus, Timestamp, Version,
 };
 
@@ -128,12 +128,16 @@ impl View {
     }
 
     /// Returns a task as it should be shown to users. If the task is waiting for a node, its status
-    /// includes the reason, even if that reason is stored on the service.
+    /// includes the reason, even if that reason is stored on the service. If its node is down, it says so.
     #[must_use]
     pub fn with_pending_reason(&self, task: &Arc<Task>) -> Arc<Task> {
-        if let Some((volume, node)) = self.pinning_volume(task).filter(|(_, node)| node.status.state == NodeState::Down) {
-            let error = format!("waiting for {}, which is down and has volume {volume}", node.description.hostname);
-            return Arc::new(Task { status: TaskStatus { error: Some(error), ..task.status.clone() }, ..Task::clone(task) });
+        if let Some(node) = task.node.filter(|_| task.holds_resources()).and_then(|node| self.node(node))
+            && node.status.state == NodeState::Down
+        {
+            let volume = self.pinning_volume(task).map(|(volume, _)| format!(" and has volume {volume}")).unwrap_or_default();
+            let error = task.should_run().then(|| format!("waiting for {}, which is down{volume}", node.description.hostname));
+            let status = TaskStatus { error, cause: Some(Cause::NodeDown), ..task.status.clone() };
+            return Arc::new(Task { status, ..Task::clone(task) });
         }
         let service = self.service(task.service);
         let Some(unplaced) = service.and_then(|service| service.unschedulable_reason(task)) else { return Arc::clone(task) };

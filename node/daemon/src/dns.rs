@@ -6,13 +6,12 @@ use std::time::Duration;
 
 use cluster_network::HostNetwork;
 use cluster_network::dns::{DnsServer, PORT, RESOLVER};
+use cluster_types::wording::DNS_UNAVAILABLE;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
 /// The delay before retrying to bind the port.
 const RETRY_DELAY: Duration = Duration::from_secs(3);
-/// The prefix of the reported error while the DNS server cannot listen.
-pub(crate) const UNAVAILABLE: &str = "container DNS is unavailable";
 
 /// A handle to the DNS server, which stops when the handle is dropped.
 pub(crate) struct DnsService {
@@ -41,7 +40,7 @@ async fn run(network: HostNetwork, said: watch::Sender<Option<String>>) {
         match DnsServer::serve(RESOLVER, PORT, lookup.clone(), upstreams.clone()).await {
             Ok(server) => break server,
             Err(error) => {
-                let text = format!("{UNAVAILABLE}: {error}");
+                let text = format!("{DNS_UNAVAILABLE}: {error}");
                 if said.borrow().as_ref() != Some(&text) {
                     tracing::error!(%error, "failed to start the DNS server; retrying");
                 }

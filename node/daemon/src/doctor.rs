@@ -3,6 +3,7 @@
 
 use cluster_api::pb;
 use cluster_network::health::{Check, Outcome};
+use cluster_types::wording::NetworkPart;
 use cluster_types::{NodeNetwork, REGISTRY_PORT};
 
 use crate::containers::Containers;
@@ -83,7 +84,7 @@ fn port_conflicts(report: &NodeNetwork) -> Vec<Check> {
     let problems = || report.trouble.iter().flat_map(|trouble| trouble.split("; ")).map(ToOwned::to_owned);
     let warnings =
         published.chain(problems().filter(|problem| NodeNetwork::is_router_problem(problem))).map(|text| (Outcome::Warning, text));
-    let failures = problems().filter(|problem| problem.starts_with(dns::UNAVAILABLE)).map(|text| (Outcome::Failed, text));
+    let failures = problems().filter(|problem| NetworkPart::of(problem) == NetworkPart::Dns).map(|text| (Outcome::Failed, text));
     let check = |(outcome, detail)| Check::new("ports", outcome, detail).fix("find the program that uses the port: ss -lntup");
     failures.chain(warnings).map(check).collect()
 }
@@ -104,7 +105,10 @@ mod tests {
 
     #[test]
     fn a_taken_dns_port_is_a_failure_and_other_taken_ports_are_warnings() {
-        let trouble = format!("{}: in use; outbound traffic is dropped; port 80 cannot be opened for routes: in use", dns::UNAVAILABLE);
+        let trouble = format!(
+            "{}: in use; outbound traffic is dropped; port 80 cannot be opened for routes: in use",
+            cluster_types::wording::DNS_UNAVAILABLE
+        );
         let report =
             NodeNetwork { trouble: Some(trouble), conflicts: vec![(8080, cluster_types::Protocol::Tcp)], ..NodeNetwork::default() };
         let outcomes: Vec<Outcome> = port_conflicts(&report).iter().map(|check| check.outcome).collect();

@@ -53,6 +53,8 @@ pub enum Outcome {
     Done,
     /// This host cannot run the task, and a retry would fail too. Contains the error message.
     Rejected(String),
+    /// The image is unavailable. Contains the error message.
+    NoImage(String),
     /// The action failed. Contains the error message.
     Failed(String),
 }

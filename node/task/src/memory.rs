@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use cluster_types::{TaskState, TaskStatus, Timestamp};
+use cluster_types::{Cause, TaskState, TaskStatus, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::probe::ProbeState;
@@ -72,14 +72,12 @@ impl TaskMemory {
             self.advance(TaskState::Starting, "starting", now);
         }
         self.attempt = Some(Attempt { action, count, not_before: now.plus(pause) });
-        match (action, outcome) {
-            (Action::Prepare | Action::CreateVolumes | Action::Start, Outcome::Rejected(error)) => {
-                self.end(TaskState::Rejected, "rejected", Some(error), now)
-            }
-            (Action::Prepare | Action::CreateVolumes | Action::Start, Outcome::Failed(error)) => {
-                self.end(TaskState::Failed, "failed to start", Some(error), now)
-            }
-            (Action::Stop | Action::Remove, Outcome::Rejected(_) | Outcome::Failed(_)) | (_, Outcome::Done) => {}
+        match outcome {
+            _ if matches!(action, Action::Stop | Action::Remove) => {}
+            Outcome::NoImage(error) => self.end(TaskState::Rejected, "rejected", Some((Some(Cause::Image), error)), now),
+            Outcome::Rejected(error) => self.end(TaskState::Rejected, "rejected", Some((None, error)), now),
+            Outcome::Failed(error) => self.end(TaskState::Failed, "failed to start", Some((None, error)), now),
+            Outcome::Done => {}
         }
     }
 
@@ -95,10 +93,10 @@ impl TaskMemory {
     }
 
     /// Moves the task to a terminal state, unless it is already in one.
-    pub(crate) fn end(&mut self, state: TaskState, message: &str, error: Option<String>, at: Timestamp) {
+    pub(crate) fn end(&mut self, state: TaskState, message: &str, error: Option<(Option<Cause>, String)>, at: Timestamp) {
         if !self.status.state.is_terminal() {
             self.advance(state, message, at);
-            self.status.error = error;
+            (self.status.cause, self.status.error) = error.map(|(cause, text)| (cause, Some(text))).unwrap_or_default();
             let lines = self.last_lines.take().filter(|_| state == TaskState::Failed);
             self.status.output = lines.or_else(|| self.status.output.take());
             if let Some(container) = &mut self.status.container {

@@ -9,7 +9,9 @@
 
 use std::time::Duration;
 
-use cluster_types::{CheckKind, ContainerPhase, DesiredState, ObservedContainer, TaskAssignment, TaskState, TaskStatus, Timestamp, bug};
+use cluster_types::{
+    Cause, CheckKind, ContainerPhase, DesiredState, ObservedContainer, TaskAssignment, TaskState, TaskStatus, Timestamp, bug,
+};
 
 use crate::{Action, TaskMemory, probe};
 
@@ -105,11 +107,13 @@ fn handle_exit(observed: &ObservedContainer, memory: &mut TaskMemory, at: Timest
         return memory.end(TaskState::Complete, "finished", None, at);
     }
     let error = match (&observed.error, code) {
-        (Some(error), _) => error.clone(),
-        (None, _) if observed.container.oom_killed => "killed by the kernel: the container exceeded its memory limit".to_owned(),
-        (None, Some(code)) => format!("exit code {code}"),
-        (None, None) if memory.rebooted => "the host restarted".to_owned(),
-        (None, None) => "the container exited with an unknown exit code".to_owned(),
+        (Some(error), _) => (None, error.clone()),
+        (None, _) if observed.container.oom_killed => {
+            (Some(Cause::OutOfMemory), "killed by the kernel: the container exceeded its memory limit".to_owned())
+        }
+        (None, Some(code)) => (Some(if memory.rebooted { Cause::HostRestarted } else { Cause::Exit }), format!("exit code {code}")),
+        (None, None) if memory.rebooted => (Some(Cause::HostRestarted), "the host restarted".to_owned()),
+        (None, None) => (None, "the container exited with an unknown exit code".to_owned()),
     };
     memory.end(TaskState::Failed, "failed", Some(error), at);
 }
@@ -117,7 +121,7 @@ fn handle_exit(observed: &ObservedContainer, memory: &mut TaskMemory, at: Timest
 /// Fails a task whose unhealthy container has exited. The task must not fail earlier, because the
 /// container uses its address until it exits.
 fn fail_unhealthy(memory: &mut TaskMemory, at: Timestamp) {
-    let error = memory.unhealthy_error();
+    let error = (Some(Cause::Unhealthy), memory.unhealthy_error());
     memory.end(TaskState::Failed, "failed", Some(error), at);
 }
 
@@ -130,7 +134,7 @@ fn handle_lost_container(memory: &mut TaskMemory, now: Timestamp) {
         return memory.end(TaskState::Shutdown, "stopped", None, now);
     }
     let error = if memory.rebooted { "container lost: the host restarted" } else { "container lost" };
-    memory.end(TaskState::Failed, "failed", Some(error.to_owned()), now);
+    memory.end(TaskState::Failed, "failed", Some((memory.rebooted.then_some(Cause::HostRestarted), error.to_owned())), now);
 }
 
 /// Chooses the action that moves the task toward its desired state.

@@ -29,9 +29,6 @@ const LEADER_KEY: &str = "cluster-leader";
 const HINT_KEY: &str = "cluster-hint-bin";
 const FIELD_KEY: &str = "cluster-field-bin";
 
-/// The text with which version 0.1.0 rejects an unknown method.
-const LEGACY_UNKNOWN_METHOD: &str = "is not for a caller of kind";
-
 /// Stable error codes, which `cluster` prints as `error[E0501]`. The meaning of a code never
 /// changes.
 pub mod code {
@@ -242,7 +239,7 @@ pub fn is_not_leader(status: &Status) -> bool {
 pub fn is_unknown_method(status: &Status) -> bool {
     match status.code() {
         Code::Unimplemented => true,
-        Code::PermissionDenied => status.message().contains(LEGACY_UNKNOWN_METHOD),
+        Code::PermissionDenied => cluster_types::wording::is_unknown_method(status.message()),
         _ => false,
     }
 }

@@ -155,7 +155,9 @@ impl TryFrom<pb::Task> for TaskView {
         let (service_name, node_hostname) = (std::mem::take(&mut task.service_name), std::mem::take(&mut task.node_hostname));
         let image = std::mem::take(&mut task.image);
         let ports = std::mem::take(&mut task.ports).into_iter().map(TryInto::try_into).collect::<Result<_, _>>()?;
-        Ok(Self { task: task.try_into()?, service_name, node_hostname, image, ports })
+        let mut task = Task::try_from(task)?;
+        task.status.cause = task.status.cause();
+        Ok(Self { task, service_name, node_hostname, image, ports })
     }
 }
 
@@ -210,7 +212,7 @@ impl ServiceView {
 
     /// Returns whether the service has tasks on a node with a network failure.
     pub fn has_failing_node(&self) -> bool {
-        self.conflicts.iter().any(|warning| warning.starts_with(Node::FAULT_WARNING))
+        self.conflicts.iter().any(|warning| cluster_types::wording::is_network_warning(warning))
     }
 
     /// Returns the service's spec.

@@ -113,6 +113,7 @@ pub async fn wait_for_container(
         };
         let newest = tasks.into_iter().max_by_key(|view| view.task.meta.created);
         let current = newest.as_ref().map(TaskView::error).unwrap_or_default();
+        let lacks_node = newest.as_ref().and_then(|view| view.task.status.cause()).is_some_and(|cause| !cause.is_wait());
         match newest {
             Some(view) if view.task.status.state == TaskState::Running => return Ok(view),
             Some(view) if view.task.status.state > TaskState::Running => {
@@ -126,7 +127,7 @@ pub async fn wait_for_container(
                 on_pending(&reason);
             }
         }
-        if !reason.is_empty() && !reason.starts_with("wait") && since.elapsed() >= SCHEDULING_TIMEOUT {
+        if lacks_node && since.elapsed() >= SCHEDULING_TIMEOUT {
             return Err(Failure::new("E0302", format!("{name} cannot be scheduled on any node")).exit(Exit::Placement).cause(reason));
         }
         if timeout.is_some_and(|timeout| started.elapsed() >= timeout) {

@@ -75,6 +75,7 @@ pub enum Change {
 
 /// A change to one field of a task.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(clippy::large_enum_variant, reason = "the largest step, a report, is also the most frequent")]
 pub enum TaskStep {
     /// Assigns the task to a node: sets the node, addresses and generic resources, and the state
     /// `Assigned`. Rejected if the task is already assigned or is being shut down, the node no

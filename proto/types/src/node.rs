@@ -7,6 +7,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use serde::{Deserialize, Serialize};
 
+use crate::wording::NetworkPart;
 use crate::{FormatVersion, GenericPools, Meta, NodeId, NodeNetwork, NodeSpec, Reservation, Role, StandaloneUsage, Timestamp};
 
 /// A member of the cluster.
@@ -65,7 +66,7 @@ impl NodeNetwork {
     /// Returns whether a problem in `trouble` affects only the HTTP router.
     #[must_use]
     pub fn is_router_problem(problem: &str) -> bool {
-        ["the router ", "port "].iter().any(|start| problem.starts_with(start))
+        matches!(NetworkPart::of(problem), NetworkPart::Router | NetworkPart::RouterPort)
     }
 }
 

@@ -10,12 +10,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::{
-    FailureAction, RestartCondition, Service, ServiceCounts, ServiceMode, Task, TaskId, TaskState, Timestamp, UpdateState, UpdateStatus,
-    Version,
+    FailureAction, RestartCondition, Service, ServiceCounts, ServiceMode, Task, TaskId, TaskState, TaskStatus, Timestamp, UpdateState,
+    UpdateStatus, Version,
 };
 
-/// The number of task failures in one slot after which a rollout is failing.
-const MAX_TASK_FAILURES: usize = 3;
+/// The number of failures that make a crash loop.
+pub const CRASH_LOOP_FAILURES: usize = 3;
 /// The time for which a service from a Compose file may keep failing. Such a service restarts
 /// quickly, and often fails a few times until the services that it needs have started.
 const COMPOSE_FAILURE_PERIOD: Duration = Duration::from_secs(10);
@@ -216,12 +216,15 @@ impl Rollout<'_> {
         // 0 may only mean that the goal is not known yet.
         let is_goal_known = goal > 0 || self.scope.reconciled || update.is_some() || matches!(mode, ServiceMode::Replicated { .. });
         let is_busy = mode.is_job() || update.is_some_and(|update| update.state.is_running());
-        let is_starting = |task: &&Task| (TaskState::Assigned..TaskState::Running).contains(&task.status.state);
+        // A task that is stopping may free what a pending one needs.
+        let is_changing = |task: &&Task| {
+            task.holds_resources() && !task.status.is_unknown() && (task.status.state < TaskState::Running || !task.should_run())
+        };
         if done == goal && self.wanted.len() as u64 == goal && is_goal_known && !is_busy {
             RolloutOutcome::Succeeded
         } else if self.has_failed_without_restart() || (self.keeps_failing() || self.has_stuck_replica()) && !self.has_failure_policy() {
             RolloutOutcome::Failing
-        } else if self.unschedulable_reason().is_some() && !self.wanted.iter().any(is_starting) {
+        } else if self.unschedulable_reason().is_some() && !self.tasks.iter().any(is_changing) {
             RolloutOutcome::Unschedulable
         } else {
             RolloutOutcome::InProgress
@@ -257,23 +260,22 @@ impl Rollout<'_> {
     }
 
     /// Returns whether the tasks keep failing. This is the case if one slot has reached
-    /// `MAX_TASK_FAILURES` and has no running task, or if that many tasks have failed in total and
+    /// `CRASH_LOOP_FAILURES` and has no running task, or if that many tasks have failed in total and
     /// no task of the change has run yet.
     fn keeps_failing(&self) -> bool {
-        if self.failures.len() < MAX_TASK_FAILURES || self.is_within_failure_period() {
+        if self.failures.len() < CRASH_LOOP_FAILURES || self.is_within_failure_period() {
             return false;
         }
-        let slot = |task: &Task| (task.slot, task.node.filter(|_| task.slot == 0));
         let mut by_slot = BTreeMap::new();
-        self.failures.iter().for_each(|task| *by_slot.entry(slot(task)).or_insert(0) += 1);
+        self.failures.iter().for_each(|task| *by_slot.entry(task.replica()).or_insert(0) += 1);
         for task in self.tasks.iter().filter(|task| task.status.state == TaskState::Running) {
-            by_slot.remove(&slot(task));
+            by_slot.remove(&task.replica());
         }
         let has_run = |task: &Task| {
             let state = task.status.state;
             task.life.ran.is_some() || state == TaskState::Running || state == TaskState::Complete && self.service.spec.mode.is_job()
         };
-        by_slot.values().any(|count| *count >= MAX_TASK_FAILURES)
+        by_slot.values().any(|count| *count >= CRASH_LOOP_FAILURES)
             || !self.tasks.iter().any(|task| self.scope.includes(task) && has_run(task))
     }
 
@@ -285,7 +287,7 @@ impl Rollout<'_> {
     }
 
     fn unschedulable_reason(&self) -> Option<&String> {
-        self.wanted.iter().filter(|task| task.status.state == TaskState::Pending).find_map(|task| task.status.error.as_ref())
+        self.wanted.iter().find_map(|task| task.status.placement_error())
     }
 
     fn reason(&self, outcome: RolloutOutcome) -> Option<String> {
@@ -305,6 +307,14 @@ impl Rollout<'_> {
             }
             RolloutOutcome::InProgress | RolloutOutcome::Succeeded | RolloutOutcome::JobScheduled | RolloutOutcome::JobCompleted => None,
         }
+    }
+}
+
+impl TaskStatus {
+    /// Returns why a task has no node, or none that is up.
+    #[must_use]
+    pub fn placement_error(&self) -> Option<&String> {
+        self.error.as_ref().filter(|_| self.state == TaskState::Pending || self.is_unknown())
     }
 }
 

@@ -173,19 +173,14 @@ pub struct UpdateStatus {
 }
 
 impl UpdateStatus {
-    /// Returns the message without the part that repeats the state. For example, `update completed`
-    /// becomes empty and `update paused: why` becomes `why`.
+    /// Returns whether the update is paused because it failed, and not because a user asked for that.
+    /// `own` is the update configuration in the service's spec.
     #[must_use]
-    pub fn detail(&self) -> &str {
-        let word = match self.state {
-            UpdateState::Updating => "in progress",
-            UpdateState::Completed | UpdateState::RollbackCompleted => "completed",
-            UpdateState::Paused | UpdateState::RollbackPaused => "paused",
-            UpdateState::Canary | UpdateState::RollbackStarted => return &self.message,
-        };
-        let noun = if self.state.is_rollback() { "rollback " } else { "update " };
-        let said = self.message.strip_prefix(noun).unwrap_or(&self.message);
-        said.strip_prefix(word).map_or(&self.message, |rest| rest.trim_start_matches([':', ',', ' ']))
+    pub fn is_paused_by_failure(&self, own: UpdateConfig) -> bool {
+        let config = self.config.unwrap_or(own);
+        matches!(self.state, UpdateState::Paused | UpdateState::RollbackPaused)
+            && config.failure_action != FailureAction::Continue
+            && config.max_failure_ratio.is_exceeded(self.failed, self.places)
     }
 }
 
@@ -289,6 +284,19 @@ pub struct Revision {
     /// The last scaling of this revision, if any.
     #[serde(default)]
     pub scaled: Option<Scaling>,
+}
+
+impl Author {
+    /// The author of the rollback of a failed update.
+    pub const ROLLOUT: &str = "rollout";
+    /// The author of the rollback after a failed canary analysis.
+    pub const CANARY_ANALYSIS: &str = "judge";
+
+    /// Returns whether the cluster made the change in order to undo a failed update.
+    #[must_use]
+    pub fn is_automatic_rollback(&self) -> bool {
+        [Self::ROLLOUT, Self::CANARY_ANALYSIS].contains(&self.by.as_str())
+    }
 }
 
 /// A change to the number of tasks that leaves the rest of the spec unchanged.

@@ -5,7 +5,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    DesiredState, GenericGrant, HealthState, Meta, NodeId, PublishedPort, ServiceId, TaskAddress, TaskHealth, TaskId, TaskState,
+    Cause, DesiredState, GenericGrant, HealthState, Meta, NodeId, PublishedPort, ServiceId, TaskAddress, TaskHealth, TaskId, TaskState,
     TaskVolumes, Timestamp, Version,
 };
 
@@ -91,6 +91,9 @@ pub struct TaskStatus {
     pub message: String,
     /// The error from the scheduler or node that keeps the task from reaching its desired state.
     pub error: Option<String>,
+    /// The cause that `error` describes. Read it through [`Self::cause`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cause: Option<Cause>,
     /// The container, once it exists.
     pub container: Option<ContainerStatus>,
     /// The task's health, if it has a check.
@@ -105,7 +108,7 @@ impl TaskStatus {
     /// Returns whether the task is running and ready to serve traffic.
     #[must_use]
     pub fn is_serving(&self) -> bool {
-        self.state == TaskState::Running && self.health.as_ref().is_none_or(|health| health.ready)
+        self.state == TaskState::Running && self.health.as_ref().is_none_or(|health| health.ready) && !self.is_unknown()
     }
 
     /// Returns whether the container is running although its health check has failed.
@@ -199,6 +202,12 @@ impl Task {
     #[must_use]
     pub fn unschedulable_reason(&self) -> Option<&str> {
         self.status.error.as_deref().filter(|_| self.should_run() && self.status.state < TaskState::Assigned)
+    }
+
+    /// Returns what the successive tasks of one replica share: the slot, or the node for a global service.
+    #[must_use]
+    pub fn replica(&self) -> (u64, Option<NodeId>) {
+        (self.slot, self.node.filter(|_| self.slot == 0))
     }
 
     /// Returns the display name: `web.3`, or `web.<node id>` for a global service.

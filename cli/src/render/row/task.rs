@@ -34,6 +34,9 @@ impl TaskRow {
     /// Formats the task's current state and its age.
     fn current(&self) -> String {
         let status = &self.view.task.status;
+        if status.is_unknown() {
+            return "Unknown (node is down)".to_owned();
+        }
         let health = self.health().map(|word| format!(" ({word})")).unwrap_or_default();
         let state = format!("{} {}", capitalize(status.state.as_str()), age::ago(status.at, self.now).to_lowercase());
         format!("{}{health}", state.trim_end())
@@ -42,7 +45,7 @@ impl TaskRow {
     /// Returns the health status as `docker ps` shows it, while the container is running.
     fn health(&self) -> Option<&'static str> {
         let status = &self.view.task.status;
-        let up = matches!(status.state, TaskState::Starting | TaskState::Running);
+        let up = matches!(status.state, TaskState::Starting | TaskState::Running) && !status.is_unknown();
         let health = status.health.as_ref().filter(|_| up)?;
         Some(match health.state {
             HealthState::Starting => "starting",

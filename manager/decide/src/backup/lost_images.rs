@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use cluster_state::View;
 use cluster_types::backup::Repository;
-use cluster_types::{NamedKind, Task, TaskState, Timestamp};
+use cluster_types::{Cause, NamedKind, Task, TaskState, Timestamp};
 
 use crate::images::pinned_digests;
 
@@ -28,5 +28,5 @@ pub(super) fn restore_time(view: &View, images: &Repository) -> Option<Timestamp
 }
 
 fn lacks_image(task: &Task) -> bool {
-    task.status.state == TaskState::Rejected && task.status.error.as_ref().is_some_and(|error| error.starts_with("image "))
+    task.status.state == TaskState::Rejected && task.status.cause() == Some(Cause::Image)
 }

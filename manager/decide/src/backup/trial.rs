@@ -77,7 +77,10 @@ pub fn trial(view: &View, service: &Service, owner: RequestId, node: NodeId, scr
         (compose.post_start, compose.pre_stop, compose.has_probation) = (Vec::new(), Vec::new(), false);
     }
     let spec = ServiceSpec { name, labels, task, mode: ServiceMode::Replicated { replicas: 1 }, ..ServiceSpec::default() };
-    match service_host_access(&spec).into_iter().find(|access| !access.starts_with("the bind mount")) {
+    // The node isolates bind mounts by itself.
+    let mut without_binds = spec.clone();
+    without_binds.task.container.mounts.retain(|mount| !matches!(mount.kind, MountKind::Bind { .. }));
+    match service_host_access(&without_binds).first() {
         Some(access) => Err(format!("service {} has {access}, so a copy of it cannot be isolated", service.spec.name)),
         None => Ok(Trial { spec, empty_volumes }),
     }

@@ -14,6 +14,7 @@ pub(super) fn describe(task: &Task, before: Option<&Task>, names: &NameCache) ->
     }?;
     let code = task.status.container.as_ref().and_then(|container| container.exit_code);
     let told = code.into_iter().fold(told, |told, code| told.with("exitCode", code));
+    let told = task.status.cause().into_iter().fold(told, |told, cause| told.with("cause", cause.word()));
     let told = told.with("service", names.service(task.service));
     Some(told.with("service.id", task.service).with("node", host).with("node.id", node))
 }

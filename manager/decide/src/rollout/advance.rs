@@ -1,6 +1,7 @@
 //! Determines the size of an update's next batch, and detects the end of the update or of its
 //! canary stage.
 
+use cluster_types::wording::STOP_FIRST_NOTE;
 use cluster_types::{FailureAction, Service, Timestamp, UpdateConfig, UpdateState, UpdateStatus, bug};
 
 use super::slot_states::UpdateSlotStates;
@@ -138,12 +139,10 @@ fn complete(
     (status.completed, status.not_before) = (Some(now), None);
 }
 
-/// Adds a note to the status message if start-first order is not possible. To add the note only
-/// once, we search the stored message for it, so its text must not change.
+/// Adds a note to the status message if start-first order is not possible.
 fn note_order_change(draft: &Draft<'_>, service: &Service, config: UpdateConfig, status: &mut UpdateStatus) {
-    const STOP_FIRST_NOTE: &str = "; old tasks stop first, because ";
     match replace::why_stop_first(draft, service, config) {
-        Some(why) if !status.message.contains(STOP_FIRST_NOTE) => status.message = format!("{}{STOP_FIRST_NOTE}{why}", status.message),
+        Some(why) if !status.mentions_order() => status.message = format!("{}{STOP_FIRST_NOTE}{why}", status.message),
         Some(_) | None => {}
     }
 }

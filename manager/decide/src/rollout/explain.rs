@@ -1,5 +1,5 @@
 //! Builds the status messages that explain which task is blocking an update, on which node, and
-//! why.
+//! why. They reach notifications, so they never contain output, which stays in the task's status.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use cluster_types::{Service, Task, TaskState, limits};
 use crate::draft::Draft;
 
 /// Describes a task's failure:
-/// `web.2 failed 3 s after starting on node-2: exit code 1 (last output: …)`.
+/// `web.2 failed 3 s after starting on node-2: exit code 1`.
 pub(super) fn failure(draft: &Draft<'_>, service: &Service, task: &Task) -> String {
     let (name, place) = (task.name(&service.spec.name), on_node_suffix(draft, task));
     let lived = task.life.ended.zip(task.life.ran).map(|(ended, ran)| ended.since(ran));
@@ -19,11 +19,10 @@ pub(super) fn failure(draft: &Draft<'_>, service: &Service, task: &Task) -> Stri
         None if has_run => format!("{verb} on startup{place}"),
         None => format!("could not start{place}"),
     };
-    let output = last_line(task).map(|line| format!(" (last output: {line})")).unwrap_or_default();
-    truncate(format!("{name} {what}: {}{output}", reason(task)))
+    truncate(format!("{name} {what}: {}", reason(task)))
 }
 
-/// Describes a task that has failed without exiting: `web.2 on node-2 is unhealthy: …`.
+/// Describes a task that has failed without exiting: `web.2 on node-2 is unhealthy`.
 pub(super) fn stuck(draft: &Draft<'_>, service: &Service, task: &Task, condition: &str) -> String {
     truncate(format!("{}{} is {}", task.name(&service.spec.name), on_node_suffix(draft, task), single_line(condition)))
 }
@@ -34,9 +33,8 @@ pub(super) fn stall(draft: &Draft<'_>, service: &Service, task: &Task, waited: D
     let (name, place) = (task.name(&service.spec.name), on_node_suffix(draft, task));
     let state = if service.unschedulable_reason(task).is_some() { TaskState::Pending } else { task.status.state };
     let what = if state == TaskState::Running { "not ready".to_owned() } else { state.to_string() };
-    let probe = task.status.health.as_ref().map(|health| health.output.as_str()).filter(|output| !output.is_empty());
     let unplaced = service.unschedulable_reason(task).map(|unplaced| unplaced.reason.as_str());
-    let why = [unplaced, task.status.error.as_deref(), probe].into_iter().flatten().next();
+    let why = [unplaced, task.status.error.as_deref()].into_iter().flatten().next();
     let why = why.map(|why| format!(": {}", single_line(why))).unwrap_or_default();
     truncate(format!("no progress for {}: {name} is {what}{place}{why}", format_duration(waited)))
 }
@@ -59,18 +57,8 @@ fn on_node_suffix(draft: &Draft<'_>, task: &Task) -> String {
 }
 
 fn reason(task: &Task) -> String {
-    let status = &task.status;
-    let exit_code = status.container.as_ref().and_then(|container| container.exit_code);
-    match (&status.error, exit_code) {
-        (Some(error), _) => single_line(error),
-        (None, Some(code)) => format!("exit code {code}"),
-        (None, None) if !status.message.is_empty() => single_line(&status.message),
-        (None, None) => status.state.to_string(),
-    }
-}
-
-fn last_line(task: &Task) -> Option<String> {
-    task.status.output.as_deref()?.lines().rev().map(single_line).find(|line| !line.is_empty())
+    let reason = single_line(&task.status.reason_without_output());
+    if reason.is_empty() { task.status.state.to_string() } else { reason }
 }
 
 /// Trims the text and replaces control characters with spaces.

@@ -27,7 +27,7 @@ pub(super) fn lasts(draft: &mut Draft<'_>, old: &Task, new: &Task, monitor: Dura
 /// Returns why a task that an update waits for has failed although it is still running.
 pub(super) fn failure(task: &Task, now: Timestamp) -> Option<String> {
     if task.status.is_unhealthy() {
-        return task.status.health.as_ref().map(|health| health.describe_failure());
+        return Some("unhealthy".to_owned());
     }
     let is_late = task.life.ran.is_some_and(|ran| now.since(ran) >= LISTEN_TIMEOUT);
     (task.status.is_serving() && is_silent(task) && is_late)

@@ -60,7 +60,7 @@ fn pause(status: &mut UpdateStatus, why: &str) -> RolloutVerdict {
     RolloutVerdict::Stop
 }
 
-/// Returns the first word of status messages. `UpdateStatus::detail` and the CLI parse these
+/// Returns the first word of status messages. `UpdateStatus::detail` and older clients parse these
 /// messages, so their prefixes must not change.
 pub(super) fn noun(state: UpdateState) -> &'static str {
     if state.is_rollback() { "rollback" } else { "update" }

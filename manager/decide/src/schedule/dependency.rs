@@ -1,26 +1,25 @@
 //! Service dependencies (`depends_on` in compose files), which must be satisfied before a task is
 //! scheduled. They are checked for every new task, except for the restarts of a Compose service.
 //! Running tasks are not affected.
-//!
-//! The reasons are stored in the replicated state and compared later to recognize a blocked task,
-//! so their text must not change.
 
 use std::collections::BTreeSet;
 
-use cluster_types::{Dependency, DependencyCondition, Service, ServiceId, ServiceSpec, Task, TaskState, bug};
+use cluster_types::{Cause, Dependency, DependencyCondition, Service, ServiceId, ServiceSpec, Task, TaskState, bug, wording};
 
 use crate::draft::Draft;
+use crate::obstacle::Obstacle;
 use crate::rollout::needs_restart;
 
 /// Returns the reason why a spec's tasks must wait, if a dependency is not satisfied.
-pub(super) fn unmet(draft: &Draft<'_>, spec: &ServiceSpec) -> Option<String> {
+pub(super) fn unmet(draft: &Draft<'_>, spec: &ServiceSpec) -> Option<Obstacle> {
     spec.depends_on.iter().filter(|_| !bug!(DependencyIgnored)).find_map(|dependency| {
+        let obstacle = |text| Obstacle::new(Cause::Dependency(dependency.clone()), text);
         let Some(id) = draft.view.service_by_name(&dependency.service).map(|service| service.id) else {
-            return Some(missing_service_reason(dependency));
+            return Some(obstacle(missing_service_reason(dependency)));
         };
         let service = draft.service(id)?;
         let holds = draft.tasks_of(id).iter().any(|task| satisfies(draft, &service, task, dependency.condition));
-        (!holds).then(|| waiting_reason(dependency))
+        (!holds).then(|| obstacle(waiting_reason(dependency)))
     })
 }
 
@@ -37,9 +36,7 @@ pub(super) fn is_restart(draft: &Draft<'_>, spec: &ServiceSpec, task: &Task) -> 
 pub(super) fn is_blocking(draft: &Draft<'_>, task: &Task) -> bool {
     let (Some(spec), Some(service)) = (draft.spec_of(task), draft.service(task.service)) else { return false };
     let told = task.status.error.as_deref().or_else(|| service.unschedulable_reason(task).map(|unplaced| unplaced.reason.as_str()));
-    let waited =
-        |dependency: &Dependency| told.is_some_and(|told| told == waiting_reason(dependency) || told == missing_service_reason(dependency));
-    spec.depends_on.iter().any(waited) || unmet(draft, spec).is_some() && !is_restart(draft, spec, task)
+    matches!(told.map(wording::pending_cause), Some(Cause::Dependency(_))) || unmet(draft, spec).is_some() && !is_restart(draft, spec, task)
 }
 
 /// Returns whether a task satisfies a condition. One such task is enough for its whole service.
@@ -120,7 +117,7 @@ mod tests {
         add_task(&mut state, 1, 1, None, TaskState::New, DesiredState::Running);
         let decisions = place_waiting(&state.view(), Timestamp(0));
         let web = decisions.into_iter().find(|decision| decision.task == task_id(1)).unwrap();
-        web.outcome.map_err(|reason| reason.to_string())
+        web.outcome.map_err(|reason| reason.text.clone())
     }
 
     #[test]

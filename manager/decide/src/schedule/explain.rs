@@ -1,47 +1,53 @@
 //! Builds the one-line message that explains why a task is unschedulable. It lists the first few
 //! nodes with their reasons and amounts, and counts the rest.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
 use cluster_types::compose::upload::COPY_SUFFIX;
-use cluster_types::limits;
+use cluster_types::{Cause, limits};
 
 use super::address::AddressErrors;
 use super::filters::{FilterFailure, TaskRequirements};
 use super::node_set::{NodeCapacity, NodeSet};
 use super::service_stats::ServiceStats;
+use crate::obstacle::Obstacle;
 
 /// The number of nodes that are listed by name.
 const MAX_LISTED_NODES: usize = 10;
 
 /// Returns the message for tasks that no node can run.
-pub(super) fn unschedulable_reason(fleet: &NodeSet, demand: &TaskRequirements, stats: &ServiceStats, lacks: &AddressErrors) -> String {
+pub(super) fn unschedulable_reason(fleet: &NodeSet, demand: &TaskRequirements, stats: &ServiceStats, lacks: &AddressErrors) -> Obstacle {
     if fleet.rooms.is_empty() {
-        return "no suitable node: the cluster has no nodes".to_owned();
+        return Obstacle::new(Cause::NoNode(BTreeMap::new()), "no suitable node: the cluster has no nodes");
     }
     let lacks = |room: &NodeCapacity| lacks.get(&room.node.id).map(|lack| FilterFailure::Address(lack.to_string()));
     let refusal = |room: &NodeCapacity, count: u32| demand.first_failure(room, count).or_else(|| lacks(room));
-    if let Some(text) = volume_reason(fleet, demand, |place| refusal(&fleet.rooms[place], stats.tasks[place])) {
-        return text;
+    if let Some(obstacle) = volume_reason(fleet, demand, |place| refusal(&fleet.rooms[place], stats.tasks[place])) {
+        return obstacle;
     }
     let refused = fleet.rooms.iter().zip(&stats.tasks).filter_map(|(room, count)| Some((room, refusal(room, *count)?)));
     let mut text = String::from("no suitable node: ");
-    list(&mut text, refused);
-    text
+    let mut counts = BTreeMap::new();
+    list(
+        &mut text,
+        refused.inspect(|(_, refusal)| refusal.filter().into_iter().for_each(|filter| *counts.entry(filter).or_default() += 1)),
+    );
+    Obstacle::new(Cause::NoNode(counts), text)
 }
 
 /// Returns the message for a task whose volume binds it to one node, so that the other nodes are
 /// irrelevant.
-fn volume_reason(fleet: &NodeSet, demand: &TaskRequirements, refusal: impl Fn(usize) -> Option<FilterFailure>) -> Option<String> {
+fn volume_reason(fleet: &NodeSet, demand: &TaskRequirements, refusal: impl Fn(usize) -> Option<FilterFailure>) -> Option<Obstacle> {
     let tie = demand.ties.iter().min_by_key(|tie| tie.nodes.len())?;
     let (volume, place) = (&tie.volume, &tie.place);
+    let obstacle = |text: String| Some(Obstacle::new(Cause::Volume(volume.clone()), text));
     let node = match tie.nodes.as_slice() {
-        [] => return Some(format!("volume {volume} is on {place}")),
+        [] => return obstacle(format!("volume {volume} is on {place}")),
         [node] => node,
         _ => return None,
     };
-    Some(match fleet.find(*node).map(refusal) {
+    obstacle(match fleet.find(*node).map(refusal) {
         Some(refusal) if tie.is_standalone => format!(
             "volume {volume} was created for standalone containers on {place}, which {}; to start with an empty volume on \
              another node, run `cluster volume create --node NODE {volume}`",
@@ -54,7 +60,10 @@ fn volume_reason(fleet: &NodeSet, demand: &TaskRequirements, refusal: impl Fn(us
             refusal?
         ),
         Some(refusal) => {
-            format!("volume {volume} is on {place}, which {}; to move it, run `cluster volume move {volume} --to NODE`", refusal?)
+            // The volumes of a task can only move together.
+            let together = demand.ties.iter().filter(|other| other.nodes == tie.nodes && !other.volume.ends_with(COPY_SUFFIX));
+            let all = Vec::from_iter(BTreeSet::from_iter(together.map(|other| other.volume.as_str()))).join(" ");
+            format!("volume {volume} is on {place}, which {}; to move it, run `cluster volume move {all} --to NODE`", refusal?)
         }
         None => {
             format!("volume {volume} is on a node that was removed; to bring it back from a backup, run `cluster volume restore {volume}`")
@@ -103,7 +112,7 @@ mod tests {
         let mut fleet = fleet(3);
         Arc::make_mut(&mut fleet.rooms[1].node).status.state = NodeState::Down;
         let demand = TaskRequirements { reservation: Reservation { nano_cpus: 9_000_000_000, memory: 0 }, ..TaskRequirements::default() };
-        let text = unschedulable_reason(&fleet, &demand, &ServiceStats::none(&fleet), &AddressErrors::new());
+        let text = unschedulable_reason(&fleet, &demand, &ServiceStats::none(&fleet), &AddressErrors::new()).text;
         assert_eq!(
             text,
             "no suitable node: node-1 has insufficient CPU (9 requested, 4 free); node-2 \
@@ -115,7 +124,7 @@ mod tests {
     fn nodes_beyond_the_first_ten_are_summarized_as_a_count() {
         let demand = TaskRequirements { reservation: Reservation { nano_cpus: 0, memory: 1 << 60 }, ..TaskRequirements::default() };
         let fleet = fleet(1_000);
-        let text = unschedulable_reason(&fleet, &demand, &ServiceStats::none(&fleet), &AddressErrors::new());
+        let text = unschedulable_reason(&fleet, &demand, &ServiceStats::none(&fleet), &AddressErrors::new()).text;
         assert!(text.ends_with("; and 990 more (insufficient memory: 990)"), "{text}");
         assert!(text.len() < limits::MAX_ERROR_BYTES, "{text}");
     }
@@ -131,7 +140,8 @@ mod tests {
             &TaskRequirements { placement, ..TaskRequirements::default() },
             &ServiceStats::none(&fleet),
             &AddressErrors::new(),
-        );
+        )
+        .text;
         assert!(text.len() > limits::MAX_ERROR_BYTES - 4 && text.len() <= limits::MAX_ERROR_BYTES, "{}", text.len());
     }
 
@@ -139,7 +149,7 @@ mod tests {
     fn an_empty_cluster_is_reported_as_having_no_nodes() {
         let fleet = fleet(0);
         assert_eq!(
-            unschedulable_reason(&fleet, &TaskRequirements::default(), &ServiceStats::none(&fleet), &AddressErrors::new()),
+            unschedulable_reason(&fleet, &TaskRequirements::default(), &ServiceStats::none(&fleet), &AddressErrors::new()).text,
             "no suitable node: the cluster has no nodes"
         );
     }

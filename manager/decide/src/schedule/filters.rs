@@ -5,7 +5,8 @@ use std::fmt;
 
 use cluster_types::constraint::ConstraintKey;
 use cluster_types::{
-    Availability, Constraint, GenericRequests, Node, NodeState, Placement, Platform, Protocol, PublishedPort, Reservation, ServiceSpec,
+    Availability, Constraint, GenericRequests, Node, NodeFilter, NodeState, Placement, Platform, Protocol, PublishedPort, Reservation,
+    ServiceSpec,
 };
 
 use super::node_set::NodeCapacity;
@@ -263,6 +264,19 @@ fn closed(node: &Node) -> Option<FilterFailure> {
 }
 
 impl FilterFailure {
+    /// Returns the filter that has failed, if it is one that Swarm has too.
+    pub(super) fn filter(&self) -> Option<NodeFilter> {
+        Some(match self {
+            Self::NotReady(_) | Self::Unavailable(_) => NodeFilter::Availability,
+            Self::Cpus { .. } | Self::Memory { .. } | Self::Generic { .. } => NodeFilter::Resources,
+            Self::Platform(_) => NodeFilter::Platform,
+            Self::Constraint(_) => NodeFilter::Constraint,
+            Self::Port(..) | Self::StandalonePort(..) => NodeFilter::HostPort,
+            Self::MaxReplicas(_) => NodeFilter::MaxReplicas,
+            Self::Address(_) | Self::Volume { .. } => return None,
+        })
+    }
+
     /// Returns the reason without names or amounts, for grouping.
     #[must_use]
     pub fn kind(&self) -> &'static str {

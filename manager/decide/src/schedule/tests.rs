@@ -131,7 +131,7 @@ proptest! {
                 prop_assert!(demand.first_failure(room, *tasks).is_some(), "{} would take one more", room.node.id);
             }
             let text = super::explain::unschedulable_reason(&fleet, &demand, &stats, &BTreeMap::new());
-            prop_assert!(nodes.iter().take(10).all(|node| text.contains(&node.description.hostname)), "{text}");
+            prop_assert!(nodes.iter().take(10).all(|node| text.text.contains(&node.description.hostname)), "{text:?}");
         }
     }
 

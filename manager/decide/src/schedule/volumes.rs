@@ -11,11 +11,12 @@ use std::sync::Arc;
 
 use cluster_types::volume::is_node_local;
 use cluster_types::{
-    Change, DesiredState, IdStream, Meta, Named, NamedContent, NamedId, NamedStep, Node, NodeId, NodeLossPolicy, NodeState, ONE_OFF_LABEL,
-    Object, ServiceMode, ServiceSpec, Task, TaskStep, Volume, VolumeMount, bug,
+    Cause, Change, DesiredState, IdStream, Meta, Named, NamedContent, NamedId, NamedStep, Node, NodeId, NodeLossPolicy, NodeState,
+    ONE_OFF_LABEL, Object, ServiceMode, ServiceSpec, Task, TaskStep, Volume, VolumeMount, bug,
 };
 
 use crate::draft::Draft;
+use crate::obstacle::Obstacle;
 use crate::template::TemplateContext;
 use crate::volume::{file_copies, reverts, users};
 use crate::{backup, constraint, enforce, stop_timeout};
@@ -157,32 +158,33 @@ impl TaskVolumes<'_> {
     }
 
     /// Returns the reason if the task must wait, although its volumes' node could run it.
-    pub(super) fn blocker(&self) -> Option<String> {
+    pub(super) fn blocker(&self) -> Option<Obstacle> {
         self.blocked_by_missing_data().or_else(|| self.blocked_by_writer())
     }
 
-    fn blocked_by_missing_data(&self) -> Option<String> {
+    fn blocked_by_missing_data(&self) -> Option<Obstacle> {
         self.spec.task.container.volumes().find_map(|mount| {
             let name = Some(self.name(mount)).filter(|name| !users::may_start_empty(self.draft.view, self.spec, name))?;
             let is_needed = |volume: &&Volume| !volume.each_node || self.task.node.is_none() || self.task.node == volume.node;
             let volumes = self.draft.view.volumes_named(&name).filter_map(|named| named.content.volume()).filter(is_needed);
             let mut nodes = volumes.filter(|volume| volume.is_missing && volume.moving.is_none()).filter_map(|volume| volume.node);
             let node = nodes.find(|node| !enforce::is_lost(self.draft.node(*node)))?;
-            Some(format!("the data of volume {name} is missing on {}; see `cluster status`", self.hostname(&node)))
+            let text = format!("the data of volume {name} is missing on {}; see `cluster status`", self.hostname(&node));
+            Some(Obstacle::new(Cause::Volume(name.clone()), text))
         })
     }
 
     /// Returns the reason if the task must wait for a stopping task that may still write to one of
     /// its volumes. Tasks of other slots that should keep running do not block it, because they
     /// share the volume. A task that is only being prepared never waits.
-    fn blocked_by_writer(&self) -> Option<String> {
+    fn blocked_by_writer(&self) -> Option<Obstacle> {
         let starts = self.task.desired == DesiredState::Running;
         self.spec.task.container.writable_volumes().filter(|_| starts).find_map(|mount| {
             let name = self.name(mount);
             let writer = self.volumes_named(&name).iter().find_map(|(id, volume)| self.writer(*id, volume))?;
             let service = self.draft.view.service(writer.service);
             let writer = service.map_or_else(|| format!("task {}", writer.id.short()), |service| writer.name(&service.spec.name));
-            Some(format!("waiting for {writer} to stop, because it uses volume {name}"))
+            Some(Obstacle::new(Cause::VolumeInUse, format!("waiting for {writer} to stop, because it uses volume {name}")))
         })
     }
 

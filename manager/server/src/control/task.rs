@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use cluster_api::{ApiError, pb};
+use cluster_decide::schedule::TaskExplainer;
 use cluster_state::View;
 use cluster_types::{NodeId, ServiceId, Task, TaskId};
 
@@ -21,7 +22,8 @@ pub(super) async fn list(core: &Core, request: pb::ListTasksRequest) -> Result<(
     };
     tasks.retain(|task| service.is_none_or(|id| task.service == id) && node.is_none_or(|id| task.node == Some(id)));
     tasks.retain(|task| after.is_none_or(|after| task.id > after));
-    let page = page::first_page(tasks.into_iter().map(|task| (task.id, task_message(&view, task))));
+    let mut explainer = TaskExplainer::new(&view);
+    let page = page::first_page(tasks.into_iter().map(|task| (task.id, task_message(&view, &explainer.explain(task)))));
     Ok((pb::ListTasksResponse { tasks: page.items, next_page_token: page.next }, freshness))
 }
 
@@ -43,9 +45,7 @@ fn resolve_if_set<T>(reference: &str, resolve: impl FnOnce(&str) -> Result<T, Ap
 }
 
 /// Builds the API message for a task, with its service name, hostname, image and ports.
-fn task_message(view: &View, task: &Arc<Task>) -> pb::Task {
-    let explained = view.with_pending_reason(task);
-    let task = &*explained;
+fn task_message(view: &View, task: &Task) -> pb::Task {
     let spec = view.spec_of(task);
     let open: Vec<pb::PublishedPort> =
         task.status.container.iter().flat_map(|container| &container.ports).map(|bound| (&bound.port).into()).collect();

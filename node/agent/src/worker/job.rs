@@ -175,7 +175,8 @@ fn outcome(action: Action, done: Result<(), RuntimeError>) -> Outcome {
         Ok(()) => Outcome::Done,
         // The container is already gone, which the following inspection confirms.
         Err(RuntimeError::Missing(_)) if matches!(action, Action::Stop | Action::Remove) => Outcome::Done,
-        Err(error @ (RuntimeError::Image { .. } | RuntimeError::Rejected(_))) => Outcome::Rejected(error.to_string()),
+        Err(error @ RuntimeError::Image { .. }) => Outcome::NoImage(error.to_string()),
+        Err(RuntimeError::Rejected(reason)) => Outcome::Rejected(reason),
         Err(error @ (RuntimeError::Failed(_) | RuntimeError::Missing(_))) => Outcome::Failed(error.to_string()),
     }
 }

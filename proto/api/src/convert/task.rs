@@ -1,6 +1,6 @@
 //! Conversions for tasks and their status.
 
-use cluster_types::{ContainerStatus, DesiredState, Lifetime, PortBinding, Task, TaskId, TaskState, TaskStatus, Timestamp, Version};
+use cluster_types::{Cause, ContainerStatus, DesiredState, Lifetime, PortBinding, Task, TaskId, TaskState, TaskStatus, Timestamp, Version};
 
 use super::{FieldError, list, optional, parsed, placement, required, same_values, variant};
 use crate::pb;
@@ -62,6 +62,31 @@ impl TryFrom<pb::ContainerStatus> for ContainerStatus {
     }
 }
 
+impl From<&Cause> for pb::Cause {
+    fn from(cause: &Cause) -> Self {
+        let plain = Self { kind: cause.word().to_owned(), ..Self::default() };
+        match cause {
+            Cause::Dependency(dependency) => Self { dependency: Some(dependency.into()), ..plain },
+            Cause::Volume(volume) => Self { volume: volume.clone(), ..plain },
+            Cause::NoNode(counts) => {
+                Self { excluded_nodes: counts.iter().map(|(filter, count)| (filter.word().to_owned(), *count)).collect(), ..plain }
+            }
+            _ => plain,
+        }
+    }
+}
+
+impl TryFrom<pb::Cause> for Cause {
+    type Error = FieldError;
+
+    fn try_from(cause: pb::Cause) -> Result<Self, FieldError> {
+        let counts = cause.excluded_nodes.into_iter().filter_map(|(filter, count)| Some((filter.parse().ok()?, count))).collect();
+        let dependency = optional("dependency", cause.dependency)?.map(Self::Dependency);
+        let mut detailed = dependency.into_iter().chain([Self::Volume(cause.volume), Self::NoNode(counts)]);
+        Ok(detailed.find(|detailed| detailed.word() == cause.kind).unwrap_or_else(|| cause.kind.into()))
+    }
+}
+
 impl From<&TaskStatus> for pb::TaskStatus {
     fn from(status: &TaskStatus) -> Self {
         Self {
@@ -69,6 +94,7 @@ impl From<&TaskStatus> for pb::TaskStatus {
             at_ms: status.at.0,
             message: status.message.clone(),
             error: status.error.clone(),
+            cause: status.cause.as_ref().map(Into::into),
             container: status.container.as_ref().map(Into::into),
             health: status.health.as_ref().map(Into::into),
             output: status.output.clone(),
@@ -85,6 +111,7 @@ impl TryFrom<pb::TaskStatus> for TaskStatus {
             at: Timestamp(status.at_ms),
             message: status.message,
             error: status.error,
+            cause: optional("cause", status.cause)?,
             container: optional("container", status.container)?,
             health: optional("health", status.health)?,
             output: status.output,

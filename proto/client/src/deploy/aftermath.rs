@@ -44,6 +44,7 @@ fn is_suspect(view: &TaskView, goal: &WaitGoal) -> bool {
         && status.container.is_some()
         && status.state >= TaskState::Running
         && !status.is_serving()
+        && !status.is_unknown()
         && !goal.ended.contains(&task.id)
 }
 
@@ -66,7 +67,9 @@ fn serving_state(name: &str, deployed: Option<Version>, is_restored: bool, tasks
     let older = serving.iter().filter(|version| deployed.is_some_and(|deployed| **version < deployed)).count();
     let all = serving.len();
     match all {
-        0 if tasks.iter().any(|view| view.task.status.state == TaskState::Running) => format!("No container of {name} is healthy."),
+        0 if tasks.iter().any(|view| view.task.status.state == TaskState::Running && !view.task.status.is_unknown()) => {
+            format!("No container of {name} is healthy.")
+        }
         0 => format!("Nothing of {name} is running."),
         _ if older == all => format!("For {name}, the previous version is still serving."),
         _ if is_restored => format!("For {name}, the previous version is serving again."),

@@ -17,6 +17,7 @@ pub(super) fn line(view: &TaskView) -> Option<String> {
     let error = view.error().lines().collect::<Vec<_>>().join("; ");
     let state = view.task.status.state;
     match state {
+        _ if view.task.status.is_unknown() => view.task.should_run().then(|| format!("{}: unknown: {error}", task_on_node(view))),
         TaskState::New | TaskState::Assigned | TaskState::Accepted | TaskState::Ready | TaskState::Remove => None,
         TaskState::Pending if error.is_empty() => None,
         TaskState::Pending => Some(format!("{}: pending: {error}", view.name())),
@@ -61,8 +62,8 @@ fn task_on_node(view: &TaskView) -> String {
 /// Returns the distinct reasons why tasks are not scheduled.
 pub(super) fn pending(wanted: &[&TaskView]) -> Vec<String> {
     let mut reasons: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    for view in wanted.iter().filter(|view| view.task.status.state == TaskState::Pending) {
-        if let Some(error) = &view.task.status.error {
+    for view in wanted {
+        if let Some(error) = view.task.status.placement_error() {
             reasons.entry(error.clone()).or_default().push(view.name());
         }
     }
@@ -198,7 +199,7 @@ pub(super) fn timeout(name: &str, (running, goal): (u64, u64), now: &str, elapse
 /// if another change has superseded this one.
 pub(super) fn remark(service: &Service, scope: &RolloutScope) -> String {
     let completed = scope.update(service).filter(|update| update.state == UpdateState::Completed);
-    let remark = completed.and_then(|update| update.message.strip_prefix("update completed")).unwrap_or_default();
+    let remark = completed.map_or("", UpdateStatus::caveats);
     let newer = scope.version > Version::default() && service.spec_version > scope.version;
     let by_rollout = scope.update(service).is_some_and(|update| update.state.is_rollback());
     if newer && !by_rollout {

@@ -3,7 +3,7 @@
 use cluster_api::pb;
 use cluster_decide::versioned_files::is_forgotten;
 use cluster_types::limits::{MAX_ERROR_BYTES, MAX_PROBE_OUTPUT_BYTES, MAX_TASK_OUTPUT_BYTES};
-use cluster_types::{Change, NodeNetwork, NodeStep, TaskId, TaskStatus};
+use cluster_types::{Cause, Change, NodeNetwork, NodeStep, TaskId, TaskStatus};
 
 use super::Session;
 use crate::node_description::TEXT_BYTES;
@@ -69,6 +69,7 @@ fn parse_report(report: pb::TaskReport) -> Result<(TaskId, TaskStatus), cluster_
     let task =
         report.task.parse().map_err(|error: cluster_types::id::InvalidId| cluster_api::FieldError::new("task", error.to_string()))?;
     let mut status = TaskStatus::try_from(report.status.ok_or_else(|| missing("status"))?)?;
+    status.cause.take_if(|cause| !Cause::REPORTED.contains(cause));
     truncate_text(&mut status.message, MAX_ERROR_BYTES);
     let probe = status.health.as_mut().map(|health| (&mut health.output, MAX_PROBE_OUTPUT_BYTES));
     let error = status.error.as_mut().map(|text| (text, MAX_ERROR_BYTES));

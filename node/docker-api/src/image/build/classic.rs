@@ -210,11 +210,7 @@ impl ClassicBuild {
 /// Formats a build error. For a failed `RUN` command, the message uses Docker's wording, because
 /// scripts match it. The command's exit code is included, and the client exits with that code.
 fn build_error_line(fault: &ApiError) -> Value {
-    let command = || {
-        let (step, code) = fault.message.lines().next()?.rsplit_once(": it ended with exit code ")?;
-        Some((step.split_once(": ")?.1.split_once(' ')?.1, code.parse::<u8>().ok()?))
-    };
-    let Some((command, code)) = command() else { return error_line(fault) };
+    let Some((command, code)) = cluster_types::wording::failed_build_command(&fault.message) else { return error_line(fault) };
     let shell = if command.starts_with('[') { "" } else { "/bin/sh -c " };
     let message = format!("The command '{shell}{command}' returned a non-zero code: {code}");
     json!({ "errorDetail": { "code": code, "message": message }, "error": message })
