@@ -4,6 +4,7 @@ use clap::Args;
 use cluster_client::{Client, Exit, Failure, ServiceView, one_off};
 use cluster_types::{TaskState, stack_of};
 
+use super::service::ls::print_problems;
 use super::service::ps::print_tasks;
 use crate::project::Project;
 use crate::render::output::ListFlags;
@@ -76,7 +77,9 @@ async fn show(client: &Client, services: &[ServiceView], all: bool, list: &ListF
     }
     tasks.retain(|view| {
         let state = view.task.status.state;
-        all || state == TaskState::Running || view.task.should_run() && state != TaskState::Complete
+        all || state == TaskState::Running && !view.task.status.is_unknown() || view.task.should_run() && state != TaskState::Complete
     });
-    print_tasks(tasks, list)
+    print_tasks(tasks, list)?;
+    print_problems(services, list);
+    Ok(())
 }

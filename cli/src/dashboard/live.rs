@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::User;
 use super::socket::Output;
 use crate::render::age;
-use crate::render::row::{Row as _, ServiceRow};
+use crate::render::row::{Row as _, ServiceRow, service_state};
 
 /// The longest time between two states. Problems can arise without a change, and the page takes a longer
 /// silence for a lost connection.
@@ -62,6 +62,8 @@ async fn state(user: &User) -> Result<Value, Failure> {
         client.all::<ServiceView>(),
         client.tasks(pb::ListTasksRequest::default()),
     )?;
+    let (internal, services): (Vec<_>, Vec<_>) = services.into_iter().partition(|view| view.spec().is_internal());
+    let is_shown = |view: &&TaskView| view.task.should_run() && internal.iter().all(|other| other.service.id != view.task.service);
     Ok(json!({
         "Name": cluster.name,
         "Role": user.role,
@@ -71,7 +73,7 @@ async fn state(user: &User) -> Result<Value, Failure> {
         "BackupProblems": Vec::from_iter(backups.problems.iter().map(|problem| json!({ "Problem": problem.what, "Fix": problem.fix }))),
         "Nodes": Vec::from_iter(nodes.iter().map(node_json)),
         "Services": Vec::from_iter(services.into_iter().map(service_json)),
-        "Tasks": Vec::from_iter(tasks.iter().filter(|view| view.task.should_run()).map(task_json)),
+        "Tasks": Vec::from_iter(tasks.iter().filter(is_shown).map(task_json)),
     }))
 }
 
@@ -87,6 +89,7 @@ fn node_json(view: &NodeView) -> Value {
 fn service_json(view: ServiceView) -> Value {
     let row = ServiceRow(view);
     let (mut object, view) = (row.json(), &row.0);
+    object["State"] = json!(service_state(view));
     object["Stack"] = json!(stack_of(&view.spec().labels));
     object["Scale"] = json!(view.spec().mode.tasks());
     object["Version"] = json!(view.service.spec_version.0);

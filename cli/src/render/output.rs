@@ -45,6 +45,11 @@ impl ListFlags {
         filters(&self.filter, known)
     }
 
+    /// Returns whether the list is printed for people.
+    pub(crate) fn is_table(&self) -> bool {
+        !self.quiet && matches!(self.format, OutputFormat::Table)
+    }
+
     /// Prints the list. On a terminal it is truncated to the terminal's width, unless `--no-trunc`
     /// is set.
     pub(crate) fn show<R: Row>(&self, rows: &[R]) -> Result<(), Failure> {

@@ -105,6 +105,7 @@ pub(crate) fn service(name: &str, mode: ServiceMode, running: u64) -> ServiceVie
         images: BTreeMap::new(),
         conflicts: Vec::new(),
         reported_state: None,
+        health: None,
     }
 }
 

@@ -2,7 +2,7 @@
 //! on every node if placement is of interest.
 
 use cluster_api::pb;
-use cluster_client::diagnose::{Finding, FindingKind, Focus, Investigation};
+use cluster_client::diagnose::{Finding, FindingKind, Focus, Investigation, finding_json};
 use serde_json::{Value, json};
 
 use super::sanitize::sanitize;
@@ -100,7 +100,7 @@ pub(crate) fn object(Investigation { findings, explained, .. }: &Investigation) 
         "Status": first.map(|finding| finding.severity.as_str()),
         "Cause": first.map(|finding| finding.kind.as_str()),
         "Summary": first.map(|finding| &finding.summary),
-        "Findings": findings.iter().map(Finding::to_json).collect::<Vec<_>>(),
+        "Findings": findings.iter().map(finding_json).collect::<Vec<_>>(),
     })
 }
 

@@ -1,6 +1,7 @@
 //! Finds what is wrong with the cluster, and decides whom to notify and when.
 //!
-//! The rules turn the state and recent [`Readings`] into *conditions*, which hold at one moment. The
+//! The rules turn the state and recent [`Readings`] into *conditions*, which hold at one moment. Those of
+//! a service come from its diagnosis, which `cluster why` and the lists of services show too. The
 //! conditions that share a cause are merged into one problem. [`overview`] lists those problems at once,
 //! whereas an [`Alerter`] opens an alert only for one that lasts. Alerts and their deliveries are in the
 //! replicated state, so a new leader continues where the previous one stopped.
@@ -8,18 +9,19 @@
 mod alerter;
 mod backups;
 mod condition;
-mod exits;
 mod nodes;
 mod outbox;
 mod readings;
-mod replicas;
 mod routing;
 mod services;
+mod snapshot;
 mod thresholds;
 mod watchdog;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use cluster_diagnosis::FindingKind;
 use cluster_state::View;
 use cluster_types::alert::{Alert, AlertPolicy, Channel, POLICY_LABEL, Problem, Rule};
 use cluster_types::{Change, Named, NamedContent, NamedKind, Object, ServiceSpec, Timestamp, stack_of};
@@ -28,13 +30,14 @@ pub use self::alerter::Alerter;
 use self::condition::Condition;
 pub use self::outbox::{Delivery, Outbox, record_channel_status};
 pub use self::readings::{LOG_MATCH_LIFETIME, NodeReading, Readings, ReplicaReading};
+pub use self::snapshot::snapshot;
 pub use self::watchdog::{Outage, Watchdog};
 
-/// Returns the current problems, the most urgent first. It includes those that open no alert.
+/// Returns the current problems, the most urgent first, each with the services that it affects and their
+/// causes. It includes those that open no alert.
 #[must_use]
-pub fn overview(view: &View, readings: &Readings, now: Timestamp) -> Vec<Problem> {
+pub fn overview(view: &View, readings: &Readings, now: Timestamp) -> Vec<(Problem, BTreeMap<String, FindingKind>)> {
     let mut all = conditions(view, readings, now);
-    all.extend(routing::blocked_routes(view));
     all.extend(channels(view).filter_map(|(named, channel)| {
         let summary = format!("notifications to {} cannot be delivered: {}", named.name, channel.failure.as_ref()?.reason);
         Some(Condition::new(Rule::ChannelFailing, ("channel", &named.name), summary).next(format!("cluster notify test {}", named.name)))
@@ -43,8 +46,9 @@ pub fn overview(view: &View, readings: &Readings, now: Timestamp) -> Vec<Problem
         Condition::new(Rule::HistoryStopped, ("cluster", "history"), format!("the leader cannot record the history: {reason}"))
             .next("cluster top")
     }));
-    let mut problems: Vec<Problem> = condition::by_cause(&all).values().map(|group| condition::merge(group)).collect();
-    problems.sort_by_key(|problem| (std::cmp::Reverse(problem.severity), problem.rule));
+    let mut problems =
+        Vec::from_iter(condition::by_cause(&all).values().map(|group| (condition::merge(group), condition::affected(group))));
+    problems.sort_by_key(|(problem, _)| (std::cmp::Reverse(problem.severity), problem.rule));
     problems
 }
 

@@ -11,6 +11,7 @@ use std::time::Duration;
 use cluster_state::View;
 use cluster_types::certificate::{ChallengeType, IssuedCertificate, OrderBackoff};
 use cluster_types::route::wildcard_of;
+use cluster_types::wording::RouteObstacle;
 use cluster_types::{Certificate, FileContent, FileKey, Issuer, Named, NamedKind, SyncSet, Timestamp, limits};
 
 use crate::routes;
@@ -241,7 +242,7 @@ pub fn served(view: &View) -> SyncSet<FileContent> {
 
 /// Describes the problem with a hostname's certificate, if there is one.
 #[must_use]
-pub fn problem(view: &View, host: &str, now: Timestamp) -> Option<String> {
+pub fn problem(view: &View, host: &str, now: Timestamp) -> Option<(RouteObstacle, String)> {
     let until = all(view).filter(|(_, it)| it.covers(host)).filter_map(|(_, it)| Some(it.issued.as_ref()?.until)).max();
     let setback = certificate_named(view, host)
         .or_else(|| certificate_named(view, &wildcard_of(host)?))
@@ -252,7 +253,8 @@ pub fn problem(view: &View, host: &str, now: Timestamp) -> Option<String> {
         Some(_) => setback.map(|_| format!("the certificate for {host} could not be renewed"))?,
     };
     let why = setback.map(|setback| format!("{} (retrying in {} s)", setback.why, setback.retry_at.since(now).as_secs()));
-    Some(format!("{state}: {}", why.unwrap_or_else(|| "an order is in progress".to_owned())))
+    let obstacle = if setback.is_some() || until.is_some() { RouteObstacle::Certificate } else { RouteObstacle::CertificateOrder };
+    Some((obstacle, format!("{state}: {}", why.unwrap_or_else(|| "an order is in progress".to_owned()))))
 }
 
 #[cfg(test)]

@@ -14,6 +14,7 @@ pub mod backup;
 pub mod canary;
 pub mod certificates;
 pub mod constraint;
+pub mod counts;
 pub mod cron;
 pub mod dirty;
 mod draft;
@@ -63,6 +64,7 @@ mod samples;
 #[cfg(test)]
 mod testbed;
 
+pub use cluster_diagnosis as diagnosis;
 pub use dirty::Dirty;
 pub use job::{JobProgress, job_progress};
 pub use migration::{DrainProgress, drain_progress};

@@ -60,13 +60,7 @@ pub fn service_for<'v>(view: &'v View, text: &str) -> Option<&'v Service> {
 pub fn explain(view: &View, service: &Service, now: Timestamp) -> Vec<String> {
     let label_problems = label_problems(view, &service.spec);
     let of_route = |route: &Route| {
-        let mut obstacles = problems(view, service, route, now);
-        if route.is_closed() {
-            // A route may also be closed because of another router's problem.
-            let prefix = format!("traefik.http.routers.{}: ", route.label.as_deref().unwrap_or_default());
-            let has_own = label_problems.iter().any(|problem| problem.starts_with(&prefix));
-            obstacles.extend(label_problems.iter().filter(|problem| !has_own || problem.starts_with(&prefix)).cloned());
-        }
+        let obstacles = [obstacles(view, service, route, &label_problems), shortages(view, service, route, now)].concat();
         format!(
             "{}: {}",
             route.name(),
@@ -79,7 +73,10 @@ pub fn explain(view: &View, service: &Service, now: Timestamp) -> Vec<String> {
 }
 
 /// Describes the Traefik labels of a service that cannot be applied.
-fn label_problems(view: &View, spec: &ServiceSpec) -> Vec<String> {
+pub(crate) fn label_problems(view: &View, spec: &ServiceSpec) -> Vec<String> {
+    if !labels::has_labels(spec) {
+        return Vec::new();
+    }
     let all: Vec<&ServiceSpec> = view.services().map(|service| &*service.spec).collect();
     if all.iter().any(|other| conflicting_port(other).is_some()) {
         return Vec::new();
@@ -93,17 +90,17 @@ fn label_problems(view: &View, spec: &ServiceSpec) -> Vec<String> {
     problems.iter().map(|problem| format!("{}: {}", problem.field, problem.reason)).chain(lost).collect()
 }
 
-/// Lists the reasons why a route does not work.
-fn problems(view: &View, service: &Service, route: &Route, now: Timestamp) -> Vec<String> {
+/// Lists the replicas and the certificates that a route lacks.
+fn shortages(view: &View, service: &Service, route: &Route, now: Timestamp) -> Vec<String> {
     let serves = view.tasks_of_service(service.id).any(|task| task.should_run() && task.status.is_serving());
     let nobody = (!serves).then(|| format!("no replica is ready for requests: see `cluster service ps {}`", service.spec.name));
-    let uncertified = route.certificate_names().filter_map(|host| certificates::problem(view, host, now));
-    obstacles(view, service, route).into_iter().chain(nobody).chain(uncertified).collect()
+    let uncertified = route.certificate_names().filter_map(|host| Some(certificates::problem(view, host, now)?.1));
+    nobody.into_iter().chain(uncertified).collect()
 }
 
 /// Lists the errors in a route's configuration. These include conflicts that validation normally
 /// rejects, because a rollback or two concurrent changes can still produce them.
-pub(crate) fn obstacles(view: &View, service: &Service, route: &Route) -> Vec<String> {
+pub(crate) fn obstacles(view: &View, service: &Service, route: &Route, label_problems: &[String]) -> Vec<String> {
     let name = &service.spec.name;
     let rival = all(view).find(|(other, theirs)| other.spec.name < *name && theirs.match_key() == route.match_key());
     let rival = rival.map(|(other, _)| format!("service {} has the same route and receives its requests", other.spec.name));
@@ -117,7 +114,11 @@ pub(crate) fn obstacles(view: &View, service: &Service, route: &Route) -> Vec<St
         Middleware::Use(name) => Some(undefined_middleware_message(name)),
         other => other.target().filter(|target| !is_routable(view, target)).map(unroutable_message),
     });
-    [rival, publisher].into_iter().flatten().chain(broken).collect()
+    // A route may also be closed because of another router's problem.
+    let prefix = format!("traefik.http.routers.{}: ", route.label.as_deref().unwrap_or_default());
+    let has_own = label_problems.iter().any(|problem| problem.starts_with(&prefix));
+    let closing = label_problems.iter().filter(|problem| route.is_closed() && (!has_own || problem.starts_with(&prefix)));
+    [rival, publisher].into_iter().flatten().chain(broken).chain(closing.cloned()).collect()
 }
 
 pub(crate) fn undefined_middleware_message(name: &str) -> String {

@@ -138,6 +138,11 @@ pub(crate) struct Testbed {
 }
 
 impl Testbed {
+    /// Returns the problems at some time, without any readings.
+    pub(crate) fn problems(&self, now: Timestamp) -> Vec<cluster_types::alert::Problem> {
+        crate::alerts::overview(&self.view(), &crate::alerts::Readings::default(), now).into_iter().map(|(problem, _)| problem).collect()
+    }
+
     /// Creates a cluster of ready nodes, numbered from 1.
     pub(crate) fn new(nodes: u128) -> Self {
         Self::with_pool(nodes, NetworkPool::large())

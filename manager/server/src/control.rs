@@ -18,6 +18,7 @@ mod certificate;
 mod cluster;
 mod conflicts;
 mod connect_back;
+mod diagnosis;
 mod events;
 mod explain;
 mod history;

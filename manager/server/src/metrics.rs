@@ -1,13 +1,13 @@
 //! Counts the objects in a manager's state for metrics. The counts are computed on demand, and a
 //! follower counts its local state.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::collections::BTreeMap;
 
 use cluster_decide::backup::Coverage;
+use cluster_decide::counts;
 use cluster_state::View;
 use cluster_types::backup::Repository;
-use cluster_types::{Availability, JobStatus, NodeState, Service, ServiceMode, Task, TaskState, UpdateState};
+use cluster_types::{Availability, JobStatus, NodeState, Service, ServiceCounts, TaskState, UpdateState};
 
 /// The object counts of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -87,23 +87,10 @@ impl ServiceMetrics {
     }
 
     /// Counts the tasks of a service.
-    pub(crate) fn of(view: &View, service: &Service) -> Self {
-        let wanted: Vec<&Arc<Task>> = view.tasks_of_service(service.id).filter(|task| task.should_run()).collect();
-        // A task on a node that is down may still be running, but it serves no traffic.
-        let is_there = |task: &Task| task.node.and_then(|node| view.node(node)).is_some_and(|node| node.status.state != NodeState::Down);
-        let there = || wanted.iter().filter(|task| task.status.state == TaskState::Running && is_there(task));
-        let serving = there().filter(|task| task.status.is_serving()).count() as u64;
-        let has_completed = |task: &Task| task.status.state == TaskState::Complete && service.spec.may_complete();
-        let completed = wanted.iter().filter(|task| has_completed(task)).count() as u64;
-        let wanted = match service.spec.mode {
-            ServiceMode::Replicated { replicas } => replicas,
-            ServiceMode::ReplicatedJob { max_concurrent, .. } => max_concurrent,
-            ServiceMode::Global | ServiceMode::GlobalJob => {
-                wanted.iter().filter_map(|task| task.node).collect::<BTreeSet<_>>().len() as u64
-            }
-        };
-        let completed = completed.min(wanted);
-        let wanted = wanted - completed;
+    fn of(view: &View, service: &Service) -> Self {
+        let ServiceCounts { running: serving, desired, completions, .. } = counts::of(view, service);
+        let completed = if service.spec.mode.is_job() { 0 } else { completions.0 };
+        let (wanted, running) = (desired - completed, counts::running_tasks(view, service).count() as u64);
         let state = match service.update.as_ref().map(|update| update.state) {
             Some(UpdateState::Updating | UpdateState::RollbackStarted | UpdateState::Canary) => "updating",
             Some(UpdateState::Paused | UpdateState::RollbackPaused) => "paused",
@@ -112,6 +99,6 @@ impl ServiceMetrics {
             Some(UpdateState::Completed | UpdateState::RollbackCompleted) | None => "ok",
         };
         let has_job_failed = service.spec.mode.is_job().then(|| service.job.as_ref().is_some_and(JobStatus::has_failed));
-        Self { has_job_failed, name: service.spec.name.clone(), state, wanted, completed, running: there().count() as u64, serving }
+        Self { has_job_failed, name: service.spec.name.clone(), state, wanted, completed, running, serving }
     }
 }

@@ -7,7 +7,6 @@ use cluster_types::wording::NetworkPart;
 use cluster_types::{NodeNetwork, REGISTRY_PORT};
 
 use crate::containers::Containers;
-use crate::dns;
 use cluster_host::DaemonConfig;
 use cluster_host::error::DaemonError;
 use cluster_host::requirements;

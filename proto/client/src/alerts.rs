@@ -1,5 +1,7 @@
 //! Problems, alerts, notification channels and silences, and their JSON.
 
+use std::collections::BTreeMap;
+
 use cluster_api::{FieldError, pb};
 use cluster_types::Timestamp;
 use serde_json::{Value, json};
@@ -24,6 +26,7 @@ pub fn problem_json(problem: &pb::Problem) -> Value {
         "Details": problem.details,
         "Output": problem.output,
         "Next": problem.next,
+        "Affected": BTreeMap::from_iter(&problem.affected),
     })
 }
 

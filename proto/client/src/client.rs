@@ -80,6 +80,11 @@ impl Client {
         Self { shows: true, ..self.clone() }
     }
 
+    /// Returns whether the responses are only displayed. Services are then listed with their health.
+    pub(crate) fn is_for_display(&self) -> bool {
+        self.shows
+    }
+
     /// Returns a client for supplementary output: a stale response causes a warning but does not
     /// affect the exit code.
     pub fn for_supplementary_reads(&self) -> Self {

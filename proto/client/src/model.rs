@@ -43,6 +43,8 @@ pub struct ServiceView {
     pub conflicts: Vec<String>,
     /// The state that the managers reported, or `None` if they are too old to report one.
     pub reported_state: Option<ServiceState>,
+    /// The result of the diagnosis, if the service was listed for display and the managers can make one.
+    pub health: Option<pb::ServiceHealth>,
 }
 
 /// A task with the names of its service and node.
@@ -116,9 +118,10 @@ impl TryFrom<pb::Service> for ServiceView {
         let image = |revision: &mut pb::Revision| (Version(revision.spec_version), std::mem::take(&mut revision.image));
         let images = service.history.iter_mut().map(image).collect();
         let reported_state = service.state.and_then(|state| pb::ServiceState::try_from(state).ok()).map(Into::into);
+        let health = service.health.take();
         let service = Service::try_from(service)?;
         let completions = service.completions(progress.completed, progress.wanted);
-        Ok(Self { service, running, wanted, updated, completions, images, conflicts, reported_state })
+        Ok(Self { service, running, wanted, updated, completions, images, conflicts, reported_state, health })
     }
 }
 
@@ -197,6 +200,12 @@ impl ServiceView {
     /// Returns the state that the managers reported, or computes it if they did not.
     pub fn state(&self) -> ServiceState {
         self.reported_state.unwrap_or_else(|| ServiceState::of(&self.service, self.counts()))
+    }
+
+    /// Returns the service's most important problem, with the command to run next.
+    pub fn problem(&self) -> Option<String> {
+        let health = self.health.as_ref().filter(|health| !health.problem.is_empty())?;
+        Some(format!("{} (next: {})", health.problem.trim_end_matches('.'), health.next))
     }
 
     /// Returns the service's name.

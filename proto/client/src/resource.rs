@@ -32,14 +32,14 @@ pub trait Resource: TryFrom<Self::Message, Error = FieldError> {
 }
 
 macro_rules! noun {
-    ($view:ident is $noun:literal: $message:ident by $method:ident($request:ident) in $list:ident, or $fix:literal) => {
+    ($view:ident is $noun:literal: $message:ident by $method:ident($request:ident $(, $flag:ident)?) in $list:ident, or $fix:literal) => {
         impl Resource for $view {
             type Message = pb::$message;
             const NOUN: &'static str = $noun;
             const FIX: &'static str = $fix;
 
             async fn page(client: &Client, reference: String, page_token: String) -> Result<(Vec<Self::Message>, String), Failure> {
-                let page = client.read(client.control().$method(pb::$request { reference, page_token })).await?;
+                let page = client.read(client.control().$method(pb::$request { reference, page_token, $($flag: client.is_for_display())? })).await?;
                 Ok((page.$list, page.next_page_token))
             }
 
@@ -51,7 +51,7 @@ macro_rules! noun {
 }
 
 noun!(NodeView is "node": Node by list_nodes(ListNodesRequest) in nodes, or "list nodes: cluster node ls");
-noun!(ServiceView is "service": Service by list_services(ListServicesRequest) in services, or "list services: cluster service ls");
+noun!(ServiceView is "service": Service by list_services(ListServicesRequest, with_health) in services, or "list services: cluster service ls");
 noun!(
     NetworkView is "network": Network by list_networks(ListNetworksRequest) in networks,
     or "list networks: cluster network ls     or create it: cluster network create"

@@ -81,7 +81,10 @@ struct Waiter<'a> {
 impl Waiter<'_> {
     async fn run(mut self) -> Result<(), Failure> {
         let name = self.progress.name().to_owned();
-        let result = self.follow(&name).await;
+        let result = match self.follow(&name).await {
+            Err(failure) => Err(with_diagnosis(self.client, &name, failure).await),
+            success => success,
+        };
         self.awaited.lock().unwrap_or_else(PoisonError::into_inner).remove(&name);
         (self.observer)(match &result {
             Ok((message, next)) => WaitEvent::Succeeded(&name, message, next.as_deref()),
@@ -166,6 +169,13 @@ impl Waiter<'_> {
         let tasks = self.client.tasks_of(&service).await?;
         Ok((service, tasks, report))
     }
+}
+
+/// Adds what `cluster status` and `cluster why` say about the service whose wait has failed.
+async fn with_diagnosis(client: &Client, name: &str, failure: Failure) -> Failure {
+    let reader = client.for_supplementary_reads();
+    let view = tokio::time::timeout(POLL_INTERVAL, reader.one::<ServiceView>(name)).await.ok().and_then(Result::ok);
+    view.and_then(|view| view.problem()).into_iter().fold(failure, |failure, problem| failure.cause(format!("now: {problem}")))
 }
 
 /// Returns a task that may still write to a volume although its service is scaled to zero. Users stop a

@@ -9,6 +9,7 @@ use std::cell::Cell;
 macro_rules! bugs {
     (
         $($(#[doc = $text:literal])+ $name:ident,)*;
+        $($(#[doc = $outage_text:literal])+ $outage_name:ident,)*;
         $($(#[doc = $data_text:literal])+ $data_name:ident,)*;
         $($(#[doc = $log_text:literal])+ $log_name:ident,)*
     ) => {
@@ -16,13 +17,16 @@ macro_rules! bugs {
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Bug {
             $($(#[doc = $text])+ $name,)*
+            $($(#[doc = $outage_text])+ $outage_name,)*
             $($(#[doc = $data_text])+ $data_name,)*
             $($(#[doc = $log_text])+ $log_name,)*
         }
 
         impl Bug {
             /// The bugs that the cluster simulator, which runs on a model of Raft, can detect.
-            pub const ALL: &[Self] = &[$(Self::$name,)* $(Self::$data_name,)*];
+            pub const ALL: &[Self] = &[$(Self::$name,)* $(Self::$outage_name,)* $(Self::$data_name,)*];
+            /// Those among them that need the clients of the outage simulator.
+            pub const OUTAGE: &[Self] = &[$(Self::$outage_name,)*];
             /// Those among them that need the commands and faults of the data simulator.
             pub const DATA: &[Self] = &[$(Self::$data_name,)*];
             /// The bugs that the Raft simulator can detect.
@@ -116,6 +120,15 @@ bugs! {
     DependencyIgnored,
     /// A sidecar keeps running after the task whose network namespace it shares has exited.
     SidecarStays,
+    ;
+    /// The diagnosis believes the last report of a task on a node that is down.
+    LostNodeIgnored,
+    /// A task can wait for any time without becoming a problem.
+    WaitUnlimited,
+    /// The requests that once failed are never forgotten.
+    ErrorsKept,
+    /// The list of problems names a service's least important finding.
+    CausesDiffer,
     ;
     /// A directory that the state does not expect is neither listed nor set aside.
     FoundDataIgnored,

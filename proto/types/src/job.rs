@@ -95,6 +95,11 @@ pub struct JobRun {
     pub outcome: String,
 }
 
+impl JobRun {
+    /// The outcome of a run that the next one has stopped.
+    pub const REPLACED: &str = "replaced";
+}
+
 /// A set of slot numbers, stored as ranges. Slots are used in order, so a few ranges suffice even
 /// for a large job.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]

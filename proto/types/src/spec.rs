@@ -134,6 +134,17 @@ impl ServiceMode {
 }
 
 impl ServiceSpec {
+    /// Returns the names of the services that this one cannot start without.
+    pub fn dependencies(&self) -> impl Iterator<Item = &str> {
+        self.depends_on.iter().map(|dependency| dependency.service.as_str()).chain(self.task.parent())
+    }
+
+    /// Returns whether the cluster runs the service for its own purposes, such as a restore test.
+    #[must_use]
+    pub fn is_internal(&self) -> bool {
+        self.labels.contains_key(crate::backup::SCRATCH_LABEL)
+    }
+
     /// Returns the ports that each task publishes on its host.
     pub fn host_ports(&self) -> impl Iterator<Item = &PublishedPort> {
         self.ports.iter().filter(|port| port.mode == PublishMode::Host)

@@ -37,9 +37,19 @@ impl Ls {
 pub(crate) fn print_services(mut services: Vec<ServiceView>, list: &ListFlags) -> Result<(), Failure> {
     let filters = list.filters(FILTERS)?;
     services.retain(|view| filters.iter().all(|(key, values)| values.iter().any(|value| matches(view, key, value))));
+    services.retain(|view| !view.spec().is_internal());
     services.sort_by(|a, b| a.name().cmp(b.name()));
     let rows: Vec<ServiceRow> = services.into_iter().map(ServiceRow).collect();
-    list.show(&rows)
+    list.show(&rows)?;
+    print_problems(rows.iter().map(|row| &row.0), list);
+    Ok(())
+}
+
+/// Prints the most important problem of each service below a table.
+pub(crate) fn print_problems<'a>(services: impl IntoIterator<Item = &'a ServiceView>, list: &ListFlags) {
+    let problems =
+        services.into_iter().filter(|_| list.is_table()).filter_map(|view| Some(format!("problem: {}: {}", view.name(), view.problem()?)));
+    problems.for_each(|problem| crate::print::status(&problem));
 }
 
 fn matches(view: &ServiceView, key: &str, value: &str) -> bool {

@@ -35,17 +35,20 @@ impl Ps {
     /// Prints the tasks of the given services.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let client = &client.allow_stale();
-        let (mut each, mut tasks, mut warnings) = (BatchResults::default(), Vec::new(), Vec::new());
+        let (mut each, mut tasks, mut services) = (BatchResults::default(), Vec::new(), Vec::new());
         for reference in &self.services {
             let Some(view) = each.record(client.one::<ServiceView>(reference).await) else { continue };
-            warnings.extend(view.warnings().map(|trouble| service_warning(view.name(), trouble)));
             let service = view.service.id.to_string();
             tasks.extend(client.tasks(pb::ListTasksRequest { service, ..Default::default() }).await?);
+            services.push(view);
         }
         if each.any_succeeded() {
             print_tasks(tasks, &self.list)?;
         }
-        warnings.iter().for_each(|warning| print::status(warning));
+        for view in &services {
+            view.warnings().for_each(|warning| print::status(&service_warning(view.name(), warning)));
+        }
+        super::ls::print_problems(&services, &self.list);
         each.finish()
     }
 }
@@ -63,6 +66,7 @@ fn matches(view: &TaskView, key: &str, value: &str) -> bool {
         "name" => view.name().starts_with(value),
         "node" => view.node_hostname == value || view.task.node.is_some_and(|node| node.to_string().starts_with(value)),
         "desired-state" => view.task.desired.as_str() == value,
+        "current-state" if view.task.status.is_unknown() => value == "unknown",
         "current-state" => view.task.status.state.as_str() == value,
         _ => false,
     }

@@ -137,7 +137,7 @@ pub(crate) async fn deploy(client: &Client, mut application: Application, how: &
     display.until_interrupted(deployment.wait(how.wait.timeout(), &|event| display.show(event))).await?;
     deployment.report_skipped_edits(&show).await?;
     deployment.prune(&show).await?;
-    if has_steps { table::show(client, &stack.name, &ListFlags::default()).await } else { Ok(()) }
+    if has_steps { table::show(client, &stack.name, &ListFlags::default()).await } else { table::show_problems(client, &stack.name).await }
 }
 
 /// Builds the images of the services that have a `build` section, uploads large local files, and

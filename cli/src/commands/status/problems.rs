@@ -65,6 +65,7 @@ impl Problems {
 
     fn problem_rows<'p>(&self, listed: &'p pb::ListProblemsResponse) -> Vec<(&'p str, String)> {
         let has_own_warning = |problem: &pb::Problem| match problem.rule.parse() {
+            _ if !problem.affected.is_empty() => false,
             Ok(Rule::BackupFailed | Rule::BackupOverdue | Rule::VolumeData) => !self.backups.is_empty(),
             Ok(Rule::NodeNetwork) => self.failing_nodes().contains(&problem.name.as_str()),
             _ => false,

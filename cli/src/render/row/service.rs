@@ -1,6 +1,7 @@
 //! Rows of `service ls`.
 
 use cluster_client::ServiceView;
+use cluster_client::diagnose::Health;
 use cluster_types::image::without_pin;
 use cluster_types::{ServiceMode, ServiceState};
 use serde_json::{Value, json};
@@ -11,13 +12,24 @@ use super::{Row, ports, short_id};
 #[derive(Debug, Clone)]
 pub(crate) struct ServiceRow(pub(crate) ServiceView);
 
-/// Returns the service's state, including the progress of a running update.
+/// Returns the word for people: the service's health, unless its update or its run says more.
 pub(crate) fn state(view: &ServiceView) -> String {
+    let is_steady = matches!(view.state(), ServiceState::Ok | ServiceState::Degraded | ServiceState::RolledBack | ServiceState::Running);
+    match &view.health {
+        Some(health) if is_steady && health.state != Health::Ok.as_str() => health.state.clone(),
+        Some(health) if health.state == Health::Down.as_str() => format!("down, {}", stable_state(view)),
+        _ => stable_state(view),
+    }
+}
+
+/// Returns the state in JSON, whose values never change. It includes the progress of a running update.
+fn stable_state(view: &ServiceView) -> String {
     let places = view.service.update.as_ref().map(|update| update.places).filter(|places| *places > 0);
     let all = places.unwrap_or_else(|| view.desired_tasks());
     let done = view.updated.min(all);
     match view.state() {
         state @ (ServiceState::Updating | ServiceState::RollingBack) => format!("{} {done}/{all}", state.as_str()),
+        ServiceState::Ok if view.problem().is_some() => ServiceState::Degraded.as_str().to_owned(),
         state => state.as_str().to_owned(),
     }
 }
@@ -62,14 +74,18 @@ impl Row for ServiceRow {
 
     fn json(&self) -> Value {
         let spec = self.0.spec();
-        json!({
+        let mut object = json!({
             "ID": self.id(),
             "Name": spec.name,
             "Mode": spec.mode.as_str(),
             "Replicas": self.replicas(),
-            "State": state(&self.0),
+            "State": stable_state(&self.0),
             "Image": without_pin(&spec.task.container.image),
             "Ports": ports(&self.0.service.endpoint.ports),
-        })
+        });
+        if let Some(health) = &self.0.health {
+            (object["Health"], object["Cause"], object["Problem"]) = (json!(health.state), json!(health.cause), json!(health.problem));
+        }
+        object
     }
 }

@@ -16,7 +16,7 @@ fn finding(kind: FindingKind, severity: Severity, summary: &str) -> Finding {
         output: String::new(),
         log_task: None,
         next: Vec::new(),
-        root_cause: None,
+        ..Finding::new(kind, Severity::Ok, "", "")
     }
 }
 
@@ -67,7 +67,7 @@ fn a_healthy_service_shows_where_another_replica_could_run_and_no_old_failure() 
 
 #[test]
 fn a_root_cause_follows_its_finding_and_its_output_is_escaped() {
-    let step = |description: &str, command: &str| NextStep { description: description.into(), command: command.into() };
+    let step = |description: &str, command: &str| NextStep { description: description.into(), command: command.into(), stands_alone: true };
     let root = Finding {
         evidence: vec!["This happened 5 seconds ago.".into()],
         output: "migrating\n\x1b[31mno such table\n".into(),

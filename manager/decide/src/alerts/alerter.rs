@@ -81,7 +81,7 @@ impl Alerter {
             |condition: &&&Condition| self.held.get(&key_of(condition)).is_some_and(|since| now.since(*since) >= condition.delay);
         let describe = |group: Vec<&Condition>| {
             let severity = group.iter().filter(has_lasted).map(|condition| condition.problem.severity).max()?;
-            let is_failed_update = group.first().filter(has_lasted).is_some_and(|cause| cause.problem.rule == Rule::UpdateFailed);
+            let is_failed_update = group.iter().filter(has_lasted).any(|it| it.cause.is_none() && it.problem.rule == Rule::UpdateFailed);
             Some(DueProblem { problem: condition::merge(&group), severity, is_failed_update })
         };
         condition::by_cause(conditions).into_iter().filter_map(|(key, group)| Some((key, describe(group)?))).collect()

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use cluster_state::View;
 use cluster_types::alert::Rule;
 use cluster_types::backup::{Operation, Repository, Subject};
+use cluster_types::wording::without_output;
 use cluster_types::{Named, NamedKind, NodeState, Timestamp};
 
 use super::condition::{Condition, minutes};
-use super::exits::without_output;
 use super::nodes::down_key;
 use crate::backup::{BackupProblem, Coverage, is_on_lost_node, shrink_problem, targets};
 use crate::volume::problems::unreachable_problem;

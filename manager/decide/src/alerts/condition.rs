@@ -1,14 +1,16 @@
 //! What a rule finds at one moment, and how the findings with a common cause become one problem.
 
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use cluster_types::Timestamp;
+use cluster_diagnosis::FindingKind;
 use cluster_types::alert::{Problem, Rule, Severity};
+use cluster_types::{Timestamp, bug};
 
 /// The shortest delay of any rule. In this time, the consequences of a cause become visible.
-pub(super) const GROUPING_DELAY: Duration = Duration::from_secs(30);
-const MAX_DETAILS: usize = 10;
+const GROUPING_DELAY: Duration = Duration::from_secs(30);
+const MAX_DETAILS: usize = 12;
 const MAX_LINE_BYTES: usize = 400;
 const MAX_OUTPUT_BYTES: usize = 1_024;
 
@@ -26,7 +28,9 @@ pub(super) struct Condition {
     pub(super) since: Option<Timestamp>,
     /// The key of the problem that this one is a consequence of.
     pub(super) cause: Option<String>,
-    /// Whether the user has turned off the alerts of the affected service.
+    /// For a service, the position and the kind of the finding in its diagnosis.
+    pub(super) finding: Option<(usize, FindingKind)>,
+    /// Whether it is only listed, and opens no alert.
     pub(super) is_muted: bool,
 }
 
@@ -45,7 +49,7 @@ impl Condition {
             next: String::new(),
             revision: 0,
         };
-        Self { problem, delay: GROUPING_DELAY, since: None, cause: None, is_muted: false }
+        Self { problem, delay: GROUPING_DELAY, since: None, cause: None, finding: None, is_muted: false }
     }
 
     /// Gives the condition an alert of its own, beside the other conditions of its object.
@@ -89,7 +93,10 @@ pub(super) fn by_cause(conditions: &[Condition]) -> BTreeMap<&str, Vec<&Conditio
     let mut groups: BTreeMap<&str, Vec<&Condition>> = BTreeMap::new();
     conditions.iter().for_each(|condition| groups.entry(condition.group()).or_default().push(condition));
     for group in groups.values_mut() {
-        group.sort_by_key(|condition| (condition.cause.is_some(), condition.problem.rule, std::cmp::Reverse(condition.problem.severity)));
+        group.sort_by_key(|it| {
+            let rank = it.finding.map_or(usize::MAX, |(rank, _)| rank);
+            (it.cause.is_some(), rank, it.problem.rule, Reverse(it.problem.severity))
+        });
     }
     groups
 }
@@ -97,12 +104,30 @@ pub(super) fn by_cause(conditions: &[Condition]) -> BTreeMap<&str, Vec<&Conditio
 /// Describes a group by its cause, with the severity of its worst consequence.
 pub(super) fn merge(group: &[&Condition]) -> Problem {
     let (cause, all) = (&group[0].problem, || group.iter().map(|condition| &condition.problem));
-    let others = all().map(|problem| &problem.summary).filter(|summary| **summary != cause.summary);
-    let mut lines = cause.details.iter().chain(others);
+    // Data on a lost node is what a user must decide about, so its advice replaces that of the node.
+    let needs_data = |it: &&&Condition| cause.rule == Rule::NodeDown && matches!(it.finding, Some((_, FindingKind::VolumeUnavailable)));
+    let urgent = group.iter().find(needs_data).map_or(cause, |it| &it.problem);
+    let mut seen = BTreeSet::from([&cause.summary]);
+    let first = cause.details.iter().chain([&urgent.summary]).chain(urgent.details.iter().take(2));
+    let mut lines = first.chain(all().map(|problem| &problem.summary)).filter(|line| seen.insert(line));
     let mut details: Vec<String> = lines.by_ref().take(MAX_DETAILS).map(|line| one_line(line)).collect();
     details.extend(Some(lines.count()).filter(|more| *more > 0).map(|more| format!("and {more} more")));
     let severity = all().map(|problem| problem.severity).max().unwrap_or_default();
-    Problem { key: group[0].group().to_owned(), severity, summary: one_line(&cause.summary), details, ..cause.clone() }
+    Problem {
+        key: group[0].group().to_owned(),
+        severity,
+        summary: one_line(&cause.summary),
+        details,
+        next: urgent.next.clone(),
+        ..cause.clone()
+    }
+}
+
+/// Returns the services that a group is about, each with its most important cause in the group.
+pub(super) fn affected(group: &[&Condition]) -> BTreeMap<String, FindingKind> {
+    let mut found = Vec::from_iter(group.iter().filter_map(|it| Some((it.finding?, &it.problem.name))));
+    found.sort_by_key(|((rank, _), _)| if bug!(CausesDiffer) { *rank } else { usize::MAX - rank });
+    found.into_iter().map(|((_, kind), name)| (name.clone(), kind)).collect()
 }
 
 /// Shortens a text, and replaces its line breaks so that it cannot imitate other lines of a message.

@@ -32,7 +32,7 @@ pub(super) fn down_key(node: &Node) -> String {
 }
 
 /// Returns whether a task on a node that is down was still there when the node was lost.
-pub(super) fn was_interrupted(task: &Task) -> bool {
+fn was_interrupted(task: &Task) -> bool {
     task.holds_resources() || task.status.state == TaskState::Orphaned
 }
 
@@ -47,7 +47,8 @@ fn down(view: &View, node: &Node) -> Option<Condition> {
     }
     let name = &node.description.hostname;
     let interrupted = view.tasks_on_node(node.id).filter(|task| was_interrupted(task));
-    let services: BTreeSet<&str> = interrupted.filter_map(|task| Some(view.service(task.service)?.spec.name.as_str())).collect();
+    let services: BTreeSet<&str> =
+        interrupted.filter_map(|task| Some(view.service(task.service).filter(|it| !it.spec.is_internal())?.spec.name.as_str())).collect();
     let services = (!services.is_empty()).then(|| format!("it was running {}", Vec::from_iter(services).join(", ")));
     let managers = || view.nodes().filter(|node| node.is_manager());
     let quorum = node.is_manager().then(|| {
@@ -55,8 +56,10 @@ fn down(view: &View, node: &Node) -> Option<Condition> {
         format!("{up} of {total} managers are up, and {} are needed", total / 2 + 1)
     });
     let reason = Some(node.status.message.clone()).filter(|message| !message.is_empty());
-    let condition = about(node, Rule::NodeDown, format!("node {name} is down")).details([reason, quorum, services].into_iter().flatten());
-    Some(Condition { since: Some(node.status.since), ..condition.after(minutes(2)).next(format!("cluster node ps {name}")) })
+    let drain = if node.spec.availability == Availability::Drain { "; it is drained, but it is still a manager" } else { "" };
+    let condition =
+        about(node, Rule::NodeDown, format!("node {name} is down{drain}")).details([reason, quorum, services].into_iter().flatten());
+    Some(Condition { since: Some(node.status.since), ..condition.after(minutes(2)).next(format!("cluster node inspect --pretty {name}")) })
 }
 
 fn network(node: &Node) -> Option<Condition> {

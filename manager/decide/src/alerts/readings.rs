@@ -1,12 +1,12 @@
 //! The recent measurements that the rules need beside the state. Only the leader's memory has them.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use cluster_state::View;
 use cluster_types::alert::{Problem, Rule};
 use cluster_types::route::ResponseStats;
-use cluster_types::{NodeId, Timestamp};
+use cluster_types::{NodeId, Timestamp, bug};
 
 use super::condition::minutes;
 
@@ -56,6 +56,8 @@ pub struct Readings {
     pub history_failure: Option<String>,
     /// The autoscaler's last decisions.
     pub scaling: BTreeMap<cluster_types::ServiceId, crate::autoscale::Decision>,
+    /// For each service, the hosts whose routers have ejected a replica, with that replica.
+    pub ejections: BTreeMap<String, BTreeSet<(String, String)>>,
     /// The time of the first reading.
     started: Option<Timestamp>,
     nodes: BTreeMap<NodeId, NodeRecord>,
@@ -119,7 +121,7 @@ impl Readings {
     }
 
     pub(super) fn responses(&self, route: &str, now: Timestamp, window: Duration) -> ResponseStats {
-        let samples = self.routes.get(route).into_iter().flatten().filter(|(at, _)| now.since(*at) < window);
+        let samples = self.routes.get(route).into_iter().flatten().filter(|(at, _)| now.since(*at) < window || bug!(ErrorsKept));
         samples.fold(ResponseStats::default(), |sum, (_, responses)| sum.merged(responses))
     }
 

@@ -1,20 +1,30 @@
 //! The rules for the configuration and the certificates of routes.
 
+use cluster_diagnosis::{Finding, Origin, blocked_route, unapplied_labels};
 use cluster_state::View;
 use cluster_types::alert::Rule;
-use cluster_types::{Certificate, Timestamp};
+use cluster_types::wording::RouteObstacle;
+use cluster_types::{Certificate, Service, Timestamp};
 
 use super::condition::{Condition, minutes};
-use super::services::about;
 use crate::events::age;
 use crate::{certificates, routes};
 
-/// Returns the routes that their configuration keeps from being served.
-pub(super) fn blocked_routes(view: &View) -> impl Iterator<Item = Condition> {
-    routes::all(view).filter_map(|(service, route)| {
-        let obstacles = Some(routes::obstacles(view, service, route)).filter(|obstacles| !obstacles.is_empty())?;
-        Some(about(service, Rule::RouteBlocked, format!("the route {} is not served", route.name())).topic("routes").details(obstacles))
-    })
+/// Returns what keeps the routes of a service from being served.
+pub(super) fn findings(view: &View, service: &Service, now: Timestamp) -> Vec<Finding> {
+    let (name, labels, mut all) = (&service.spec.name, routes::label_problems(view, &service.spec), Vec::new());
+    let mut unreported = labels.clone();
+    for route in &service.spec.routes {
+        let obstacles = routes::obstacles(view, service, route, &labels);
+        unreported.retain(|problem| !obstacles.contains(problem));
+        all.extend((!obstacles.is_empty()).then(|| blocked_route(name, route, RouteObstacle::Configuration, &obstacles.join("; "))));
+        all.extend(route.certificate_names().filter_map(|host| {
+            let (obstacle, description) = certificates::problem(view, host, now)?;
+            Some(Finding { origin: Some(Origin::Certificate(host.to_owned())), ..blocked_route(name, route, obstacle, &description) })
+        }));
+    }
+    all.extend(unapplied_labels(name, unreported.into_iter()));
+    all
 }
 
 pub(super) fn certificate_conditions(view: &View, now: Timestamp) -> impl Iterator<Item = Condition> {

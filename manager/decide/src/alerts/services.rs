@@ -1,81 +1,104 @@
-//! The rules for the availability and the updates of services, and the attribution of a service's
-//! problems to a lost node or to another service.
+//! Turns the diagnosis of each service into conditions. This module decides nothing about what is wrong:
+//! it only selects the alert, the severity and the delay for each finding.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use cluster_diagnosis::{Attention, Diagnosis, Finding, FindingKind, Focus, Health, Origin, ServiceFacts, Severity, diagnose};
 use cluster_state::View;
 use cluster_types::alert::Rule;
-use cluster_types::backup::SCRATCH_LABEL;
-use cluster_types::{ONE_OFF_LABEL, Revision, Service, ServiceId, Timestamp, UpdateState, stack_of};
+use cluster_types::{ONE_OFF_LABEL, Revision, Service, Timestamp, stack_of};
 
 use super::condition::{Condition, minutes};
-use super::readings::Readings;
-use super::replicas::{Replicas, dependencies, lost_node};
-use super::{exits, nodes, policy, thresholds};
-use crate::autoscale::Limit;
+use super::readings::{RESPONSE_WINDOW, Readings};
+use super::{policy, snapshot};
 
-/// The authors of the rollbacks that the cluster starts by itself.
-const AUTOMATIC_AUTHORS: [&str; 2] = ["rollout", "judge"];
-
-/// The services that are down or have failed, each with the key of the alert that reports it.
-type Outages = BTreeMap<ServiceId, String>;
-
+/// Returns the conditions of the stacks with the most requests first, so that production precedes staging.
 pub(super) fn conditions(view: &View, readings: &Readings, now: Timestamp) -> Vec<Condition> {
-    let is_temporary = |service: &Service| [ONE_OFF_LABEL, SCRATCH_LABEL].iter().any(|label| service.spec.labels.contains_key(*label));
-    let services = view.services().filter(|service| !is_temporary(service));
-    let mut found: Vec<_> = services.map(|service| (service, of_service(view, service, readings, now))).collect();
-    let is_outage = |condition: &&Condition| matches!(condition.problem.rule, Rule::ServiceDown | Rule::JobFailed) && !condition.is_muted;
-    let outages: Outages =
-        found.iter().filter_map(|(service, all)| Some((service.id, all.iter().find(is_outage)?.group().to_owned()))).collect();
-    for (service, conditions) in &mut found {
-        for condition in conditions.iter_mut().filter(|condition| condition.cause.is_none()) {
-            condition.cause = cause(view, service, condition.problem.rule, &outages).filter(|cause| *cause != condition.problem.key);
-        }
+    let mut requests: BTreeMap<Option<&str>, u64> = BTreeMap::new();
+    for (service, route) in crate::routes::all(view) {
+        let sum = requests.entry(stack_of(&service.spec.labels)).or_default();
+        *sum = sum.saturating_add(readings.responses(&route.name(), now, RESPONSE_WINDOW).count());
     }
-    found.into_iter().flat_map(|(_, conditions)| conditions).collect()
+    let snapshot = snapshot(view, readings, now, None);
+    let is_temporary = |service: &Service| service.spec.is_internal() || service.spec.labels.contains_key(ONE_OFF_LABEL);
+    let mut services = Vec::from_iter(snapshot.services.iter().filter(|facts| !is_temporary(&facts.service)));
+    services.sort_by_cached_key(|facts| Reverse(requests.get(&stack_of(&facts.service.spec.labels)).copied()));
+    services.into_iter().flat_map(|facts| of_service(view, facts, &diagnose(&snapshot, facts, &Focus::Service))).collect()
 }
 
-/// Returns the alert of the outage that explains a condition. Failed and slow requests can also come
-/// from a service in the same stack that is not declared as a dependency.
-fn cause(view: &View, service: &Service, rule: Rule, outages: &Outages) -> Option<String> {
-    let failed_dependency = |of: &Service| dependencies(view, of).find(|other| outages.contains_key(&other.id));
-    let is_neighbor = |other: &&Service| {
-        !other.spec.mode.is_job() && stack_of(&other.spec.labels).is_some_and(|stack| Some(stack) == stack_of(&service.spec.labels))
-    };
-    let failed = || outages.keys().filter_map(|id| view.service(*id)).map(|other| &**other);
-    let own_outage = || failed().find(|other| other.id == service.id);
-    let first = match rule {
-        Rule::OutOfMemory | Rule::Cpu | Rule::Memory => None,
-        Rule::LogPattern => own_outage().or_else(|| failed_dependency(service)),
-        Rule::RouteErrors | Rule::Latency | Rule::ScalingStopped => {
-            own_outage().or_else(|| failed_dependency(service)).or_else(|| failed().find(is_neighbor))
+fn of_service(view: &View, facts: &ServiceFacts, diagnosis: &Diagnosis) -> Vec<Condition> {
+    let (service, mut all) = (&*facts.service, Vec::new());
+    let deploy = service.history.iter().rfind(|revision| !revision.author.is_automatic_rollback());
+    for (rank, finding) in diagnosis.problems().enumerate() {
+        // A crash loop is a warning, but the outage that it causes is critical.
+        let lacks_replicas = !service.spec.mode.is_job() && diagnosis.available < facts.counts.desired;
+        let affects_replicas = |(rule, _): &(Rule, String)| lacks_replicas && matches!(rule, Rule::CrashLoop | Rule::OutOfMemory);
+        let outage = finding.reported_as.as_ref().is_none_or(affects_replicas).then(|| availability(facts, diagnosis, finding));
+        for mut condition in finding.reported_as.clone().map(|(rule, headline)| by_rule(service, rule, headline)).into_iter().chain(outage)
+        {
+            let is_symptom = diagnosis.health == Health::Down && finding.kind >= FindingKind::ScalingStopped;
+            let cause = if is_symptom { diagnosis.findings.first().and_then(cause_key).or(Some(key(finding))) } else { cause_key(finding) };
+            condition.cause = cause.filter(|cause| *cause != condition.problem.key);
+            condition.is_muted = finding.attention != Attention::Alert || policy(&service.spec).off;
+            (condition.finding, condition.problem.revision) = (Some((rank, finding.kind)), deploy.map_or(0, |revision| revision.number));
+            all.push(describe(condition, finding).details(deploy.map(|revision| describe_deploy(view, service, revision))));
         }
-        _ => failed_dependency(service),
-    };
-    outages.get(&std::iter::successors(first, |other| failed_dependency(other)).take(outages.len()).last()?.id).cloned()
-}
-
-fn of_service(view: &View, service: &Service, readings: &Readings, now: Timestamp) -> Vec<Condition> {
-    let policy = policy(&service.spec);
-    let mut all = exits::conditions(view, service, now);
-    all.extend(failed_update(view, service, now));
-    all.extend(availability(view, service, now));
-    all.extend(stopped_scaling(service, readings));
-    all.extend(thresholds::conditions(view, service, &policy, readings, now));
-    let deploy = service.history.iter().rfind(|revision| !is_automatic(revision));
-    for condition in &mut all {
-        (condition.is_muted, condition.problem.revision) = (policy.off, deploy.map_or(0, |revision| revision.number));
-        condition.problem.details.extend(deploy.map(|revision| describe_deploy(view, service, revision)));
     }
     all
 }
 
-pub(super) fn about(service: &Service, rule: Rule, summary: String) -> Condition {
-    Condition::new(rule, ("service", &service.spec.name), summary).next(format!("cluster why {}", service.spec.name))
+fn describe(condition: Condition, finding: &Finding) -> Condition {
+    let is_repeated = finding.summary.trim_end_matches('.').eq_ignore_ascii_case(&condition.problem.summary);
+    let details = Some(&finding.summary).filter(|_| !is_repeated).into_iter().chain(&finding.details);
+    let output = if finding.output.is_empty() { &finding.check_output } else { &finding.output };
+    condition.details(details.cloned()).output(output).next(finding.command())
 }
 
-fn is_automatic(revision: &Revision) -> bool {
-    AUTOMATIC_AUTHORS.contains(&revision.author.by.as_str())
+fn by_rule(service: &Service, rule: Rule, headline: String) -> Condition {
+    let condition = Condition::new(rule, ("service", &service.spec.name), headline);
+    let threshold_delay = || policy(&service.spec).thresholds().map(|thresholds| thresholds.delay).unwrap_or_default();
+    match rule {
+        Rule::ServiceDown => condition.critical().after(minutes(1)),
+        Rule::ServiceDegraded => condition.after(minutes(5)),
+        Rule::RouteErrors => condition.critical().after(threshold_delay()),
+        Rule::Latency | Rule::Cpu | Rule::Memory => condition.topic("load").after(threshold_delay()),
+        Rule::RouteBlocked => condition.topic("routes"),
+        Rule::LogPattern => condition.topic("log"),
+        _ => condition,
+    }
+}
+
+/// Describes a finding by its effect on the number of replicas, if it has any.
+fn availability(facts: &ServiceFacts, diagnosis: &Diagnosis, finding: &Finding) -> Condition {
+    let (service, name, predicate) = (&facts.service, &finding.service, finding.kind.predicate());
+    let (available, desired) = (diagnosis.available, facts.counts.desired);
+    if service.spec.mode.is_job() {
+        by_rule(service, Rule::JobFailed, format!("job {name} {predicate}")).after(minutes(5))
+    } else if finding.severity != Severity::Failing || available >= desired {
+        by_rule(service, Rule::ServiceDegraded, format!("service {name} {predicate}"))
+    } else if available == 0 {
+        by_rule(service, Rule::ServiceDown, format!("service {name} is down"))
+    } else {
+        by_rule(service, Rule::ServiceDegraded, format!("service {name} has only {available} of {desired} replicas"))
+    }
+}
+
+fn key(finding: &Finding) -> String {
+    format!("service/{}", finding.service)
+}
+
+/// Returns the key of the problem of which a finding is a consequence.
+fn cause_key(finding: &Finding) -> Option<String> {
+    match &finding.root().origin {
+        Some(Origin::NodeDown(host)) => Some(format!("node/{host}")),
+        Some(Origin::NodeNetwork(host)) => Some(format!("node/{host}/network")),
+        Some(Origin::VolumeData(volume)) => Some(format!("volume/{volume}/data")),
+        Some(Origin::Certificate(host)) => Some(format!("certificate/{host}")),
+        None => {
+            finding.root_cause.as_deref().filter(|root| root.attention != Attention::None && root.kind != FindingKind::Missing).map(key)
+        }
+    }
 }
 
 fn describe_deploy(view: &View, service: &Service, revision: &Revision) -> String {
@@ -83,55 +106,6 @@ fn describe_deploy(view: &View, service: &Service, revision: &Revision) -> Strin
     let (image, author) = (image.split('@').next().unwrap_or_default(), &revision.author);
     let message = if author.message.is_empty() { String::new() } else { format!(": {}", author.message) };
     let time = jiff::Timestamp::from_millisecond(revision.at.0.cast_signed()).unwrap_or_default().strftime("%F %R UTC");
-    format!("revision {} ({image}) was deployed at {time} by {}{message}", revision.number, author.by)
-}
-
-/// An update that a user paused or rolled back is not a problem.
-fn failed_update(view: &View, service: &Service, now: Timestamp) -> Option<Condition> {
-    let (update, last) = (service.update.as_ref()?, service.history.last()?);
-    let is_paused = matches!(update.state, UpdateState::Paused | UpdateState::RollbackPaused) && update.detail() != "by a user";
-    let (outcome, reason) = match update.state {
-        _ if is_paused && service.spec.mode.tasks() != Some(0) => ("is paused", update.detail()),
-        UpdateState::RollbackStarted if is_automatic(last) => ("is being rolled back", last.author.message.as_str()),
-        UpdateState::RollbackCompleted if is_automatic(last) && now.since(last.at) < minutes(10) => {
-            ("was rolled back", last.author.message.as_str())
-        }
-        _ => return None,
-    };
-    let condition = about(service, Rule::UpdateFailed, format!("the update of service {} failed and {outcome}", service.spec.name));
-    let is_resumable = is_paused && is_safe_to_resume(view, service, now);
-    let condition = if is_resumable { condition.next(format!("cluster rollout resume {}", service.spec.name)) } else { condition };
-    let output = exits::last_failure(view, service).and_then(|task| task.status.output.as_deref()).unwrap_or_default();
-    Some(condition.details([exits::without_output(reason).to_owned()]).output(output))
-}
-
-/// Returns whether all replicas serve, and one has the current revision. A revision that has crashed lately
-/// may only be between two crashes, so it must not spread to other replicas.
-fn is_safe_to_resume(view: &View, service: &Service, now: Timestamp) -> bool {
-    let replicas = Replicas::of(view, service, now);
-    let serving = view.tasks_of_service(service.id).filter(|task| task.should_run() && task.status.is_serving());
-    let (new, old): (Vec<_>, Vec<_>) = serving.partition(|task| task.spec_version == service.spec_version);
-    replicas.serving == replicas.desired && !new.is_empty() && (old.is_empty() || exits::recent_crashes(view, service, now).is_empty())
-}
-
-fn availability(view: &View, service: &Service, now: Timestamp) -> Option<Condition> {
-    if service.spec.mode.is_job() {
-        return None;
-    }
-    let (Replicas { desired, serving, missing }, name) = (Replicas::of(view, service, now), &service.spec.name);
-    let task = *missing.iter().find(|task| lost_node(view, task).is_none()).or(missing.first()).filter(|_| serving < desired)?;
-    let condition = match serving {
-        0 => about(service, Rule::ServiceDown, format!("service {name} is down")).critical().after(minutes(1)),
-        _ => about(service, Rule::ServiceDegraded, format!("service {name} has only {serving} of {desired} replicas")).after(minutes(5)),
-    };
-    // A task that waits for its restart says less than the failure before it.
-    let previous = exits::last_failure(view, service).filter(|_| task.failures > 0 && task.node.is_some() && !task.status.is_unhealthy());
-    Some(Condition { cause: lost_node(view, task).map(nodes::down_key), ..exits::with_task(condition, view, previous.unwrap_or(task)) })
-}
-
-fn stopped_scaling(service: &Service, readings: &Readings) -> Option<Condition> {
-    let decision = readings.scaling.get(&service.id)?;
-    let limit = decision.limit.filter(|limit| matches!(limit, Limit::NoEffect | Limit::NoRoom))?;
-    let summary = format!("autoscaling of service {} has stopped: {}", service.spec.name, limit.describe());
-    Some(about(service, Rule::ScalingStopped, summary).details(service.unplaced.iter().map(|unplaced| unplaced.reason.clone())))
+    let verb = revision.restores.map_or("was deployed".to_owned(), |number| format!("rolled back to revision {number}"));
+    format!("revision {} ({image}) {verb} at {time} by {}{message}", revision.number, author.by)
 }

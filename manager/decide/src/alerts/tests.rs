@@ -87,7 +87,7 @@ impl Watched {
     }
 
     fn problems(&self) -> Vec<Problem> {
-        overview(&self.bed.view(), &self.readings, self.bed.now)
+        overview(&self.bed.view(), &self.readings, self.bed.now).into_iter().map(|(problem, _)| problem).collect()
     }
 }
 

@@ -249,7 +249,7 @@ fn an_alert_has_the_output_of_a_failed_command_only_in_its_output_field() {
     ] {
         let (mut bed, _) = cluster(|_| {});
         step(&mut bed, RepositoryStep::Failed(operation, format!("{start}: cannot connect: db://app:hunter2@db")));
-        let problems = crate::alerts::overview(&bed.view(), &crate::alerts::Readings::default(), bed.now);
+        let problems = bed.problems(bed.now);
         let problem = problems.iter().find(|problem| problem.rule == alert::Rule::BackupFailed).unwrap();
         assert_eq!((&problem.details[..], problem.output.as_str()), (&[start.to_owned()][..], "cannot connect: db://app:hunter2@db"));
     }
@@ -348,7 +348,7 @@ fn an_unconfirmed_recovery_is_an_alert_and_waits_for_its_restores() {
     let target = BackupTarget { recovery: Some(Recovery::RestoringVolumes), ..known.content.backup_target().unwrap().clone() };
     let object = Object::Named(Arc::new(Named { content: NamedContent::BackupTarget(Box::new(target)), ..Named::clone(&known) }));
     bed.apply(vec![Change::Update { object, expect: known.meta.version }]);
-    let alerts = crate::alerts::overview(&bed.view(), &crate::alerts::Readings::default(), bed.now);
+    let alerts = bed.problems(bed.now);
     assert!(alerts.iter().any(|problem| problem.next == "cluster recover --confirm"));
     // The old nodes keep their states until the leader has waited for them.
     for (address, awaited) in [("10.0.0.1", None), ("", Some("volume data"))] {

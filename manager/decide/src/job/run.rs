@@ -119,7 +119,7 @@ fn expected_nodes(draft: &Draft<'_>, service: &Service) -> BTreeSet<SlotKey> {
 
 fn outcome(status: &JobStatus) -> &'static str {
     match status.ended {
-        None => "replaced",
+        None => JobRun::REPLACED,
         Some(_) if status.completed >= status.wanted => "completed",
         Some(_) => "failed",
     }

@@ -76,7 +76,7 @@ fn waiting_reason(Dependency { service, condition }: &Dependency) -> String {
 pub(super) fn is_awaited(draft: &Draft<'_>, changed: &BTreeSet<ServiceId>) -> bool {
     let depends = |id: &ServiceId| {
         let service = draft.service(*id)?;
-        let names = service.spec.depends_on.iter().map(|dependency| dependency.service.as_str()).chain(service.spec.task.parent());
+        let names = service.spec.dependencies();
         names.filter_map(|name| draft.view.service_by_name(name)).find(|service| changed.contains(&service.id)).map(drop)
     };
     draft.starved().iter().any(|id| depends(id).is_some())

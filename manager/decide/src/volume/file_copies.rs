@@ -253,7 +253,7 @@ mod tests {
         let advice = format!("cluster volume move --to {} cache", crate::volume::hostname(&view, task.node.unwrap()));
         assert!(crate::backup::problems(&view).iter().any(|problem| problem.fix.ends_with(&advice)));
         assert!(crate::routes::is_updating(view.service(web).unwrap()));
-        let alerts = format!("{:?}", crate::alerts::overview(&view, &crate::alerts::Readings::default(), bed.now));
+        let alerts = format!("{:?}", bed.problems(bed.now));
         assert!(alerts.contains("service web is down"), "{alerts}");
     }
 

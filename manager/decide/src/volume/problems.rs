@@ -1,8 +1,10 @@
 //! Finds what a user must know about the data of volumes: data that is out of reach, and data that
 //! waits for a decision because it was found or set aside.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use cluster_diagnosis::NextStep;
 use cluster_state::View;
 use cluster_types::backup::{REPLACED_LABEL, SCRATCH_LABEL, Subject};
 use cluster_types::compose::upload::COPY_LABEL;
@@ -35,7 +37,7 @@ pub(crate) fn problems(view: &View, coverage: &Coverage) -> Vec<BackupProblem> {
 }
 
 /// Returns whether a volume's node is lost, or lacks the data.
-pub(super) fn is_unreachable(view: &View, named: &Named) -> bool {
+pub(crate) fn is_unreachable(view: &View, named: &Named) -> bool {
     is_on_lost_node(view, named) || named.content.volume().is_some_and(|volume| volume.is_missing)
 }
 
@@ -80,6 +82,18 @@ pub(crate) fn unreachable_problem(view: &View, named: &Named, coverage: &Coverag
         (None, None) => format!("it has opted out of backups; to start with an empty one: cluster volume rm --force {name}"),
     };
     Some(BackupProblem { what, fix })
+}
+
+/// Returns how to get back the data of a volume that is out of reach, if there is another copy. Where that
+/// takes several steps or a decision, it refers to [`unreachable_problem`].
+pub(crate) fn remedy(view: &View, named: &Named) -> Option<NextStep> {
+    let step = |description: &str, command, stands_alone| NextStep { description: description.to_owned(), command, stands_alone };
+    let is_readable = repositories_of(view, &Subject::Volume(named.key())).any(|stored| !is_given_up(view, stored));
+    Some(match (found_data(view, named), restore_command(view, named, &reference(view, named))) {
+        (None, None) => return None,
+        (None, Some(restore)) if is_readable => step("restore a backup", restore, is_on_lost_node(view, named)),
+        _ => step("follow the advice for the volume", "cluster status".to_owned(), false),
+    })
 }
 
 /// Returns how to give a volume the data in `found`. A volume cannot move to a node that takes no tasks.
@@ -179,6 +193,13 @@ fn drained_problem(view: &View, named: &Named) -> Option<BackupProblem> {
         named.content.volume().filter(|it| file_copies::can_change_node(view, named) && it.options.is_empty() && it.moving.is_none())?;
     let node = view.node(volume.node?).filter(|node| node.spec.availability == Availability::Drain && !is_unreachable(view, named))?;
     let (name, host, service) = (&named.name, &node.description.hostname, services_using(view, &named.name).next()?);
+    // The volumes of a task can only move together.
+    let is_companion = |other: &&Arc<Named>| {
+        let is_movable = other.content.volume().is_some_and(|it| it.node == volume.node && !it.each_node && it.options.is_empty());
+        other.id == named.id || is_movable && !volume.each_node
+    };
+    let mounted = service.spec.task.container.volumes().flat_map(|mount| view.volumes_named(&mount.name));
+    let all = Vec::from_iter(BTreeSet::from_iter(mounted.filter(is_companion).map(|it| it.name.as_str()).chain([name.as_str()]))).join(" ");
     let relocate = if volume.each_node {
         "stop the service, back the volume up, and run: cluster volume restore --node"
     } else {
@@ -186,7 +207,7 @@ fn drained_problem(view: &View, named: &Named) -> Option<BackupProblem> {
     };
     Some(BackupProblem {
         what: format!("volume {name} is on {host}, which is drained, so service {} cannot start a task", service.spec.name),
-        fix: format!("end the drain: cluster node update --availability active {host}; or {relocate} NODE {name}"),
+        fix: format!("end the drain: cluster node update --availability active {host}; or {relocate} NODE {all}"),
     })
 }
 

@@ -80,7 +80,7 @@ fn a_task_waits_while_its_directory_is_missing_and_starts_when_it_is_back() {
     crash(&mut bed, db);
     assert!(bed.wanted(db)[0].unschedulable_reason().unwrap().starts_with("the data of volume data is missing on node-"));
     assert!(advice(&bed)[0].contains("is not mounted"));
-    let alerts = crate::alerts::overview(&bed.view(), &crate::alerts::Readings::default(), bed.now);
+    let alerts = bed.problems(bed.now);
     assert!(alerts.iter().any(|problem| problem.rule == alert::Rule::VolumeData));
     report(&mut bed, home, &[("data", 1)]);
     assert_eq!((required_generation(&bed, db), advice(&bed).len()), (Some(1), 0));

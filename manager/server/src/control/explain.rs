@@ -1,5 +1,5 @@
-//! Implements `cluster why`: explains, node by node, why a task was placed where it is or is still
-//! pending.
+//! Implements `cluster why`: returns the diagnosis, and explains node by node why a task was placed
+//! where it is or is still pending.
 
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -10,6 +10,7 @@ use cluster_decide::{autoscale, routes};
 use cluster_state::View;
 use cluster_types::{NodeId, Task, TaskState};
 
+use super::diagnosis;
 use super::reference::{self, ServiceOrTask};
 use crate::core::{Core, Freshness};
 
@@ -22,15 +23,15 @@ pub(super) async fn explain(core: &Core, request: pb::ExplainRequest) -> Result<
         Err(error) => Subject::Service(routes::service_for(&view, &request.reference).ok_or(error)?.id),
     };
     let table = why(&view, core.clock.now(), subject).ok_or_else(|| ApiError::not_found("service", &request.reference))?;
-    let routes = view.service(table.service).map(|service| routes::explain(&view, service, core.clock.wall())).unwrap_or_default();
-    let scaling = view
-        .service(table.service)
-        .map(|service| autoscale::describe(&service.spec, core.readings().scaling.get(&service.id)))
-        .unwrap_or_default();
-    Ok((explain_response(&view, &table, routes, scaling), freshness))
+    let service = view.service(table.service).ok_or_else(|| ApiError::not_found("service", &request.reference))?;
+    let routes = routes::explain(&view, service, core.clock.wall());
+    let scaling = autoscale::describe(&service.spec, core.readings().scaling.get(&service.id));
+    let task = if let Subject::Task(task) = subject { Some(task) } else { None };
+    let findings = diagnosis::findings(&diagnosis::snapshot(core, &view, Some(service)), service, task, &request);
+    Ok((pb::ExplainResponse { routes, scaling, findings, ..explain_response(&view, &table) }, freshness))
 }
 
-fn explain_response(view: &View, table: &Explanation, routes: Vec<String>, scaling: Vec<String>) -> pb::ExplainResponse {
+fn explain_response(view: &View, table: &Explanation) -> pb::ExplainResponse {
     let task = table.task.and_then(|id| view.task(id));
     let nodes = table.rows.iter().map(|row| {
         let (rank, mut verdict) = describe_verdict(view, &row.verdict);
@@ -49,9 +50,8 @@ fn explain_response(view: &View, table: &Explanation, routes: Vec<String>, scali
         waiting: table.waiting,
         nodes: nodes.collect(),
         remedies: table.remedies.clone(),
-        routes,
-        scaling,
         failure: last_failure(view, table).unwrap_or_default(),
+        ..Default::default()
     }
 }
 

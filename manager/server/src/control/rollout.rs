@@ -7,7 +7,7 @@ use cluster_api::status::ApiError;
 use cluster_types::{RolloutReport, RolloutScope, Task};
 
 use super::reference;
-use super::service::{counts, current_message};
+use super::service::current_message;
 use crate::core::{Core, Freshness};
 
 /// Returns a service and the outcome of the requested change, both from the same state.
@@ -19,6 +19,6 @@ pub(super) async fn get(core: &Core, request: pb::GetRolloutRequest) -> Result<(
     let message = current_message(&view, service.id)?;
     let explained: Vec<Arc<Task>> = view.tasks_of_service(service.id).map(|task| view.with_pending_reason(task)).collect();
     let tasks: Vec<&Task> = explained.iter().map(Arc::as_ref).collect();
-    let report = RolloutReport::of(service, counts(service, &message), &tasks, &scope);
+    let report = RolloutReport::of(service, cluster_decide::counts::of(&view, service), &tasks, &scope);
     Ok((pb::GetRolloutResponse { service: Some(message), report: Some((&report).into()) }, freshness))
 }

@@ -1,11 +1,11 @@
 //! Control methods to create, update, remove and list services.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cluster_api::convert::FieldError;
 use cluster_api::pb;
 use cluster_api::status::{ApiError, ApiErrorKind, code};
+use cluster_decide::counts;
 use cluster_decide::influence::Target;
 use cluster_decide::job_progress;
 use cluster_decide::revision;
@@ -15,16 +15,14 @@ use cluster_decide::volume::rollbacks::removal_warnings;
 use cluster_state::View;
 use cluster_types::alert::POLICY_LABEL;
 use cluster_types::{
-    Author, Change, Node, Object, ObjectKey, Revision, Service, ServiceCounts, ServiceId, ServiceSpec, ServiceState, ServiceStep, Task,
-    Version,
+    Author, Change, Object, ObjectKey, Revision, Service, ServiceCounts, ServiceId, ServiceSpec, ServiceState, ServiceStep, Version,
 };
 
 use super::caller::Requester;
 use super::conflicts::Conflicts;
 use super::pin::{keep_platforms, pin};
-use super::{blocking, image_volumes, page, reference, required, versioned_file};
+use super::{blocking, diagnosis, image_volumes, page, reference, required, versioned_file};
 use crate::core::{Core, Freshness};
-use crate::metrics::ServiceMetrics;
 use crate::request::IdempotencyKey;
 
 /// Creates a service. Its spec must be valid, and its name must not be in use.
@@ -154,7 +152,12 @@ pub(super) async fn list(core: &Core, request: pb::ListServicesRequest) -> Resul
     let after = page::parse_token::<ServiceId>(&request.page_token)?;
     let (view, freshness) = core.read().await;
     let conflicts = Conflicts::of(&view);
-    let message = |service: &Arc<Service>| (service.id, service_message(&view, service, &conflicts));
+    let only = reference::service(&view, &request.reference).ok().filter(|_| !request.reference.is_empty());
+    let snapshot = request.with_health.then(|| diagnosis::snapshot(core, &view, only));
+    let message = |service: &Arc<Service>| {
+        let health = snapshot.as_ref().and_then(|snapshot| diagnosis::health(snapshot, service));
+        (service.id, pb::Service { health, ..service_message(&view, service, &conflicts) })
+    };
     let page = if request.reference.is_empty() {
         page::first_page(view.services().skip_while(|service| after.is_some_and(|after| service.id <= after)).map(message))
     } else if let Some(service) = at_spec_version(&view, &request.reference) {
@@ -175,39 +178,13 @@ fn at_spec_version(view: &View, reference: &str) -> Option<Service> {
 
 /// Builds the API message for a service, with its state, task counts, warnings and history.
 fn service_message(view: &View, service: &Service, conflicts: &Conflicts<'_>) -> pb::Service {
-    let ServiceMetrics { wanted, serving: running, completed, .. } = ServiceMetrics::of(view, service);
-    let updated = service.update.as_ref().map_or(0, |_| updated_task_count(view, service));
+    let counts @ ServiceCounts { running, desired: wanted, completions: (completed, _), .. } = counts::of(view, service);
     let progress = job_progress(view, service);
     let progress = progress.map(|job| pb::JobProgress { completed: job.completed, running: job.running, wanted: job.wanted });
-    let wanted = wanted + completed;
     let progress = progress.or((completed > 0).then_some(pb::JobProgress { completed, running, wanted }));
-    let port_conflicts = conflicts.of_service(service);
-    let (updated, history) = (updated as u64, history(view, service));
-    let message = pb::Service { running, wanted, updated, port_conflicts, progress, history, ..service.into() };
-    let state = pb::ServiceState::from(ServiceState::of(service, counts(service, &message)));
-    pb::Service { state: Some(state.into()), ..message }
-}
-
-/// Extracts the task counts from a service's API message.
-pub(super) fn counts(service: &Service, message: &pb::Service) -> ServiceCounts {
-    let progress = message.progress.unwrap_or_default();
-    ServiceCounts {
-        running: message.running,
-        desired: message.wanted,
-        completions: service.completions(progress.completed, progress.wanted),
-        has_failing_node: message.port_conflicts.iter().any(|warning| warning.starts_with(Node::FAULT_WARNING)),
-    }
-}
-
-/// Returns the number of serving tasks that match the current spec. Scaling changes the spec
-/// version but not the task spec, so tasks created before the service was scaled still count.
-fn updated_task_count(view: &View, service: &Service) -> usize {
-    let mut is_current = BTreeMap::new();
-    let serves = |task: &&Arc<Task>| {
-        let compare = || view.spec_of(task).is_some_and(|spec| spec.task == service.spec.task && spec.ports == service.spec.ports);
-        task.should_run() && service.spec.is_satisfied_by(task) && *is_current.entry(task.spec_version).or_insert_with(compare)
-    };
-    view.tasks_of_service(service.id).filter(serves).count()
+    let (port_conflicts, updated, history) = (conflicts.of_service(service), counts::updated_tasks(view, service), history(view, service));
+    let state = Some(pb::ServiceState::from(ServiceState::of(service, counts)).into());
+    pb::Service { running, wanted, updated, port_conflicts, progress, history, state, ..service.into() }
 }
 
 /// Returns the revisions of a service, each with its image.

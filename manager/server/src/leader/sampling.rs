@@ -1,7 +1,7 @@
 //! Samples the usage of all nodes, containers and routes at a fixed interval, for the history and the
 //! alert rules.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,6 +26,7 @@ pub(super) async fn run(core: &Arc<Core>) {
         let (hosts, routers) = collect(core).await;
         let frame = sampler.sample(now, &hosts, &routers);
         update_readings(&mut core.readings(), now, &hosts, &frame);
+        core.readings().ejections = ejections(&routers);
         let (start, was_failing) = (Timestamp(end - SAMPLE_INTERVAL_MS), history.failure().is_some());
         if !frame.0.is_empty()
             && let Err(error) = history::access(history, move |history| history.record_usage(start, &frame)).await
@@ -48,6 +49,16 @@ fn update_readings(readings: &mut Readings, now: Timestamp, hosts: &[pb::UsageRe
         readings.add_replica(now, name, ReplicaReading { cpus: point.cpus(), memory: point.memory });
     }
     frame.of_kind(pb::SeriesKind::Route).for_each(|(name, point)| readings.add_responses(now, name, point.responses()));
+}
+
+/// Returns the hosts and the replicas that their routers have ejected, by service.
+fn ejections(routers: &[pb::UsageResponse]) -> BTreeMap<String, BTreeSet<(String, String)>> {
+    let mut all: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+    for (node, traffic) in routers.iter().flat_map(|node| node.routes.iter().map(move |traffic| (node, traffic))) {
+        let ejected = traffic.ejected.iter().map(|replica| (node.node_hostname.clone(), replica.clone()));
+        all.entry(traffic.service.clone()).or_default().extend(ejected);
+    }
+    all
 }
 
 /// Returns the responses of the hosts and of the routers.

@@ -132,7 +132,7 @@ async fn without_a_quorum_writes_fail_and_reads_are_marked_stale() {
         ("services", is_stale(control.list_services(pb::ListServicesRequest::default()).await)),
         ("tasks", is_stale(control.list_tasks(pb::ListTasksRequest::default()).await)),
         ("networks", is_stale(control.list_networks(pb::ListNetworksRequest::default()).await)),
-        ("explanations", is_stale(control.explain(pb::ExplainRequest { reference: web() }).await)),
+        ("explanations", is_stale(control.explain(pb::ExplainRequest { reference: web(), ..Default::default() }).await)),
         ("drains", is_stale(control.get_drain(pb::GetDrainRequest { reference: "m1".into() }).await)),
         ("previews", is_stale(control.preview_service(preview).await)),
     ];

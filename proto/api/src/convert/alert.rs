@@ -7,7 +7,18 @@ use crate::pb;
 impl From<Problem> for pb::Problem {
     fn from(problem: Problem) -> Self {
         let Problem { key, rule, severity, kind, name, summary, details, output, next, revision: _ } = problem;
-        Self { key, rule: rule.word().to_owned(), severity: severity.word().to_owned(), kind, name, summary, details, output, next }
+        Self {
+            key,
+            rule: rule.word().to_owned(),
+            severity: severity.word().to_owned(),
+            kind,
+            name,
+            summary,
+            details,
+            output,
+            next,
+            affected: Default::default(),
+        }
     }
 }
 

@@ -138,6 +138,7 @@ impl From<&Service> for pb::Service {
             progress: None,
             updated: 0,
             state: None,
+            health: None,
         }
     }
 }

@@ -1,12 +1,11 @@
 //! Finds the route or published port that serves a URL or host name.
 
 use cluster_api::status::code;
+use cluster_diagnosis::phrases::list;
+use cluster_diagnosis::{Focus, published_ports};
 use cluster_types::route::{ANY_HOST, Matcher, Rule, covers};
 use cluster_types::{Protocol, Route, Scheme};
 
-use super::Focus;
-use super::phrases::list;
-use super::traffic::published_ports;
 use crate::{Exit, Failure, ServiceView};
 
 /// The number of characters of an address that an error repeats.
@@ -101,7 +100,7 @@ pub(super) fn find<'a>(services: &'a [ServiceView], text: &str) -> Result<(&'a S
     let no_route = || not_found(format!("no route matches `{quoted}`"));
     let address = Address::parse(text).ok_or_else(|| no_route().fix("write the address as [https://]HOST[:PORT][/PATH]"))?;
     let port = address.port.or(address.scheme.map(Scheme::port));
-    let mut published = services.iter().flat_map(|service| published_ports(service).map(move |port| (service, *port)));
+    let mut published = services.iter().flat_map(|service| published_ports(&service.service).map(move |port| (service, *port)));
     if let Some((service, port)) = published.find(|(_, other)| Some(other.published) == port && other.protocol == Protocol::Tcp) {
         return Ok((service, Focus::Port(port)));
     }
@@ -121,6 +120,50 @@ pub(super) fn find<'a>(services: &'a [ServiceView], text: &str) -> Result<(&'a S
         None => {
             let others = list(routes.iter().rev().map(|(_, route)| route.name()));
             Err(no_route().cause(format!("the routes for that host are {others}")).fix("list the routes: cluster route ls"))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use cluster_types::{Author, PublishMode, PublishedPort, Service, ServiceId, ServiceSpec};
+
+    use super::*;
+
+    fn service(name: &str, routes: Vec<Route>) -> ServiceView {
+        let spec = ServiceSpec { name: name.to_owned(), routes, ..ServiceSpec::default() };
+        cluster_api::pb::Service::from(&Service::new(ServiceId::from_bits(1), spec, Author::default())).try_into().unwrap()
+    }
+
+    #[test]
+    fn an_address_is_matched_like_a_request() {
+        let health = Route { rule: Some("Path(`/health`)".to_owned()), ..Route::new(Scheme::Https, "shop.test") };
+        let mut services = vec![service("legacy", Vec::new()), service("health", vec![health])];
+        let others = [
+            ("web", "https://shop.test"),
+            ("admin", "https://shop.test/admin"),
+            ("tenants", "https://*.shop.test"),
+            ("docs", "http://docs.test/v1"),
+        ];
+        services.extend(others.map(|(name, route)| service(name, vec![route.parse().unwrap()])));
+        let port = PublishedPort { target: 80, published: 8080, protocol: Protocol::Tcp, mode: PublishMode::Ingress, address: None };
+        services[0].service.endpoint.ports.push(port);
+        for (text, expected) in [
+            ("Shop.Test.", "web"),
+            ("http://shop.test/administrator", "web"),
+            ("https://ann:secret@shop.test:443/admin/users?page=2", "admin"),
+            ("shop.test/health", "health"),
+            ("a.shop.test", "tenants"),
+            ("docs.test", "docs"),
+            ("http://192.0.2.1:8080/", "legacy"),
+            ("docs.test/v2", "no route matches `docs.test/v2`"),
+            ("https://docs.test/v1", "no route matches `https://docs.test/v1`"),
+            ("a.b.shop.test", "no route matches `a.b.shop.test`"),
+            ("shop.test:81", "no service publishes port 81"),
+            ("shop.test:x", "no route matches `shop.test:x`"),
+        ] {
+            let found = find(&services, text).map_or_else(|failure| failure.what, |(service, _)| service.name().to_owned());
+            assert_eq!(found, expected, "{text}");
         }
     }
 }

@@ -1,16 +1,18 @@
-//! Collects the input for the diagnosis of one subject, and adds the containers' last lines to the
-//! result.
+//! Requests the diagnosis of one subject, and adds the checks of ports and the containers' last lines.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_api::pb::logs_response::Item;
 use cluster_api::{ApiError, pb};
+use cluster_diagnosis::ports::{self, PortProbe};
+use cluster_diagnosis::{Finding, FindingKind, Focus, ServiceFacts, Severity, Snapshot, ejected_replicas};
 use cluster_types::{NodeState, TaskId, Timestamp};
 use futures::future::join_all;
 
-use super::sockets::PortProbe;
-use super::{Finding, FindingKind, Focus, Severity, Snapshot, address, diagnose, pending, probe, traffic};
+use super::findings::from_message;
+use super::{address, old_managers, probe};
 use crate::{Client, Exit, Failure, NodeView, ServiceView, TaskView, UsagePoller, UsageSample};
 
 /// The number of replicas whose ports are checked.
@@ -40,19 +42,25 @@ pub async fn investigate(client: &Client, reference: &str, now: Timestamp) -> Re
     let (mut explained, focus, unmatched) = resolve(client, &services, reference).await?;
     let service = services.iter().find(|service| service.service.id.to_string() == explained.service).cloned();
     let service = service.ok_or_else(|| ApiError::not_found("service", &explained.service_name))?;
-    let nodes = nodes.into_iter().map(|view| (view.node.id, view)).collect();
-    let mut snapshot = Snapshot { now, services, nodes, route_status: explained.routes.clone(), ..Snapshot::default() };
-    load_tasks(client, &mut snapshot, &service).await?;
-    // A manager that predates volumes cannot list them.
-    snapshot.volumes = client.all().await.unwrap_or_default();
+    let nodes = nodes.into_iter().map(|view| (view.node.id, Arc::new(view.node))).collect();
+    let (snapshot, tasks) = (Snapshot { now, nodes, ..Snapshot::default() }, client.tasks_of(&service).await?);
+    let mut facts = old_managers::facts(&service, &tasks);
     // Without a leader, the nodes cannot be asked.
     let has_leader = client.exit() == Exit::Done;
-    if has_leader {
-        let (probes, ejections) = tokio::join!(probe_ports(client, &snapshot, &service, &focus), read_ejections(client, &service));
-        explained.routes.extend(ejections.iter().cloned());
-        (snapshot.probes, snapshot.ejections) = (probes, ejections);
+    let (probes, ejections) = match has_leader {
+        true => tokio::join!(probe_ports(client, &snapshot, &tasks, (&facts, &focus)), read_ejections(client, &service)),
+        false => Default::default(),
+    };
+    let mut findings = Vec::from_iter(explained.findings.drain(..).map(from_message));
+    if findings.is_empty() {
+        facts.observed.extend(ejected_replicas(service.name(), &ejections));
+        findings = old_managers::findings(client, snapshot.clone(), &services, (facts.clone(), &focus), &explained.routes).await?;
     }
-    let mut findings: Vec<Finding> = unmatched.into_iter().chain(diagnose(&snapshot, &service, &focus)).collect();
+    ports::refine(&mut findings, &snapshot, (&facts, &focus), &probes);
+    findings.splice(..0, unmatched);
+    explained.routes.extend(ejections.iter().map(|(host, replica)| {
+        format!("on {host}: the router has temporarily stopped sending requests to {replica} because recent requests failed")
+    }));
     if has_leader {
         join_all(findings.iter_mut().take(MAX_LOGS).map(|finding| add_output(client, finding))).await;
     }
@@ -66,7 +74,7 @@ async fn resolve(
     services: &[ServiceView],
     reference: &str,
 ) -> Result<(pb::ExplainResponse, Focus, Option<Finding>), Failure> {
-    let explain = |reference: String| async move { client.read(client.control().explain(pb::ExplainRequest { reference })).await };
+    let explain = |reference: String| explain_part(client, reference, &Focus::Service);
     let is_url = reference.contains(['/', ':']);
     let is_service = services.iter().any(|service| service.name() == reference || service.service.id.to_string().starts_with(reference));
     if !is_url && !is_service && !reference.is_empty() {
@@ -81,7 +89,7 @@ async fn resolve(
     let is_task_name = reference.rsplit_once('.').is_some_and(|(name, slot)| slot.parse::<u64>().is_ok() && !name.contains('.'));
     if is_url || reference.contains('.') && !is_service && !is_task_name {
         return match address::find(services, reference) {
-            Ok((service, focus)) => Ok((explain(service.service.id.to_string()).await?, focus, None)),
+            Ok((service, focus)) => Ok((explain_part(client, service.service.id.to_string(), &focus).await?, focus, None)),
             // The manager accepts any address on the host of a route, and selects the closest route.
             Err(unmatched) => {
                 let Ok(explained) = explain(reference.to_owned()).await else { return Err(unmatched) };
@@ -96,56 +104,46 @@ async fn resolve(
     }
 }
 
+async fn explain_part(client: &Client, reference: String, focus: &Focus) -> Result<pb::ExplainResponse, Failure> {
+    let route = if let Focus::Route(route) = focus { route.name() } else { String::new() };
+    let port = if let Focus::Port(port) = focus { Some(port.published.into()) } else { None };
+    client.read(client.control().explain(pb::ExplainRequest { reference, route, port })).await
+}
+
 /// Reports an address on the host of one of a service's routes that no route matches.
 fn unrouted(service: &str, unmatched: &Failure) -> Finding {
     let summary = format!("The host has a route to {service}, but {}.", unmatched.what);
     Finding::new(FindingKind::RouteBlocked, Severity::Failing, service, summary).with_step("check the routes", "cluster route ls")
 }
 
-/// Lists the tasks of a service, and of the services that it waits for directly or indirectly.
-async fn load_tasks(client: &Client, snapshot: &mut Snapshot, service: &ServiceView) -> Result<(), Failure> {
-    let mut queue = vec![service.clone()];
-    while let Some(service) = queue.pop() {
-        if snapshot.tasks.contains_key(&service.service.id) {
-            continue;
-        }
-        let tasks = client.tasks_of(&service).await?;
-        let awaited: BTreeSet<&str> =
-            tasks.iter().filter_map(|view| pending::awaited(&service, &view.task)).map(|(name, _)| name).collect();
-        queue.extend(awaited.into_iter().filter_map(|name| snapshot.service(name)).cloned());
-        snapshot.tasks.insert(service.service.id, tasks);
-    }
-    Ok(())
-}
-
 /// Checks the target ports of a few serving tasks, preferring those with the newest spec.
-async fn probe_ports(client: &Client, snapshot: &Snapshot, service: &ServiceView, focus: &Focus) -> Vec<PortProbe> {
-    let targets = traffic::target_ports(service, focus);
+async fn probe_ports(
+    client: &Client,
+    snapshot: &Snapshot,
+    tasks: &[TaskView],
+    (service, focus): (&ServiceFacts, &Focus),
+) -> Vec<PortProbe> {
+    let targets = ports::target_ports(service, focus);
     let is_candidate = |view: &&TaskView| {
-        let is_connected = snapshot.node(view.task.node).is_some_and(|node| node.status.state == NodeState::Ready);
+        let is_connected =
+            view.task.node.and_then(|node| snapshot.nodes.get(&node)).is_some_and(|node| node.status.state == NodeState::Ready);
         let is_selected = !matches!(focus, Focus::Task(id) if *id != view.task.id);
         view.task.should_run() && view.task.status.is_serving() && is_connected && is_selected && !targets.is_empty()
     };
-    let mut tasks: Vec<&TaskView> = snapshot.tasks.get(&service.service.id).into_iter().flatten().filter(is_candidate).collect();
+    let mut tasks: Vec<&TaskView> = tasks.iter().filter(is_candidate).collect();
     tasks.sort_by_key(|view| (std::cmp::Reverse(view.task.spec_version), view.task.slot));
     join_all(tasks.into_iter().take(MAX_PROBED_TASKS).map(|view| probe::probe(client, view, &targets))).await
 }
 
-/// Describes each replica that a node's router has ejected.
-async fn read_ejections(client: &Client, service: &ServiceView) -> BTreeSet<String> {
+/// Returns the hosts whose routers have ejected a replica, each with that replica.
+async fn read_ejections(client: &Client, service: &ServiceView) -> BTreeSet<(String, String)> {
     let mut sample = UsageSample::default();
     if !service.spec().routes.is_empty() {
         let request = UsagePoller::sample_routes(client, vec![service.name().to_owned()]);
         sample = tokio::time::timeout(NODE_TIMEOUT, request).await.unwrap_or_default();
     }
-    let mut lines = BTreeSet::new();
-    for (node, _) in &sample.nodes {
-        let host = &node.node_hostname;
-        lines.extend(node.routes.iter().flat_map(|traffic| &traffic.ejected).map(|replica| {
-            format!("on {host}: the router has temporarily stopped sending requests to {replica} because recent requests failed")
-        }));
-    }
-    lines
+    let traffic = sample.nodes.iter().flat_map(|(node, _)| node.routes.iter().map(move |traffic| (&node.node_hostname, traffic)));
+    traffic.flat_map(|(host, traffic)| traffic.ejected.iter().map(move |replica| (host.clone(), replica.clone()))).collect()
 }
 
 /// Fills in the last lines for a finding, or for its root cause, unless the task's status had them.

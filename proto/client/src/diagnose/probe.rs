@@ -9,11 +9,12 @@ use std::time::Duration;
 
 use cluster_api::pb;
 use cluster_api::pb::errand::What;
+use cluster_diagnosis::ports::{Port, PortProbe, PortState};
 use cluster_types::Protocol;
 use futures::{StreamExt as _, stream};
 use tokio::time::timeout;
 
-use super::sockets::{Port, PortProbe, PortState, SOCKET_TABLES, exposed_ports, listening_ports};
+use super::sockets::{SOCKET_TABLES, exposed_ports, listening_ports};
 use crate::{Client, Exit, Failure, RelayMessage, RelayStream, TaskView};
 
 /// The timeout of each step of a check.

@@ -1,39 +1,15 @@
-//! The result of checking a container's ports, and a parser for the kernel's socket tables.
+//! Parses the kernel's socket tables.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
-use cluster_types::{Protocol, TaskId};
+use cluster_diagnosis::ports::{Port, PortState};
+use cluster_types::Protocol;
 
 /// The files that list the sockets of a network namespace.
 pub(super) const SOCKET_TABLES: [&str; 4] = ["/proc/net/tcp", "/proc/net/tcp6", "/proc/net/udp", "/proc/net/udp6"];
 /// The address of the DNS server that the daemon provides inside a container.
 const EMBEDDED_DNS: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 11));
-
-/// A port inside a container.
-pub(super) type Port = (u16, Protocol);
-
-/// Whether a port accepts connections.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum PortState {
-    Open,
-    /// Only processes in the container can connect.
-    LoopbackOnly,
-    Closed,
-    /// The check was not possible, for this reason.
-    Unknown(String),
-}
-
-/// The result of checking the target ports of one task.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct PortProbe {
-    pub(super) task: TaskId,
-    pub(super) targets: BTreeMap<Port, PortState>,
-    /// The ports on which the container listens, if its socket tables could be read.
-    pub(super) listening: Option<BTreeMap<Port, PortState>>,
-    /// The ports that the image exposes, if they were looked up.
-    pub(super) exposed: BTreeSet<Port>,
-}
 
 /// Returns the listening ports in the concatenated [`SOCKET_TABLES`], or `None` if the text is
 /// something else.

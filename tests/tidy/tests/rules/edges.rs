@@ -17,7 +17,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("cluster-api", &["cluster-types", "cluster-listener"]),
     ("cluster-state", &["cluster-types"]),
     ("cluster-task", &["cluster-types"]),
-    ("cluster-decide", &["cluster-types", "cluster-state"]),
+    ("cluster-diagnosis", &["cluster-types"]),
+    ("cluster-decide", &["cluster-types", "cluster-diagnosis", "cluster-state"]),
     // Replaces a dependency of openraft.
     ("base2histogram", &[]),
     ("cluster-raft", &["cluster-types", "cluster-api", "cluster-state"]),
@@ -148,7 +149,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("cluster-compose", &["cluster-types"]),
     ("cluster-dockerfile", &["cluster-types"]),
     // The client must not depend on the daemon, which serves front ends itself.
-    ("cluster-client", &["cluster-types", "cluster-api", "cluster-archive", "cluster-compose", "cluster-dockerfile"]),
+    ("cluster-client", &["cluster-types", "cluster-diagnosis", "cluster-api", "cluster-archive", "cluster-compose", "cluster-dockerfile"]),
     ("cluster-archive", &[]),
     ("cluster-fake-runtime", &["cluster-types", "cluster-archive", "cluster-runtime"]),
     (
@@ -208,7 +209,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
 const LIBRARIES: [&str; 2] = ["cluster-async", "cluster-msgpack"];
 
 /// The crates that must not reach a clock, a disk, the network or a runtime, even through a library.
-const PURE: [&str; 8] = [
+const PURE: [&str; 9] = [
+    "cluster-diagnosis",
     "cluster-types",
     "cluster-msgpack",
     "cluster-oci",

@@ -55,7 +55,7 @@ fn a_missing_image_pauses_the_update_immediately_and_stops_no_replica() {
 fn status_advises_to_resume_a_paused_update_once_its_replica_serves() {
     let (mut bed, web) = settled(3, 1, |_| ());
     let advice = |bed: &Testbed| {
-        let problems = crate::alerts::overview(&bed.view(), &crate::alerts::Readings::default(), bed.now);
+        let problems = bed.problems(bed.now);
         problems.into_iter().map(|problem| problem.next).collect::<Vec<_>>()
     };
     let task = first_new(&mut bed, web);
@@ -72,8 +72,7 @@ fn status_does_not_advise_to_spread_a_revision_that_has_just_crashed() {
     let task = first_new(&mut bed, web);
     end_with_output(&mut bed, &task, TaskState::Failed, "panic");
     bed.settle();
-    let advice =
-        |now| Vec::from_iter(crate::alerts::overview(&bed.view(), &crate::alerts::Readings::default(), now).into_iter().map(|it| it.next));
+    let advice = |now| Vec::from_iter(bed.problems(now).into_iter().map(|it| it.next));
     assert_eq!((running(&bed, web, "web:2").len(), advice(bed.now)), (1, vec!["cluster why web".to_owned()]));
     assert_eq!(advice(bed.now.plus(Duration::from_secs(600))), ["cluster rollout resume web"]);
 }

@@ -10,17 +10,19 @@ use crate::watchdog;
 
 /// The number of problems that certainly fit in a response.
 const MAX_PROBLEMS: usize = 100;
+/// The number of services that one problem lists.
+const MAX_AFFECTED: usize = 100;
 
 pub(super) async fn list(core: &Core, _: pb::ListProblemsRequest) -> Result<(pb::ListProblemsResponse, Freshness), ApiError> {
     let (view, freshness) = core.read().await;
     let outage =
         if freshness == Freshness::Stale || core.raft.progress().disk_full { Some(watchdog::describe_outage(core).await) } else { None };
-    let mut all = Vec::from_iter(outage.map(|outage| outage.problem()));
-    all.extend(alerts::overview(&view, &core.readings(), core.clock.now()));
-    Ok((
-        pb::ListProblemsResponse { total: all.len() as u64, problems: all.into_iter().take(MAX_PROBLEMS).map(Into::into).collect() },
-        freshness,
-    ))
+    let mut all = Vec::from_iter(outage.map(|outage| outage.problem().into()));
+    all.extend(alerts::overview(&view, &core.readings(), core.clock.now()).into_iter().map(|(problem, affected)| {
+        let affected = affected.into_iter().take(MAX_AFFECTED).map(|(service, cause)| (service, cause.as_str().to_owned())).collect();
+        pb::Problem { affected, ..problem.into() }
+    }));
+    Ok((pb::ListProblemsResponse { total: all.len() as u64, problems: all.into_iter().take(MAX_PROBLEMS).collect() }, freshness))
 }
 
 pub(super) async fn list_alerts(core: &Core, request: pb::ListNamedRequest) -> Result<(pb::ListNamedResponse, Freshness), ApiError> {

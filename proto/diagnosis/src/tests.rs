@@ -3,12 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use cluster_api::pb;
 use cluster_types::*;
 
-use super::sockets::{PortProbe, PortState};
-use super::{Finding, FindingKind, Focus, Severity, Snapshot, address, diagnose};
-use crate::{NodeView, ServiceView, TaskView};
+use crate::ports::{PortProbe, PortState, refine};
+use crate::*;
 
 const NOW: Timestamp = Timestamp(1_000_000_000);
 const JOB: ServiceMode = ServiceMode::ReplicatedJob { max_concurrent: 1, total: 1 };
@@ -36,38 +34,51 @@ fn cluster() -> Snapshot {
             found_volumes: [].into(),
             network: NodeNetwork::default(),
         };
-        snapshot.nodes.insert(node.id, NodeView::try_from(pb::Node::from(&node)).unwrap());
+        snapshot.nodes.insert(node.id, Arc::new(node));
     }
     snapshot.add_service("web");
+    snapshot.spec(0).task.container.image = "shop:1@sha256:00".to_owned();
     snapshot
 }
 
 impl Snapshot {
-    fn add_service(&mut self, name: &str) -> &mut ServiceView {
+    fn add_service(&mut self, name: &str) -> &mut ServiceFacts {
         let spec = ServiceSpec { name: name.to_owned(), ..ServiceSpec::default() };
         let service = Service::new(ServiceId::from_bits(self.services.len() as u128 + 1), spec, Author::default());
-        self.services.push(ServiceView { reported_state: None, ..pb::Service::from(&service).try_into().unwrap() });
+        let (tasks, counts, updated, outdated, observed) = Default::default();
+        self.services.push(ServiceFacts {
+            service: Arc::new(service),
+            state: ServiceState::Ok,
+            tasks,
+            counts,
+            updated,
+            outdated,
+            observed,
+        });
         self.services.last_mut().unwrap()
     }
 
     fn spec(&mut self, service: usize) -> &mut ServiceSpec {
-        Arc::make_mut(&mut self.services[service].service.spec)
+        Arc::make_mut(&mut self.stored(service).spec)
+    }
+
+    fn stored(&mut self, service: usize) -> &mut Service {
+        Arc::make_mut(&mut self.services[service].service)
     }
 
     fn node_mut(&mut self, number: u128) -> &mut Node {
-        &mut self.nodes.get_mut(&node_id(number)).unwrap().node
+        Arc::make_mut(self.nodes.get_mut(&node_id(number)).unwrap())
     }
 
     /// Adds a task to slot 1, on `n1` unless it is pending. Each task is newer than the last.
     fn add_task(&mut self, service: usize, state: TaskState) -> &mut Task {
         let id = self.services[service].service.id;
-        let tasks = self.tasks.entry(id).or_default();
+        let tasks = &mut self.services[service].tasks;
         let mut task = Task::new(TaskId::from_bits(tasks.len() as u128 + 1), id, Version(0), 1);
         task.node = (state >= TaskState::Assigned).then(|| node_id(1));
         task.meta.created = ago(100 - tasks.len() as u64);
         task.status = TaskStatus { state, at: ago(30), ..TaskStatus::default() };
-        tasks.push(TaskView { image: "shop:1@sha256:00".to_owned(), ..pb::Task::from(&task).try_into().unwrap() });
-        &mut tasks.last_mut().unwrap().task
+        Arc::make_mut(tasks.push_mut(Arc::new(task)))
     }
 
     fn add_pending(&mut self, service: usize, reason: &str) -> &mut Task {
@@ -91,19 +102,28 @@ impl Snapshot {
     }
 
     fn add_volume(&mut self, volume: Volume) {
-        let (id, content) = (NamedId::from_bits(9), NamedContent::Volume(volume));
+        let (id, content) = (NamedId::from_bits(9), NamedContent::Volume(volume.clone()));
         let named = Named { meta: Meta::default(), id, name: "data".to_owned(), labels: [].into(), author: Author::default(), content };
-        self.volumes.push(pb::Named::from(&named).try_into().unwrap());
+        self.volumes.push(VolumeFacts { named: Arc::new(named), volume, last_backup: None, remedy: None });
     }
 
     fn end_job(&mut self, service: usize, completed: u64, next: Option<Timestamp>) {
         self.spec(service).mode = JOB;
-        self.services[service].completions = (completed, 1);
-        self.services[service].service.job = Some(JobStatus { iteration: 1, ended: Some(ago(30)), next, ..JobStatus::default() });
+        self.services[service].counts.completions = (completed, 1);
+        self.stored(service).job = Some(JobStatus { iteration: 1, ended: Some(ago(30)), next, ..JobStatus::default() });
     }
 
     fn findings(&self) -> Vec<Finding> {
-        diagnose(self, &self.services[0], &Focus::Service)
+        self.diagnosis().findings
+    }
+
+    fn diagnosis(&self) -> Diagnosis {
+        let mut counted = self.clone();
+        for facts in &mut counted.services {
+            facts.counts.desired = facts.spec().mode.tasks().unwrap_or_default();
+            facts.state = ServiceState::of(&facts.service, facts.counts);
+        }
+        diagnose(&counted, &counted.services[0], &Focus::Service)
     }
 
     /// Checks the first finding about `web`, and returns it.
@@ -165,7 +185,7 @@ fn a_dependency_cycle_ends_the_chain() {
 fn a_crash_loop_is_reported_while_it_waits_and_while_it_briefly_runs() {
     let mut cluster = cluster();
     cluster.add_crash(0, 1);
-    cluster.add_crash(0, 127);
+    cluster.add_crash(0, 127).failures = 3;
     cluster.add_retry(4);
     let summary = "web.1 keeps crashing: it ended with exit code 127 (command not found) on n1.";
     let finding = cluster.assert_cause(FindingKind::Crashing, summary);
@@ -174,7 +194,7 @@ fn a_crash_loop_is_reported_while_it_waits_and_while_it_briefly_runs() {
     assert_eq!(finding.evidence, [history, "The next restart is due in 20 seconds.", "No replica of web is ready."]);
 
     for (uptime, kind) in [(2, FindingKind::Crashing), (15, FindingKind::Healthy)] {
-        let task = &mut cluster.tasks.values_mut().next().unwrap()[2].task;
+        let task = Arc::make_mut(&mut cluster.services[0].tasks[2]);
         (task.desired, task.not_before, task.status.state, task.status.at) = (DesiredState::Running, None, TaskState::Running, ago(uptime));
         assert_eq!(cluster.findings()[0].kind, kind);
     }
@@ -239,7 +259,7 @@ fn tasks_with_the_same_problem_share_a_finding() {
     cluster.add_pending(0, "no suitable node: n1 is drained").slot = 4;
     cluster.assert_cause(FindingKind::Unschedulable, "web.4 cannot be scheduled, because no node is suitable: n1 is drained.");
     assert_eq!(cluster.findings().len(), 2);
-    let one = diagnose(&cluster, &cluster.services[0], &Focus::Task(TaskId::from_bits(2)));
+    let one = diagnose(&cluster, &cluster.services[0], &Focus::Task(TaskId::from_bits(2))).findings;
     assert!(one.len() == 1 && one[0].summary.starts_with("web.2 has not started"), "{one:?}");
 }
 
@@ -280,9 +300,11 @@ fn an_update_that_has_not_completed_is_reported() {
     ] {
         let mut cluster = cluster();
         cluster.add_task(0, TaskState::Running);
-        cluster.services[0].running = 1;
-        cluster.services[0].service.update =
-            Some(UpdateStatus { state, message: message.to_owned(), started: ago(30), ..UpdateStatus::default() });
+        cluster.services[0].counts.running = 1;
+        let failed = u64::from(message == paused);
+        cluster.services[0].outdated.insert(Version(0));
+        cluster.stored(0).update =
+            Some(UpdateStatus { state, failed, message: message.to_owned(), started: ago(30), ..UpdateStatus::default() });
         let finding = cluster.findings().remove(0);
         assert!(finding.kind == kind && finding.summary.ends_with(summary) && finding.next[0].command.contains(command), "{finding:?}");
     }
@@ -306,7 +328,7 @@ fn a_service_that_the_managers_report_as_completed_is_not_a_failure() {
     cluster.spec(0).task.restart.condition = RestartCondition::None;
     cluster.add_task(0, TaskState::Complete).status.container = Some(ContainerStatus { exit_code: Some(0), ..ContainerStatus::default() });
     assert_eq!(cluster.findings()[0].kind, FindingKind::Exited);
-    cluster.services[0].reported_state = Some(ServiceState::Completed);
+    cluster.services[0].counts.completions = (1, 1);
     cluster.assert_cause(FindingKind::Completed, "web has completed: it exited with code 0.");
 }
 
@@ -315,39 +337,13 @@ fn only_the_reports_of_live_nodes_count() {
     let mut cluster = cluster();
     cluster.add_task(0, TaskState::Running);
     let port = PublishedPort { target: 80, published: 8080, protocol: Protocol::Tcp, mode: PublishMode::Ingress, address: None };
-    cluster.services[0].service.endpoint.ports.push(port);
+    cluster.stored(0).endpoint.ports.push(port);
     cluster.node_mut(2).network.conflicts.push((8080, Protocol::Tcp));
     cluster.assert_cause(FindingKind::PortConflict, "The published port 8080 of web is not open on n2: another program is using it.");
     cluster.node_mut(2).status.state = NodeState::Down;
     assert_eq!(cluster.findings()[0].kind, FindingKind::Healthy);
     cluster.node_mut(1).network.trouble = Some("DNS does not respond".to_owned());
     cluster.assert_cause(FindingKind::NetworkFailure, "web runs on n1, where the network is failing: DNS does not respond.");
-}
-
-#[test]
-fn the_obstacles_of_a_route_are_reported() {
-    let mut cluster = cluster();
-    cluster.add_task(0, TaskState::Running);
-    cluster.spec(0).routes.push("https://shop.test".parse().unwrap());
-    for (status, kind, severity) in [
-        ("forwards to port 80", FindingKind::Healthy, Severity::Ok),
-        ("leads to port 80", FindingKind::Healthy, Severity::Ok),
-        ("shop.test has no certificate yet: an order is in progress", FindingKind::Certificate, Severity::Waiting),
-        ("shop.test has no certificate yet: it has no DNS record", FindingKind::Certificate, Severity::Failing),
-        ("middleware `staff` is not defined", FindingKind::RouteBlocked, Severity::Failing),
-    ] {
-        cluster.route_status = vec![format!("https://shop.test: {status}")];
-        let finding = cluster.findings().remove(0);
-        assert!(finding.rank() == (severity, kind) && (kind == FindingKind::Healthy || finding.summary.contains(status)), "{finding:?}");
-    }
-}
-
-#[test]
-fn a_label_that_resulted_in_no_route_is_reported() {
-    let mut cluster = cluster();
-    cluster.add_task(0, TaskState::Running);
-    cluster.route_status = vec!["traefik.http.routers.a: the rule is invalid".to_owned()];
-    cluster.assert_cause(FindingKind::RouteBlocked, "A label of web cannot be applied: traefik.http.routers.a: the rule is invalid.");
 }
 
 #[test]
@@ -359,43 +355,79 @@ fn a_closed_target_port_is_reported_with_the_likely_one() {
     let probe = |state| PortProbe { task, targets: [(tcp(80), state)].into(), listening: None, exposed: BTreeSet::new() };
     let closed = "The route https://shop.test forwards to port 80, but nothing listens on that port in web.1";
 
-    cluster.probes = vec![PortProbe { exposed: [tcp(80), tcp(9000)].into(), ..probe(PortState::Closed) }];
-    cluster.assert_cause(FindingKind::PortClosed, &format!("{closed}; the image exposes port 9000."));
-    cluster.probes[0].listening = Some([(tcp(8000), PortState::Open)].into());
-    let finding = cluster.assert_cause(FindingKind::PortClosed, &format!("{closed}; the container listens on port 8000."));
+    let first = |probe| {
+        let mut findings = cluster.findings();
+        refine(&mut findings, &cluster, (&cluster.services[0], &Focus::Service), &[probe]);
+        findings.remove(0)
+    };
+    let exposing = PortProbe { exposed: [tcp(80), tcp(9000)].into(), ..probe(PortState::Closed) };
+    assert_eq!(first(exposing.clone()).summary, format!("{closed}; the image exposes port 9000."));
+    let finding = first(PortProbe { listening: Some([(tcp(8000), PortState::Open)].into()), ..exposing });
+    assert_eq!((finding.kind, finding.summary), (FindingKind::PortClosed, format!("{closed}; the container listens on port 8000.")));
     assert_eq!(finding.next[0].command, "cluster service update --route-add 'https://shop.test,port=8000' web");
-    cluster.probes = vec![probe(PortState::LoopbackOnly)];
-    assert!(cluster.findings()[0].summary.contains("only on its loopback address"));
-    cluster.probes = vec![probe(PortState::Unknown("denied".to_owned()))];
-    assert_evidence(&cluster.findings()[0], "The route https://shop.test forwards to port 80, which could not be checked: denied.");
+    assert!(first(probe(PortState::LoopbackOnly)).summary.contains("only on its loopback address"));
+    let unchecked = first(probe(PortState::Unknown("denied".to_owned())));
+    assert_evidence(&unchecked, "The route https://shop.test forwards to port 80, which could not be checked: denied.");
 }
 
 #[test]
-fn an_address_is_matched_like_a_request() {
+fn starting_unknown_down_degraded_stopped_and_sleeping_are_different() {
     let mut cluster = cluster();
-    cluster.spec(0).routes.push("https://shop.test".parse().unwrap());
-    let health = Route { rule: Some("Path(`/health`)".to_owned()), ..Route::new(Scheme::Https, "shop.test") };
-    let others = [("admin", "https://shop.test/admin"), ("tenants", "https://*.shop.test"), ("docs", "http://docs.test/v1")];
-    for (name, route) in others.map(|(name, route)| (name, route.parse().unwrap())).into_iter().chain([("health", health)]) {
-        Arc::make_mut(&mut cluster.add_service(name).service.spec).routes.push(route);
+    let mut seen = vec![cluster.diagnosis().health];
+    let mut after = |change: fn(&mut Snapshot)| {
+        change(&mut cluster);
+        seen.push(cluster.diagnosis().health);
+    };
+    after(|cluster| cluster.add_task(0, TaskState::Running).slot = 2);
+    after(|cluster| cluster.node_mut(1).status.state = NodeState::Disconnected);
+    after(|cluster| cluster.node_mut(1).status.state = NodeState::Down);
+    after(|cluster| cluster.add_task(0, TaskState::Running).node = Some(node_id(2)));
+    after(|cluster| cluster.spec(0).mode = ServiceMode::Replicated { replicas: 0 });
+    after(|cluster| cluster.spec(0).labels = [(scaling::AUTOSCALE_LABEL.to_owned(), "0..1".to_owned())].into());
+    assert_eq!(
+        Vec::from_iter(seen.into_iter().map(Health::as_str)),
+        ["starting", "ok", "unknown", "down", "degraded", "stopped", "sleeping"]
+    );
+}
+
+#[test]
+fn every_wait_of_a_task_becomes_a_problem_and_then_an_alert() {
+    let waits: [fn(&mut Snapshot) -> &mut Task; 4] = [
+        |cluster| cluster.add_task(0, TaskState::Preparing),
+        |cluster| cluster.add_task(0, TaskState::Starting),
+        |cluster| cluster.add_pending(0, "waiting for db.1 to stop, because it uses volume data"),
+        |cluster| cluster.add_pending(0, "waits for a task of service db to run"),
+    ];
+    for wait in waits {
+        let attention = [5, 45, 700].map(|age| {
+            let mut cluster = cluster();
+            cluster.add_service("db");
+            wait(&mut cluster).meta.created = ago(age);
+            cluster.findings()[0].attention
+        });
+        assert_eq!(attention, [Attention::None, Attention::Problem, Attention::Alert]);
     }
-    let port = PublishedPort { target: 80, published: 8080, protocol: Protocol::Tcp, mode: PublishMode::Ingress, address: None };
-    cluster.add_service("legacy").service.endpoint.ports.push(port);
-    for (text, expected) in [
-        ("Shop.Test.", "web"),
-        ("http://shop.test/administrator", "web"),
-        ("https://ann:secret@shop.test:443/admin/users?page=2", "admin"),
-        ("shop.test/health", "health"),
-        ("a.shop.test", "tenants"),
-        ("docs.test", "docs"),
-        ("http://192.0.2.1:8080/", "legacy"),
-        ("docs.test/v2", "no route matches `docs.test/v2`"),
-        ("https://docs.test/v1", "no route matches `https://docs.test/v1`"),
-        ("a.b.shop.test", "no route matches `a.b.shop.test`"),
-        ("shop.test:81", "no service publishes port 81"),
-        ("shop.test:x", "no route matches `shop.test:x`"),
-    ] {
-        let found = address::find(&cluster.services, text).map_or_else(|failure| failure.what, |(service, _)| service.name().to_owned());
-        assert_eq!(found, expected, "{text}");
+}
+
+#[test]
+fn replicas_that_die_together_once_are_no_crash_loop() {
+    let mut cluster = cluster();
+    for slot in 1..=3 {
+        cluster.add_crash(0, 137).slot = slot;
+        let retry = cluster.add_task(0, TaskState::Running);
+        (retry.slot, retry.failures, retry.status.at) = (slot, 1, ago(1));
+    }
+    assert_eq!(cluster.diagnosis().problems().count(), 0);
+}
+
+#[test]
+fn the_output_of_a_hook_or_a_check_is_not_in_what_notifications_repeat() {
+    for cause in [Cause::Hook, Cause::Unhealthy] {
+        let mut cluster = cluster();
+        let status = &mut cluster.add_crash(0, 1).status;
+        (status.cause, status.error) = (Some(cause), Some("any new wording: secret".to_owned()));
+        cluster.add_retry(1);
+        let Finding { summary, details, reported_as, severity, .. } = cluster.findings().remove(0);
+        assert!(severity == Severity::Failing && !format!("{summary}{details:?}{reported_as:?}").contains("secret"), "{summary}");
     }
 }

@@ -1,0 +1,88 @@
+//! Follows a service's problem to the other service that causes it.
+
+use cluster_types::{Cause, DependencyCondition, Task, stack_of};
+
+use crate::replicas::Replica;
+use crate::{Attention, Diagnosis, Finding, FindingKind, Focus, Health, ServiceFacts, Severity, Snapshot, diagnose_within};
+
+/// The number of services in a chain after which it is not followed further.
+const MAX_CHAIN: usize = 16;
+
+/// Returns the name of the service that a task is waiting for, and what that service must do.
+pub(crate) fn awaited(service: &ServiceFacts, task: &Task) -> Option<(String, &'static str)> {
+    match task.status.cause()? {
+        Cause::Parent => Some((service.spec().task.parent()?.to_owned(), "start")),
+        Cause::Dependency(dependency) => Some(match dependency.condition {
+            DependencyCondition::Started => (dependency.service, "start"),
+            DependencyCondition::Healthy => (dependency.service, "become healthy"),
+            DependencyCondition::Completed => (dependency.service, "finish"),
+        }),
+        _ => None,
+    }
+}
+
+/// Completes the finding of a task that waits for a dependency with the chain of services that leads to its root cause.
+pub(crate) fn follow(replica: &Replica<'_>, mut finding: Finding, dependents: &[&str]) -> Finding {
+    let Replica { snapshot, service, task, .. } = *replica;
+    let Some((name, _)) = awaited(service, task).filter(|_| finding.kind == FindingKind::Dependency) else { return finding };
+    let name = name.as_str();
+    let chain = [dependents, &[service.name()]].concat();
+    let root = match snapshot.service(name) {
+        None => Finding::new(FindingKind::Missing, Severity::Failing, name, format!("No service is named {name}."))
+            .with_guided_step("create it, or remove the dependency from the Compose file, then deploy", "cluster deploy"),
+        Some(_) if chain.contains(&name) => {
+            let summary = format!("The dependencies form a cycle: {} -> {name}.", chain.join(" -> "));
+            Finding::new(FindingKind::Dependency, Severity::Failing, name, summary)
+                .with_guided_step("remove one of them from the Compose file, then deploy", "cluster deploy")
+        }
+        Some(_) if chain.len() >= MAX_CHAIN => return finding,
+        Some(dependency) => diagnose_within(snapshot, dependency, &Focus::Service, &chain).findings.swap_remove(0),
+    };
+    let root = match root.root_cause {
+        Some(deeper) => {
+            finding.evidence.push(root.summary);
+            finding.evidence.extend(root.evidence);
+            *deeper
+        }
+        None => root,
+    };
+    let predicate = root.kind.predicate();
+    finding.summary = match root.service == name {
+        true => format!("{}, but {name} {predicate}.", finding.summary),
+        false => format!("{}, which in turn needs {1}, but {1} {predicate}.", finding.summary, root.service),
+    };
+    // The autoscaler starts a dependency that sleeps, but nothing starts one that a user has stopped.
+    let is_asleep = snapshot.service(&root.service).is_some_and(|other| other.spec().starts_on_request());
+    if root.kind == FindingKind::ScaledToZero && !is_asleep {
+        (finding.severity, finding.attention) = (Severity::Failing, Attention::Alert);
+    } else if root.severity == Severity::Failing {
+        (finding.severity, finding.attention) = (Severity::Failing, root.attention);
+    }
+    Finding { root_cause: Some(Box::new(root)), ..finding }
+}
+
+/// Gives the failures of a service that has started a root cause, if a service that it needs is down.
+/// Failed and slow requests can also come from a service in the same stack that is not declared as a dependency.
+pub(crate) fn attribute(snapshot: &Snapshot, service: &ServiceFacts, diagnosis: &mut Diagnosis, dependents: &[&str]) {
+    use FindingKind::{Crashing, Exited, JobFailed, LogPattern, NotReady, RequestsFailing, ScalingStopped, Slow, Unhealthy, UpdatePaused};
+    let (chain, stack) = ([dependents, &[service.name()]].concat(), stack_of(&service.spec().labels));
+    let outage = |other: &ServiceFacts| {
+        let is_candidate = !chain.contains(&other.name()) && chain.len() < MAX_CHAIN;
+        let mut theirs =
+            is_candidate.then(|| diagnose_within(snapshot, other, &Focus::Service, &chain)).filter(|it| it.health == Health::Down)?;
+        theirs.findings.truncate(1);
+        attribute(snapshot, other, &mut theirs, &chain);
+        theirs.findings.first().map(|first| Box::new(first.root().clone()))
+    };
+    let dependency = || service.spec().dependencies().filter_map(|name| snapshot.service(name)).find_map(outage);
+    let neighbor = || snapshot.services.iter().filter(|other| stack.is_some() && stack_of(&other.spec().labels) == stack).find_map(outage);
+    for finding in diagnosis.findings.iter_mut().filter(|finding| finding.severity == Severity::Failing) {
+        finding.root_cause = match finding.kind {
+            Crashing | Exited | JobFailed | LogPattern | NotReady | Unhealthy | UpdatePaused => dependency(),
+            RequestsFailing | ScalingStopped | Slow if diagnosis.health != Health::Down => dependency().or_else(neighbor),
+            _ => continue,
+        };
+        let root = finding.root_cause.iter();
+        finding.evidence.extend(root.map(|root| format!("The likely cause is that {} {}.", root.service, root.kind.predicate())));
+    }
+}
