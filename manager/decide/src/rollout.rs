@@ -18,7 +18,8 @@
 //! and a mistyped image costs nothing.
 //!
 //! A slot is in flight, and counts against `parallelism`, until its new task serves traffic. A slot
-//! whose failure is tolerated stops counting, and the update continues without it. A slot that the
+//! whose failure is tolerated stops counting, and the update continues without it. So does one that has
+//! lost its node and fits on no other. A slot that the
 //! previous update left in flight is updated first, or keeps counting while its node is
 //! unavailable. Jobs have no rolling updates.
 
@@ -73,6 +74,7 @@ fn reconcile(draft: &mut Draft<'_>, service: &Service) {
     if !kind.is_live(!survey.stale.is_empty()) {
         return replace::hand_over(draft, service, &status, &mut staleness, &slots);
     }
+    survey.settle_stranded();
     survey.sort();
     if status.places == 0 {
         status.places = survey.remaining_slots();

@@ -126,11 +126,22 @@ fn decide(
     tasks: &[Arc<Task>],
 ) -> Vec<Decision> {
     let mut decisions = Vec::new();
-    for group in pending_by_spec(tasks).values() {
+    for group in pending_by_spec(tasks).values_mut() {
+        if draft.service(group[0].service).is_some_and(|service| crate::routes::is_updating(&service)) {
+            group.sort_by_cached_key(|task| !has_made_room(draft, task));
+        }
         let fleet = fleet.get_or_insert_with(|| NodeSet::of(draft));
         decide_group(draft, fleet, source.as_deref_mut(), (tasks, group), &mut decisions);
     }
     decisions
+}
+
+/// Returns whether the last task of a slot was on a node that takes tasks. An update may have stopped it to make
+/// room, which a slot without a usable node must not take: the update would then wait for the wrong slot.
+fn has_made_room(draft: &Draft<'_>, task: &Task) -> bool {
+    let placed = || draft.view.tasks_of_slot(task.service, task.slot).filter(|old| old.node.is_some());
+    task.slot == 0
+        || placed().max_by_key(|old| old.meta.created).and_then(|old| draft.node(old.node?)).is_some_and(|node| node.is_schedulable())
 }
 
 fn is_pending(task: &Task) -> bool {

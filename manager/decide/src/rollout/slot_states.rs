@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_types::{Task, TaskState, Timestamp, UpdateConfig, UpdateStatus, Version, bug};
+use cluster_types::{Availability, NodeState, Task, TaskState, Timestamp, UpdateConfig, UpdateStatus, Version, bug};
 
 use super::stale::Staleness;
 use super::{probation, replace};
@@ -23,6 +23,8 @@ pub(super) struct UpdateSlotStates<'a> {
     pub(super) pressed: Option<Arc<Task>>,
     /// New tasks that are no longer waited for, because they failed or timed out.
     pub(super) lost: Vec<Arc<Task>>,
+    /// New tasks that no node can take, because the node of their slot is unavailable.
+    stranded: Vec<Arc<Task>>,
     /// The first failure of each slot, if not yet counted, in order of exit.
     pub(super) failures: Vec<Arc<Task>>,
     /// The log index up to which failures have been counted.
@@ -58,6 +60,7 @@ impl<'a> UpdateSlotStates<'a> {
             waiting: Vec::new(),
             pressed: None,
             lost: Vec::new(),
+            stranded: Vec::new(),
             failures: Vec::new(),
             counted: status.counted,
             taken: 0,
@@ -78,6 +81,9 @@ impl<'a> UpdateSlotStates<'a> {
         let Some(newest) = slot.wanted().rfind(|task| !staleness.is_stale(draft, task)) else {
             return self.add_stale(draft, slot, has_failed);
         };
+        if !has_failed && is_stranded(draft, slot, newest) {
+            return self.stranded.push(Arc::clone(newest));
+        }
         let of_update = newest.spec_version > self.base;
         self.taken += u64::from(of_update);
         let is_done = newest.status.state == TaskState::Complete && !has_failed;
@@ -123,6 +129,20 @@ impl<'a> UpdateSlotStates<'a> {
             self.pressed = Some(Arc::clone(task));
         }
         self.waiting.push(Arc::clone(task));
+    }
+
+    /// Lets the update continue without the stranded slots, so that a fix can be shipped during an outage.
+    /// If there are no others, it waits for them, because nothing else can show that the new spec works.
+    pub(super) fn settle_stranded(&mut self) {
+        let has_others = self.taken > 0 || !self.stale.is_empty();
+        for task in std::mem::take(&mut self.stranded) {
+            if has_others || task.meta.created < self.given_up {
+                self.lost.push(task);
+            } else {
+                self.pressed.get_or_insert_with(|| Arc::clone(&task));
+                self.waiting.push(task);
+            }
+        }
     }
 
     /// Sorts the stale slots: those that are not running first, and those with an earlier failure
@@ -183,6 +203,18 @@ impl<'a> UpdateSlotStates<'a> {
         let is_new = newest.spec_version > self.base;
         slot.0.iter().any(|task| placed(task) && (is_new || task.spec_version > self.base || staleness.is_stale(draft, task)))
     }
+}
+
+/// Returns whether no node can take a replica's new task since its old one has lost its node. A slot whose
+/// old task was stopped before that still counts against the parallelism.
+fn is_stranded(draft: &Draft<'_>, slot: Slot<'_>, new: &Task) -> bool {
+    let has_reason = || new.status.error.is_some() || draft.service(new.service).is_some_and(|it| it.unschedulable_reason(new).is_some());
+    let has_lost_node = |old: &Arc<Task>| match old.node.and_then(|node| draft.node(node)) {
+        Some(node) if node.status.state == NodeState::Down => old.should_run() || old.meta.updated >= node.status.since,
+        Some(node) => node.spec.availability == Availability::Drain && old.should_run(),
+        None => true,
+    };
+    new.node.is_none() && has_reason() && slot.0.iter().rfind(|old| old.node.is_some()).is_some_and(has_lost_node)
 }
 
 /// Returns whether a task exited on its own before the monitor period ended. This includes failing

@@ -184,3 +184,26 @@ fn a_canary_update_completes_when_the_other_nodes_start_meeting_the_constraint()
     bed.settle();
     assert_eq!(state(&bed, web), Some(UpdateState::Completed));
 }
+
+#[test]
+fn a_replica_without_a_node_does_not_hold_up_the_others() {
+    for (lost, order) in [1, 2, 3].into_iter().flat_map(|lost| [UpdateOrder::StopFirst, UpdateOrder::StartFirst].map(|order| (lost, order)))
+    {
+        let (mut bed, mut spec) = (Testbed::new(3), spec("web", 3));
+        (spec.task.placement.max_per_node, spec.update.order, spec.update.failure_action) = (1, order, FailureAction::Rollback);
+        let web = bed.create(1, spec);
+        bed.settle();
+        bed.set_node(lost, NodeState::Down);
+        bed.pass();
+        image(&mut bed, web, "web:2");
+        let serving = |bed: &Testbed| bed.wanted(web).iter().filter(|task| task.status.is_serving()).count();
+        run_until(&mut bed, |bed| {
+            assert!(serving(bed) >= 1, "one replica at a time");
+            bed.view().service(web).unwrap().update.as_ref().is_some_and(|update| update.state != UpdateState::Updating)
+        });
+        assert_eq!((status(&bed, web).state, running(&bed, web, "web:2").len()), (UpdateState::Completed, 2), "node {lost}, {order:?}");
+        bed.set_node(lost, NodeState::Ready);
+        bed.settle();
+        assert!(all_run(&bed, web, "web:2", 3));
+    }
+}
