@@ -7,17 +7,18 @@ mod meter;
 mod scaler;
 mod window;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cluster_state::View;
 use cluster_types::scaling::AUTOSCALER;
-use cluster_types::{Author, Change, Object, Service, ServiceId, ServiceMode, ServiceSpec, Timestamp};
+use cluster_types::{Author, Change, Object, Service, ServiceId, ServiceMode, ServiceSpec, TaskState, Timestamp};
 
 use self::meter::Meter;
 pub use self::meter::{Counters, routers};
 pub use self::scaler::{Decision, Limit, START_TIMEOUT, Scaler, Situation};
 pub use self::window::Load;
+use crate::schedule::TaskExplainer;
 
 /// The leader's memory of all autoscaled services.
 #[derive(Debug, Default)]
@@ -26,10 +27,13 @@ pub struct Autoscaler(BTreeMap<ServiceId, (Meter, Scaler)>);
 impl Autoscaler {
     /// Takes in one round of counters, and returns the decision for each autoscaled service.
     pub fn step(&mut self, view: &View, counters: &Counters, now: Timestamp) -> BTreeMap<ServiceId, Decision> {
+        let needed = needed_dependencies(view);
         let decide = |service: &Arc<Service>| {
             let situation = situation(view, service)?;
             let (meter, scaler) = self.0.entry(service.id).or_default();
-            Some((service.id, scaler.decide(&situation, meter.measure(view, service, counters, now), now)))
+            let mut load = meter.measure(view, service, counters, now);
+            load.is_active |= needed.contains(service.spec.name.as_str());
+            Some((service.id, scaler.decide(&situation, load, now)))
         };
         let decisions: BTreeMap<_, _> = view.services().filter_map(decide).collect();
         self.0.retain(|id, _| decisions.contains_key(id));
@@ -37,14 +41,28 @@ impl Autoscaler {
     }
 }
 
+/// Returns the services that must be awake for another one: for a task that starts, or for a job or a
+/// service that a request has started. No router sees the connections between services.
+fn needed_dependencies(view: &View) -> BTreeSet<&str> {
+    let is_in_need = |service: &&Arc<Service>| {
+        let mut wanted = view.tasks_of_service(service.id).filter(|task| task.should_run());
+        let is_transient = service.spec.starts_on_request() || service.spec.mode.is_job();
+        wanted.any(|task| task.status.state < TaskState::Running || is_transient && task.holds_resources())
+    };
+    let dependents = view.services().filter(|service| service.spec.dependencies().next().is_some());
+    dependents.filter(is_in_need).flat_map(|service| service.spec.dependencies()).collect()
+}
+
 fn situation(view: &View, service: &Service) -> Option<Situation> {
     let (policy, ServiceMode::Replicated { replicas }) = (service.spec.autoscale()?, service.spec.mode) else { return None };
     let wanted = || view.tasks_of_service(service.id).filter(|task| task.should_run());
+    let unplaced = wanted().find(|task| service.unschedulable_reason(task).is_some());
     Some(Situation {
         policy,
         replicas,
         serving: wanted().filter(|task| task.status.is_serving()).count() as u64,
-        has_no_room: wanted().any(|task| service.unschedulable_reason(task).is_some()),
+        has_no_room: unplaced
+            .is_some_and(|task| TaskExplainer::new(view).explain(task).status.cause().is_some_and(|cause| !cause.is_wait())),
         is_updating: service.update.as_ref().is_some_and(|update| !update.state.is_completed()),
         sleep_after: service.spec.task.container.sleep_after(),
     })

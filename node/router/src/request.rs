@@ -48,8 +48,8 @@ pub(crate) async fn handle(router: &Router, peer: &Peer, mut request: Request<In
     };
     let mut note = RequestRecorder::begin(&visit.entry, &visit.head);
     let mut response = match visit.entry.way.steps.as_slice() {
-        [] => visit.forward(note.tries()).await,
-        _ => Box::pin(visit.run_middleware(note.tries())).await,
+        [] => visit.forward(note.forward()).await,
+        _ => Box::pin(visit.run_middleware(&mut note)).await,
     };
     let client = client.filter(|_| visit.head.upgrades());
     // A tunnel is opened only for a 101 response to an upgrade request.
@@ -112,11 +112,11 @@ impl<'a> RequestContext<'a> {
         self.entry.way.route.label.is_some()
     }
 
-    async fn run_middleware(&mut self, tries: &mut Attempts) -> Response<ResponseBody> {
+    async fn run_middleware(&mut self, note: &mut RequestRecorder) -> Response<ResponseBody> {
         let way = Arc::clone(&self.entry.way);
         let mut passed = 0;
         let mut response = loop {
-            let Some(step) = way.steps.get(passed) else { break self.forward(tries).await };
+            let Some(step) = way.steps.get(passed) else { break self.forward(note.forward()).await };
             match step.on_request(self).await {
                 Ok(None) => passed += 1,
                 Ok(Some(response)) => break response,
@@ -163,7 +163,8 @@ impl<'a> RequestContext<'a> {
     pub(crate) async fn send_subrequest(&self, target: &ServiceUrl, path: &str) -> Result<Response<ResponseBody>, ErrorResponse> {
         let entry = &self.router.table.load().target(&self.entry.service, target).ok_or(ErrorResponse::MISSING_DEPENDENCY)?;
         let (head, port) = (&self.head.subrequest(&target.host, path)?, target.port.unwrap_or(entry.way.route.port));
-        Forwarder {
+        let mut note = RequestRecorder::begin(entry, head);
+        let result = Forwarder {
             router: self.router,
             entry,
             port,
@@ -171,10 +172,12 @@ impl<'a> RequestContext<'a> {
             upload: &Upload::default(),
             logins: self.logins,
             desired: ReplicaPreference::default(),
-            tries: &mut Attempts::default(),
+            tries: note.forward(),
         }
         .forward()
-        .await
+        .await;
+        note.record_response(result.as_ref().map_or(StatusCode::BAD_GATEWAY, Response::status).as_u16());
+        result
     }
 }
 

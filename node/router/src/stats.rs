@@ -69,6 +69,8 @@ pub(crate) struct Attempts {
     count: u32,
     pub(crate) last: Option<Arc<Replica>>,
     pub(crate) was_held: bool,
+    /// Whether the request has passed the middleware. One that has not is no load, and wakes nothing.
+    is_forwarded: bool,
 }
 
 /// Records a request in progress. It writes the access log entry when dropped.
@@ -163,13 +165,15 @@ impl RequestRecorder {
         let (route, (tries, bytes, began_after, took)) = (Arc::clone(&entry.way.name), Default::default());
         let record =
             AccessLogEntry { route, client: head.client, words, tries, status: 0, bytes, began_after, took, ended: SystemTime::UNIX_EPOCH };
-        let now = Instant::now();
-        entry.service.book.0.lock().load.begin(now);
-        Self(Box::new((Arc::clone(&entry.service.book), now, record)))
+        Self(Box::new((Arc::clone(&entry.service.book), Instant::now(), record)))
     }
 
-    pub(crate) fn tries(&mut self) -> &mut Attempts {
-        &mut self.0.2.tries
+    /// Counts the request as load of its service. It must be called at most once.
+    pub(crate) fn forward(&mut self) -> &mut Attempts {
+        let (book, _, record) = &mut *self.0;
+        book.0.lock().load.begin(Instant::now());
+        record.tries.is_forwarded = true;
+        &mut record.tries
     }
 
     /// Counts the request when its response starts, because a stream may last for days.
@@ -177,7 +181,9 @@ impl RequestRecorder {
         let (book, begun, record) = &mut *self.0;
         (record.status, record.began_after) = (status, begun.elapsed());
         let mut pages = book.0.lock();
-        pages.load.respond(status < CLIENT_CLOSED_REQUEST, *begun + record.began_after);
+        if record.tries.is_forwarded {
+            pages.load.respond(status < CLIENT_CLOSED_REQUEST, *begun + record.began_after);
+        }
         pages.debt = pages.debt.saturating_sub(1);
         let counts = pages.counts.entry((record.tries.revision(), Arc::clone(&record.route))).or_default();
         counts.answers.record(status, record.began_after.as_micros().try_into().unwrap_or(u64::MAX));
@@ -200,7 +206,9 @@ impl Drop for RequestRecorder {
         pages.last.drain(..over);
         pages.last.push_back(AccessLogEntry { words, took: begun.elapsed(), ended: SystemTime::now(), ..record.clone() });
         pages.written += 1;
-        pages.load.end();
+        if record.tries.is_forwarded {
+            pages.load.end();
+        }
     }
 }
 

@@ -99,6 +99,11 @@ pub(crate) fn read(layout: &Layout, [data, volumes]: [&Path; 2], places: &[Usage
     }
 }
 
+/// Returns the CPU time that a cgroup has used.
+pub(crate) fn cpu_time(layout: &Layout, name: &str) -> std::time::Duration {
+    std::time::Duration::from_nanos(CgroupReader { root: Path::new(ROOT), layout, name, texts: &mut ReadBuffer::default() }.read().cpu_ns)
+}
+
 fn container(layout: &Layout, place: &UsageSource, links: &InterfaceCounters, texts: &mut ReadBuffer) -> Counters {
     // The directions are swapped, because data sent by the host side of the veth pair is received
     // by the container.

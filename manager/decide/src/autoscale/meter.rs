@@ -64,12 +64,12 @@ impl Meter {
             let (meter, reading) = (before.get(&task.id).copied().unwrap_or(new), counters.tasks.get(&task.id).copied());
             match meter.reading.zip(reading).filter(|(old, new)| new.0 > old.0) {
                 _ if now < meter.warm_at => {}
-                Some((old, new)) => load.cpu += 100.0 * new.1.saturating_sub(old.1) as f64 / (new.0 - old.0) as f64 / cores,
+                Some((old, new)) => load.cores += new.1.saturating_sub(old.1) as f64 / (new.0 - old.0) as f64,
                 None => load.is_incomplete = true,
             }
             after.insert(task.id, TaskMeter { reading: reading.or(meter.reading), ..meter });
         }
-        self.tasks = Some(after);
+        (self.tasks, load.cpu) = (Some(after), 100.0 * load.cores / cores);
     }
 
     fn add_requests(&mut self, load: &mut Load, node: NodeId, new: Option<&RouterLoad>) {

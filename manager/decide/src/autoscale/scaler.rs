@@ -22,7 +22,9 @@ const DECREASE_DELAY: Duration = Duration::from_secs(240);
 /// How long new replicas have to show that they help.
 const TRIAL_PERIOD: Duration = Duration::from_secs(30);
 const DEFAULT_IDLE_TIME: Duration = Duration::from_secs(300);
-/// How long a stopped service may take to start before that time counts as idle.
+/// The number of cores above which a service is working, even without requests. Health checks need less.
+const BUSY_CORES: f64 = 0.1;
+/// How long a command waits for a stopped service to start.
 pub const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The state of a service.
@@ -108,8 +110,6 @@ pub struct Scaler {
     trial: Option<Trial>,
     /// The last time at which the service was not known to be idle.
     active: Timestamp,
-    /// The time of the last decision for 0 replicas. It advances for as long as the service is stopped.
-    stopped: Option<Timestamp>,
     was_serving: bool,
 }
 
@@ -128,7 +128,7 @@ impl Scaler {
         };
         if decision.replicas == 0 {
             // A stop ends the idle period, even if the service is started again before the next reading.
-            (self.active, self.stopped) = (now, Some(now));
+            self.active = now;
         }
         let limit = service.has_no_room.then_some(Limit::NoRoom).or(decision.limit);
         Decision { limit, readings: policy.effective_targets().map(|target| self.describe(target)).collect(), ..decision }
@@ -145,8 +145,8 @@ impl Scaler {
             Some((_, before)) if *before < service.replicas => Some((LONG, "the count has grown in the last minute")),
             Some(_) => None,
         };
-        let is_starting = !has_served && self.stopped.is_some_and(|stopped| now.since(stopped) < START_TIMEOUT);
-        if load.is_active || is_starting || doubt.is_some() {
+        // A service that cannot start is not idle. Stopping it would hide its problem until the next request.
+        if load.is_active || !has_served || doubt.is_some() || self.window.mean(SHORT, |load| load.cores) > BUSY_CORES {
             self.active = now;
         }
         let needs =

@@ -134,7 +134,45 @@ fn a_service_that_is_started_right_after_its_stop_gets_a_new_idle_period() {
 }
 
 #[test]
-fn the_first_minute_of_a_start_is_not_idle_time() {
+fn a_service_that_does_not_serve_is_not_idle() {
     assert_eq!(stops(24, |second| !(4..20).contains(&second)), [3, 23]);
-    assert_eq!(stops(70, |second| second < 4), [3, 65]);
+    assert_eq!(stops(70, |second| second < 4), [3]);
+    assert_eq!(stops(70, |_| false), [0; 0]);
+}
+
+#[test]
+fn a_service_that_computes_is_not_idle() {
+    let replicas = [0.01, 0.9].map(|cores| {
+        let Run { mut scaler, service, .. } = Run::new("0..1", 1);
+        let service = Situation { serving: 1, sleep_after: Some(std::time::Duration::from_secs(3)), ..service };
+        (0..10).map(|second| scaler.decide(&service, Load { cores, ..Load::default() }, Timestamp(second * 1_000)).replicas).min()
+    });
+    assert_eq!(replicas, [Some(0), Some(1)]);
+}
+
+#[test]
+fn a_task_wakes_its_dependency_and_lacks_no_room_meanwhile() {
+    let mut bed = Testbed::new(1);
+    let api = bed.create(1, ServiceSpec { name: "api".to_owned(), ..autoscaled("0..1", 0) });
+    let depends_on = vec![cluster_types::Dependency { service: "api".to_owned(), condition: Default::default() }];
+    let shop = bed.create(2, ServiceSpec { depends_on, ..autoscaled("0..1", 1) });
+    bed.settle();
+    let decisions = Autoscaler::default().step(&bed.view(), &Counters::default(), bed.now);
+    assert_eq!((decisions[&api].replicas, decisions[&shop].limit), (1, None));
+}
+
+#[test]
+fn a_broken_release_of_a_sleeping_service_is_rolled_back() {
+    let (mut bed, mut spec) = (Testbed::new(1), autoscaled("0..1", 0));
+    spec.update.failure_action = cluster_types::FailureAction::Rollback;
+    let web = bed.create(1, spec.clone());
+    bed.settle();
+    bed.update(web, |new| {
+        new.task.container.image = "broken".to_owned();
+        keep_count(Some(&spec), new);
+    });
+    bed.pass();
+    bed.end(bed.wanted(web)[0].id, TaskState::Failed);
+    bed.settle();
+    assert_eq!(bed.view().service(web).unwrap().spec.task, spec.task);
 }

@@ -18,6 +18,8 @@ pub(super) const LONG: Duration = Duration::from_secs(60);
 pub struct Load {
     /// The CPU time, in percent of one replica's size.
     pub cpu: f64,
+    /// The same in cores.
+    pub cores: f64,
     /// The average number of requests that wait for a response.
     pub in_flight: f64,
     /// The arriving requests per second.

@@ -201,7 +201,8 @@ impl<'a> UpdateSlotStates<'a> {
     fn is_made_by_update(&self, draft: &Draft<'_>, staleness: &mut Staleness, (slot, newest): (Slot<'_>, &Task)) -> bool {
         let placed = |task: &Task| task.status.state >= TaskState::Assigned;
         let is_new = newest.spec_version > self.base;
-        slot.0.iter().any(|task| placed(task) && (is_new || task.spec_version > self.base || staleness.is_stale(draft, task)))
+        let is_woken = || is_new && draft.spec_of(newest).is_some_and(|spec| spec.starts_on_request() && spec.mode.tasks() == Some(1));
+        is_woken() || slot.0.iter().any(|task| placed(task) && (is_new || task.spec_version > self.base || staleness.is_stale(draft, task)))
     }
 }
 

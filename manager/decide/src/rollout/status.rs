@@ -19,9 +19,8 @@ pub(super) struct CurrentStatus {
 pub(super) enum Activation {
     /// The update is already running or paused.
     Ongoing,
-    /// The update supersedes an unfinished one. Its completion must be reported even if no task
-    /// needs replacing.
-    TakesOver,
+    /// The update starts even if no task needs replacing, for example because it supersedes an unfinished one.
+    Always,
     /// The update starts only if a task needs replacing.
     IfStale,
 }
@@ -29,18 +28,25 @@ pub(super) enum Activation {
 impl Activation {
     pub(super) fn is_live(self, any_stale: bool) -> bool {
         match self {
-            Self::Ongoing | Self::TakesOver => true,
+            Self::Ongoing | Self::Always => true,
             Self::IfStale => any_stale,
         }
     }
 }
 
 impl CurrentStatus {
+    fn new(draft: &Draft<'_>, service: &Service, supersedes: bool) -> Self {
+        let (status, spec) = (new_status(draft, service), &service.spec);
+        // A service that sleeps has no old task to replace, but its new one must prove itself all the same.
+        let may_sleep =
+            spec.starts_on_request() && draft.view.spec(service.id, status.base).is_some_and(|old| stale::needs_restart(old, spec));
+        Self { status, kind: if supersedes || may_sleep { Activation::Always } else { Activation::IfStale } }
+    }
+
     pub(super) fn of(draft: &Draft<'_>, service: &Service) -> Self {
-        let Some(update) = &service.update else { return Self { status: new_status(draft, service), kind: Activation::IfStale } };
+        let Some(update) = &service.update else { return Self::new(draft, service, false) };
         if update.target != service.spec_version && !has_same_template(draft, service, update.target, &service.spec) {
-            let kind = if update.state.is_completed() { Activation::IfStale } else { Activation::TakesOver };
-            return Self { status: new_status(draft, service), kind };
+            return Self::new(draft, service, !update.state.is_completed());
         }
         // After scaling or a similar change, a completed update stays completed and a paused update
         // stays paused.

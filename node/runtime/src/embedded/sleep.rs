@@ -1,4 +1,4 @@
-//! Freezes a container that has had no connection for some time.
+//! Freezes a container that has had no connection for some time, and is not computing.
 //!
 //! The kernel accepts connections for a frozen process. Each one is also recorded in a socket that is
 //! never emptied between the last check for open connections and the freeze, so a connection either
@@ -22,6 +22,9 @@ use crate::shim::message::{Reply, Request, ShimOperation};
 
 /// The shortest and the longest interval between two checks for activity.
 const INTERVALS: (Duration, Duration) = (Duration::from_millis(5), Duration::from_secs(15));
+/// The longest time for which the CPU usage is measured before a sleep, and the share of a core that counts as work.
+const CPU_SAMPLE: Duration = Duration::from_secs(1);
+const BUSY_SHARE: f64 = 0.02;
 const RETRY_DELAY: Duration = Duration::from_secs(60);
 
 /// What other operations know about a container's sleep.
@@ -86,22 +89,34 @@ async fn run(shared: &Weak<Shared>, container: &Container, idle_time: Duration) 
     let Some((namespace, started)) = container.record.netns.clone().zip(container.started()) else { return Ok(()) };
     let arrivals = Arrivals::open(namespace).await?;
     let (mut holders, mut idle_since) = (container.sleep.holders.subscribe(), None);
+    let interval = (idle_time / 8).clamp(INTERVALS.0, INTERVALS.1);
     while shared.strong_count() > 0 {
-        tokio::time::sleep((idle_time / 8).clamp(INTERVALS.0, INTERVALS.1)).await;
+        tokio::time::sleep(interval).await;
         // Without a running probe, every open connection belongs to a client.
         let _no_probes = container.probing.lock().await;
         let is_held = holders.has_changed().unwrap_or_default() | (*holders.borrow_and_update() > 0);
         if arrivals.take() || is_held || !is_ready(container) || !connections::only_listens(started.init.pid).await? {
             idle_since = None;
         } else if idle_since.get_or_insert_with(Instant::now).elapsed() >= idle_time {
+            idle_since = None;
+            if is_computing(container, interval.min(CPU_SAMPLE)).await {
+                continue;
+            }
             container.sleep.is_asleep.send_replace(true);
             let slept = sleep(shared, container, &arrivals, &mut holders).await;
             container.sleep.is_asleep.send_replace(false);
             slept?;
-            idle_since = None;
         }
     }
     Ok(())
+}
+
+/// Returns whether the container uses the CPU during the next period, in which no probe may run.
+async fn is_computing(container: &Container, period: Duration) -> bool {
+    let used = || crate::usage::cpu_time(&container.record.layout, &container.record.cgroup);
+    let before = used();
+    tokio::time::sleep(period).await;
+    used().saturating_sub(before) > period.mul_f64(BUSY_SHARE)
 }
 
 /// Returns whether the container has passed its checks, which cannot run during its sleep.
