@@ -1,5 +1,5 @@
-//! Deletes the conntrack entries of containers that no longer exist. Otherwise a UDP client that
-//! reuses its source port would be forwarded to such a container forever.
+//! Deletes outdated conntrack entries. Otherwise a UDP client that reuses its source port would be
+//! forwarded to a removed container forever, or never to the container of a newly published port.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -29,6 +29,7 @@ const TUPLE_PROTO: u16 = 2;
 const IP_SRC: u16 = 1;
 const IP_DST: u16 = 2;
 const PROTO_NUM: u16 = 1;
+const PROTO_DST_PORT: u16 = 3;
 /// The filter flag that matches on the source address.
 const FILTER_SOURCE: u32 = 1;
 const UDP: u8 = 17;
@@ -66,8 +67,23 @@ pub(crate) fn flush(netfilter: &Netfilter, addresses: &BTreeSet<Ipv4Addr>, which
     if !looked {
         netfilter.exchange(GET, REQUEST | DUMP, &[], &mut take)?;
     }
-    // An entry that has expired in the meantime is not an error.
-    Ok(entries.iter().filter(|name| netfilter.exchange(DELETE, REQUEST | ACK, name, |_| {}).is_ok()).count())
+    Ok(delete(netfilter, &entries))
+}
+
+/// Deletes the UDP flows to `ports` that are not translated, and returns their number. Blocks while it reads
+/// the conntrack table.
+pub(crate) fn flush_untranslated(netfilter: &Netfilter, ports: &BTreeSet<u16>) -> Result<usize, NetworkError> {
+    let is_meant = |found: &ConntrackEntry| found.protocol == UDP && !found.is_translated && ports.contains(&found.port);
+    let mut entries = Vec::new();
+    netfilter.exchange(GET, REQUEST | DUMP, &[], |body| {
+        entries.extend(ConntrackEntry::read(body).filter(|found| is_meant(found) && entries.len() < MAX_DELETIONS).map(|found| found.name));
+    })?;
+    Ok(delete(netfilter, &entries))
+}
+
+/// An entry that has expired in the meantime is not an error.
+fn delete(netfilter: &Netfilter, names: &[Vec<u8>]) -> usize {
+    names.iter().filter(|name| netfilter.exchange(DELETE, REQUEST | ACK, name, |_| {}).is_ok()).count()
 }
 
 /// Returns whether one full dump of the table is cheaper than `looks` filtered dumps. Each filtered
@@ -98,6 +114,10 @@ struct ConntrackEntry {
     /// The source address of the reply tuple.
     answers: Ipv4Addr,
     protocol: u8,
+    /// The original destination port, or 0 if the protocol has none.
+    port: u16,
+    /// Whether the source or the destination address is translated.
+    is_translated: bool,
     /// Whether this is a closed TCP connection. Such an entry is left to expire, because deleting
     /// it could break a new connection: if the client reconnects from the same port, the kernel
     /// replaces the entry. The new entry often reuses the old entry's memory and therefore has the
@@ -117,7 +137,9 @@ impl ConntrackEntry {
         let mut name = attribute(TUPLE_ORIG | 0x8000, orig);
         name.extend([ID, ZONE].into_iter().filter_map(|kind| Some(attribute(kind, find(body, kind)?))).flatten());
         let (source, destination, answers) = (address(orig, IP_SRC)?, address(orig, IP_DST)?, address(reply, IP_SRC)?);
-        Some(Self { source, destination, answers, protocol, has_ended, name })
+        let port = find(find(orig, TUPLE_PROTO)?, PROTO_DST_PORT).and_then(|port| port.try_into().ok()).map_or(0, u16::from_be_bytes);
+        let is_translated = destination != answers || Some(source) != address(reply, IP_DST);
+        Some(Self { source, destination, answers, protocol, port, is_translated, has_ended, name })
     }
 
     fn matches(&self, addresses: &BTreeSet<Ipv4Addr>, which: FlushScope) -> bool {

@@ -146,6 +146,8 @@ struct State {
     /// The version of `told`, if it has not been saved yet.
     unsaved: Option<Version>,
     silence: PeerReachability,
+    /// The published UDP ports that the written rules forward to a container.
+    served_udp_ports: BTreeSet<u16>,
     attached: BTreeMap<TaskId, AttachmentRecord>,
     held: BTreeMap<TaskId, Vec<ReservedPort>>,
     prepared: Vec<PreparedNamespace>,

@@ -2,7 +2,7 @@
 //! rules in one transaction, and finally removes obsolete entries.
 
 use cluster_async::compile_once;
-use cluster_types::ViewKey;
+use cluster_types::{Protocol, ViewKey};
 
 use super::*;
 use crate::fabric::{self, Operation, desired, difference};
@@ -104,8 +104,11 @@ impl HostNetwork {
     pub(super) async fn write_rules(&self, state: &mut State) -> Result<(), NetworkError> {
         let inputs = self.rule_inputs(state);
         let ipv6 = self.write_ipv6_rules(state, &inputs).await;
+        let udp_ports = served_udp_ports(&inputs);
         state.guard = match state.rules.update(inputs) {
             RulesetChange::Whole => {
+                // The old table may have been missing for some time.
+                state.served_udp_ports.clear();
                 // A new table hides earlier foreign transactions from the drift check.
                 self.repair_ipv6_rules(state).await?;
                 self.replace_table(state.rules.rules()).await?
@@ -121,7 +124,20 @@ impl HostNetwork {
             },
         };
         state.rules.mark_written();
+        self.adopt_udp_flows(&udp_ports - &state.served_udp_ports).await;
+        state.served_udp_ports = udp_ports;
         ipv6
+    }
+
+    /// Lets the rules apply to the clients that were already sending to some ports. Only the first datagram
+    /// of a flow is translated, and each further one keeps the flow's entry alive.
+    async fn adopt_udp_flows(&self, ports: BTreeSet<u16>) {
+        let connections = Arc::clone(&self.shared.connections);
+        if !ports.is_empty()
+            && let Ok(Err(error)) = cluster_async::spawn_blocking(move || conntrack::flush_untranslated(&connections, &ports)).await
+        {
+            tracing::warn!(%error, "clients that were already sending to a published UDP port may not be heard");
+        }
     }
 
     /// Collects the inputs from which the rules are generated.
@@ -197,6 +213,15 @@ impl HostNetwork {
             *report != old
         });
     }
+}
+
+fn served_udp_ports(inputs: &RuleInputs) -> BTreeSet<u16> {
+    let services = inputs.view.values().filter_map(|item| if let ViewItem::Service(service) = &**item { Some(service) } else { None });
+    let served = services.filter(|service| service.networks.first().is_some_and(|network| network.targets().next().is_some()));
+    let ingress =
+        served.flat_map(|service| &service.ports).map(|port| (port.published, port.protocol)).filter(|port| !inputs.closed.contains(port));
+    let all = ingress.chain(inputs.forwards.iter().map(|forward| (forward.published, forward.protocol)));
+    all.filter(|(_, protocol)| *protocol == Protocol::Udp).map(|(port, _)| port).collect()
 }
 
 pub(super) fn forwards(attachment: &Attachment) -> impl Iterator<Item = PortForward> + '_ {
