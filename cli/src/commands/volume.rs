@@ -9,7 +9,7 @@ mod inspect;
 mod ls;
 mod output_file;
 mod prune;
-mod relocate;
+pub(crate) mod relocate;
 mod restore;
 mod rm;
 mod selector;

@@ -29,7 +29,7 @@ pub(crate) fn step(draft: &mut Draft<'_>) {
             None => evict_tasks(draft, id, &tasks, "was removed"),
             Some(node) if node.status.state == NodeState::Down => evict_from_down_node(draft, &node, &tasks, &mut elsewhere),
             Some(node) => match node.spec.availability {
-                Availability::Drain => evict_from_drained_node(draft, id, &tasks),
+                Availability::Drain => evict_from_drained_node(draft, &node, &tasks),
                 Availability::Active => evict_unfit_tasks(draft, &node, &tasks),
                 Availability::Pause => {}
             },
@@ -116,13 +116,19 @@ fn evict_tasks(draft: &mut Draft<'_>, node: NodeId, tasks: &[Arc<Task>], why: &s
 }
 
 /// Stops the tasks on a drained node, except replicas. The `migration` step stops those after it
-/// has started their replacements.
-fn evict_from_drained_node(draft: &mut Draft<'_>, node: NodeId, tasks: &[Arc<Task>]) {
+/// has started their replacements. Global services stop last, because the other tasks may rely on them.
+fn evict_from_drained_node(draft: &mut Draft<'_>, node: &Node, tasks: &[Arc<Task>]) {
     let moves = |draft: &Draft<'_>, task: &Task| {
         is_live(task) && draft.service(task.service).is_none_or(|service| matches!(service.spec.mode, ServiceMode::Replicated { .. }))
     };
-    let (replicas, others): (Vec<_>, Vec<_>) = tasks.iter().cloned().partition(|task| moves(draft, task));
-    evict_tasks(draft, node, &others, "is drained");
+    let (replicas, mut others): (Vec<_>, Vec<_>) = tasks.iter().cloned().partition(|task| moves(draft, task));
+    let is_global = |task: &Task| draft.spec_of(task).is_some_and(|spec| spec.mode == ServiceMode::Global);
+    let is_occupied = tasks.iter().any(|task| task.holds_resources() && !is_global(task));
+    let stays = |task: &mut Arc<Task>| is_occupied && is_global(task) && is_live(task) && task.status.state == TaskState::Running;
+    if others.extract_if(.., stays).count() > 0 {
+        draft.recheck_node(node.id);
+    }
+    evict_tasks(draft, node.id, &others, "is drained");
     replicas.iter().for_each(|task| draft.touch(task.service));
 }
 

@@ -11,6 +11,7 @@ use cluster_types::ServiceId;
 use tokio::time::Instant;
 
 use super::update::send_update;
+use crate::commands::volume::relocate::move_elsewhere;
 use crate::print;
 use crate::render::age;
 use crate::watch::drain::DrainProgress;
@@ -45,6 +46,9 @@ pub(crate) struct DrainNode {
     /// Stop any tasks that have not moved after this time
     #[arg(long, value_name = "DURATION", value_parser = value::duration)]
     deadline: Option<Duration>,
+    /// Also move the volumes of the tasks, which stops each of those tasks for a short time
+    #[arg(long, conflicts_with = "detach")]
+    move_volumes: bool,
     /// Exit immediately instead of waiting for the drain to finish
     #[arg(short, long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", env = "CLUSTER_DETACH")]
     detach: Option<bool>,
@@ -86,7 +90,7 @@ impl DrainNode {
         let hostname = &node.node.description.hostname;
         let (started, report) = (Instant::now(), screen.report(hostname));
         let timeout = self.timeout.unwrap_or_else(|| self.deadline.map_or(DEFAULT_WAIT_TIMEOUT, |deadline| deadline + STOP_MARGIN));
-        let end = (!timeout.is_zero()).then(|| started + timeout);
+        let mut end = (!timeout.is_zero()).then(|| started + timeout);
         let (mut drain, mut services) = (DrainProgress::new(node.node.id, hostname), BTreeSet::new());
         let mut changes = ChangeWatcher::new(client.clone(), String::new());
         loop {
@@ -100,6 +104,11 @@ impl DrainNode {
                         super::remaining_volumes::warn(client, node.node.id, hostname, advice).await;
                         return Ok(());
                     }
+                    if let Some(task) = drain.pinned_task().filter(|_| self.move_volumes) {
+                        move_elsewhere(client, task, screen).await.inspect_err(|_| report.close())?;
+                        end = end.map(|_| Instant::now() + timeout);
+                        continue;
+                    }
                 }
                 Err(failure) if failure.exit == Exit::Unavailable => {}
                 Err(failure) => {
@@ -107,7 +116,8 @@ impl DrainNode {
                     return Err(failure);
                 }
             }
-            if end.is_some_and(|end| Instant::now() >= end) {
+            let is_hopeless = self.deadline.is_none() && drain.is_blocked(started.elapsed());
+            if end.is_some_and(|end| is_hopeless || Instant::now() >= end) {
                 report.close();
                 return Err(drain.timeout_failure(started.elapsed()));
             }

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use clap::Args;
 use cluster_api::pb;
-use cluster_client::{Client, Exit, Failure, VolumeView};
+use cluster_client::{Client, Exit, Failure, NodeView, VolumeView};
+use cluster_types::Task;
 use tokio::time::Instant;
 
 use crate::print;
@@ -34,6 +35,26 @@ pub(crate) struct Move {
     /// Suppress progress output
     #[arg(short, long)]
     quiet: bool,
+}
+
+/// Moves the volumes of a task to the node with the fewest volumes among those that can run it.
+pub(crate) async fn move_elsewhere(client: &Client, task: &Task, screen: &Screen) -> Result<(), Failure> {
+    let (all, mut nodes) = tokio::try_join!(client.all::<VolumeView>(), client.all::<NodeView>())?;
+    let own = all.iter().filter(|view| task.volumes.contains(&view.named.id) && view.volume.node == task.node && !view.volume.each_node);
+    let volumes = Vec::from_iter(own.map(|view| view.named.name.clone()));
+    nodes.retain(|view| view.node.is_schedulable() && !volumes.is_empty());
+    nodes.sort_by_cached_key(|view| all.iter().filter(|it| it.volume.node == Some(view.node.id)).count());
+    let mut failure = Failure::new("E0307", "no node can take the volumes of a remaining task").exit(Exit::Placement);
+    for node in nodes {
+        match (Move { volumes: volumes.clone(), to: node.node.id.to_string(), quiet: true }).follow(client, screen).await {
+            // The managers refuse an unsuitable node before they stop anything.
+            Err(refusal) if refusal.code.as_deref() == Some(cluster_api::status::code::PRECONDITION) => {
+                failure = failure.cause(refusal.what)
+            }
+            outcome => return outcome,
+        }
+    }
+    Err(failure.fix("see the advice for each volume: cluster status").note("The drain continues in the background."))
 }
 
 impl Move {

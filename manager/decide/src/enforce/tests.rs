@@ -191,3 +191,17 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_drain_stops_global_services_after_the_other_tasks() {
+    let mut bed = Testbed::new(2);
+    let collector = bed.create(1, cluster_types::ServiceSpec { mode: cluster_types::ServiceMode::Global, ..spec("collector", 0) });
+    let web = bed.create(2, spec("web", 2));
+    bed.settle();
+    bed.update_node(1, |node| node.availability = Availability::Drain);
+    bed.settle_checked(|bed| {
+        let is_needed = bed.view().tasks_on_node(node_id(1)).any(|task| task.service == web && task.holds_resources());
+        assert!(!is_needed || bed.wanted(collector).len() == 2);
+    });
+    assert_eq!((bed.running(collector), bed.running(web)), ([(2, 1)].into(), [(2, 2)].into()));
+}

@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cluster_types::{NodeId, TaskState};
+use cluster_types::{Cause, NodeId, Task, TaskState};
 
-use super::progress::{ProgressUpdate, WaitOutcome};
+use super::progress::{ProgressUpdate, SCHEDULING_TIMEOUT, WaitOutcome};
 use crate::format_elapsed;
 use crate::{Exit, Failure, TaskView};
 
@@ -18,12 +18,16 @@ pub struct DrainProgress {
     /// The last reported status of each slot that had a task on the node, or `None` once it has
     /// moved.
     places: BTreeMap<String, Option<String>>,
+    /// The elapsed time since which no node has been able to take any of the remaining replicas.
+    blocked_since: Option<Duration>,
+    /// A task that a volume keeps on the node.
+    pinned: Option<Task>,
 }
 
 impl DrainProgress {
     /// Starts tracking the drain of a node.
     pub fn new(node: NodeId, hostname: &str) -> Self {
-        Self { node, hostname: hostname.to_owned(), places: BTreeMap::new() }
+        Self { node, hostname: hostname.to_owned(), places: BTreeMap::new(), blocked_since: None, pinned: None }
     }
 
     /// Records a poll of the tasks of the affected services. `stuck` maps task names to the reason
@@ -32,6 +36,10 @@ impl DrainProgress {
         let here = |view: &&TaskView| view.task.node == Some(self.node) && view.task.holds_resources();
         let left: BTreeMap<String, String> =
             tasks.iter().filter(here).map(|view| (view.name(), self.move_status(view, tasks, stuck))).collect();
+        let replicas = || tasks.iter().filter(here).filter(|view| view.task.slot > 0);
+        let is_blocked = replicas().next().is_some() && replicas().all(|view| obstacle(view, tasks).is_some());
+        self.blocked_since = is_blocked.then(|| self.blocked_since.unwrap_or(elapsed));
+        self.pinned = replicas().find(|view| matches!(obstacle(view, tasks), Some(Cause::Volume(_)))).map(|view| view.task.clone());
         let mut lines = Vec::new();
         for (place, how) in &left {
             let before = self.places.insert(place.clone(), Some(how.clone()));
@@ -54,18 +62,30 @@ impl DrainProgress {
         ProgressUpdate { running: goal - left, goal, unit: "moved", lines, now, verdict, ..ProgressUpdate::default() }
     }
 
+    /// Returns whether waiting is useless, because only tasks that cannot move remain.
+    pub fn is_blocked(&self, elapsed: Duration) -> bool {
+        self.blocked_since.is_some_and(|since| elapsed.saturating_sub(since) >= SCHEDULING_TIMEOUT)
+    }
+
+    /// Returns a task that can leave the node only together with its volumes.
+    pub fn pinned_task(&self) -> Option<&Task> {
+        self.pinned.as_ref()
+    }
+
     /// Returns the timeout error, which lists the remaining tasks.
     pub fn timeout_failure(&self, elapsed: Duration) -> Failure {
         let left = self.remaining();
         let tasks = if left.len() == 1 { "1 task".to_owned() } else { format!("{} tasks", left.len()) };
         let failure =
             Failure::new("E0307", format!("{} still has {tasks} after {}", self.hostname, format_elapsed(elapsed))).exit(Exit::Timeout);
+        let next = match (&self.pinned, self.blocked_since) {
+            (Some(_), _) => "move the volumes, with a short stop: cluster node drain --move-volumes",
+            (None, Some(_)) => "make room on another node, then keep waiting: cluster node drain",
+            (None, None) => "keep waiting: cluster node drain",
+        };
         left.into_iter()
             .fold(failure, Failure::cause)
-            .fix(format!(
-                "keep waiting: cluster node drain {0}     or cancel the drain: cluster node update --availability active {0}",
-                self.hostname
-            ))
+            .fix(format!("{next} {0}     or cancel the drain: cluster node update --availability active {0}", self.hostname))
             .note("The drain continues in the background, and no new tasks are scheduled on the node.")
     }
 
@@ -90,6 +110,7 @@ impl DrainProgress {
             return format!("cannot move: {}", reason.lines().collect::<Vec<_>>().join("; "));
         }
         match successor {
+            _ if view.task.slot == 0 && view.task.should_run() => "stops after the other tasks have left".to_owned(),
             _ if view.task.slot == 0 => "stopping (global services are not moved)".to_owned(),
             None if view.task.should_run() => "waiting for its turn".to_owned(),
             None => "stopping".to_owned(),
@@ -101,6 +122,12 @@ impl DrainProgress {
             Some(next) => format!("-> {}: {}", next.node_hostname, next.task.status.state),
         }
     }
+}
+
+/// Returns why no node can take the replacement of a task that still serves.
+fn obstacle(view: &TaskView, tasks: &[TaskView]) -> Option<Cause> {
+    let replacement = tasks.iter().find(|other| same_slot(other, view) && other.task.unschedulable_reason().is_some())?;
+    replacement.task.status.cause().filter(|cause| view.task.should_run() && !cause.is_wait())
 }
 
 /// Returns whether two tasks belong to the same slot of the same service.

@@ -11,7 +11,7 @@ use super::{service_warning as warning, summary};
 use crate::{Failure, ServiceView, TaskView, format_elapsed, rfc3339};
 
 /// How long tasks may stay unschedulable before the wait fails.
-const SCHEDULING_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const SCHEDULING_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a background job must run before the wait for it ends.
 pub const BACKGROUND_PERIOD: Duration = Duration::from_secs(10);
 /// Above this number of tasks, only errors and counts are reported.
