@@ -86,7 +86,7 @@ fn run(arguments: Arguments, parsed: (clap::Command, clap::ArgMatches)) -> Resul
         command => {
             return runtime()?.block_on(async {
                 let client = Client::open(&target(selection)?, print::status).await?;
-                let names = Project::default().expand_arguments(&client, &parsed.0, &parsed.1).await;
+                let names = Project::expand_arguments(&client, &parsed.0, &parsed.1).await;
                 let parse_again = || Arguments::from_command_line(&names).map_err(|error| Failure::usage(error.to_string()));
                 let command = if names.is_empty() { command } else { parse_again()?.0.command };
                 match run_with_client(command, &client).await {

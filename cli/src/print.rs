@@ -7,11 +7,11 @@ use cluster_client::{Exit, Failure};
 
 use crate::render::color::Colors;
 use crate::render::error;
-use crate::render::sanitize::sanitize;
+use crate::render::sanitize::{escape_like_json, sanitize};
 
-/// Writes text to stdout.
+/// Writes text to stdout. Tables have no control characters left, but the JSON encoder keeps some.
 pub(crate) fn data(text: &str) -> Result<(), Failure> {
-    bytes(text.as_bytes())
+    bytes(escape_like_json(text).as_bytes())
 }
 
 /// Writes raw bytes to stdout.

@@ -97,14 +97,19 @@ impl Project {
     }
 
     /// Returns the full names for the short ones in a parsed command line.
-    pub(crate) async fn expand_arguments(&self, client: &Client, root: &Command, matches: &ArgMatches) -> BTreeMap<String, String> {
+    pub(crate) async fn expand_arguments(client: &Client, root: &Command, matches: &ArgMatches) -> BTreeMap<String, String> {
         let (mut command, mut matches, mut names) = (root, matches, BTreeMap::new());
         while let Some((next, rest)) = matches.subcommand().and_then(|(name, rest)| Some((command.find_subcommand(name)?, rest))) {
             (command, matches) = (next, rest);
         }
+        let project = Self { project_name: matches.try_get_one("project_name").ok().flatten().cloned(), ..Self::default() };
         for argument in command.get_arguments().filter(|argument| takes_service(argument)) {
             for reference in matches.try_get_many::<String>(argument.get_id().as_str()).ok().flatten().into_iter().flatten() {
-                let name = self.find(client, reference, accepts(argument, "STACK")).await;
+                let name = project.find(client, reference, accepts(argument, "STACK") && project.project_name.is_none()).await;
+                // With an explicit stack, a name that is not found must not select a service outside it.
+                let name = name.or_else(|| {
+                    project.project_name.as_ref().filter(|stack| !reference.starts_with(*stack)).map(|stack| format!("{stack}-{reference}"))
+                });
                 names.extend(name.map(|name| (reference.clone(), name)));
             }
         }

@@ -131,6 +131,8 @@ fn candidate_commands(words: &[&str]) -> Vec<Vec<String>> {
     // the most likely.
     let noun = |word: &str| paths.iter().any(|path| path.len() == 1 && path[0] == word);
     let first = words.first().filter(|word| !noun(word));
+    // The user did not mistype a command that exists.
+    found.retain(|(.., path)| first.is_some() || path.len() > 1);
     let verb = |path: &&Vec<String>| path.len() == 2 && first.is_some_and(|word| similarity(word, &path[1]) >= MIN_VERB_SIMILARITY);
     let mut verbs: Vec<&Vec<String>> = paths.iter().filter(verb).collect();
     verbs.sort_by_key(|path| path[0] != "service");

@@ -11,6 +11,7 @@ use cluster_api::pb::to_node::Item as Say;
 use cluster_client::{Client, Failure, RelayMessage, RelayStream};
 
 use crate::detach::DetachKeys;
+use crate::project::Project;
 use crate::spec::env;
 use crate::{print, terminal};
 
@@ -27,6 +28,8 @@ Examples:
   # Run a command in every replica
   cluster exec --all web nginx -s reload")]
 pub(crate) struct Exec {
+    #[command(flatten)]
+    _project: Project,
     /// Forward standard input to the command
     #[arg(short, long)]
     interactive: bool,

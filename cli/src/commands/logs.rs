@@ -38,13 +38,15 @@ pub(crate) struct Logs {
     #[arg(value_name = "STACK|SERVICE")]
     references: Vec<String>,
     #[command(flatten)]
+    project: Project,
+    #[command(flatten)]
     shown: LogOptions,
 }
 
 impl Logs {
     /// Prints the merged logs.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
-        let here = || Project::default().name().map(|name| vec![name]);
+        let here = || self.project.name().map(|name| vec![name]);
         let references = if self.references.is_empty() {
             here().map_err(|failure| failure.fix("specify a stack or service: cluster logs NAME"))?
         } else {

@@ -48,7 +48,7 @@ impl Rebalance {
         }
         let tasks = if moves.len() == 1 { "1 task".to_owned() } else { format!("{} tasks", moves.len()) };
         print::status(&match (moves.is_empty(), self.dry_run) {
-            (true, _) => "ok  nothing to move: the tasks are spread evenly".to_owned(),
+            (true, _) => "ok  nothing to move: the replicas of each service are spread evenly".to_owned(),
             (false, true) => format!("{tasks} would move. To apply: cluster rebalance {}", self.service).trim_end().to_owned(),
             (false, false) => {
                 format!("ok  moving {tasks}, within each service's update limits. To check the progress: cluster service ps SERVICE")

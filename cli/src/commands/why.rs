@@ -5,6 +5,7 @@ use cluster_client::diagnose::investigate;
 use cluster_client::{Client, Failure};
 
 use crate::print;
+use crate::project::Project;
 use crate::render::output::Format;
 use crate::render::{age, why};
 
@@ -24,6 +25,8 @@ pub(crate) struct Why {
     /// Service or task, by name (web, web.3) or ID, or a URL or host name
     #[arg(value_name = "SERVICE|TASK|URL")]
     reference: String,
+    #[command(flatten)]
+    _project: Project,
     /// Output format
     #[arg(long, value_enum, default_value_t, hide_default_value = true, env = "CLUSTER_FORMAT")]
     format: Format,

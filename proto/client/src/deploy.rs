@@ -23,6 +23,7 @@ use std::time::Duration;
 
 use cluster_api::pb;
 use cluster_compose::stack::{Stack, StackFile, StackService};
+use cluster_types::stack::DEPLOY_LABEL;
 use cluster_types::{ServiceSpec, stack_of};
 
 use crate::mask::mask_fields;
@@ -34,7 +35,6 @@ use health::Changed;
 pub(crate) use health::now;
 use prune::Leftover;
 pub use remove::{plan_removal, remove_stack, remove_volumes, volumes_to_remove};
-use rollback::DEPLOY_LABEL;
 pub use rollback::{StackRollback, plan_rollback};
 pub use select::{retain_services, with_dependencies};
 pub use uploads::{request_overwrite, skipped_edits, upload_images};

@@ -3,6 +3,9 @@
 
 use std::collections::BTreeMap;
 
+/// The label that holds the number of the deploy that last changed a service. The number is the log
+/// index on which the deploy's plan was based.
+pub const DEPLOY_LABEL: &str = "cluster.stack.deploy";
 /// The label that holds the stack name. Docker's tools use the same label.
 pub const STACK_LABEL: &str = "com.docker.stack.namespace";
 

@@ -1,6 +1,7 @@
 //! Service events: spec changes and their authors, the progress of updates and job runs, and
 //! scheduling or allocation failures.
 
+use cluster_types::stack::DEPLOY_LABEL;
 use cluster_types::{Author, Service, ServiceMode, ServiceSpec, UpdateState};
 
 use super::{EventDetails, reason_suffix};
@@ -30,6 +31,9 @@ fn changed_spec(service: &Service, before: &Service) -> Option<EventDetails> {
     let author = last.scaled.as_ref().filter(|_| !is_new).map_or(&last.author, |scaled| &scaled.author);
     let told = match last.restores.filter(|_| is_new) {
         Some(number) => EventDetails::new("update", format!("rolled back to revision {number}")),
+        None if service.spec.labels.get(DEPLOY_LABEL) != before.spec.labels.get(DEPLOY_LABEL) => {
+            EventDetails::new("update", format!("deployed: {}", differences(&before.spec, &service.spec)))
+        }
         None => EventDetails::new("update", format!("updated: {}", differences(&before.spec, &service.spec))),
     };
     let (now, then) = (image(&service.spec), image(&before.spec));
@@ -51,8 +55,12 @@ fn differences(before: &ServiceSpec, now: &ServiceSpec) -> String {
     }
     if image(before) != image(now) {
         told.push(format!("image {} -> {}", image(before), image(now)));
+    } else if let Some((_, digest)) = now.task.container.image.split_once("@sha256:")
+        && before.task.container.image != now.task.container.image
+    {
+        told.push(format!("image {}@{digest:.8}", image(now)));
     }
-    for change in preview::changes(Some(before), now) {
+    for change in preview::changes(Some(before), now).iter().filter(|change| !change.field.contains(DEPLOY_LABEL)) {
         // The key of a label or a variable is in brackets, and may contain dots.
         let last_dot = change.field.split('[').next().and_then(|path| path.rfind('.'));
         let name = change.field[last_dot.map_or(0, |dot| dot + 1)..].to_owned();
@@ -115,7 +123,7 @@ fn with_author(mut told: EventDetails, author: &Author) -> EventDetails {
         return told;
     }
     if !author.message.is_empty() {
-        told.words = format!("{} ({}: {})", told.words, author.by, author.message);
+        told.words = format!("{} (by {}: {})", told.words, author.by, author.message);
         told = told.with("reason", &author.message);
     }
     told.with("by", &author.by)

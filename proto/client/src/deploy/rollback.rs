@@ -5,13 +5,10 @@
 //! revision preceded the deploy.
 
 use cluster_compose::stack::{Stack, StackService};
+use cluster_types::stack::DEPLOY_LABEL;
 use cluster_types::{Revision, ServiceSpec, stack_of};
 
 use crate::{Client, Exit, Failure, ServiceView};
-
-/// The label that holds the number of the deploy that last changed a service. The number is the log
-/// index on which the deploy's plan was based.
-pub(super) const DEPLOY_LABEL: &str = "cluster.stack.deploy";
 
 /// The rollback of a stack's last deploy.
 #[derive(Debug, Default)]

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use cluster_api::pb::RepositoryFile;
 use cluster_api::pb::backup_job::What;
+use cluster_api::status::code;
 use cluster_api::{ApiError, pb};
 use cluster_backup_store::{Access, Grant, Process, RepositoryLock, S3Store, Store};
 use cluster_decide::backup::{complete_list, detect_missed_shrink, is_known, recovery};
@@ -107,7 +108,10 @@ impl Location {
 
     /// Records the failure of an operation, and passes its outcome on.
     pub(super) async fn record_failure<T>(&self, run: &Run, operation: Operation, outcome: Result<T, ApiError>) -> Result<T, ApiError> {
-        if let Err(error) = &outcome {
+        // After an election, the work is still due and the new leader repeats it.
+        if let Err(error) = &outcome
+            && ![code::NO_LEADER, code::TIMEOUT].contains(&&*error.code)
+        {
             let reason = error.hint.iter().fold(error.message.clone(), |reason, hint| format!("{reason}; {hint}"));
             tracing::warn!(subject = %self.subject, reason, "a {} failed", operation.noun());
             // If this fails too, the operation is still due and is attempted again.
