@@ -22,8 +22,11 @@ pub async fn require_support(client: &Client, feature: &str) -> Result<(), Failu
     fetch(client).await?.overlay.map(drop).ok_or_else(|| too_old(feature))
 }
 
-/// Fails if a spec uses autoscaling or sleep, and the managers would only store its labels.
+/// Fails if a spec has settings that the managers would ignore.
 pub async fn require_support_for(client: &Client, spec: &cluster_types::ServiceSpec) -> Result<(), Failure> {
+    if !spec.settings.is_empty() && fetch(client).await?.format < spec.settings.format().0 {
+        return Err(too_old(&format!("the settings of {}", spec.name)));
+    }
     if !spec.is_elastic() || fetch(client).await?.supports_scaling { Ok(()) } else { Err(too_old("autoscaling and sleep")) }
 }
 

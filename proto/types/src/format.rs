@@ -197,7 +197,7 @@ impl ServiceSpec {
             (!container.values.is_empty() || !self.depends_on.is_empty(), FormatVersion::SECRETS),
             (container.tty || container.interactive, FormatVersion::TTY),
         ];
-        words.into_iter().find_map(|(uses, format)| uses.then_some(format)).unwrap_or_default()
+        words.into_iter().find_map(|(uses, format)| uses.then_some(format)).unwrap_or_default().max(self.settings.format())
     }
 }
 

@@ -5,6 +5,7 @@
 
 mod kernel_paths;
 mod node;
+mod settings;
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -18,6 +19,7 @@ use crate::{
 };
 
 pub use node::{Availability, DrainSpec, NodeSpec, Role};
+pub use settings::Settings;
 
 /// The desired configuration of a service: a task template and the number of tasks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,6 +51,9 @@ pub struct ServiceSpec {
     /// The HTTP routes to the service.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub routes: Vec<Route>,
+    /// The settings that older clients do not know.
+    #[serde(default, skip_serializing_if = "Settings::is_empty")]
+    pub settings: Settings,
 }
 
 /// A condition that another service must meet.
@@ -170,6 +175,7 @@ impl Default for ServiceSpec {
             ports: Vec::new(),
             endpoint: EndpointSpec::default(),
             depends_on: Vec::new(),
+            settings: Settings::default(),
             routes: Vec::new(),
         }
     }

@@ -44,7 +44,7 @@ fn differing_fields(spec: &ServiceSpec, other: &ServiceSpec) -> Value {
             })*
         };
     }
-    convert!(name, labels, task, mode, update, rollback, schedule, ports, endpoint, depends_on, routes);
+    convert!(name, labels, task, mode, update, rollback, schedule, ports, endpoint, depends_on, routes, settings);
     Value::Object(fields)
 }
 

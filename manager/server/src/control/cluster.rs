@@ -44,6 +44,7 @@ pub(super) async fn get(core: &Core, _: pb::GetClusterRequest) -> Result<(pb::Ge
         manager_timeout_ms: cluster.manager_policy.map_or(0, |policy| u64::try_from(policy.replace_after.as_millis()).unwrap_or(u64::MAX)),
         eligible_managers: count(cluster_decide::membership::replacement::eligible(&view).count()),
         supports_scaling: true,
+        format: cluster_types::FormatVersion::NEWEST.0,
         ca_rotation: ca::rotation::progress(core, &view, cluster).unwrap_or_default(),
     };
     Ok((response, freshness))

@@ -231,7 +231,10 @@ pub(super) fn check_spec(view: &View, spec: &mut ServiceSpec, of: Option<&Servic
 
 /// Converts a spec from a request, and resolves its references to secrets and configs.
 pub(super) fn parse_spec(view: &View, spec: Option<pb::ServiceSpec>) -> Result<ServiceSpec, ApiError> {
-    let spec = required("spec", spec)?;
+    let mut spec = required("spec", spec)?;
+    if let Some(stored) = view.service_by_name(&spec.name) {
+        spec.keep_settings(&stored.spec.settings);
+    }
     let mut spec = ServiceSpec::try_from(spec).map_err(|error| error.within("spec"))?;
     versioned_file::resolve(view, &mut spec)?;
     Ok(spec)

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
+use cluster_types::spec::Settings;
 use cluster_types::{Dependency, DependencyCondition, Protocol, PublishMode, PublishedPort, Service, ServiceMode, ServiceSpec, Version};
+use prost::Message as _;
 
 use super::route::{parse_routes, raw_path_positions, route_texts};
 use super::{FieldError, list, optional, parsed, required, same_values, to_map, variant};
@@ -81,6 +83,27 @@ impl TryFrom<pb::service_spec::Mode> for ServiceMode {
     }
 }
 
+impl From<&Settings> for pb::Settings {
+    fn from(_: &Settings) -> Self {
+        Self {}
+    }
+}
+
+impl From<pb::Settings> for Settings {
+    fn from(_: pb::Settings) -> Self {
+        Self {}
+    }
+}
+
+impl pb::ServiceSpec {
+    /// Adds the stored settings that this spec does not mention.
+    pub fn keep_settings(&mut self, stored: &Settings) {
+        // Of two values for a field, the decoder keeps the later one.
+        let both = [pb::Settings::from(stored).encode_to_vec(), self.settings.take().unwrap_or_default().encode_to_vec()].concat();
+        self.settings = pb::Settings::decode(both.as_slice()).ok();
+    }
+}
+
 impl From<&ServiceSpec> for pb::ServiceSpec {
     fn from(spec: &ServiceSpec) -> Self {
         Self {
@@ -94,6 +117,7 @@ impl From<&ServiceSpec> for pb::ServiceSpec {
             ports: spec.ports.iter().map(Into::into).collect(),
             endpoint: Some((&spec.endpoint).into()),
             depends_on: spec.depends_on.iter().map(Into::into).collect(),
+            settings: Some((&spec.settings).into()),
             routes: route_texts(&spec.routes),
             raw_path_routes: raw_path_positions(&spec.routes),
         }
@@ -115,6 +139,7 @@ impl TryFrom<pb::ServiceSpec> for ServiceSpec {
             ports: list("ports", spec.ports)?,
             endpoint: required("endpoint", spec.endpoint)?,
             depends_on: list("depends_on", spec.depends_on)?,
+            settings: spec.settings.unwrap_or_default().into(),
             routes: parse_routes(&spec.routes, &spec.raw_path_routes)?,
         })
     }

@@ -179,7 +179,7 @@ prop_compose! {
         (endpoint, schedule, depends_on) in (endpoint_spec(), option::of(schedule()), vec(dependency(), 0..3)),
         routes in routes(),
     ) -> ServiceSpec {
-        ServiceSpec { name, labels, task, mode, update, rollback, schedule, ports, endpoint, depends_on, routes }
+        ServiceSpec { name, labels, task, mode, update, rollback, schedule, ports, endpoint, depends_on, routes, settings: Default::default() }
     }
 }
 

@@ -108,7 +108,7 @@ fn parts<T>(part: impl Fn(ServiceSpec) -> T) -> Vec<T> {
 
 #[test]
 fn every_field_of_a_service_has_a_key() {
-    assert_set! { specs(), ServiceSpec { name, labels, task, mode, update, rollback, schedule, ports, endpoint, depends_on, routes } }
+    assert_set! { specs(), ServiceSpec { name, labels, task, mode, update, rollback, schedule, ports, endpoint, depends_on, routes } except { settings } }
     assert_set! { parts(|spec| spec.endpoint), EndpointSpec { mode, affinity } }
     assert_set! {
         parts(|spec| spec.update),

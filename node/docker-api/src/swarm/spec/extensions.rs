@@ -110,7 +110,7 @@ pub(super) fn carry_over(old: &ServiceSpec, echo: &ServiceSpec, spec: &mut Servi
         spec.name.clone_from(&old.name);
     }
     (spec.schedule, spec.depends_on, spec.routes) = (old.schedule.clone(), old.depends_on.clone(), old.routes.clone());
-    spec.endpoint.affinity = old.endpoint.affinity;
+    (spec.endpoint.affinity, spec.settings) = (old.endpoint.affinity, old.settings.clone());
     for (config, echo, old) in [(&mut spec.update, echo.update, old.update), (&mut spec.rollback, echo.rollback, old.rollback)] {
         *config =
             if *config == echo { old } else { UpdateConfig { progress_deadline: old.progress_deadline, ..config.with_canaries_of(old) } };
