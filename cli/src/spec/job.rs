@@ -23,6 +23,9 @@ pub(crate) struct JobFlags {
     /// or replace (stop the previous run)
     #[arg(long, value_name = "RULE", value_parser = overlap)]
     overlap: Option<OverlapPolicy>,
+    /// Stop a run that takes longer than this, and count it as failed; 0 removes the limit
+    #[arg(long, value_name = "DURATION", value_parser = cluster_client::spec::value::duration)]
+    run_timeout: Option<std::time::Duration>,
 }
 
 /// The default time zone of a schedule.
@@ -82,6 +85,7 @@ impl JobFlags {
             (_, Some(_)) => return Err("--max-concurrent requires --mode replicated-job".to_owned()),
             (_, None) => {}
         }
+        set(&mut spec.settings.run_timeout, self.run_timeout.map(|limit| Some(limit).filter(|limit| !limit.is_zero())));
         match self.schedule.as_deref().map(str::trim) {
             Some("") => spec.schedule = None,
             Some(cron) if spec.mode.is_job() => {

@@ -6,7 +6,7 @@ use cluster_types::alert::Rule;
 use cluster_types::{JobRun, JobStatus, ServiceMode, ServiceState};
 
 use crate::exits::{last_failure, with_change_step};
-use crate::phrases::{count, time};
+use crate::phrases::{count, duration, time};
 use crate::{Attention, Finding, FindingKind, ServiceFacts, Severity, Snapshot};
 
 /// How long after one skipped run a job counts as stuck. After a second skipped run, it does at once.
@@ -76,9 +76,13 @@ fn failed(snapshot: &Snapshot, service: &ServiceFacts, status: &JobStatus) -> Fi
         Some(at) => format!("The last run of the job {name} failed, and the next one is due {}", snapshot.due(at)),
         None => format!("The job {name} failed and will not be retried"),
     };
+    let times = status.ended.map(|ended| (status.started, ended));
+    let times = times.or_else(|| status.runs.iter().find(|past| past.iteration == run).map(|past| (past.started, past.ended)));
+    let exceeded = service.spec().settings.run_timeout.filter(|limit| times.is_some_and(|(started, ended)| ended.since(started) >= *limit));
+    let opening = exceeded.iter().fold(opening, |opening, limit| format!("{opening}: it exceeded its time limit of {}", duration(*limit)));
     let finding = match last_failure(snapshot, service, |task| task.iteration == run) {
         Some(failure) => Finding { kind: FindingKind::JobFailed, summary: format!("{opening}: {}", failure.summary), ..failure },
-        None => Finding::new(FindingKind::JobFailed, Severity::Failing, name, format!("{opening}.")).with_tasks_step(),
+        None => Finding::new(FindingKind::JobFailed, Severity::Failing, name, format!("{opening}.")).with_logs_step().with_tasks_step(),
     };
     finding
         .with_rule(Rule::JobFailed, format!("job {name} failed"))
@@ -100,5 +104,5 @@ fn stuck(snapshot: &Snapshot, service: &ServiceFacts, status: &JobStatus) -> Opt
         .with_rule(Rule::JobFailed, format!("job {name} does not finish before its next run is due"))
         .with_logs_step()
         .with_step("or replace this run with a new one", format!("cluster service restart {name}"));
-    Some(with_change_step(finding, service, "or give the runs more time", "--schedule CRON"))
+    Some(with_change_step(finding, service, "or limit the time of a run", "--run-timeout DURATION"))
 }

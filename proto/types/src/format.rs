@@ -68,8 +68,11 @@ impl FormatVersion {
     /// The generations of volumes, data that nodes were found to have, what is known about the quality
     /// of backups, and buckets that are addressed by host name.
     pub const GENERATIONS: Self = Self(21);
+    /// The time limit of a job's run. The archive of requests and the causes in task statuses also start
+    /// with this version, and older ones ignore them.
+    pub const RUN_TIMEOUT: Self = Self(22);
     /// The newest format that this binary supports.
-    pub const NEWEST: Self = Self::GENERATIONS;
+    pub const NEWEST: Self = Self::RUN_TIMEOUT;
 
     /// Returns whether this is the format that all binaries support.
     #[must_use]

@@ -65,34 +65,38 @@ fn spec_requires_run(service: &Service, before: Option<&Arc<ServiceSpec>>) -> bo
     }
 }
 
-/// Records finished slots when a batch is due, and ends the run when no work is left.
+/// Records finished slots when a batch is due, and ends the run when no work or no time is left.
 fn update_progress(draft: &mut Draft<'_>, service: &Service, survey: &JobSlotStates, status: &mut JobStatus) {
     status.wanted = required_completions(draft, service, survey);
+    let deadline = service.spec.settings.run_timeout.map(|limit| status.started.plus(limit));
+    let is_late = deadline.is_some_and(|at| at <= draft.now);
     let is_over = match service.spec.mode {
-        ServiceMode::ReplicatedJob { max_concurrent, total } => record_finished_slots(survey, status, max_concurrent, total),
+        ServiceMode::ReplicatedJob { max_concurrent, total } => record_finished_slots(survey, status, (max_concurrent, total), is_late),
         ServiceMode::GlobalJob => {
             let ended = |place: &SlotKey| survey.completed.contains(place) || survey.failed.contains(place);
             survey.busy.is_empty() && survey.has_ended() && expected_nodes(draft, service).iter().all(ended)
         }
         ServiceMode::Replicated { .. } | ServiceMode::Global => false,
     };
-    if is_over {
+    if is_over || is_late {
         status.ended = Some(draft.now);
         if service.spec.mode == ServiceMode::GlobalJob {
             status.completed = count(survey.completed.iter());
         }
         let text = format!("run {} {}: {} of {}", status.iteration, outcome(status), status.completed, status.wanted);
         draft.note(ObjectKey::Service(service.id), text);
+    } else if let Some(at) = deadline {
+        draft.wake(at, service.id);
     }
 }
 
 /// Records finished slots in the status if a batch is due or the run is over. Returns whether all
 /// slots have finished.
-fn record_finished_slots(survey: &JobSlotStates, status: &mut JobStatus, max_concurrent: u64, total: u64) -> bool {
+fn record_finished_slots(survey: &JobSlotStates, status: &mut JobStatus, (max_concurrent, total): (u64, u64), is_late: bool) -> bool {
     let ended: Vec<&SlotKey> = survey.completed.union(&survey.failed).collect();
     let counted = ended.iter().filter(|place| place.slot <= total);
     let is_over = status.settled.count_to(total).saturating_add(count(counted)) >= total;
-    if is_over || count(ended.iter()) > max_concurrent.max(u64::try_from(limits::JOB_TASK_HISTORY).unwrap_or(u64::MAX)) {
+    if is_over || is_late || count(ended.iter()) > max_concurrent.max(u64::try_from(limits::JOB_TASK_HISTORY).unwrap_or(u64::MAX)) {
         ended.iter().for_each(|place| status.settled.insert(place.slot));
         status.completed = status.completed.saturating_add(count(survey.completed.iter()));
     }
@@ -140,6 +144,9 @@ fn begin(draft: &mut Draft<'_>, service: &Service, survey: &JobSlotStates, mut s
             outcome: outcome(&status).to_owned(),
         };
         push_history(&mut status.runs, past);
+    }
+    if let Some(limit) = service.spec.settings.run_timeout {
+        draft.wake(draft.now.plus(limit), service.id);
     }
     let iteration = status.iteration.saturating_add(1);
     draft.note(ObjectKey::Service(service.id), format!("run {iteration} started"));

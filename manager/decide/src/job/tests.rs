@@ -364,3 +364,18 @@ fn removing_a_job_removes_all_its_tasks() {
     run_for(&mut bed, SECOND);
     assert_eq!(bed.view().task_count(), 0);
 }
+
+#[test]
+fn a_run_that_exceeds_its_time_limit_is_stopped_and_has_failed() {
+    for mut spec in [job(2, 5), on_all_nodes()] {
+        let mut bed = Testbed::new(2);
+        spec.settings.run_timeout = Some(Duration::from_secs(60));
+        bed.create(1, spec);
+        run_for(&mut bed, Duration::from_secs(50));
+        bed.end(live(&bed)[0], TaskState::Complete);
+        assert!(status(&bed).is_running());
+        run_for(&mut bed, Duration::from_secs(20));
+        assert_eq!((status(&bed).has_failed(), status(&bed).completed, live(&bed).len()), (true, 1, 0));
+        assert!(bed.problems(bed.now)[0].details[0].contains("exceeded its time limit of 60 seconds"));
+    }
+}

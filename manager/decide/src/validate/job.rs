@@ -22,6 +22,9 @@ pub(super) fn check(problems: &mut Problems, spec: &ServiceSpec) {
         }
         ServiceMode::Global | ServiceMode::GlobalJob => {}
     }
+    if spec.settings.run_timeout.is_some() && !spec.mode.is_job() {
+        problems.add("settings.run_timeout", "only the runs of a job can have a time limit: remove it, or make the service a job");
+    }
     schedule(problems, spec);
 }
 

@@ -181,3 +181,12 @@ fn the_moves_and_held_backups_of_a_volume_keep_their_stored_encoding() {
     assert_eq!(bytes, fs::read(cluster_golden::golden_paths("volume-history").remove(0)).unwrap());
     assert_eq!(codec::read::<(Volume, VolumeStep, VolumeStep)>(&bytes).unwrap(), all);
 }
+
+#[test]
+fn the_time_limit_of_a_run_and_a_cause_keep_their_stored_encoding() {
+    use cluster_types::{Cause, spec::Settings};
+    let (all, mut bytes) = ((Settings { run_timeout: Some(std::time::Duration::from_secs(60)) }, Cause::OutOfMemory), Vec::new());
+    codec::write(&mut bytes, &all).unwrap();
+    assert_eq!(bytes, fs::read(cluster_golden::golden_paths("run-timeout-and-cause").remove(0)).unwrap());
+    assert_eq!(codec::read::<(Settings, Cause)>(&bytes).unwrap(), all);
+}

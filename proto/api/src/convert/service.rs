@@ -1,6 +1,7 @@
 //! Conversions for services, their modes and their published ports.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use cluster_types::spec::Settings;
 use cluster_types::{Dependency, DependencyCondition, Protocol, PublishMode, PublishedPort, Service, ServiceMode, ServiceSpec, Version};
@@ -84,14 +85,14 @@ impl TryFrom<pb::service_spec::Mode> for ServiceMode {
 }
 
 impl From<&Settings> for pb::Settings {
-    fn from(_: &Settings) -> Self {
-        Self {}
+    fn from(settings: &Settings) -> Self {
+        Self { run_timeout_ms: Some(settings.run_timeout.map_or(0, super::millis)) }
     }
 }
 
 impl From<pb::Settings> for Settings {
-    fn from(_: pb::Settings) -> Self {
-        Self {}
+    fn from(settings: pb::Settings) -> Self {
+        Self { run_timeout: settings.run_timeout_ms.filter(|ms| *ms > 0).map(Duration::from_millis) }
     }
 }
 

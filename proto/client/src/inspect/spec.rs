@@ -30,6 +30,9 @@ pub fn service(spec: &ServiceSpec) -> Value {
         "RollbackConfig": update(&spec.rollback),
         "EndpointSpec": endpoint(spec),
     });
+    if let Some(limit) = spec.settings.run_timeout {
+        object["RunTimeout"] = json!(u64::try_from(limit.as_nanos()).unwrap_or(u64::MAX));
+    }
     if let Some(schedule) = &spec.schedule {
         // Docker has no equivalent of this key.
         object["Schedule"] = json!({ "Cron": schedule.cron, "TimeZone": schedule.time_zone, "Overlap": schedule.overlap });

@@ -25,9 +25,10 @@ type Apply = fn(&mut Target<'_, '_>, &Setting) -> Result<(), InvalidSetting>;
 
 /// The keys, in the order in which they are applied. `x-schedule` changes the mode, on which later
 /// keys depend.
-const KEYS: [(&str, Apply); 15] = [
+const KEYS: [(&str, Apply); 16] = [
     ("x-schedule", job::schedule),
     ("x-max-concurrent", job::max_concurrent),
+    ("x-run-timeout", run_timeout),
     ("x-readiness", readiness::readiness),
     ("x-restart-max-delay", restart_max_delay),
     ("x-on-node-lost", on_node_lost),
@@ -119,6 +120,14 @@ impl Converter<'_> {
         let warning = self.loaded.diagnostic(path, what).help(help);
         self.stack.notes.push(warning);
     }
+}
+
+fn run_timeout(target: &mut Target<'_, '_>, setting: &Setting) -> Result<(), InvalidSetting> {
+    if !target.spec.mode.is_job() {
+        return Err(setting.invalid("the service is not a job", "set deploy.mode to replicated-job, add x-schedule, or remove the key"));
+    }
+    target.spec.settings.run_timeout = Some(setting.duration()?).filter(|limit| !limit.is_zero());
+    Ok(())
 }
 
 fn restart_max_delay(target: &mut Target<'_, '_>, setting: &Setting) -> Result<(), InvalidSetting> {

@@ -2,6 +2,7 @@
 //! exhaustively, so a new field does not compile until it is listed here, and then fails the test
 //! until a key in the files below sets it.
 
+use cluster_types::spec::Settings;
 use cluster_types::{
     CgroupOptions, ContainerSpec, DeviceIo, EndpointSpec, Isolation, Limits, Placement, Reservation, RestartPolicy, ServiceSpec, TaskSpec,
     UpdateConfig,
@@ -84,6 +85,7 @@ services:
     network_mode: none
     deploy: {endpoint_mode: dnsrr}
     x-schedule: '@daily'
+    x-run-timeout: 1h
 configs:
   settings: {content: a}
 ";
@@ -108,7 +110,8 @@ fn parts<T>(part: impl Fn(ServiceSpec) -> T) -> Vec<T> {
 
 #[test]
 fn every_field_of_a_service_has_a_key() {
-    assert_set! { specs(), ServiceSpec { name, labels, task, mode, update, rollback, schedule, ports, endpoint, depends_on, routes } except { settings } }
+    assert_set! { specs(), ServiceSpec { name, labels, task, mode, update, rollback, schedule, ports, endpoint, depends_on, routes, settings } }
+    assert_set! { parts(|spec| spec.settings), Settings { run_timeout } }
     assert_set! { parts(|spec| spec.endpoint), EndpointSpec { mode, affinity } }
     assert_set! {
         parts(|spec| spec.update),

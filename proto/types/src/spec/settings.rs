@@ -1,6 +1,8 @@
 //! The settings of a service that older clients do not know. An update sends the whole spec, so the leader
 //! keeps each of these unless the request mentions it. Changing one replaces no task.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 use crate::FormatVersion;
@@ -8,7 +10,11 @@ use crate::FormatVersion;
 /// The settings that survive an update by an older client.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-pub struct Settings {}
+pub struct Settings {
+    /// For a job, the time after which a run is stopped and has failed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub run_timeout: Option<Duration>,
+}
 
 impl Settings {
     /// Returns whether nothing is set.
@@ -20,6 +26,6 @@ impl Settings {
     /// Returns the format that a node must support to read the settings.
     #[must_use]
     pub fn format(&self) -> FormatVersion {
-        FormatVersion::FIRST
+        if self.run_timeout.is_some() { FormatVersion::RUN_TIMEOUT } else { FormatVersion::FIRST }
     }
 }

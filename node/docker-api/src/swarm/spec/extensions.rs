@@ -15,7 +15,7 @@ type LabelSetter = fn(&mut ServiceSpec, &str) -> Result<(), String>;
 
 /// The service labels that set a spec field. Each value uses the syntax of the `cluster service`
 /// flag with the same name. List items are separated by `;`.
-const LABELS: [(&str, LabelSetter); 12] = [
+const LABELS: [(&str, LabelSetter); 13] = [
     ("cluster.route", |spec, text| {
         spec.routes.retain(|route| route.label.is_some());
         list(text, str::parse::<Route>).map(|routes| spec.routes.extend(routes))
@@ -33,6 +33,9 @@ const LABELS: [(&str, LabelSetter); 12] = [
     ("cluster.overlap", |spec, text| {
         parse_enum(text)
             .and_then(|overlap| set_dependent(&mut spec.schedule, text, "cluster.schedule", |schedule| schedule.overlap = overlap))
+    }),
+    ("cluster.run-timeout", |spec, text| {
+        optional(text, value::duration).map(|limit| spec.settings.run_timeout = limit.filter(|it| !it.is_zero()))
     }),
     ("cluster.readiness-cmd", |spec, text| {
         let (readiness, test) = (&mut spec.task.container.readiness, HealthTest::CmdShell(text.to_owned()));

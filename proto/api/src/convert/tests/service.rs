@@ -132,3 +132,14 @@ pub(super) fn grant() -> impl Strategy<Value = GenericGrant> {
 pub(super) fn drain() -> impl Strategy<Value = DrainSpec> {
     (any::<u64>(), option::of(stamp())).prop_map(|(max_unavailable, deadline)| DrainSpec { max_unavailable, deadline })
 }
+
+#[test]
+fn a_setting_is_kept_unless_the_request_mentions_it() {
+    let stored = cluster_types::spec::Settings { run_timeout: Some(std::time::Duration::from_secs(5)) };
+    for (sent, seconds) in [(None, Some(5)), (Some(None), Some(5)), (Some(Some(0)), None), (Some(Some(9_000)), Some(9))] {
+        let settings = sent.map(|run_timeout_ms| crate::pb::Settings { run_timeout_ms });
+        let mut spec = crate::pb::ServiceSpec { settings, ..(&cluster_types::ServiceSpec::default()).into() };
+        spec.keep_settings(&stored);
+        assert_eq!(cluster_types::ServiceSpec::try_from(spec).unwrap().settings.run_timeout.map(|limit| limit.as_secs()), seconds);
+    }
+}

@@ -14,10 +14,11 @@ use crate::model::Service;
 
 /// Each label, with the key that it stands for and the entry of that key's map, if any. The label
 /// for the main entry of a map comes before the others.
-const LABELS: [(&str, &str, Option<&str>); 10] = [
+const LABELS: [(&str, &str, Option<&str>); 11] = [
     ("cluster.schedule", "x-schedule", Some("cron")),
     ("cluster.time-zone", "x-schedule", Some("time_zone")),
     ("cluster.overlap", "x-schedule", Some("overlap")),
+    ("cluster.run-timeout", "x-run-timeout", None),
     ("cluster.readiness-cmd", "x-readiness", Some("test")),
     ("cluster.readiness-interval", "x-readiness", Some("interval")),
     ("cluster.on-node-lost", "x-on-node-lost", None),
