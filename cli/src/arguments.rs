@@ -9,8 +9,8 @@ use cluster_client::{Failure, Host};
 use crate::commands::{
     alerts, attach, backup, backup_target, certificate, commit, completions, config, context, cp, dashboard, doctor, events, exec, host,
     image, init, join, join_token, leave, login, logout, logs, man_pages, network, node, notify, port_forward, ps, rebalance, recover,
-    registry, restart, rollout, route, run, secret, service, stack, stats, status, system, token, top, uninstall, unlock, unlock_key,
-    update, upgrade, volume, what_if, why,
+    registry, requests, restart, rollout, route, run, secret, service, stack, stats, status, system, token, top, uninstall, unlock,
+    unlock_key, update, upgrade, volume, what_if, why,
 };
 use crate::project::with_full_names;
 use crate::target::{TargetSelection, env_var};
@@ -144,6 +144,8 @@ pub(crate) enum Command {
     Rollout(rollout::Rollout),
     /// Explain why a task, service or route is not working
     Why(why::Why),
+    /// Search the history of a service's HTTP requests
+    Requests(requests::Requests),
     /// Predict the effects of losing or adding nodes, or of scaling
     WhatIf(what_if::WhatIf),
     /// Stream cluster events, or list past events

@@ -37,6 +37,7 @@ pub(crate) mod ps;
 pub(crate) mod rebalance;
 pub(crate) mod recover;
 pub(crate) mod registry;
+pub(crate) mod requests;
 pub(crate) mod restart;
 pub(crate) mod rollout;
 pub(crate) mod route;

@@ -10,7 +10,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
     ("Application commands", &["deploy", "up", "plan", "down", "ps", "restart", "stack", "service", "scale", "rollout"]),
     (
         "Diagnostic commands",
-        &["status", "dashboard", "alerts", "notify", "logs", "why", "what-if", "events", "top", "stats", "doctor", "system"],
+        &["status", "dashboard", "alerts", "notify", "logs", "requests", "why", "what-if", "events", "top", "stats", "doctor", "system"],
     ),
     ("Container commands", &["exec", "run", "cp", "port-forward", "attach", "commit"]),
     ("Resource commands", &["secret", "config", "volume", "backup-target", "network", "route", "certificate"]),

@@ -123,6 +123,7 @@ async fn run_with_client(command: Command, client: &Client) -> Result<(), Failur
         Command::Node(node) => node.run(client).await,
         Command::Service(service) => service.run(client).await,
         Command::Rollout(rollout) => rollout.run(client).await,
+        Command::Requests(requests) => requests.run(client).await,
         Command::Why(why) => why.run(client).await,
         Command::Events(events) => events.run(client).await,
         Command::WhatIf(what_if) => what_if.run(client).await,

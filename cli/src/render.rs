@@ -7,6 +7,7 @@ pub(crate) mod output;
 pub(crate) mod pretty;
 pub(crate) mod preview;
 pub(crate) mod quorum;
+pub(crate) mod requests;
 pub(crate) mod row;
 pub(crate) mod sanitize;
 pub(crate) mod stack;

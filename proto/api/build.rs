@@ -11,7 +11,7 @@ use std::path::PathBuf;
 
 use prost_reflect::{DescriptorPool, MethodDescriptor, Value};
 
-const FILES: [&str; 15] = [
+const FILES: [&str; 16] = [
     "options",
     "backup",
     "backup_process",
@@ -26,6 +26,7 @@ const FILES: [&str; 15] = [
     "alert",
     "alerting",
     "overlay",
+    "requests",
     "scaling",
 ];
 

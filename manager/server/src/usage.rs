@@ -22,6 +22,8 @@ use crate::pending_requests::UsageResponses;
 
 /// How long a node may take to respond.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long it may take to search its archive of requests.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(60);
 /// The number of responses buffered for a slow client.
 const RESPONSE_BUFFER: usize = 16;
 
@@ -57,7 +59,8 @@ async fn collect_responses(
     mut asked: UsageResponses,
     tell: mpsc::Sender<Result<pb::UsageResponse, Status>>,
 ) {
-    let until = Instant::now() + RESPONSE_TIMEOUT;
+    let timeout = if wanted.values().any(|wanted| wanted.requests.is_some()) { SEARCH_TIMEOUT } else { RESPONSE_TIMEOUT };
+    let until = Instant::now() + timeout;
     let loads: BTreeMap<NodeId, NodeUsage> = core.raft.view().node_usage().collect();
     for (node, wanted) in wanted {
         let question = Item::UsageWanted(pb::UsageWanted { question: asked.id.clone(), ..wanted });
@@ -66,12 +69,17 @@ async fn collect_responses(
             return;
         }
     }
-    while let Ok(Some((node, usage))) = timeout_at(until, asked.next()).await {
+    loop {
+        let next = tokio::select! {
+            next = timeout_at(until, asked.next()) => next,
+            () = tell.closed() => return,
+        };
+        let Ok(Some((node, usage))) = next else { break };
         if tell.send(Ok(enriched_response(&core.raft.view(), node, loads.get(&node).copied().unwrap_or_default(), usage))).await.is_err() {
             return;
         }
     }
-    let late = format!("did not respond within {} s", RESPONSE_TIMEOUT.as_secs());
+    let late = format!("did not respond within {} s", timeout.as_secs());
     for node in asked.pending_nodes() {
         if tell.send(Ok(unreachable_response(&core.raft.view(), node, &late))).await.is_err() {
             return;
@@ -117,6 +125,7 @@ fn enriched_response(view: &View, id: NodeId, load: NodeUsage, usage: pb::NodeUs
         paths: usage.paths,
         loads: usage.loads,
         inventory: usage.inventory,
+        requests: usage.requests,
         ..base_response(view, id)
     }
 }

@@ -59,6 +59,11 @@ pub trait DataPath: Send + Sync + 'static {
         Vec::new()
     }
 
+    /// Searches the archive of the router's requests.
+    async fn search_requests(&self, _: cluster_api::pb::RequestSearch) -> cluster_api::pb::RequestReport {
+        Default::default()
+    }
+
     /// Returns the router's access log for a service, with one line per request.
     fn access_log(&self, _service: String, _: LogOptions) -> LogStream {
         Box::pin(futures::stream::empty())

@@ -47,6 +47,10 @@ impl UsageSampler {
                 let inventory = store.volume_inventory(wanted.claimed_volumes.into_iter().collect()).await.map(Into::into);
                 return pb::NodeUsage { question: wanted.question, inventory, ..pb::NodeUsage::default() };
             }
+            if let Some(search) = wanted.requests {
+                let requests = Some(data_path.search_requests(search).await);
+                return pb::NodeUsage { question: wanted.question, requests, ..pb::NodeUsage::default() };
+            }
             if wanted.paths {
                 return pb::NodeUsage { question: wanted.question, paths: data_path.paths().await, ..pb::NodeUsage::default() };
             }

@@ -109,7 +109,8 @@ async fn embedded(config: &DaemonConfig) -> Result<Containers, DaemonError> {
     let (plain, claimed, engine) = (Some(Arc::clone(&engine)), Arc::downgrade(&engine), Arc::downgrade(&engine));
     // Start this only after all containers are loaded, so that their images count as in use.
     cluster_async::spawn(reclaim_space(images.clone()));
-    let data_path = Arc::new(HostDataPath::start(network.clone(), Routers::discover(config.socket.with_extension("routers")).await));
+    let routers = Routers::discover(config.socket.with_extension("routers")).await;
+    let data_path = Arc::new(HostDataPath::start(network.clone(), routers, config.data_dir.join("requests")));
     let builder = Builder { images: images.clone(), shim: ShimCommand::default(), tag, turns: BuildConcurrency::default() };
     builder.kill_orphaned_builds().await.map_err(DaemonError::host("failed to stop orphaned builds"))?;
     if let Err(error) = network.remove_build_network().await {

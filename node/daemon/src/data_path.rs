@@ -3,11 +3,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use cluster_agent::DataPath;
 use cluster_api::pb;
 use cluster_network::{HostNetwork, PathKind, PeerPath};
+use cluster_requests::RequestHistory;
 use cluster_router::{AccessLogQuery, Routers};
 use cluster_runtime::{LogLine, LogOptions, LogStream};
 use cluster_types::route::RouteTraffic;
@@ -27,6 +29,8 @@ pub(crate) struct HostDataPath {
     network: HostNetwork,
     report: watch::Receiver<NodeNetwork>,
     routers: Arc<Routers>,
+    requests: Arc<RequestHistory>,
+    _archiving: AbortOnDropHandle<()>,
     _following: AbortOnDropHandle<()>,
     _checking: AbortOnDropHandle<()>,
     _names: DnsService,
@@ -36,7 +40,7 @@ pub(crate) struct HostDataPath {
 impl HostDataPath {
     /// Starts the DNS server and the background tasks that check the network, report its status and
     /// update the router.
-    pub(crate) fn start(network: HostNetwork, routers: Routers) -> Self {
+    pub(crate) fn start(network: HostNetwork, routers: Routers, archive: PathBuf) -> Self {
         let names = DnsService::start(network.clone());
         let (told, report) = watch::channel(NodeNetwork::default());
         let routers = Arc::new(routers);
@@ -46,7 +50,19 @@ impl HostDataPath {
         let others = [names.last_error(), failures, routers.last_error()];
         let reporting = AbortOnDropHandle::new(cluster_async::spawn(merge_reports(network.report(), others, told)));
         let following = AbortOnDropHandle::new(cluster_async::spawn(sync_router(network.clone(), Arc::clone(&routers))));
-        Self { network, report, routers, _following: following, _checking: checking, _names: names, _reporting: reporting }
+        let requests = Arc::new(RequestHistory::new(archive, Arc::clone(&routers)));
+        let archiving = AbortOnDropHandle::new(cluster_async::spawn(Arc::clone(&requests).run()));
+        Self {
+            network,
+            report,
+            routers,
+            requests,
+            _archiving: archiving,
+            _following: following,
+            _checking: checking,
+            _names: names,
+            _reporting: reporting,
+        }
     }
 }
 
@@ -92,6 +108,10 @@ impl DataPath for HostDataPath {
 
     async fn paths(&self) -> Vec<pb::PeerPath> {
         self.network.paths().await.into_iter().take(MAX_REPORTED_PATHS).map(path_message).collect()
+    }
+
+    async fn search_requests(&self, search: pb::RequestSearch) -> pb::RequestReport {
+        self.requests.search(search).await
     }
 
     fn access_log(&self, service: String, LogOptions { follow, tail, since_ns }: LogOptions) -> LogStream {

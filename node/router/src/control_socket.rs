@@ -46,6 +46,10 @@ pub(crate) enum ControlRequest {
     Loads(Vec<String>),
     /// Waits until a request needs a sleeping service, and returns the names of such services.
     Awaited,
+    /// Waits until there are requests to collect.
+    Uncollected,
+    /// Returns the names of the services that have new requests, each with those requests in the format of the archive.
+    Collect,
 }
 
 /// The version and ports of a router.

@@ -101,6 +101,11 @@ impl RouterProcess {
                 names = router.awaited_services() => return send(line, &names, &[]).await,
                 gone = line.read_u8() => return gone.map(drop),
             },
+            ControlRequest::Uncollected => tokio::select! {
+                () = crate::stats::UNCOLLECTED.notified() => {}
+                gone = line.read_u8() => return gone.map(drop),
+            },
+            ControlRequest::Collect => return send(line, &spawn_blocking(move || router.collect_requests()).await?, &[]).await,
             ControlRequest::Certificates(news) => spawn_blocking(move || router.certificates.apply(&news)).await?,
             ControlRequest::Listen(scheme) => {
                 let listener = Arc::new(TcpListener::from_std(sockets.into_iter().next().ok_or(io::ErrorKind::InvalidInput)?.into())?);

@@ -23,6 +23,8 @@ use crate::replica::Replica;
 use crate::table::RoutingTable;
 use crate::tls::Certificates;
 
+/// The number of requests that the daemon can collect at once, which it does once a second.
+const MAX_COLLECTED_REQUESTS: u64 = 5_000;
 /// The drain timeout for streams at a service's last replica. It is short because the replacement
 /// replica may not start until this one has stopped, and new requests are queued in the meantime.
 const LAST_REPLICA_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
@@ -113,6 +115,22 @@ impl Router {
     pub(crate) fn access_log(&self, wanted: &AccessLogQuery, from: Option<u64>) -> AccessLogPage {
         let table = self.table.load();
         table.services.values().find(|it| it.view.name == wanted.service).map(|service| service.book.page(wanted, from)).unwrap_or_default()
+    }
+
+    /// Returns the new requests of each service for the archive. Their number is limited, so that a flood costs
+    /// little. The quietest services come first, and leave the rest of their share to the others.
+    pub(crate) fn collect_requests(&self) -> Vec<(String, String)> {
+        let (table, mut room) = (self.table.load(), MAX_COLLECTED_REQUESTS);
+        let mut busy =
+            Vec::from_iter(table.services.values().map(|service| (service.book.uncollected(), service)).filter(|(due, _)| *due > 0));
+        busy.sort_by_key(|(due, _)| *due);
+        let mut all = Vec::new();
+        for ((due, service), remaining) in busy.iter().zip((1..=busy.len() as u64).rev()) {
+            let share = (room / remaining).max(1);
+            room = room.saturating_sub(share.min(*due));
+            all.push((service.view.name.clone(), service.book.collect(share)));
+        }
+        all
     }
 
     /// Periodically closes idle upstream connections and releases the memory left over from load

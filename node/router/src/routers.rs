@@ -6,6 +6,7 @@
 //! the router that it starts.
 
 mod handle;
+mod requests;
 mod scaling;
 mod supervisor;
 

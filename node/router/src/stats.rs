@@ -1,6 +1,6 @@
 //! The request statistics of one service: counters by route and revision, the access log of recent
 //! requests, and the retry budget. Everything is kept in memory, and a log line is formatted only
-//! when it is read.
+//! when it is read. The daemon collects the lines for its archive.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::IpAddr;
@@ -9,9 +9,11 @@ use std::time::{Duration, Instant, SystemTime};
 
 use cluster_types::limits::REVISION_HISTORY;
 use cluster_types::route::RouteTraffic;
+use cluster_types::route::archive::{LineHead, write_line};
 use cluster_types::scaling::RouterLoad;
 use parking_lot::Mutex;
 use serde_json::json;
+use tokio::sync::Notify;
 
 use crate::control_socket::{AccessLogLine, AccessLogPage, AccessLogQuery};
 use crate::head::{REQUEST_ID, RequestHead};
@@ -31,6 +33,9 @@ const MAX_RETRY_BURST: u32 = 1_000;
 /// nginx's status code for a client that disconnected before the response.
 const CLIENT_CLOSED_REQUEST: u16 = 499;
 
+/// Signals that the access log of some service has new entries.
+pub(crate) static UNCOLLECTED: Notify = Notify::const_new();
+
 /// The counters, access log and retry budget of one service.
 #[derive(Default)]
 pub(crate) struct ServiceStats(Mutex<StatsState>);
@@ -42,6 +47,8 @@ struct StatsState {
     room: usize,
     /// The total number of entries ever written.
     written: u64,
+    /// The number of those that the daemon has collected or missed.
+    collected: u64,
     held: usize,
     load: LoadCounter,
     /// The used part of the retry budget. Each request repays one unit.
@@ -129,6 +136,27 @@ impl ServiceStats {
         self.0.lock().counts.entry((replica.revision(), Arc::clone(&way.name))).or_default().retries += 1;
     }
 
+    /// Returns the number of entries that the daemon has not collected.
+    pub(crate) fn uncollected(&self) -> u64 {
+        let pages = self.0.lock();
+        pages.written - pages.collected
+    }
+
+    /// Returns those entries in the format of the archive. Only the last `most` are listed, and the others are counted.
+    pub(crate) fn collect(&self, most: u64) -> String {
+        let (mut pages, mut text) = (self.0.lock(), String::new());
+        let due = pages.written - pages.collected;
+        let count = usize::try_from(due.min(most)).unwrap_or(usize::MAX).min(pages.last.len());
+        let records = Vec::from_iter(pages.last.range(pages.last.len() - count..).cloned());
+        pages.collected = pages.written;
+        drop(pages);
+        if let Some(first) = records.first().filter(|_| due > count as u64) {
+            write_line(&mut text, first.ended_ns() / 1_000_000, LineHead::Missed(due - count as u64), std::iter::empty(), &[]);
+        }
+        records.iter().for_each(|record| record.write(&mut text));
+        text
+    }
+
     /// Returns a page of the access log. A reader that has fallen behind gets a line with the
     /// number of missed entries.
     pub(crate) fn page(&self, wanted: &AccessLogQuery, from: Option<u64>) -> AccessLogPage {
@@ -205,6 +233,9 @@ impl Drop for RequestRecorder {
         let over = (pages.last.len() + 1).saturating_sub(pages.room.max(1));
         pages.last.drain(..over);
         pages.last.push_back(AccessLogEntry { words, took: begun.elapsed(), ended: SystemTime::now(), ..record.clone() });
+        if pages.written == pages.collected {
+            UNCOLLECTED.notify_one();
+        }
         pages.written += 1;
         if record.tries.is_forwarded {
             pages.load.end();
@@ -219,14 +250,32 @@ impl Drop for QueuedRequest {
 }
 
 impl AccessLogEntry {
+    fn ended_ns(&self) -> u64 {
+        self.ended.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_nanos().try_into().unwrap_or(u64::MAX)
+    }
+
+    fn write(&self, out: &mut String) {
+        let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
+        // A WebSocket that stays open is not a slow request.
+        let duration_us = micros(if self.status == 101 { self.began_after } else { self.took });
+        let replica = self.tries.last.as_ref().map(|replica| replica.view.hostname.to_string()).unwrap_or_default();
+        write_line(
+            out,
+            self.ended_ns() / 1_000_000,
+            LineHead::Request { status: self.status, duration_us },
+            self.words.splitn(4, ' '),
+            &[&self.client, &replica, &self.tries.revision(), &micros(self.began_after), &self.bytes, &self.tries.count],
+        );
+    }
+
     fn line(&self) -> AccessLogLine {
         let (mut words, ms) = (self.words.splitn(4, ' '), |time: Duration| time.as_micros() as f64 / 1e3);
         let text = json!({
+            "time": humantime::format_rfc3339_millis(self.ended.max(SystemTime::UNIX_EPOCH)).to_string(),
             "client": self.client, "method": words.next(), "host": words.next(), "path": words.next(), "id": words.next(), "route": self.route,
             "status": self.status, "bytes": self.bytes, "first_byte_ms": ms(self.began_after), "ms": ms(self.took), "tries": self.tries.count,
             "replica": self.tries.last.as_ref().map(|replica| &replica.view.hostname), "revision": self.tries.revision(),
         });
-        let at_ns = self.ended.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_nanos().try_into().unwrap_or(u64::MAX);
-        AccessLogLine { at_ns, text: text.to_string() }
+        AccessLogLine { at_ns: self.ended_ns(), text: text.to_string() }
     }
 }

@@ -27,6 +27,7 @@ mod model;
 pub mod one_off;
 pub mod overlay;
 mod relay_stream;
+pub mod requests;
 mod resource;
 mod route;
 pub mod settings;

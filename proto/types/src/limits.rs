@@ -69,3 +69,5 @@ pub const MAX_CHANGE_MESSAGE_BYTES: usize = 256;
 /// The maximum number of blobs that a manifest may reference. An image has up to 127 layers, and an
 /// image index may list a few hundred manifests.
 pub const MAX_MANIFEST_BLOBS: usize = 1_000;
+/// The number of archived requests that one search lists, which certainly fit in a message.
+pub const MAX_LISTED_REQUESTS: u32 = 500;

@@ -3,6 +3,7 @@
 //! A route has a single text form, `https://HOST/PATH,OPTION,…`, that is used both by users and on
 //! the wire. `decide::validate` validates routes, and `cluster-router` serves them.
 
+pub mod archive;
 mod middleware;
 mod options;
 mod routing;

@@ -64,7 +64,11 @@ fn errors(service: &Service, route: &str, [all, recent]: &[ResponseStats; 2], th
     let finding = measured(service, FindingKind::RequestsFailing, Rule::RouteErrors, headline)
         .with_attention(if is_significant { Attention::Alert } else { Attention::Problem })
         .with_detail(format!("Service {name} had {} server errors in the last 5 minutes.", all.errors()));
-    Some(with_suspected_deploy(finding, service, now).with_step("read the logs", format!("cluster logs --since 10m {name}")))
+    Some(
+        with_suspected_deploy(finding, service, now)
+            .with_step("list the failed requests", format!("cluster requests --status 5xx {name}"))
+            .with_step("read the logs", format!("cluster logs --since 10m {name}")),
+    )
 }
 
 fn with_suspected_deploy(mut finding: Finding, service: &Service, now: Timestamp) -> Finding {
@@ -86,6 +90,10 @@ fn latency(service: &Service, route: &str, [all, recent]: &[ResponseStats; 2], t
             format!("5% of its requests take more than {} ms, and the threshold is {} ms.", latency.as_millis(), limit.as_millis());
         measured(service, FindingKind::Slow, Rule::Latency, format!("{route} is slow"))
             .with_detail(detail)
+            .with_step(
+                "find the slow paths",
+                format!("cluster requests --slower-than {}ms --group-by path {}", limit.as_millis(), service.spec.name),
+            )
             .with_step("see when it began", "cluster top routes --since 1h")
     })
 }

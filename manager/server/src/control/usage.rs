@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cluster_api::pb;
+use cluster_api::{ApiError, FieldError, pb};
 use cluster_state::View;
 use cluster_types::{NamedContent, NamedKind, NodeId, Task, TaskState};
 use tonic::Status;
@@ -12,6 +12,9 @@ use tonic::Status;
 use super::reference::{self, ServiceOrTask};
 use crate::core::Core;
 use crate::usage::{self, UsageStream};
+
+/// The total length of the filters in a search for requests.
+const MAX_SEARCH_BYTES: usize = 1_024;
 
 /// Queries the nodes that the request selects, and returns a stream of their responses.
 pub(super) async fn open(core: &Arc<Core>, request: &pb::UsageRequest) -> Result<UsageStream, Status> {
@@ -43,6 +46,13 @@ fn queries_by_node(view: &View, request: &pb::UsageRequest) -> Result<BTreeMap<N
     if !request.paths_of.is_empty() {
         let nodes = request.paths_of.iter().filter_map(|id| view.node(id.parse().ok()?));
         return Ok(nodes.map(|node| (node.id, pb::UsageWanted { paths: true, ..pb::UsageWanted::default() })).collect());
+    }
+    if let Some(search) = &request.requests {
+        if search.service.len() + search.path_prefix.len() + search.group_by.len() + search.statuses.len() > MAX_SEARCH_BYTES {
+            return Err(ApiError::invalid(vec![FieldError::new("requests", format!("is longer than {MAX_SEARCH_BYTES} bytes"))]).into());
+        }
+        // A node that serves no routes now may have done so earlier.
+        return Ok(view.nodes().map(|node| (node.id, pb::UsageWanted { requests: Some(search.clone()), ..Default::default() })).collect());
     }
     if request.volumes {
         return Ok(volume_queries(view));

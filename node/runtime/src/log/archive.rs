@@ -6,7 +6,7 @@
 //! therefore stored twice.
 
 mod handover;
-mod retention;
+pub mod retention;
 mod scan;
 mod search;
 

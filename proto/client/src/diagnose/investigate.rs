@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use cluster_api::pb::logs_response::Item;
 use cluster_api::{ApiError, pb};
+use cluster_diagnosis::phrases::list;
 use cluster_diagnosis::ports::{self, PortProbe};
 use cluster_diagnosis::{Finding, FindingKind, Focus, ServiceFacts, Severity, Snapshot, ejected_replicas};
 use cluster_types::{NodeState, TaskId, Timestamp};
@@ -13,7 +14,7 @@ use futures::future::join_all;
 
 use super::findings::from_message;
 use super::{address, old_managers, probe};
-use crate::{Client, Exit, Failure, NodeView, ServiceView, TaskView, UsagePoller, UsageSample};
+use crate::{Client, Exit, Failure, NodeView, ServiceView, TaskView, UsagePoller, UsageSample, requests};
 
 /// The number of replicas whose ports are checked.
 const MAX_PROBED_TASKS: usize = 3;
@@ -63,6 +64,9 @@ pub async fn investigate(client: &Client, reference: &str, now: Timestamp) -> Re
     }));
     if has_leader {
         join_all(findings.iter_mut().take(MAX_LOGS).map(|finding| add_output(client, finding))).await;
+        if let Some(finding) = findings.iter_mut().find(|finding| finding.kind == FindingKind::RequestsFailing) {
+            finding.evidence.extend(failing_paths(client, service.name(), now).await);
+        }
     }
     Ok(Investigation { focus, findings, explained, is_global: service.spec().mode.is_global() })
 }
@@ -144,6 +148,15 @@ async fn read_ejections(client: &Client, service: &ServiceView) -> BTreeSet<(Str
     }
     let traffic = sample.nodes.iter().flat_map(|(node, _)| node.routes.iter().map(move |traffic| (&node.node_hostname, traffic)));
     traffic.flat_map(|(host, traffic)| traffic.ejected.iter().map(move |replica| (host.clone(), replica.clone()))).collect()
+}
+
+/// Names the paths of a service that have had the most server errors lately.
+async fn failing_paths(client: &Client, service: &str, now: Timestamp) -> Option<String> {
+    let (service, group_by, since_ms) = (service.to_owned(), "path".to_owned(), now.0.saturating_sub(5 * 60_000));
+    let search = pb::RequestSearch { service, since_ms, statuses: vec![5], group_by, limit: 3, ..Default::default() };
+    let groups = tokio::time::timeout(NODE_TIMEOUT, requests::search(client, search)).await.ok()?.ok()?.report.groups;
+    let paths = list(groups.iter().map(|group| format!("{} ({})", group.key, group.requests)));
+    (!groups.is_empty()).then(|| format!("The most server errors in the last 5 minutes were for {paths}."))
 }
 
 /// Fills in the last lines for a finding, or for its root cause, unless the task's status had them.

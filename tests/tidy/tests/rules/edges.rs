@@ -48,6 +48,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     // The registry reaches the cluster's state through a trait.
     ("cluster-registry", &["cluster-types", "cluster-listener", "cluster-oci"]),
     ("cluster-wireguard", &[]),
+    ("cluster-requests", &["cluster-types", "cluster-api", "cluster-router", "cluster-runtime"]),
     ("cluster-network", &["cluster-types", "cluster-wireguard"]),
     // The router receives the network view, and does not need the kernel side of the network.
     ("cluster-router", &["cluster-types", "cluster-listener"]),
@@ -119,6 +120,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "cluster-build",
             "cluster-image",
             "cluster-network",
+            "cluster-requests",
             "cluster-router",
             "cluster-runtime",
             "cluster-standalone",

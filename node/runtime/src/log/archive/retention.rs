@@ -1,4 +1,4 @@
-//! Decides which archived files to delete.
+//! Decides which archived files to delete, for the logs of containers and for requests.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -11,34 +11,49 @@ const MIN_FILE_BYTES: u64 = 64 << 10;
 
 /// A file in the archive. Its directory identifies its service.
 #[derive(Debug, Clone)]
-pub(super) struct StoredFile {
-    pub(super) path: PathBuf,
-    pub(super) bytes: u64,
-    pub(super) modified: SystemTime,
+pub struct StoredFile {
+    /// The location.
+    pub path: PathBuf,
+    /// The size.
+    pub bytes: u64,
+    /// The time of the last write.
+    pub modified: SystemTime,
 }
 
 /// The bytes of the file system that holds the archive.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct DiskSpace {
+pub struct DiskSpace {
     pub(super) size: u64,
     pub(super) available: u64,
 }
 
 impl DiskSpace {
-    pub(super) fn of(path: &Path) -> std::io::Result<Self> {
+    /// Measures the file system of a path.
+    ///
+    /// # Errors
+    /// The path does not exist.
+    pub fn of(path: &Path) -> std::io::Result<Self> {
         let disk = rustix::fs::statvfs(path)?;
         Ok(Self { size: disk.f_blocks * disk.f_frsize, available: disk.f_bavail * disk.f_frsize })
     }
 
+    /// Returns whether more is free than an archive must leave for others.
+    #[must_use]
+    pub fn has_room(self) -> bool {
+        self.available > self.share()
+    }
+
     /// Returns the size that the archive may have.
-    pub(super) fn share(self) -> u64 {
+    #[must_use]
+    pub fn share(self) -> u64 {
         MAX_BYTES.min(self.size / 20)
     }
 }
 
 /// Returns the files that are too old or do not fit. The largest service loses its oldest files first,
 /// so a verbose service cannot displace the logs of the others.
-pub(super) fn expired(mut files: Vec<StoredFile>, disk: DiskSpace, now: SystemTime) -> Vec<PathBuf> {
+#[must_use]
+pub fn expired(mut files: Vec<StoredFile>, disk: DiskSpace, now: SystemTime) -> Vec<PathBuf> {
     // The archive leaves as much space free as it may use, because the disk also holds the Raft log.
     let share = disk.share();
     let limit = share.min((files.iter().map(|file| file.bytes).sum::<u64>() + disk.available).saturating_sub(share));
