@@ -31,6 +31,8 @@ pub(crate) struct Context {
     pub(crate) inbox: Inbox,
     /// The node whose disk is nearly full.
     pub(crate) full_disk: Option<cluster_types::NodeId>,
+    /// The number of requests that the routers have received for each service.
+    pub(crate) requests: BTreeMap<String, u64>,
     pub(crate) trace: Trace,
     pub(crate) conditions: NetworkConditions,
     pub(crate) watch: Checker,

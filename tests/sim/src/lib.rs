@@ -46,3 +46,6 @@ pub const ALERT_SIMULATOR: Simulator = Simulator { name: "cluster-sim-alerts", s
 
 /// A small simulated cluster with two databases and an operator, which checks that no data is lost.
 pub const DATA_SIMULATOR: Simulator = Simulator { name: "cluster-sim-data", seconds: 3 * 60, run: world::data::run, ..SIMULATOR };
+
+/// A simulated application with clients, which checks that the diagnosis agrees with what they experience.
+pub const OUTAGE_SIMULATOR: Simulator = Simulator { name: "cluster-sim-outages", seconds: 6 * 60, run: world::outages::run, ..SIMULATOR };

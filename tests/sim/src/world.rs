@@ -5,6 +5,7 @@ pub(crate) mod data;
 mod faults;
 pub(crate) mod incidents;
 mod machines;
+pub(crate) mod outages;
 #[cfg(test)]
 mod predictions;
 mod recovery;

@@ -6,7 +6,7 @@
 
 #![cfg(feature = "bugs")]
 
-use cluster_sim::{ALERT_SIMULATOR, DATA_SIMULATOR, SIMULATOR};
+use cluster_sim::{ALERT_SIMULATOR, DATA_SIMULATOR, OUTAGE_SIMULATOR, SIMULATOR};
 use cluster_types::bug::Bug;
 
 /// The default number of seeds. Each has 3 virtual minutes of faults (the command's default is 8),
@@ -50,11 +50,21 @@ fn the_same_seed_gives_the_same_run() {
 
 #[test]
 fn planted_bugs_are_found() {
-    let general: Vec<Bug> = Bug::ALL.iter().copied().filter(|bug| !Bug::DATA.contains(bug)).collect();
+    let general: Vec<Bug> = Bug::ALL.iter().copied().filter(|bug| !Bug::DATA.contains(bug) && !Bug::OUTAGE.contains(bug)).collect();
     SIMULATOR.assert_finds_bugs(&general, 25, 3 * 60, KNOWN_MISSES);
 }
 
 #[test]
 fn planted_losses_of_data_are_found() {
     DATA_SIMULATOR.assert_finds_bugs(Bug::DATA, 25, DATA_SIMULATOR.seconds, RARE_DATA_BUGS);
+}
+
+#[test]
+fn the_diagnosis_agrees_with_the_clients() {
+    OUTAGE_SIMULATOR.assert_invariants(60, OUTAGE_SIMULATOR.seconds);
+}
+
+#[test]
+fn planted_errors_of_the_diagnosis_are_found() {
+    OUTAGE_SIMULATOR.assert_finds_bugs(Bug::OUTAGE, 60, OUTAGE_SIMULATOR.seconds, &[]);
 }

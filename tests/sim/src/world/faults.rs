@@ -154,7 +154,7 @@ impl World {
     }
 
     /// Crashes some of a host's containers.
-    fn crash_containers(&mut self, host: usize) {
+    pub(super) fn crash_containers(&mut self, host: usize) {
         let running: Vec<_> = self.hosts[host].runtime.running().map(|(task, _)| task).collect();
         for task in running {
             if self.context.chance.percent(40) {

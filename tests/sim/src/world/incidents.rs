@@ -141,16 +141,18 @@ impl World {
     fn repair(&mut self, incident: Incident) {
         self.context.log(&format!("{incident:?} is repaired"));
         match incident {
-            Incident::LostHost(host) => {
-                self.start_agent(host, self.hosts[host].life, true);
-                if let Some(manager) = self.managers.get(host) {
-                    self.context.after(0, Event::ManagerStart { manager: host, life: manager.life });
-                }
-            }
+            Incident::LostHost(host) => self.restore_power(host),
             Incident::BadDeploy(_) => self.update("web", SpecEdit::Image("good:9".to_owned())),
             Incident::FailedJob => self.update("job", SpecEdit::Image("done:2".to_owned())),
             Incident::FullDisk(_) => self.context.full_disk = None,
             Incident::NoRoom => self.update("large", SpecEdit::Replicas(1)),
+        }
+    }
+
+    pub(super) fn restore_power(&mut self, host: usize) {
+        self.start_agent(host, self.hosts[host].life, true);
+        if let Some(manager) = self.managers.get(host) {
+            self.context.after(0, Event::ManagerStart { manager: host, life: manager.life });
         }
     }
 
@@ -194,14 +196,14 @@ impl World {
         self.context.inbox.received.get(count).map_or(Ok(()), |(at, _, alert)| Err(format!("unexpected message at {at} ms: {alert:?}")))
     }
 
-    fn restart_leader(&mut self) {
+    pub(super) fn restart_leader(&mut self) {
         if let Some(leader) = self.managers.iter().position(|manager| manager.leader.is_some()) {
             self.context.inbox.leader_was_killed(self.context.now);
             self.kill_manager(leader, 2_000);
         }
     }
 
-    fn update(&mut self, name: &str, edit: SpecEdit) {
+    pub(super) fn update(&mut self, name: &str, edit: SpecEdit) {
         self.request(Operation::Update(name.to_owned(), edit));
     }
 

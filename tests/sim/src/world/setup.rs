@@ -62,6 +62,7 @@ impl World {
             records: 0,
             inbox: crate::inbox::Inbox::default(),
             full_disk: None,
+            requests: Default::default(),
             trace,
             conditions: NetworkConditions::default(),
             watch,
