@@ -34,6 +34,7 @@ impl Run {
             Step::Idle => pause(Duration::from_secs(8)),
             Step::Work => pause(BACKUP_INTERVAL),
             Step::Drain(role) => drop(self.cluster(&format!("node drain --timeout 8s {}", self.host(role)))),
+            Step::DrainWithVolumes(role) => drop(self.cluster(&format!("node drain --move-volumes {}", self.host(role)))),
             Step::ActivateNodes => self.activate_nodes(),
             Step::Move => self.on_volume(&format!("move --to {}", self.host(Role::Other))),
             Step::Backup => self.on_volume("backup"),

@@ -31,14 +31,22 @@ pub(crate) struct Hosts {
     powered: Vec<Host>,
     /// The commands and their results, for the report of a failure.
     pub(crate) transcript: Vec<String>,
+    /// The command lines that did not end by themselves.
+    pub(crate) killed: Vec<String>,
 }
 
 impl Hosts {
     /// Returns hosts that have no power, and a disk of their own each.
     pub(crate) fn new(managers: usize) -> Self {
         let lab = Lab::boot(&[&ALL[..], &[S3]].concat());
-        let mut hosts =
-            Self { lab, members: ALL[..3].into(), managers: ALL[..managers].into(), powered: ALL.into(), transcript: Vec::new() };
+        let mut hosts = Self {
+            lab,
+            members: ALL[..3].into(),
+            managers: ALL[..managers].into(),
+            powered: ALL.into(),
+            transcript: Vec::new(),
+            killed: Vec::new(),
+        };
         for host in ALL {
             hosts.power_off(host);
             let image = hosts.lab.disk(host).with_extension("ext4");
@@ -125,6 +133,7 @@ impl Hosts {
         let is_notable = |(index, line): &(usize, &&str)| line.starts_with("warning") || index + 2 >= lines.len();
         self.transcript.push(format!("{host}$ {line}    # exit code {}", output.code));
         self.transcript.extend(lines.iter().enumerate().filter(is_notable).map(|(_, line)| format!("    {line}")));
+        self.killed.extend((output.code == 124).then(|| line.to_owned()));
         output.code == 0
     }
 }

@@ -15,6 +15,7 @@ mod observe;
 mod plan;
 mod run;
 mod shrink;
+mod views;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitCode;

@@ -34,6 +34,9 @@ pub(crate) enum Invariant {
     MissingBackupIsReported,
     AdviceBringsDatabaseBack,
     AdviceEndsProblems,
+    OutageIsReported,
+    ViewsAgree,
+    CommandsEnd,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -88,6 +88,7 @@ pub(crate) enum Step {
     /// Writes for as long as a backup takes to become due.
     Work,
     Drain(Role),
+    DrainWithVolumes(Role),
     ActivateNodes,
     Move,
     Backup,
@@ -146,7 +147,7 @@ fn sequel(step: Step) -> Option<Step> {
     match step {
         Step::Down | Step::DownWithVolumes | Step::Deploy(Edit::Defect) => Some(Step::Deploy(Edit::Setting)),
         Step::Scale(0) => Some(Step::Scale(1)),
-        Step::Drain(_) => Some(Step::ActivateNodes),
+        Step::Drain(_) | Step::DrainWithVolumes(_) => Some(Step::ActivateNodes),
         Step::Inject(_) => Some(Step::Repair),
         Step::Recover(_) => Some(Step::ConfirmRecovery),
         Step::LeaveAndJoin(_) | Step::Repair => Some(Step::FollowAdvice),
@@ -170,7 +171,8 @@ fn random_step(rng: &mut SeededRng) -> Step {
         (1, Step::Idle),
         (2, Step::Work),
         (1, Step::Drain(role)),
-        (4, Step::Move),
+        (1, Step::DrainWithVolumes(role)),
+        (3, Step::Move),
         (4, Step::Backup),
         (1, Step::Verify),
         (2, Step::RestoreNewest),

@@ -31,6 +31,8 @@ pub(crate) struct Run {
     pub(crate) backup_contents: BTreeMap<String, Records>,
     /// The content of the newest backup that has been seen.
     pub(crate) newest_backup: Records,
+    /// When a check first found that the database does not respond although it should run.
+    pub(crate) failing_since: Option<Duration>,
     /// The number of the current step. The checks at the end belong to the last one.
     step: usize,
     pub(crate) violations: Vec<(usize, Violation)>,
@@ -51,6 +53,7 @@ impl Run {
             volume_names: BTreeSet::new(),
             backup_contents: BTreeMap::new(),
             newest_backup: Records::new(),
+            failing_since: None,
             step: 0,
             violations: Vec::new(),
         }
@@ -69,11 +72,17 @@ impl Run {
             self.import_record();
             self.client.keep_writing(Vec::new());
             self.check();
+            self.check_views();
             if self.violations.iter().any(|(_, violation)| Some(violation.invariant) == sought) {
                 return;
             }
         }
+        self.hosts.killed.clear();
         self.bring_back();
+        self.check_views();
+        for details in std::mem::take(&mut self.hosts.killed) {
+            self.report(Violation { invariant: Invariant::CommandsEnd, details });
+        }
     }
 
     fn form_cluster(&mut self) {
@@ -111,6 +120,7 @@ impl Run {
     /// Passes the client's responses to the model.
     pub(crate) fn collect(&mut self) {
         for response in self.client.take_responses() {
+            self.failing_since = None;
             if let Some(violation) = self.model.acknowledge(response) {
                 self.report(violation);
             }
@@ -166,6 +176,16 @@ impl Run {
         if !seen.writers.is_empty() && self.fault.is_none() && self.nodes().iter().filter(|node| node["Status"] == "Ready").count() == 3 {
             self.model.end_permission();
         }
+    }
+
+    fn check_views(&mut self) {
+        let mut last = None;
+        // A replica that starts at the end of an outage gets 30 seconds before it is a problem again.
+        self.wait_until(3 * PERSISTENCE, |run| {
+            last = run.compare_views().filter(|violation| !run.is_repeated(violation));
+            last.is_none()
+        });
+        last.into_iter().for_each(|violation| self.report(violation));
     }
 
     /// Returns whether a violation describes a lasting state that has been reported.
