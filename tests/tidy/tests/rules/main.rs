@@ -7,4 +7,5 @@ mod layers;
 mod shape;
 mod stored;
 mod tiers;
+mod wording;
 mod words;

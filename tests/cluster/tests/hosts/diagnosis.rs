@@ -1,0 +1,180 @@
+//! For each kind of fault, `status`, `why`, `service ls` and `ps` name the same cause, and the problem ends when
+//! the user does what they advise. With `--no-capture`, the tests print what the views say.
+
+use cluster_lab::Lab;
+use serde_json::Value;
+
+/// A service with a fault: its name, the expected cause, the rest of `service create`, a part of the advice,
+/// and the command line that follows that advice.
+type Fault = [&'static str; 5];
+
+const OF_CONTAINERS: [Fault; 11] = [
+    ["crash", "crashing", "--restart-delay 1s web false", "service logs", "service update -d --args serve crash"],
+    ["once", "exited", "--restart-condition none web false", "service restart", "service update -d --args serve once"],
+    [
+        "hungry",
+        "out-of-memory",
+        "--limit-memory 8m web sh -c 'dd if=/dev/zero of=/dev/null bs=24M count=1 && exec serve'",
+        "--limit-memory",
+        "service update -d --limit-memory 64m hungry",
+    ],
+    ["typo", "rejected", "--no-resolve-image 127.0.0.1:9/none", "--image", "service update -d --image web typo"],
+    ["command", "rejected", "--entrypoint nothing web", "--entrypoint", "service update -d --entrypoint serve command"],
+    ["user", "rejected", "--user ghost web", "--user", "service update -d --user 0:0 user"],
+    [
+        "mount",
+        "rejected",
+        "--mount type=bind,src=/run/absent,dst=/data web",
+        "correct the mount",
+        "service update -d --mount-rm /data mount",
+    ],
+    [
+        "sick",
+        "unhealthy",
+        "--health-cmd false --health-interval 200ms --health-retries 1 web",
+        "service logs",
+        "service update -d --health-cmd true sick",
+    ],
+    ["cold", "not-ready", "--readiness-cmd 'test -e /warm' --readiness-interval 1s web", "cluster exec", "exec cold touch /warm"],
+    [
+        "late",
+        "starting",
+        "--health-cmd 'test -e /up' --health-start-period 1h --health-start-interval 1s web",
+        "service logs",
+        "service update -d --health-cmd true late",
+    ],
+    ["large", "unschedulable", "--reserve-memory 900g web", "memory", "service update -d --reserve-memory 0 large"],
+];
+
+const OF_JOBS: [Fault; 4] = [
+    [
+        "failed",
+        "job-failed",
+        "--mode replicated-job --restart-condition none web false",
+        "service logs",
+        "service update -d --args true failed",
+    ],
+    [
+        "hung",
+        "job-stuck",
+        "--mode replicated-job --schedule '*/5 * * * * *' web",
+        "--run-timeout",
+        "service update -d --force --args true hung",
+    ],
+    [
+        "slow",
+        "job-failed",
+        "--mode replicated-job --run-timeout 2s web",
+        "time limit",
+        "service update -d --run-timeout 1m --args true slow",
+    ],
+    [
+        "nowhere",
+        "unschedulable",
+        "--mode replicated-job --constraint node.labels.gpu==yes web true",
+        "gpu",
+        "node update --label-add gpu=yes m1",
+    ],
+];
+
+/// Runs a command line of `cluster` on the manager.
+#[track_caller]
+pub(crate) fn cluster(lab: &Lab, arguments: &str) -> String {
+    let output = lab.shell("m1", &format!("{} {arguments}", cluster_lab::binary().display()));
+    assert_eq!(output.code, 0, "{arguments}: {output:?}");
+    output.out + &output.err
+}
+
+fn problems(lab: &Lab) -> Vec<Value> {
+    lab.list("m1", &["status"])[0]["Cluster"]["Problems"].as_array().cloned().unwrap_or_default()
+}
+
+/// Waits until all views name a cause for a service, and returns the problem.
+#[expect(clippy::print_stderr, reason = "the rows form a table of what the views say")]
+fn expect(lab: &Lab, name: &str, cause: &str, advice: &str) -> Value {
+    lab.until(&format!("all views say that {name} is {cause}, and advise {advice}"), || {
+        let problem = problems(lab).into_iter().find(|problem| problem["Affected"][name] == cause)?;
+        let listed = lab.list("m1", &["service", "ls"]).into_iter().find(|row| row["Name"] == name && row["Cause"] == cause)?;
+        let (why, ps) = (cluster(lab, &format!("why {name}")), cluster(lab, &format!("service ps {name}")));
+        // Durations and shares change between two commands.
+        let words = |text: &str| text.replace(|c: char| c.is_ascii_digit() || c == '.', "");
+        let sentence = words(listed["Problem"].as_str()?);
+        let agrees = words(&why).starts_with(&sentence) && words(&ps).contains(&sentence) && listed["State"] != "ok";
+        (agrees && why.contains(advice)).then(|| {
+            eprintln!("| {name} | {cause} | {} | {} | {} | {} |", listed["Health"], problem["Summary"], listed["Problem"], problem["Next"]);
+            problem
+        })
+    })
+}
+
+fn expect_no_problem(lab: &Lab, name: &str) {
+    lab.until(&format!("{name} has no problem"), || {
+        let is_well = lab.list("m1", &["why", name])[0]["Status"] == "ok";
+        (is_well && problems(lab).iter().all(|problem| problem["Affected"][name].is_null())).then_some(())
+    });
+}
+
+#[test]
+fn the_views_agree_on_the_faults_of_containers_and_jobs() {
+    let (lab, faults) = (Lab::cluster(&["m1"], &[]), [&OF_CONTAINERS[..], &OF_JOBS].concat());
+    faults.iter().for_each(|[name, _, flags, ..]| drop(cluster(&lab, &format!("service create -d --name {name} {flags}"))));
+    for [name, cause, _, advice, fix] in &faults {
+        expect(&lab, name, cause, advice);
+        cluster(&lab, fix);
+    }
+    faults.iter().for_each(|[name, ..]| expect_no_problem(&lab, name));
+}
+
+#[test]
+fn the_views_agree_on_the_faults_of_releases() {
+    let (lab, file) = (Lab::cluster(&["m1"], &[]), |command: &str| {
+        format!("services:\n  site: {{image: web, command: {command}, x-route: 'http://shop.test'}}")
+    });
+    let project = cluster_lab::project::Project::new(&lab, "app");
+    // This server responds with 500 to the path /cgi-bin/pay.
+    let faulty =
+        r#"[sh, -c, "printf '#!/bin/sh\\necho Status: 500 Broken; echo' >/www/cgi-bin/pay; chmod +x /www/cgi-bin/pay; exec serve"]"#;
+    for command in ["serve", faulty] {
+        project.write("compose.yaml", &file(command));
+        project.run_ok(&lab, "m1", "deploy");
+    }
+    let visit = "while sleep 0.5; do curl -s -H 'Host: shop.test' 'http://127.0.0.1/{,,cgi-bin/pay}'; done >/dev/null";
+    let mut visitor = lab.spawn_program("m1", "sh", &["-c", visit]);
+    cluster(&lab, "service create --name worker web");
+    let failed = lab.try_run("m1", &["service", "update", "--args", "false", "worker"]);
+    assert!(failed.code != 0 && failed.err.contains("now: The update of worker is paused"), "{failed:?}");
+    for (name, cause, advice, flags) in
+        [("worker", "update-paused", "rollback", ""), ("app-site", "requests-failing", "/cgi-bin/pay (", "--yes")]
+    {
+        let problem = expect(&lab, name, cause, advice);
+        cluster(&lab, &format!("{} {flags}", problem["Next"].as_str().unwrap().trim_start_matches("cluster ")));
+        expect_no_problem(&lab, name);
+    }
+    project.write("compose.yaml", &file("'false'"));
+    assert!(project.try_run(&lab, "m1", "deploy").err.contains("now: The last update of app-site was rolled back"));
+    expect(&lab, "app-site", "rolled-back", "service history");
+    visitor.kill().and_then(|()| visitor.wait()).unwrap();
+}
+
+#[test]
+fn the_views_agree_on_the_faults_of_hosts() {
+    let mut lab = Lab::cluster(&["m1"], &["w1"]);
+    lab.create_hosts_target("m1", "");
+    cluster(&lab, "volume create --node w1 data");
+    cluster(&lab, "service create --name db --health-cmd true --health-interval 1s --mount src=data,dst=/data web");
+    cluster(&lab, "service create --name pinned --constraint node.hostname==w1 web");
+    cluster(&lab, "volume backup data");
+    cluster_lab::traffic::serve(&lab, "m1", 8080);
+    cluster(&lab, "service create --name shadowed --constraint node.hostname==m1 --publish 8080:80 web");
+    lab.power_off("w1");
+    let problem = expect(&lab, "db", "volume-unavailable", "The newest backup of volume data is");
+    assert_eq!([&problem["Summary"], &problem["Next"]], ["node w1 is down", "cluster volume restore data"]);
+    assert_eq!(lab.list("m1", &["service", "ps", "db"])[0]["CurrentState"], "Unknown (node is down)");
+    assert_eq!(expect(&lab, "pinned", "node-unavailable", "start w1")["Summary"], problem["Summary"]);
+    assert!(lab.try_run("m1", &["service", "scale", "pinned=1"]).err.contains("now: pinned.1 is on w1, which is down"));
+    expect(&lab, "shadowed", "port-conflict", "ss -lnp");
+    cluster(&lab, "volume restore --yes data");
+    expect_no_problem(&lab, "db");
+    lab.power_on("w1");
+    expect_no_problem(&lab, "pinned");
+}

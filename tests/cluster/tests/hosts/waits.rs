@@ -1,0 +1,103 @@
+//! Combinations of features in which something must not wait forever.
+
+use cluster_lab::Lab;
+use cluster_lab::project::Project;
+
+use crate::diagnosis::cluster;
+
+fn until_health(lab: &Lab, name: &str, health: &str) {
+    lab.until(&format!("{name} is {health}"), || {
+        lab.list("m1", &["service", "ls"]).into_iter().find(|it| it["Name"] == name && it["Health"] == health)
+    });
+}
+
+fn status_of(lab: &Lab, host: &str) -> String {
+    lab.shell("m1", &format!("curl -s -o /dev/null -w '%{{http_code}}' -H 'Host: {host}' http://127.0.0.1/")).out
+}
+
+#[test]
+fn a_deploy_during_an_outage_updates_the_replicas_that_run() {
+    let mut lab = Lab::cluster(&["m1"], &["w1", "w2"]);
+    cluster(&lab, "service create --name shop --replicas 2 --replicas-max-per-node 1 --constraint node.role==worker web");
+    let first = lab.running("m1", "shop").into_iter().find(|task| task["Name"] == "shop.1").unwrap();
+    lab.power_off(first["Node"].as_str().unwrap());
+    until_health(&lab, "shop", "degraded");
+    let update = lab.try_run("m1", &["service", "update", "--env-add", "RELEASE=two", "shop"]);
+    assert!(update.err.contains("E0302") && update.err.contains("is at 1/2") && !update.err.contains("2 old tasks"), "{update:?}");
+    assert_eq!(cluster(&lab, "exec shop.2 sh -c 'echo $RELEASE'"), "two\n");
+}
+
+#[test]
+fn a_steady_udp_sender_is_heard_whenever_its_port_is_served() {
+    let lab = Lab::cluster_with_extra_hosts(&["m1"], &[], &["device"]);
+    lab.import_echo(&["m1"]);
+    let script = format!(
+        "import socket; s = socket.socket(type=socket.SOCK_DGRAM); s.bind(('', 5000)); s.settimeout(0.5); s.sendto(b'x', ('{}', 5140)); s.recv(99)",
+        lab.ip("m1")
+    );
+    let expect = |is_heard: bool| {
+        // Without a response, a flow expires 30 s after its last datagram.
+        lab.until(&format!("heard: {is_heard}"), || {
+            ((lab.shell("device", &format!("python3 -c \"{script}\"")).code == 0) == is_heard).then_some(())
+        });
+    };
+    for port in ["5140:80/udp", "published=5140,target=80,protocol=udp,mode=host"] {
+        expect(false);
+        cluster(&lab, &format!("service create --name syslog --publish {port} echo"));
+        expect(true);
+        cluster(&lab, "service scale syslog=0");
+        (0..3).for_each(|_| expect(false));
+        cluster(&lab, "service scale syslog=1");
+        expect(true);
+        cluster(&lab, "service rm syslog");
+    }
+}
+
+#[test]
+fn sleeping_services_wake_their_dependencies_and_get_safe_updates() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    let (project, sleepy) = (Project::new(&lab, "app"), "image: web, x-autoscale: 0..1, x-sleep-after: 4s");
+    let file = |command: &str| {
+        format!(
+            "services:\n  api: {{{sleepy}, x-route: 'http://api.test'}}\n  shop: {{{sleepy}, x-route: 'http://shop.test', depends_on: [api], command: '{command}'}}\n  \
+             wiki: {{image: web, x-route: 'http://wiki.test,forward-auth=http://api:80/'}}"
+        )
+    };
+    project.write("compose.yaml", &file("serve"));
+    project.run_ok(&lab, "m1", "deploy");
+    until_health(&lab, "app-api", "sleeping");
+    assert_eq!(status_of(&lab, "shop.test"), "200");
+    let api = lab.running("m1", "app-api")[0]["ID"].clone();
+    let visits = lab.shell("m1", "for _ in $(seq 30); do curl -sf -H 'Host: wiki.test' http://127.0.0.1/ || exit; sleep 0.5; done");
+    assert_eq!((visits.code, &lab.running("m1", "app-api")[0]["ID"]), (0, &api));
+    until_health(&lab, "app-shop", "sleeping");
+    project.write("compose.yaml", &file("false"));
+    let failed = project.try_run(&lab, "m1", "deploy");
+    assert!(failed.err.contains("E0305"), "{failed:?}");
+    assert_eq!(status_of(&lab, "shop.test"), "200");
+}
+
+#[test]
+fn a_replica_that_computes_is_not_frozen() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    cluster(
+        &lab,
+        "service create --name export --sleep-after 4s web sh -c 'httpd; timeout 10 sha256sum /dev/zero; echo exported; sleep 999'",
+    );
+    lab.until("the work is done", || cluster(&lab, "service logs export").contains("exported").then_some(()));
+}
+
+#[test]
+fn a_drain_that_cannot_finish_offers_to_move_the_volumes() {
+    let lab = Lab::cluster(&["m1"], &["w1"]);
+    cluster(&lab, "volume create --node w1 data");
+    cluster(&lab, "service create --name db --mount src=data,dst=/data --mount src=wal,dst=/wal web");
+    cluster(&lab, "service create --name collector --mode global web");
+    cluster(&lab, "exec db sh -c 'echo kept >/wal/row'");
+    let blocked = lab.try_run("m1", &["node", "drain", "--timeout", "1h", "w1"]);
+    assert!(blocked.err.contains("E0307") && blocked.err.contains("cluster node drain --move-volumes w1"), "{blocked:?}");
+    assert_eq!(lab.running("m1", "collector").len(), 2);
+    cluster(&lab, "node drain --move-volumes w1");
+    lab.until_running("m1", "db", 1);
+    assert_eq!((cluster(&lab, "exec db cat /wal/row").as_str(), lab.running("m1", "collector").len()), ("kept\n", 1));
+}
