@@ -16,11 +16,11 @@ use std::hint::black_box;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_decide::liveness::Presence;
-use cluster_decide::network_view::Fabric;
-use cluster_decide::prefetch::PrefetchPlan;
-use cluster_decide::preview::{Preview, ProposedChange};
+use cluster_decide::networking::network_view::Fabric;
+use cluster_decide::nodes::liveness::Presence;
+use cluster_decide::planning::preview::{Preview, ProposedChange};
 use cluster_decide::schedule::{self, Subject};
+use cluster_decide::services::prefetch::PrefetchPlan;
 use cluster_decide::{Dirty, pass};
 use cluster_state::{State, View};
 use cluster_types::{

@@ -4,68 +4,38 @@
 //!
 //! Start with [`pass()`], which runs the reconciliation steps in order. The leader loop in
 //! `cluster-manager` calls it and proposes the changes that it returns.
+//!
+//! A module uses only those in the layers below its own, which `tests/tidy` checks:
+//!
+//! 1. [`reports`]: problems, alerts and events.
+//! 2. [`planning`]: deploys, previews and predictions.
+//! 3. `pass`: the order of the steps.
+//! 4. [`services`], [`nodes`] and [`networking`]: the steps, and what the nodes are sent.
+//! 5. [`storage`]: images, volumes and backups.
+//! 6. [`schedule`] and [`validate`].
+//! 7. [`queries`]: the questions that several subjects ask.
+//! 8. [`base`]: the draft, and rules about single objects.
 
-pub mod admission;
-pub mod alerts;
-mod allocate;
-pub mod assignment;
-pub mod autoscale;
-pub mod backup;
-pub mod canary;
-pub mod certificates;
-pub mod constraint;
-pub mod counts;
-pub mod cron;
-pub mod dirty;
-mod draft;
-pub mod drain;
-mod encryption;
-mod enforce;
-pub mod events;
-pub mod images;
-pub mod influence;
-mod job;
-pub mod leases;
-pub mod liveness;
-pub mod membership;
-mod merge_join;
-mod migration;
-pub mod network;
-pub mod network_view;
-mod obstacle;
-mod orchestrate;
-pub mod overlay;
+pub mod base;
+pub mod networking;
+pub mod nodes;
 mod pass;
-pub mod prefetch;
-pub mod preview;
-mod prune;
-pub mod reap;
-pub mod rebalance;
-mod restart;
-pub mod resubmission;
-pub mod revision;
-mod rollout;
-pub mod routes;
+pub mod planning;
+pub mod queries;
+pub mod reports;
 pub mod schedule;
-mod scratch;
-mod sidecar;
-mod slots;
-pub mod stack;
-mod stop_timeout;
-mod template;
+pub mod services;
+pub mod storage;
 pub mod validate;
-pub mod versioned_files;
-pub mod view_acks;
-pub mod volume;
-pub mod what_if;
 
 #[cfg(test)]
 mod samples;
 #[cfg(test)]
 mod testbed;
 
+pub use base::dirty::Dirty;
+pub use base::plan::{Note, Plan};
 pub use cluster_diagnosis as diagnosis;
-pub use dirty::Dirty;
-pub use job::{JobProgress, job_progress};
-pub use migration::{DrainProgress, drain_progress};
-pub use pass::{Note, Plan, pass};
+pub use pass::pass;
+pub use services::job::{JobProgress, job_progress};
+pub use services::migration::{DrainProgress, drain_progress};

@@ -6,40 +6,16 @@
 //! seed.
 
 use cluster_state::View;
-use cluster_types::{Change, ObjectKey, Timestamp};
+use cluster_types::Timestamp;
 
-use crate::draft::Draft;
-use crate::liveness::Presence;
-use crate::volume::file_copies;
-use crate::{
-    Dirty, allocate, encryption, enforce, job, liveness, migration, orchestrate, overlay, prune, reap, rebalance, restart, rollout,
-    schedule, sidecar,
-};
-
-/// The result of a pass.
-#[derive(Debug, Clone, Default)]
-pub struct Plan {
-    /// The changes to propose, in order, with `EntryMode::Each`: a stale change is rejected when it
-    /// is applied, and the others still take effect.
-    pub changes: Vec<Change>,
-    /// When to run the next pass if no event arrives.
-    pub wake_at: Option<Timestamp>,
-    /// Log messages about the decisions.
-    pub notes: Vec<Note>,
-    /// The objects that the next pass must reconcile even without an event: those with pending
-    /// timers or unschedulable tasks. The leader loop adds new events to this set. If it could not
-    /// propose all changes, it uses [`Dirty::all`] instead.
-    pub carry: Dirty,
-}
-
-/// A log message about a decision.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Note {
-    /// The object that the message is about.
-    pub about: ObjectKey,
-    /// The message.
-    pub text: String,
-}
+use crate::base::draft::Draft;
+use crate::base::plan::Plan;
+use crate::networking::{allocate, overlay};
+use crate::nodes::encryption;
+use crate::nodes::liveness::{self, Presence};
+use crate::queries::file_copies;
+use crate::services::{enforce, job, migration, orchestrate, prune, reap, rebalance, restart, rollout, sidecar};
+use crate::{Dirty, schedule};
 
 /// Runs one pass. `seed` is used only for jitter; IDs are derived from the view's index.
 #[must_use]
@@ -66,6 +42,6 @@ pub fn pass(view: &View, now: Timestamp, seed: u64, dirty: &Dirty, presence: &Pr
 }
 
 #[cfg(test)]
-mod chaos;
+mod chaos_tests;
 #[cfg(test)]
 mod tests;

@@ -41,9 +41,11 @@ use self::address::{AddressSource, GroupAddresses};
 use self::affinity::Affinities;
 use self::place::TaskPlacement;
 use self::volumes::TaskVolumes;
-use crate::draft::Draft;
-use crate::obstacle::Obstacle;
-use crate::{Dirty, enforce, sidecar};
+use crate::Dirty;
+use crate::base::draft::Draft;
+use crate::base::node_loss::replacement_time;
+use crate::base::obstacle::Obstacle;
+use crate::queries::parents::parent_task;
 
 pub use causes::TaskExplainer;
 pub use filters::{FilterFailure, TaskRequirements};
@@ -127,7 +129,7 @@ fn decide(
 ) -> Vec<Decision> {
     let mut decisions = Vec::new();
     for group in pending_by_spec(tasks).values_mut() {
-        if draft.service(group[0].service).is_some_and(|service| crate::routes::is_updating(&service)) {
+        if draft.service(group[0].service).is_some_and(|service| crate::queries::replacements::is_updating(&service)) {
             group.sort_by_cached_key(|task| !has_made_room(draft, task));
         }
         let fleet = fleet.get_or_insert_with(|| NodeSet::of(draft));
@@ -225,7 +227,7 @@ impl<'a> GroupScheduler<'a, '_, '_> {
     /// Schedules a task that is bound to a node, either directly or through its network parent.
     fn bind(&mut self, task: &Task) -> Decision {
         self.demand.ties = self.volumes(task).affinities();
-        let companion = self.spec.task.parent().map(|name| sidecar::parent_task(self.draft, name, self.spec, task)).transpose();
+        let companion = self.spec.task.parent().map(|name| parent_task(self.draft, name, self.spec, task)).transpose();
         let outcome = companion.and_then(|companion| {
             let node = companion.as_ref().map_or(task.node, |companion| companion.node);
             let addresses = &mut self.addresses;
@@ -263,7 +265,7 @@ impl<'a> GroupScheduler<'a, '_, '_> {
 
 /// Returns why the tasks of a spec must wait during a recovery from a backup target.
 fn recovery_hold(view: &View, spec: &ServiceSpec) -> Option<Obstacle> {
-    match crate::backup::recovery(view)? {
+    match crate::queries::backups::recovery(view)? {
         Recovery::RestoringImages => Some(Obstacle::new(Cause::Recovery, "waits for the images to be restored from the backup target")),
         Recovery::RestoringVolumes => {
             spec.schedule.is_some().then(|| Obstacle::new(Cause::Other, "scheduled jobs are off until `cluster recover --confirm` is run"))
@@ -334,7 +336,7 @@ fn wake_for_fresh(draft: &mut Draft<'_>, task: &Task) {
     let Some(policy) = draft.spec_of(task).map(|spec| spec.task.on_node_lost) else { return };
     let NodeLossPolicy::Fresh { .. } = policy else { return };
     let since: Vec<Timestamp> = draft.view.nodes_down().filter_map(|node| Some(draft.node(node)?.status.since)).collect();
-    let times = since.into_iter().filter_map(|since| enforce::replacement_time(policy, since));
+    let times = since.into_iter().filter_map(|since| replacement_time(policy, since));
     if let Some(at) = times.filter(|at| *at > draft.now).min() {
         draft.wake(at, task.service);
     }

@@ -140,7 +140,10 @@ pub(crate) struct Testbed {
 impl Testbed {
     /// Returns the problems at some time, without any readings.
     pub(crate) fn problems(&self, now: Timestamp) -> Vec<cluster_types::alert::Problem> {
-        crate::alerts::overview(&self.view(), &crate::alerts::Readings::default(), now).into_iter().map(|(problem, _)| problem).collect()
+        crate::reports::alerts::overview(&self.view(), &crate::reports::alerts::Readings::default(), now)
+            .into_iter()
+            .map(|(problem, _)| problem)
+            .collect()
     }
 
     /// Creates a cluster of ready nodes, numbered from 1.
@@ -250,9 +253,9 @@ impl Testbed {
 
     /// Reports a fresh heartbeat for every ready node, so that the liveness step leaves node states
     /// as the test set them.
-    fn presence(&self, view: &View) -> crate::liveness::Presence {
+    fn presence(&self, view: &View) -> crate::nodes::liveness::Presence {
         let sessions = view.nodes().filter(|node| node.status.state == NodeState::Ready).map(|node| (node.id, self.now)).collect();
-        crate::liveness::Presence { leader_since: self.now, sessions, grace: 2 * HORIZON }
+        crate::nodes::liveness::Presence { leader_since: self.now, sessions, grace: 2 * HORIZON }
     }
 
     /// Makes every ready node advance each of its tasks by one step. Returns whether any task

@@ -5,6 +5,7 @@
 //! node lacks something, such as a path or an image. Name conflicts are detected when the change is
 //! applied. Called by the control API.
 
+pub(crate) mod alerts;
 mod compose;
 mod container;
 mod health;
@@ -32,13 +33,14 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use crate::backup;
 use cluster_types::backup::POLICY_LABEL;
 use cluster_types::{FileKind, Named, NamedContent, NetworkSpec, NodeSpec, ServiceSpec, limits};
 
+use self::syntax::Quoted;
+use crate::queries::backup_policy::check_service_label;
+
 pub use self::references::service_in_cluster;
 pub(crate) use self::routes::{check_route as route, host as route_host};
-use self::syntax::Quoted;
 
 /// One validation error.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -65,8 +67,8 @@ pub fn service(spec: &ServiceSpec) -> Vec<Problem> {
     }
     name(&mut problems, "name", &spec.name);
     labels(&mut problems, &spec.labels);
-    backup::check_service_label(&spec.labels).unwrap_or_else(|why| problems.add("labels", format!("{POLICY_LABEL}: {why}")));
-    crate::alerts::check_policy(spec).unwrap_or_else(|why| problems.add("labels", why));
+    check_service_label(&spec.labels).unwrap_or_else(|why| problems.add("labels", format!("{POLICY_LABEL}: {why}")));
+    crate::validate::alerts::check_policy(spec).unwrap_or_else(|why| problems.add("labels", why));
     job::check(&mut problems, spec);
     problems.within("task", |problems| task::check(problems, &spec.task));
     networks::addresses(&mut problems, spec);
@@ -133,7 +135,7 @@ pub fn update(old: &ServiceSpec, new: &ServiceSpec) -> Vec<Problem> {
     problems.list
 }
 
-/// Validates a network spec. Returns an empty list if it is valid. [`crate::network::subnet`]
+/// Validates a network spec. Returns an empty list if it is valid. [`crate::networking::network::subnet`]
 /// checks whether its subnet is free.
 #[must_use]
 pub fn network(spec: &NetworkSpec) -> Vec<Problem> {
@@ -220,7 +222,7 @@ fn labels(problems: &mut Problems, labels: &BTreeMap<String, String>) {
 pub(crate) fn is_mount_target(path: &str) -> bool {
     let mut problems = Problems::default();
     mounts::target(&mut problems, path);
-    problems.list.is_empty() && !crate::template::has_field(path)
+    problems.list.is_empty() && !crate::base::template::has_field(path)
 }
 
 #[cfg(test)]

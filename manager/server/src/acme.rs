@@ -15,8 +15,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_api::ApiError;
-use cluster_decide::certificates::{self, CertificateAction, OrderFailure};
-use cluster_decide::routes;
+use cluster_decide::networking::certificates::{self, CertificateAction, OrderFailure};
+use cluster_decide::queries::routes::are_changed_by;
 use cluster_raft::StateUpdate;
 use cluster_types::{Author, Certificate, Change, Event, Named, NamedContent, NamedKind, ObjectKey, Version};
 use futures::StreamExt as _;
@@ -86,7 +86,7 @@ pub(crate) async fn run(core: &Core) {
 
 fn affects_certificates(event: &Event) -> bool {
     let kind = event.object.object().map(|named| named.content.kind());
-    matches!(kind, Some(NamedKind::Certificate | NamedKind::Issuer | NamedKind::BackupTarget)) || routes::are_changed_by(event)
+    matches!(kind, Some(NamedKind::Certificate | NamedKind::Issuer | NamedKind::BackupTarget)) || are_changed_by(event)
 }
 
 impl CertificateJob<'_> {

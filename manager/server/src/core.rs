@@ -17,8 +17,8 @@ use std::time::Duration;
 
 use cluster_api::authz::CallerStatus;
 use cluster_api::{ApiError, Credentials, Identity, tls};
-use cluster_decide::alerts::Readings;
-use cluster_decide::prefetch::PrefetchPlan;
+use cluster_decide::reports::alerts::Readings;
+use cluster_decide::services::prefetch::PrefetchPlan;
 use cluster_history::History;
 use cluster_raft::Raft;
 use cluster_state::View;
@@ -202,7 +202,7 @@ impl Core {
             known if is_ahead => CallerStatus::NewerCertificate(known),
             Some(known) => CallerStatus::Member(known),
             None => {
-                self.has_met_newer_node.fetch_or(cluster_decide::backup::recovery(&view).is_some(), Ordering::Relaxed);
+                self.has_met_newer_node.fetch_or(cluster_decide::queries::backups::recovery(&view).is_some(), Ordering::Relaxed);
                 CallerStatus::Removed
             }
         }

@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use cluster_api::pb::dispatcher_server::Dispatcher;
 use cluster_api::{Caller, Peer, pb};
-use cluster_decide::admission::{AdmissionDecision, AgentInstance};
-use cluster_decide::liveness;
+use cluster_decide::nodes::admission::{AdmissionDecision, AgentInstance};
+use cluster_decide::nodes::liveness;
 use cluster_state::View;
 use cluster_types::{NodeId, Role, Timestamp};
 use futures::StreamExt as _;

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cluster_async::boxed;
-use cluster_decide::prefetch::PrefetchPlan;
+use cluster_decide::services::prefetch::PrefetchPlan;
 use cluster_raft::StateUpdate;
 use cluster_state::View;
 use tokio::task::JoinSet;

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use cluster_decide::backup::Coverage;
-use cluster_decide::counts;
+use cluster_decide::services::counts;
+use cluster_decide::storage::backup::Coverage;
 use cluster_state::View;
 use cluster_types::backup::Repository;
 use cluster_types::{Availability, JobStatus, NodeState, Service, ServiceCounts, TaskState, UpdateState};

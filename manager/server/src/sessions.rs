@@ -9,8 +9,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use cluster_decide::admission::{AdmissionDecision, AgentInstance, ReplacedNonces};
-use cluster_decide::drain::Traffic;
+use cluster_decide::networking::drain::Traffic;
+use cluster_decide::nodes::admission::{AdmissionDecision, AgentInstance, ReplacedNonces};
 use cluster_types::{NodeId, Timestamp, Version};
 
 pub(crate) use handle::SessionHandle;

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use cluster_api::chunking::{EncodeCache, PeerChanges};
-use cluster_decide::network_view::Fabric;
+use cluster_decide::networking::network_view::Fabric;
 use cluster_raft::Raft;
 use cluster_state::{Applied, View};
 use cluster_types::{Event, Version};

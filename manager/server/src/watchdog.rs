@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use cluster_decide::alerts::{self, Outage, Watchdog};
+use cluster_decide::reports::alerts::{self, Outage, Watchdog};
 use cluster_types::NamedId;
 use futures::future::join_all;
 

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use cluster_compose::stack::{LocalEntry, LocalFiles, LocalTree, stack};
 use cluster_compose::{Diagnostics, FileSystem, LoadRequest, LoadedProject, load};
-use cluster_decide::routes::labels;
+use cluster_decide::networking::routes::labels;
 use cluster_decide::validate;
 use cluster_types::{MountKind, RoutingConfig, ServiceSpec};
 use serde_json::Value;

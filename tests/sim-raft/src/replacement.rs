@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_decide::membership::{MembershipChange, RaftGroup, next_change, replacement};
+use cluster_decide::nodes::membership::{MembershipChange, RaftGroup, next_change, replacement};
 use cluster_seeds::SeededRng;
 use cluster_state::State;
 use cluster_types::{

@@ -42,7 +42,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_decide::Plan;
-use cluster_decide::stack;
+use cluster_decide::planning::stack;
 use cluster_seeds::Violation;
 use cluster_state::{Applied, State, View};
 use cluster_task::Fence;

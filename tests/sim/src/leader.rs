@@ -24,8 +24,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cluster_decide::Dirty;
-use cluster_decide::network_view::Fabric;
-use cluster_decide::prefetch::PrefetchPlan;
+use cluster_decide::networking::network_view::Fabric;
+use cluster_decide::services::prefetch::PrefetchPlan;
 use cluster_state::Applied;
 use cluster_types::{Event as Changed, NamedContent, NodeId, Object, Rejection, RequestId, Timestamp, Version};
 

@@ -4,7 +4,7 @@
 
 #![expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "counts are small and positive")]
 
-use cluster_decide::autoscale::{Load, Scaler, Situation};
+use cluster_decide::services::autoscale::{Load, Scaler, Situation};
 use cluster_seeds::SeededRng;
 use cluster_types::Timestamp;
 use cluster_types::scaling::Autoscale;

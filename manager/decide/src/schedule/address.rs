@@ -7,7 +7,7 @@ use cluster_state::View;
 use cluster_types::{BlockOwner, NetworkId, NodeId, TaskAddress, TaskId, TaskSpec};
 
 use super::filters::FilterFailure;
-use crate::allocate::pools::{AddressError, Pools};
+use crate::base::pools::{AddressError, Pools};
 
 /// The address allocation error of each node that had one.
 pub(super) type AddressErrors = BTreeMap<NodeId, AddressError>;

@@ -10,8 +10,8 @@ use std::collections::BTreeSet;
 use cluster_types::{Affinity, AffinityTarget, Constraint, ServiceId};
 
 use super::node_set::NodeSet;
-use crate::constraint;
-use crate::draft::Draft;
+use crate::base::constraint;
+use crate::base::draft::Draft;
 
 /// The affinity scores of all nodes.
 #[derive(Debug, Clone, Default)]

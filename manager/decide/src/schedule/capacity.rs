@@ -7,8 +7,8 @@ use cluster_types::{Node, NodeId};
 
 use super::filters::TaskRequirements;
 use super::node_set::NodeSet;
-use crate::constraint;
-use crate::draft::Draft;
+use crate::base::constraint;
+use crate::base::draft::Draft;
 
 impl NodeSet {
     /// Returns the nodes with their indexes, sorted by ID.

@@ -8,8 +8,8 @@ use cluster_state::View;
 use cluster_types::{Cause, ServiceId, Task, TaskId};
 
 use crate::Dirty;
-use crate::draft::Draft;
-use crate::obstacle::Obstacle;
+use crate::base::draft::Draft;
+use crate::base::obstacle::Obstacle;
 
 /// Adds to tasks why they do not serve. It runs the scheduler at most once for each service.
 pub struct TaskExplainer<'v> {

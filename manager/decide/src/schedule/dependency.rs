@@ -6,9 +6,9 @@ use std::collections::BTreeSet;
 
 use cluster_types::{Cause, Dependency, DependencyCondition, Service, ServiceId, ServiceSpec, Task, TaskState, bug, wording};
 
-use crate::draft::Draft;
-use crate::obstacle::Obstacle;
-use crate::rollout::needs_restart;
+use crate::base::draft::Draft;
+use crate::base::obstacle::Obstacle;
+use crate::base::stale::needs_restart;
 
 /// Returns the reason why a spec's tasks must wait, if a dependency is not satisfied.
 pub(super) fn unmet(draft: &Draft<'_>, spec: &ServiceSpec) -> Option<Obstacle> {

@@ -11,7 +11,7 @@ use super::address::AddressErrors;
 use super::filters::{FilterFailure, TaskRequirements};
 use super::node_set::{NodeCapacity, NodeSet};
 use super::service_stats::ServiceStats;
-use crate::obstacle::Obstacle;
+use crate::base::obstacle::Obstacle;
 
 /// The number of nodes that are listed by name.
 const MAX_LISTED_NODES: usize = 10;

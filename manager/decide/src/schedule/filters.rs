@@ -11,7 +11,7 @@ use cluster_types::{
 
 use super::node_set::NodeCapacity;
 use super::volumes::VolumeAffinity;
-use crate::constraint;
+use crate::base::constraint;
 
 /// A host port and its protocol.
 pub(super) type HostPort = (u16, Protocol);

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use cluster_types::constraint::ConstraintKey;
 
 use super::node_set::NodeCapacity;
-use crate::constraint;
+use crate::base::constraint;
 
 /// The interned values of one key.
 #[derive(Debug, Clone)]

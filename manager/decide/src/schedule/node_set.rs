@@ -11,8 +11,8 @@ use super::filters::{HostPort, TaskRequirements};
 use super::generic::InstancesInUse;
 use super::label_index::LabelIndex;
 use super::volumes::PlacedVolumes;
-use crate::draft::Draft;
-use crate::merge_join::MergeJoin;
+use crate::base::draft::Draft;
+use crate::base::merge_join::MergeJoin;
 
 /// One node and its free capacity.
 #[derive(Debug, Clone)]

@@ -9,7 +9,7 @@ use super::dependency;
 use super::filters::TaskRequirements;
 use super::node_set::NodeSet;
 use super::service_stats::ServiceStats;
-use crate::draft::Draft;
+use crate::base::draft::Draft;
 
 /// A pending task and the running task that it replaces.
 pub(crate) type ReplacementPair<'a> = (&'a Arc<Task>, &'a Arc<Task>);

@@ -9,7 +9,7 @@ use cluster_types::{NodeId, ServiceId, Task};
 use super::filters::TaskRequirements;
 use super::node_set::NodeSet;
 use super::volumes;
-use crate::draft::Draft;
+use crate::base::draft::Draft;
 
 /// The remaining capacity, which shrinks as replacements reserve it.
 pub(crate) struct RescheduleCheck {

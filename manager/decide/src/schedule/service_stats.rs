@@ -9,7 +9,7 @@ use cluster_types::{Task, TaskState, Timestamp, Version};
 
 use super::affinity::Affinities;
 use super::node_set::NodeSet;
-use crate::merge_join::MergeJoin;
+use crate::base::merge_join::MergeJoin;
 
 /// How long a failure counts against a node, as in Swarm.
 const FAILURE_WINDOW: Duration = Duration::from_secs(300);
@@ -78,7 +78,7 @@ impl ServiceStats {
     }
 
     /// Returns whether a node must still pull the image. A node on which a task is being replaced
-    /// counts as having the image, because either the image was prefetched ([`crate::prefetch`]) or
+    /// counts as having the image, because either the image was prefetched ([`crate::services::prefetch`]) or
     /// it has not changed.
     pub(super) fn lacks_image(&self, node: usize) -> bool {
         self.leaving[node] == 0 && !self.images.get(node).is_some_and(|has| *has)

@@ -14,7 +14,8 @@ use super::place::{place, place_with, ranks};
 use super::rank::Rank;
 use super::service_stats::ServiceStats;
 use super::spread::{Branches, SortKey};
-use crate::{constraint, testbed};
+use crate::base::constraint;
+use crate::testbed;
 
 mod chaos;
 mod scenarios;

@@ -15,11 +15,13 @@ use cluster_types::{
     ONE_OFF_LABEL, Object, ServiceMode, ServiceSpec, Task, TaskStep, Volume, VolumeMount, bug,
 };
 
-use crate::draft::Draft;
-use crate::obstacle::Obstacle;
-use crate::template::TemplateContext;
-use crate::volume::{file_copies, reverts, users};
-use crate::{backup, constraint, enforce, stop_timeout};
+use crate::base::draft::Draft;
+use crate::base::node_loss::{is_lost, replacement_time};
+use crate::base::obstacle::Obstacle;
+use crate::base::template::TemplateContext;
+use crate::base::{constraint, stop_timeout};
+use crate::queries::holds::report_empty_start;
+use crate::queries::{backups, file_copies, users};
 
 /// The volumes that this pass has created or placed, by name and ID.
 pub(super) type PlacedVolumes = BTreeMap<(String, NamedId), Volume>;
@@ -90,7 +92,7 @@ impl TaskVolumes<'_> {
     /// Excludes all nodes while one of the volumes with a name is being moved or restored.
     fn transit_affinity<'v>(&self, name: &str, mut volumes: impl Iterator<Item = &'v Volume>) -> Option<VolumeAffinity> {
         let to = volumes.find_map(|volume| {
-            let is_renaming = |node: &NodeId| volume.pending.is_some() && !enforce::is_lost(self.draft.node(*node));
+            let is_renaming = |node: &NodeId| volume.pending.is_some() && !is_lost(self.draft.node(*node));
             volume.moving.as_ref().map(|moving| moving.to).or(volume.node.filter(is_renaming))
         })?;
         let place = format!("its way to {}", self.hostname(&to));
@@ -168,7 +170,7 @@ impl TaskVolumes<'_> {
             let is_needed = |volume: &&Volume| !volume.each_node || self.task.node.is_none() || self.task.node == volume.node;
             let volumes = self.draft.view.volumes_named(&name).filter_map(|named| named.content.volume()).filter(is_needed);
             let mut nodes = volumes.filter(|volume| volume.is_missing && volume.moving.is_none()).filter_map(|volume| volume.node);
-            let node = nodes.find(|node| !enforce::is_lost(self.draft.node(*node)))?;
+            let node = nodes.find(|node| !is_lost(self.draft.node(*node)))?;
             let text = format!("the data of volume {name} is missing on {}; see `cluster status`", self.hostname(&node));
             Some(Obstacle::new(Cause::Volume(name.clone()), text))
         })
@@ -207,7 +209,7 @@ impl TaskVolumes<'_> {
             // Only a volume that is given up gets another node here.
             let given_up = self.draft.view.named(id).filter(|_| change.is_some());
             changes.extend(change);
-            changes.extend(given_up.into_iter().flat_map(|named| reverts::report_empty_start(self.draft.view, named, self.draft.now)));
+            changes.extend(given_up.into_iter().flat_map(|named| report_empty_start(self.draft.view, named, self.draft.now)));
             given.push(id);
             self.placed.insert((name, id), volume);
         }
@@ -271,14 +273,14 @@ impl TaskVolumes<'_> {
     /// the draft, so the decisions of this pass affect it only in the next pass.
     fn may_abandon(&self, id: NamedId, volume: &Volume) -> bool {
         let (view, policy) = (self.draft.view, self.spec.task.on_node_lost);
-        let awaits_data = || volume.pending.is_some() || backup::recovery(view).is_some();
+        let awaits_data = || volume.pending.is_some() || backups::recovery(view).is_some();
         let is_allowed = || view.named(id).is_some_and(|named| users::may_start_empty(view, self.spec, &named.name));
         if volume.each_node || !is_allowed() || awaits_data() {
             return false;
         }
         let is_over = match volume.node.and_then(|node| view.node(node)) {
             Some(node) if node.status.state != NodeState::Down => false,
-            Some(node) => enforce::replacement_time(policy, node.status.since).is_some_and(|at| at <= self.draft.now),
+            Some(node) => replacement_time(policy, node.status.since).is_some_and(|at| at <= self.draft.now),
             None => true,
         };
         is_over && view.volume_user(id).is_none()

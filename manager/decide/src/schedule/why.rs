@@ -20,9 +20,9 @@ use super::spread::{Branches, SortKey};
 use super::suggestions::suggest;
 use super::volumes::{PlacedVolumes, TaskVolumes};
 use crate::Dirty;
-use crate::allocate::pools::Pools;
-use crate::constraint;
-use crate::draft::Draft;
+use crate::base::constraint;
+use crate::base::draft::Draft;
+use crate::base::pools::Pools;
 
 /// The service or task to explain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

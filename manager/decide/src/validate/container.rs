@@ -8,7 +8,7 @@ use cluster_types::{ContainerSpec, HOST_GATEWAY, ImageRef, NetworkMode, TaskSpec
 
 use super::syntax::{self, Quoted};
 use super::{Problems, compose, duration, health, isolation, labels, logging, mounts, security, versioned_files};
-use crate::template;
+use crate::base::template;
 
 pub(super) fn check(problems: &mut Problems, task: &TaskSpec) {
     let container = &task.container;

@@ -4,7 +4,7 @@
 use cluster_types::{ServiceMode, ServiceSpec, limits};
 
 use super::Problems;
-use crate::cron::{CronSchedule, ScheduleError};
+use crate::base::cron::{CronSchedule, ScheduleError};
 
 pub(super) fn check(problems: &mut Problems, spec: &ServiceSpec) {
     match spec.mode {

@@ -7,7 +7,7 @@ use cluster_types::{Mount, MountKind};
 
 use super::syntax::{self, Quoted};
 use super::{Problems, volumes};
-use crate::template;
+use crate::base::template;
 
 /// Top-level directories that cannot contain a mount target. The runtime mounts them and masks some
 /// of their paths, and another mount inside them could undo that masking.

@@ -11,7 +11,7 @@ use cluster_state::{AddressHolder, View};
 use cluster_types::{BlockOwner, Network, Protocol, PublishMode, PublishedPort, REGISTRY_PORT, Service, ServiceId, ServiceSpec};
 
 use super::{Problem, Problems, routes};
-use crate::sidecar;
+use crate::queries::parents::sharing_error;
 
 /// Validates a service spec against the cluster. `own` is the service being updated, if any.
 /// Returns an empty list if the spec is valid.
@@ -96,7 +96,7 @@ fn address_conflict(view: &View, network: &Network, address: Ipv4Addr, own: Opti
 fn network_parent_error(view: &View, name: &str) -> Option<String> {
     match view.service_by_name(name) {
         None => Some(format!("cannot share the network of service {name}, which does not exist")),
-        Some(service) => sidecar::sharing_error(service),
+        Some(service) => sharing_error(service),
     }
 }
 

@@ -5,12 +5,13 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use cluster_state::View;
+use cluster_types::certificate::ChallengeType;
 use cluster_types::route::{ANY_HOST, CLOSED_MIDDLEWARE, Chain, MAX_REGEX_BYTES, Middleware, Rule};
-use cluster_types::{Issuer, NetworkMode, Route, RoutingConfig, ServiceId, ServiceSpec, certificate::ChallengeType};
+use cluster_types::{Issuer, NetworkMode, Route, RoutingConfig, ServiceId, ServiceSpec};
 
 use super::syntax::{Quoted, is_dns_label};
 use super::{Problems, duration};
-use crate::routes::{self, conflicting_port};
+use crate::queries::routes::{self, conflicting_port, undefined_middleware_message};
 
 /// The maximum length of a hostname, as in DNS.
 const MAX_HOST_CHARS: usize = 253;
@@ -173,7 +174,7 @@ pub(super) fn in_cluster(problems: &mut Problems, view: &View, spec: &ServiceSpe
         let rival = rival.map(|(other, _)| format!("{} is already routed to service {}", route.name(), other.spec.name));
         // A route from labels stays closed until its middleware is defined.
         let is_undefined = |name: &&str| route.label.is_none() && !routes::routing(view).chains.contains_key(*name);
-        let unknown = route.chain.uses().filter(is_undefined).map(routes::undefined_middleware_message);
+        let unknown = route.chain.uses().filter(is_undefined).map(undefined_middleware_message);
         unknown.chain(rival).for_each(|why| problems.add(&format!("routes[{place}]"), why));
     }
     if let Some(place) = conflicting_port(spec) {

@@ -7,7 +7,7 @@ use cluster_types::{ContainerSpec, FileKind, MountKind, limits};
 
 use super::syntax::{self, Quoted};
 use super::{Problems, mounts};
-use crate::template;
+use crate::base::template;
 
 pub(super) fn name(problems: &mut Problems, name: &str) {
     if !syntax::is_file_name(name) {

@@ -9,7 +9,8 @@ use cluster_types::{MountKind, ServiceSpec, VolumeMount, VolumeOptions};
 
 use super::syntax::{self, Quoted};
 use super::{Problems, labels, mounts};
-use crate::{backup, template};
+use crate::base::template;
+use crate::queries::backup_policy::check_volume_label;
 
 /// The supported mount types. `none` binds a directory of the host.
 const MOUNT_TYPES: [&str; 6] = ["none", "tmpfs", "nfs", "nfs4", "cifs", "smb3"];
@@ -34,7 +35,7 @@ pub(super) fn mount(problems: &mut Problems, volume: &VolumeMount) {
 }
 
 pub(super) fn backup_policy(problems: &mut Problems, labels: &BTreeMap<String, String>) {
-    backup::check_volume_label(labels).unwrap_or_else(|why| problems.add("labels", format!("{POLICY_LABEL}: {why}")));
+    check_volume_label(labels).unwrap_or_else(|why| problems.add("labels", format!("{POLICY_LABEL}: {why}")));
 }
 
 pub(super) fn options(problems: &mut Problems, options: &VolumeOptions) {

@@ -6,7 +6,7 @@ use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use cluster_api::ApiError;
-use cluster_decide::certificates::{self, OrderFailure};
+use cluster_decide::networking::certificates::{self, OrderFailure};
 use cluster_types::certificate::IssuedCertificate;
 use cluster_types::{Issuer, NamedContent, NamedKind};
 use futures::future::BoxFuture;

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use cluster_decide::certificates::OrderFailure;
-use cluster_decide::{certificates, drain};
+use cluster_decide::networking::certificates::{self, OrderFailure};
+use cluster_decide::networking::drain;
 use cluster_types::Issuer;
 use cluster_types::certificate::{AcmeOrder, ChallengeType, IssuedCertificate, Renewal};
 use instant_acme::{Account, AuthorizationStatus, ChallengeStatus, Identifier, NewOrder, Order, OrderStatus};

@@ -5,7 +5,7 @@ use std::fmt;
 
 use cluster_api::callers::CallerKind;
 use cluster_api::{ApiError, Caller, FieldError};
-use cluster_decide::influence::{Protected, Target};
+use cluster_decide::planning::influence::{Protected, Target};
 use cluster_state::View;
 use cluster_types::{Author, limits};
 use tonic::{Request, Status};

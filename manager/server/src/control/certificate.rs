@@ -2,7 +2,8 @@
 //! in `acme`.
 
 use cluster_api::{ApiError, FieldError, pb};
-use cluster_decide::{certificates, validate};
+use cluster_decide::networking::certificates;
+use cluster_decide::validate;
 use cluster_types::{Certificate, Issuer, NamedContent, NamedKind};
 
 use super::caller::Requester;

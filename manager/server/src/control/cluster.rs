@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_api::{ApiError, FieldError, pb};
-use cluster_decide::liveness;
+use cluster_decide::nodes::liveness;
 use cluster_state::View;
 use cluster_types::{Change, Cluster, EncryptionConfig, JoinSecrets, Object, Role, UnlockKey, limits};
 
@@ -42,7 +42,7 @@ pub(super) async fn get(core: &Core, _: pb::GetClusterRequest) -> Result<(pb::Ge
         overlay: Some(settings::overlay_status(&view, cluster)),
         wanted_managers: cluster.manager_policy.map_or(0, |policy| policy.count),
         manager_timeout_ms: cluster.manager_policy.map_or(0, |policy| u64::try_from(policy.replace_after.as_millis()).unwrap_or(u64::MAX)),
-        eligible_managers: count(cluster_decide::membership::replacement::eligible(&view).count()),
+        eligible_managers: count(cluster_decide::nodes::membership::replacement::eligible(&view).count()),
         supports_scaling: true,
         format: cluster_types::FormatVersion::NEWEST.0,
         ca_rotation: ca::rotation::progress(core, &view, cluster).unwrap_or_default(),

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use cluster_api::pb;
-use cluster_decide::alerts;
 use cluster_decide::diagnosis::{Attention, Finding, Focus, NextStep, Snapshot, diagnose, published_ports};
+use cluster_decide::reports::alerts;
 use cluster_state::View;
 use cluster_types::{Service, TaskId};
 

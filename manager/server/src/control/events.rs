@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use cluster_api::pb::events_request::Since;
 use cluster_api::{ApiError, FieldError, pb};
-use cluster_decide::events;
+use cluster_decide::reports::events;
 use cluster_types::Timestamp;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;

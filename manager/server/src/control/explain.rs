@@ -5,8 +5,9 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 
 use cluster_api::{ApiError, pb};
+use cluster_decide::networking::routes;
 use cluster_decide::schedule::{Explanation, NodeVerdict, Score, Subject, why};
-use cluster_decide::{autoscale, routes};
+use cluster_decide::services::autoscale;
 use cluster_state::View;
 use cluster_types::{NodeId, Task, TaskState};
 

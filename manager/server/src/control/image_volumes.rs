@@ -4,9 +4,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cluster_decide::images;
-use cluster_decide::routes::ports;
-use cluster_decide::stack::{StackSpec, ephemeral_paths};
+use cluster_decide::networking::routes::ports;
+use cluster_decide::planning::stack::{StackSpec, ephemeral_paths};
+use cluster_decide::storage::images;
 use cluster_state::View;
 use cluster_types::{ImageRef, REGISTRY_PORT, Service, ServiceSpec};
 use futures::future::join_all;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cluster_api::{ApiError, ApiErrorKind, pb};
-use cluster_decide::stack::belongs_to;
+use cluster_decide::base::stack_objects::belongs_to;
 use cluster_state::View;
 use cluster_types::limits::MAX_NAME_LENGTH;
 use cluster_types::{Service, Task, TaskId, Timestamp};

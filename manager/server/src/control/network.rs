@@ -5,7 +5,7 @@ use std::sync::Arc;
 use cluster_api::convert::FieldError;
 use cluster_api::pb;
 use cluster_api::status::{ApiError, ApiErrorKind, code};
-use cluster_decide::network;
+use cluster_decide::networking::network;
 use cluster_decide::validate::{self, Problem};
 use cluster_state::View;
 use cluster_types::{BlockOwner, Change, DEFAULT_NETWORK, Meta, Network, NetworkId, NetworkSpec, Object, ObjectKey, Subnet};

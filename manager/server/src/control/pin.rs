@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use cluster_api::pb::Resolve;
 use cluster_api::status::{ApiError, ApiErrorKind, code};
-use cluster_decide::images;
+use cluster_decide::storage::images;
 use cluster_state::View;
 use cluster_types::image::without_pin;
 use cluster_types::{FormatVersion, ImageRef, Platform, REGISTRY_PORT, Service, ServiceSpec};

@@ -2,7 +2,7 @@
 
 use cluster_api::{ApiError, pb};
 use cluster_decide::drain_progress;
-use cluster_decide::rebalance::{self, Move};
+use cluster_decide::services::rebalance::{self, Move};
 use cluster_state::View;
 use cluster_types::Change;
 

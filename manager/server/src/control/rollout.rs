@@ -19,6 +19,6 @@ pub(super) async fn get(core: &Core, request: pb::GetRolloutRequest) -> Result<(
     let message = current_message(&view, service.id)?;
     let explained: Vec<Arc<Task>> = view.tasks_of_service(service.id).map(|task| view.with_pending_reason(task)).collect();
     let tasks: Vec<&Task> = explained.iter().map(Arc::as_ref).collect();
-    let report = RolloutReport::of(service, cluster_decide::counts::of(&view, service), &tasks, &scope);
+    let report = RolloutReport::of(service, cluster_decide::services::counts::of(&view, service), &tasks, &scope);
     Ok((pb::GetRolloutResponse { service: Some(message), report: Some((&report).into()) }, freshness))
 }

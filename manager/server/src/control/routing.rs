@@ -2,7 +2,8 @@
 //! whole, and a write must be based on the latest version.
 
 use cluster_api::{ApiError, pb};
-use cluster_decide::{routes, validate};
+use cluster_decide::queries::routes;
+use cluster_decide::validate;
 use cluster_state::View;
 use cluster_types::{Named, NamedContent, NamedKind, RoutingConfig};
 

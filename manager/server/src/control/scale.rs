@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use cluster_api::pb;
 use cluster_api::status::{ApiError, ApiErrorKind};
-use cluster_decide::influence::Target;
-use cluster_decide::volume::rollbacks::removal_warnings;
+use cluster_decide::planning::influence::Target;
+use cluster_decide::storage::volume::rollbacks::removal_warnings;
 use cluster_types::{Change, Object, Service, ServiceSpec, Version};
 
 use super::caller::Requester;

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use cluster_api::convert::FieldError;
 use cluster_api::pb;
 use cluster_api::status::{ApiError, ApiErrorKind, code};
-use cluster_decide::counts;
-use cluster_decide::influence::Target;
 use cluster_decide::job_progress;
-use cluster_decide::revision;
-use cluster_decide::routes::labels;
+use cluster_decide::networking::routes::labels;
+use cluster_decide::planning::influence::Target;
+use cluster_decide::planning::revision;
+use cluster_decide::services::counts;
+use cluster_decide::storage::volume::rollbacks::removal_warnings;
 use cluster_decide::validate::{self, Problem};
-use cluster_decide::volume::rollbacks::removal_warnings;
 use cluster_state::View;
 use cluster_types::alert::POLICY_LABEL;
 use cluster_types::{
@@ -35,7 +35,7 @@ pub(super) async fn create(
     let view = core.read_current().await?;
     let mut spec = parse_spec(&view, request.spec)?;
     // A one-off container must find the uploaded files where its stack keeps them.
-    cluster_decide::stack::locate_uploads(&view, &mut spec.task.container);
+    cluster_decide::planning::stack::locate_uploads(&view, &mut spec.task.container);
     by.authorize(&view, [Target::Service(&spec)])?;
     let id: ServiceId = key.object_id();
     let mut warnings = Vec::new();
@@ -70,7 +70,8 @@ pub(super) async fn update(
     warnings.extend(removal_warnings(&view, Some(service), &spec));
     let expect = if request.expect == 0 { service.meta.version } else { Version(request.expect) };
     let id = service.id;
-    let resubmitted = (request.always_advance && spec == *service.spec).then(|| cluster_decide::resubmission::step(&view, service));
+    let resubmitted =
+        (request.always_advance && spec == *service.spec).then(|| cluster_decide::planning::resubmission::step(&view, service));
     let object = Object::Service(Arc::new(Service::new(id, spec, by.author(request.message)?)));
     let steps = resubmitted.flatten().map(|step| Change::Service(id, step));
     let view = core.propose(key, [Change::Update { object, expect }].into_iter().chain(steps).collect()).await?;
@@ -202,7 +203,7 @@ pub(super) fn current_message(view: &View, id: ServiceId) -> Result<pb::Service,
 /// Like [`check_spec`], but leaves the count of an autoscaled service to the autoscaler.
 pub(super) fn prepare_spec(view: &View, spec: &mut ServiceSpec, of: Option<&Service>) -> Result<Vec<String>, ApiError> {
     let (requested, mut warnings) = (spec.mode, check_spec(view, spec, of)?);
-    cluster_decide::autoscale::keep_count(of.map(|service| &*service.spec), spec);
+    cluster_decide::services::autoscale::keep_count(of.map(|service| &*service.spec), spec);
     if spec.mode != requested && of.is_some_and(|service| service.spec.mode != requested) {
         warnings.push(format!("the number of replicas is ignored, because {} is autoscaled", spec.name));
     }

@@ -1,4 +1,4 @@
-//! Deploys a stack: all services and networks of an application at once. `cluster_decide::stack`
+//! Deploys a stack: all services and networks of an application at once. `cluster_decide::planning::stack`
 //! computes the changes. Secrets and configs are written beforehand, and the services refer to
 //! their latest versions.
 
@@ -6,9 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_api::status::{ApiError, ApiErrorKind, code};
 use cluster_api::{FieldError, pb};
-use cluster_decide::images;
-use cluster_decide::influence::Target;
-use cluster_decide::stack::{self, Baseline, Plan, PlanStep, StackService, StackSpec, StepAction};
+use cluster_decide::base::stack_objects::belongs_to;
+use cluster_decide::planning::influence::Target;
+use cluster_decide::planning::stack::{self, Baseline, Plan, PlanStep, StackService, StackSpec, StepAction};
+use cluster_decide::storage::images;
 use cluster_decide::validate::Problem;
 use cluster_state::View;
 use cluster_types::{FileKind, ImageRef, NamedAttachment, NetworkSpec, STACK_LABEL, Service, Version};
@@ -101,14 +102,13 @@ fn is_applied(view: &View, key: IdempotencyKey) -> bool {
 /// replaces or removes.
 fn authorize(by: &Requester, view: &View, desired: &StackSpec) -> Result<(), ApiError> {
     let is_listed = |service: &Service| desired.services.iter().any(|listed| listed.spec.name == service.spec.name);
-    let old =
-        view.services().filter(|service| stack::belongs_to(service, &desired.name) && (!desired.keeps(service) || is_listed(service)));
+    let old = view.services().filter(|service| belongs_to(service, &desired.name) && (!desired.keeps(service) || is_listed(service)));
     by.authorize(view, desired.services.iter().map(|service| &service.spec).chain(old.map(|service| &*service.spec)).map(Target::Service))
 }
 
 /// Returns the existing service that has the same name as `service`, if it belongs to the stack.
 fn existing_service<'v>(view: &'v View, desired: &StackSpec, service: &StackService) -> Option<&'v Service> {
-    view.service_by_name(&service.spec.name).filter(|known| stack::belongs_to(known, &desired.name)).map(|known| &**known)
+    view.service_by_name(&service.spec.name).filter(|known| belongs_to(known, &desired.name)).map(|known| &**known)
 }
 
 /// Returns the images that the stack builds itself and that the cluster does not have yet. Their

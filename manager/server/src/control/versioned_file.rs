@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use cluster_api::status::{ApiError, ApiErrorKind, code};
 use cluster_api::{FieldError, pb};
-use cluster_decide::influence::Target;
+use cluster_decide::planning::influence::Target;
 use cluster_decide::validate;
 use cluster_state::View;
 use cluster_types::{

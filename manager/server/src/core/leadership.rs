@@ -65,7 +65,7 @@ impl Core {
         self.sessions.end_all();
         self.looks.clear();
         self.reports.clear();
-        *self.readings() = cluster_decide::alerts::Readings::default();
+        *self.readings() = cluster_decide::reports::alerts::Readings::default();
     }
 
     /// Returns the location of the leader.

@@ -4,7 +4,7 @@
 use cluster_api::convert::FieldError;
 use cluster_api::pb;
 use cluster_api::status::{ApiError, ApiErrorKind, code};
-use cluster_decide::leases::{self, LeaseError};
+use cluster_decide::networking::leases::{self, LeaseError};
 use cluster_types::NodeId;
 
 use crate::core::Core;

@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 
 use cluster_api::pb::manager_message::Item;
-use cluster_decide::network_view::{self, AffectedNodes};
-use cluster_decide::{assignment, versioned_files};
+use cluster_decide::networking::network_view::{self, AffectedNodes};
+use cluster_decide::nodes::{assignment, versioned_files};
 use cluster_types::{Change, Event, EventKind, NodeId, NodeState, NodeStatus, NodeStep, Object, RaftMember, Role, TaskState};
 
 use crate::core::Core;

@@ -2,7 +2,7 @@
 //! certificate, and its tasks are replaced.
 
 use cluster_api::ApiError;
-use cluster_decide::volume::marks::before_leave;
+use cluster_decide::storage::volume::marks::before_leave;
 use cluster_types::NodeId;
 
 use crate::core::Core;

@@ -12,7 +12,7 @@ use std::time::Duration;
 use cluster_api::envelope::Envelope;
 use cluster_api::pb::manager_message::Item;
 use cluster_api::{ApiError, chunking, pb};
-use cluster_decide::{assignment, liveness, versioned_files};
+use cluster_decide::nodes::{assignment, liveness, versioned_files};
 use cluster_types::{
     Assignments, Change, FileContent, ImagePrefetch, Node, NodeNetwork, NodeState, NodeStatus, NodeStep, Role, SessionStamp, SyncSet,
     SyncUpdate, Version,
@@ -206,7 +206,7 @@ impl Session {
                 let (view, names) = (self.core.raft.view(), std::collections::BTreeSet::from_iter(wake.names));
                 names
                     .iter()
-                    .filter_map(|name| cluster_decide::autoscale::wake(&view, name))
+                    .filter_map(|name| cluster_decide::services::autoscale::wake(&view, name))
                     .for_each(|change| self.core.reports.push_change(change));
                 Ok(())
             }

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use cluster_api::pb;
-use cluster_decide::events::{NameCache, UserEvent};
+use cluster_decide::reports::events::{NameCache, UserEvent};
 use cluster_history::AUTHOR_ATTRIBUTE;
 use cluster_state::{Applied, View, codec};
 use cluster_types::{ObjectKey, Timestamp, Version};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cluster_decide::alerts::Alerter;
+use cluster_decide::reports::alerts::Alerter;
 use tokio::task::JoinSet;
 
 use crate::core::Core;

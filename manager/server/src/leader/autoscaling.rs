@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_api::pb;
-use cluster_decide::autoscale::{self, Autoscaler, Counters};
+use cluster_decide::services::autoscale::{self, Autoscaler, Counters};
 use cluster_state::View;
 use cluster_types::NodeId;
 use tokio::time::{Instant, sleep_until};

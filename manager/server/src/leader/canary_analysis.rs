@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cluster_api::pb;
-use cluster_decide::canary::{self, CanaryComparison};
+use cluster_decide::networking::canary::{self, CanaryComparison};
 use cluster_raft::StateUpdate;
 use cluster_types::route::ResponseStats;
 use cluster_types::{Event, Service, ServiceId};

@@ -8,7 +8,8 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_decide::{Dirty, Plan, liveness};
+use cluster_decide::nodes::liveness;
+use cluster_decide::{Dirty, Plan};
 use cluster_raft::{StateUpdate, Subscription};
 use cluster_state::{EntryBatches, View};
 use cluster_types::{Change, Timestamp};

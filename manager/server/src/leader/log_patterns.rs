@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_api::pb;
-use cluster_decide::alerts::{self, LOG_MATCH_LIFETIME};
+use cluster_decide::reports::alerts::{self, LOG_MATCH_LIFETIME};
 use cluster_types::{Service, Timestamp};
 use futures::StreamExt as _;
 

@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use cluster_decide::{images, liveness};
+use cluster_decide::nodes::liveness;
+use cluster_decide::storage::images;
 use cluster_state::View;
 use cluster_types::{NodeId, NodeState, Timestamp};
 use futures::future::join_all;

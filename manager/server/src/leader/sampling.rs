@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_api::pb;
-use cluster_decide::alerts::{NodeReading, Readings, ReplicaReading};
+use cluster_decide::reports::alerts::{NodeReading, Readings, ReplicaReading};
 use cluster_history::{Frame, SAMPLE_INTERVAL_MS, Sampler};
 use cluster_types::Timestamp;
 
@@ -66,13 +66,13 @@ async fn collect(core: &Arc<Core>) -> (Vec<pb::UsageResponse>, Vec<pb::UsageResp
     let view = core.raft.view();
     let hosts = view.nodes().map(|node| (node.id, pb::UsageWanted { all: true, ..pb::UsageWanted::default() })).collect();
     // Without routes, no router runs and all counters are zero.
-    if cluster_decide::routes::all(&view).next().is_none() {
+    if cluster_decide::queries::routes::all(&view).next().is_none() {
         let idle = view.nodes().map(|node| pb::UsageResponse { node: node.id.to_string(), ..pb::UsageResponse::default() }).collect();
         return (responses(core, hosts).await, idle);
     }
     let (hosts, mut routers) = tokio::join!(responses(core, hosts), responses(core, usage::router_queries(&view, Vec::new())));
     // A node must not be able to create series with arbitrary names.
-    let routes: BTreeSet<String> = cluster_decide::routes::all(&view).map(|(_, route)| route.name()).collect();
+    let routes: BTreeSet<String> = cluster_decide::queries::routes::all(&view).map(|(_, route)| route.name()).collect();
     let exists = |traffic: &pb::RouteTraffic| routes.contains(&traffic.route) && view.service_by_name(&traffic.service).is_some();
     routers.iter_mut().for_each(|response| response.routes.retain(exists));
     (hosts, routers)

@@ -6,8 +6,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use cluster_api::ApiError;
-use cluster_decide::backup::{forget_lists, repositories, update_content};
-use cluster_decide::volume::stale_copies::Keeper;
+use cluster_decide::queries::backups::repositories;
+use cluster_decide::storage::backup::{forget_lists, update_content};
+use cluster_decide::storage::volume::stale_copies::Keeper;
 use cluster_raft::RecoveredState;
 use cluster_state::{State, View};
 use cluster_types::backup::{BackupTarget, Bucket, Recovery, Repository};

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use cluster_api::pb;
-use cluster_decide::admission::{AgentInstance, CurrentSession};
-use cluster_decide::view_acks::ViewAcks;
+use cluster_decide::networking::view_acks::ViewAcks;
+use cluster_decide::nodes::admission::{AgentInstance, CurrentSession};
 use cluster_types::{NodeId, Timestamp, Version};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;

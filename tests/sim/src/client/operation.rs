@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use cluster_decide::stack;
+use cluster_decide::planning::stack;
 use cluster_types::scaling::AUTOSCALE_LABEL;
 use cluster_types::{
     Availability, Dependency, DrainSpec, EndpointMode, FileKind, FileMount, HealthSpec, NetworkAttachment, NetworkId, NetworkMode,

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use cluster_decide::stack::{StackService, StackSpec as StackWish};
+use cluster_decide::planning::stack::{StackService, StackSpec as StackWish};
 use cluster_seeds::SeededRng;
 use cluster_state::View;
 use cluster_types::{Dependency, DependencyCondition, FailureAction, NamedAttachment, NetworkSpec, STACK_LABEL, ServiceMode, ServiceSpec};

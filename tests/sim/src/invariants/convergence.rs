@@ -6,8 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use cluster_decide::liveness::Presence;
-use cluster_decide::{Dirty, constraint, network_view, pass};
+use cluster_decide::base::constraint;
+use cluster_decide::networking::network_view;
+use cluster_decide::nodes::liveness::Presence;
+use cluster_decide::{Dirty, pass};
 use cluster_state::{AddressHolder, View};
 use cluster_types::{
     Availability, Change, Node, NodeId, RestartCondition, Service, ServiceMode, Task, TaskId, TaskState, ViewItem, ViewItems,
@@ -236,7 +238,7 @@ fn nothing_to_decide(leader: &Manager, view: &View, world: &World) -> CheckResul
     let presence = Presence {
         leader_since: now,
         sessions: view.nodes().map(|node| (node.id, now)).collect(),
-        grace: cluster_decide::liveness::grace(view.node_count()),
+        grace: cluster_decide::nodes::liveness::grace(view.node_count()),
     };
     let plan = pass(view, now, 0, &Dirty::all(), &presence);
     let Some(change) = plan.changes.first() else { return Ok(()) };

@@ -1,7 +1,7 @@
 //! Invariant: every tag points to an existing manifest, even with concurrent tagging and removal.
 //! Also, nodes cannot change the list of blobs of a manifest that a user pushed.
 
-use cluster_decide::images::{self, ManifestRef};
+use cluster_decide::storage::images::{self, ManifestRef};
 use cluster_state::{Applied, View};
 use cluster_types::{Named, NamedKind, Object};
 

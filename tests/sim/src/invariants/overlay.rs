@@ -43,6 +43,6 @@ fn accepts(receiver: OverlayStage, sender: OverlayStage) -> bool {
 }
 
 pub(super) fn check_settled(view: &View) -> CheckResult {
-    let progress = view.cluster().and_then(|cluster| cluster_decide::overlay::progress(view, cluster.overlay.as_ref()?));
+    let progress = view.cluster().and_then(|cluster| cluster_decide::networking::overlay::progress(view, cluster.overlay.as_ref()?));
     progress.map_or(Ok(()), |progress| Err(format!("the overlay is still {progress}")))
 }

@@ -2,7 +2,7 @@
 //! it. Once the cluster has settled, nodes prefetch exactly what the state requires, and nothing
 //! for finished updates.
 
-use cluster_decide::prefetch::PrefetchPlan;
+use cluster_decide::services::prefetch::PrefetchPlan;
 use cluster_state::View;
 use cluster_types::{ImagePrefetch, NodeId, SyncUpdate};
 

@@ -3,7 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use cluster_decide::stack::{StackSpec, belongs_to};
+use cluster_decide::base::stack_objects::belongs_to;
+use cluster_decide::planning::stack::StackSpec;
 use cluster_state::{Applied, View};
 use cluster_types::{Entry, EntryMode, RequestId, obsolete_in};
 

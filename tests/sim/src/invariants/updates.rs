@@ -137,7 +137,7 @@ fn is_stopped_by_update(view: &View, task: &Task, seen: u64) -> bool {
     let node = task.node.and_then(|node| view.node(node));
     let constraints = view.spec_of(task).map(|spec| &spec.task.placement.constraints);
     node.is_some_and(|node| {
-        let fits = constraints.is_some_and(|constraints| cluster_decide::constraint::unmet(node, constraints).is_none());
+        let fits = constraints.is_some_and(|constraints| cluster_decide::base::constraint::unmet(node, constraints).is_none());
         fits && node.meta.version.0 <= seen && node.status.state == NodeState::Ready && node.spec.availability == Availability::Active
     })
 }

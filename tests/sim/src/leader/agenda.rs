@@ -3,7 +3,9 @@
 
 use std::sync::Arc;
 
-use cluster_decide::backup::{Job, Policies, agenda, repositories_of};
+use cluster_decide::queries::backup_policy::Policies;
+use cluster_decide::queries::backups::repositories_of;
+use cluster_decide::storage::backup::{Job, agenda};
 use cluster_types::backup::{RepositoryStep, Subject};
 use cluster_types::{Change, Entry, EntryMode, Named, Object, bug};
 

@@ -1,7 +1,7 @@
 //! Models the leader's alerting. A message arrives one tick before the leader learns of it, so the
 //! leader can fail in between.
 
-use cluster_decide::alerts::{self, Alerter, Delivery, NodeReading, Readings};
+use cluster_decide::reports::alerts::{self, Alerter, Delivery, NodeReading, Readings};
 use cluster_types::alert::DeliveryError;
 use cluster_types::{Entry, EntryMode, NodeState};
 

@@ -1,6 +1,6 @@
 //! Models the leader's autoscaling. Every container is busy for the first 20 seconds of each minute.
 
-use cluster_decide::autoscale::{self, Autoscaler, Counters};
+use cluster_decide::services::autoscale::{self, Autoscaler, Counters};
 use cluster_types::scaling::RouterLoad;
 
 use crate::context::Context;

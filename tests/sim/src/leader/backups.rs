@@ -4,7 +4,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cluster_decide::backup::{self, BackupChoice, RestoreOptions};
+use cluster_decide::queries::backups;
+use cluster_decide::storage::backup::{BackupChoice, RestoreOptions};
 use cluster_state::View;
 use cluster_types::backup::{BackupPolicy, BackupTarget, NEVER, Operation, Repository, RepositoryStep, Retention, Subject, Verification};
 use cluster_types::{Author, Change, IdStream, Meta, Named, NamedContent, NamedId, NamedKind, NamedStep, Object, RequestId, Timestamp};
@@ -61,7 +62,7 @@ impl Manager {
 
 /// Returns the changes that record a test of the newest backup, which passed at this time or failed.
 pub(super) fn verify(view: &View, subject: &Subject, passed: Option<Timestamp>, key: RequestId) -> Option<Vec<Change>> {
-    let id = backup::repository(view, TARGET, subject)?.backups.last()?.id.clone();
+    let id = backups::repository(view, TARGET, subject)?.backups.last()?.id.clone();
     let steps = match passed {
         Some(at) => vec![RepositoryStep::Verified(id, Verification { at, summary: String::new() })],
         None => vec![RepositoryStep::FailedTest(id), RepositoryStep::Failed(Operation::Verify, "the service rejected the data".to_owned())],
@@ -71,7 +72,7 @@ pub(super) fn verify(view: &View, subject: &Subject, passed: Option<Timestamp>, 
 
 /// Deletes the expired backups, and returns the changes that record it.
 pub(super) fn prune(view: &View, subject: &Subject, key: RequestId, context: &mut Context) -> Option<Vec<Change>> {
-    let stored = backup::repository(view, TARGET, subject).filter(|stored| !stored.backups.is_empty())?;
+    let stored = backups::repository(view, TARGET, subject).filter(|stored| !stored.backups.is_empty())?;
     for id in &stored.expired {
         context.bucket.remove(id);
         context.watch.pruned(id);

@@ -1,9 +1,10 @@
 //! Models how the leader backs up volumes. The leader or the node can fail between storing a backup
 //! and recording it.
 
-use cluster_decide::backup::{self, CapturePlan, DataVersion, detect_shrink, expired_backups, is_on_lost_node, plan_capture};
-use cluster_decide::volume::node_of;
-use cluster_decide::volume::reverts::accept_revert;
+use cluster_decide::queries::backups;
+use cluster_decide::queries::volumes::node_of;
+use cluster_decide::storage::backup::reverts::accept_revert;
+use cluster_decide::storage::backup::{CapturePlan, DataVersion, detect_shrink, expired_backups, is_on_lost_node, plan_capture};
 use cluster_state::View;
 use cluster_types::backup::{BackupRecord, Operation, Repository, RepositoryStep, Retention, Subject};
 use cluster_types::{Change, Entry, EntryMode, Named, NamedKind, RequestId, Timestamp, bug};
@@ -142,7 +143,7 @@ impl Capture {
     /// Returns the steps that record one backup, note a sudden shrink and apply the retention.
     fn steps(&self, view: &View, named: &Named, backup: BackupRecord, retention: Retention) -> [RepositoryStep; 3] {
         let subject = Subject::Volume(named.key());
-        let mut stored = backup::repository(view, TARGET, &subject).cloned().unwrap_or_else(|| Repository::new(TARGET, subject));
+        let mut stored = backups::repository(view, TARGET, &subject).cloned().unwrap_or_else(|| Repository::new(TARGET, subject));
         let is_accepted = self.accepts_size && named.key() == self.volume;
         stored.shrunk_from = detect_shrink(&stored, named, &backup).filter(|_| !is_accepted).map(|larger| larger.id.clone());
         stored.backups.push(backup.clone());

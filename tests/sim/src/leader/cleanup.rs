@@ -6,10 +6,11 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use cluster_decide::backup::{awaits_rename, next_renames};
-use cluster_decide::volume::generations::deletion;
-use cluster_decide::volume::node_of;
-use cluster_decide::volume::stale_copies::{Keeper, Presence, may_delete};
+use cluster_decide::queries::volumes::node_of;
+use cluster_decide::storage::backup::next_renames;
+use cluster_decide::storage::volume::generations::deletion;
+use cluster_decide::storage::volume::renames::awaits_rename;
+use cluster_decide::storage::volume::stale_copies::{Keeper, Presence, may_delete};
 use cluster_types::backup::SCRATCH_LABEL;
 use cluster_types::volume::{Deletion, VolumeInventory};
 use cluster_types::{

@@ -10,8 +10,12 @@ mod volume;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cluster_decide::volume::{inventory::awaiting_found_data, require_unchanged};
-use cluster_decide::{canary, leases, network, rebalance, revision, validate};
+use cluster_decide::networking::{canary, leases, network};
+use cluster_decide::planning::revision;
+use cluster_decide::queries::volumes::require_unchanged;
+use cluster_decide::services::rebalance;
+use cluster_decide::storage::volume::inventory::awaiting_found_data;
+use cluster_decide::validate;
 use cluster_state::View;
 use cluster_types::alert::Silence;
 use cluster_types::route::ResponseStats;
@@ -125,7 +129,7 @@ fn changes(view: &View, request: &Request, now: Timestamp) -> Result<Vec<Change>
         }
         Operation::AddBackupTarget => Ok(vec![super::backups::create_target("15s")]),
         Operation::Stop(name) => Ok(Vec::from_iter(stop(view, name))),
-        Operation::Wake(name) => Ok(Vec::from_iter(cluster_decide::autoscale::wake(view, name))),
+        Operation::Wake(name) => Ok(Vec::from_iter(cluster_decide::services::autoscale::wake(view, name))),
         Operation::AddChannel => Ok(create_named(request.key, &request.key.short(), NamedContent::Channel(Box::default()))),
         Operation::Silence(duration) => Ok(create_named(
             request.key,
@@ -142,7 +146,7 @@ fn update_service(view: &View, name: &str, edit: &SpecEdit) -> Result<Vec<Change
     let service = view.service_by_name(name).ok_or("there is no such service")?;
     let mut next = Service::clone(service);
     edit.apply(Arc::make_mut(&mut next.spec));
-    cluster_decide::autoscale::keep_count(Some(&service.spec), Arc::make_mut(&mut next.spec));
+    cluster_decide::services::autoscale::keep_count(Some(&service.spec), Arc::make_mut(&mut next.spec));
     next.spec = Arc::new(versioned_file::resolved(view, &next.spec)?);
     next.author = author();
     let mut problems = validate::update(&service.spec, &next.spec);

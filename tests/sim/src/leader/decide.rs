@@ -3,7 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cluster_decide::{Dirty, liveness, pass};
+use cluster_decide::nodes::liveness;
+use cluster_decide::{Dirty, pass};
 use cluster_state::EntryBatches;
 use cluster_types::{Change, Entry, EntryMode, NodeId, Timestamp};
 

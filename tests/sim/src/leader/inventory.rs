@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use cluster_decide::volume::inventory::{expectations, reconcile};
-use cluster_decide::volume::surveys::{affected_nodes, is_unsettled, nodes_with_data};
+use cluster_decide::storage::volume::inventory::{expectations, reconcile};
+use cluster_decide::storage::volume::surveys::{affected_nodes, is_unsettled, nodes_with_data};
 use cluster_state::View;
 use cluster_types::{Entry, EntryMode, Event, NamedId, NodeId, NodeState, Version, bug};
 

@@ -6,8 +6,8 @@
 
 use std::sync::Arc;
 
-use cluster_decide::volume::moves::find_blocker;
-use cluster_decide::volume::step;
+use cluster_decide::queries::volumes::step;
+use cluster_decide::storage::volume::moves::find_blocker;
 use cluster_state::View;
 use cluster_types::{Change, Entry, EntryMode, Named, NodeId, NodeState, RequestId, Volume, VolumeMove, VolumeStep, bug};
 

@@ -4,12 +4,12 @@
 
 use std::sync::Arc;
 
-use cluster_decide::backup::{
+use cluster_decide::queries::volumes::{node_of, require_unchanged};
+use cluster_decide::storage::backup::swap::plan_swap;
+use cluster_decide::storage::backup::{
     BackupChoice, DataVersion, RestoreOptions, RestoredVolume, SelectedBackup, begin_restore, commit_empty, commit_restore,
     is_on_lost_node, plan_restore, scratch_volume, select_backup,
 };
-use cluster_decide::volume::swap::plan_swap;
-use cluster_decide::volume::{node_of, require_unchanged};
 use cluster_state::View;
 use cluster_types::backup::{Operation, RepositoryStep, Subject};
 use cluster_types::volume::VolumeInventory;

@@ -3,11 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cluster_decide::admission::AgentInstance;
-use cluster_decide::network_view::Fabric;
-use cluster_decide::prefetch::PrefetchPlan;
-use cluster_decide::view_acks::ViewAcks;
-use cluster_decide::{assignment, drain, versioned_files};
+use cluster_decide::networking::drain;
+use cluster_decide::networking::network_view::Fabric;
+use cluster_decide::networking::view_acks::ViewAcks;
+use cluster_decide::nodes::admission::AgentInstance;
+use cluster_decide::nodes::{assignment, versioned_files};
+use cluster_decide::services::prefetch::PrefetchPlan;
 use cluster_state::View;
 use cluster_types::{
     Assignments, FileContent, ImagePrefetch, NodeId, SessionStamp, SyncSet, SyncUpdate, TaskAssignment, TaskId, TaskState, Timestamp,

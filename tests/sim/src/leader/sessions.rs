@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use cluster_decide::admission::{AdmissionDecision, AgentInstance, CurrentSession, ReplacedNonces};
-use cluster_decide::liveness;
+use cluster_decide::nodes::admission::{AdmissionDecision, AgentInstance, CurrentSession, ReplacedNonces};
+use cluster_decide::nodes::liveness;
 use cluster_types::{Change, NodeId, NodeState, NodeStatus, NodeStep, SessionStamp, Timestamp, Version};
 
 use super::session::Session;

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use cluster_decide::{rebalance, revision, validate};
+use cluster_decide::planning::revision;
+use cluster_decide::services::rebalance;
+use cluster_decide::validate;
 use cluster_state::View;
 use cluster_types::{
     Author, Change, EntryMode, FileKind, Node, NodeSpec, NodeStatus, NodeStep, Object, RequestId, Service, ServiceId, ServiceSpec,

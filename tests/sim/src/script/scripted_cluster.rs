@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_decide::liveness::Presence;
+use cluster_decide::nodes::liveness::Presence;
 use cluster_decide::{Dirty, pass};
 use cluster_state::{State, View};
 use cluster_types::{

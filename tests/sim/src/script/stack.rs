@@ -1,7 +1,7 @@
 //! Stack commands for scripts. As on a real manager, all services of a deployment change in one
 //! entry.
 
-use cluster_decide::stack::{self, Baseline, Plan, StackService, StackSpec, StepAction};
+use cluster_decide::planning::stack::{self, Baseline, Plan, StackService, StackSpec, StepAction};
 use cluster_types::{Author, EntryMode, STACK_LABEL};
 
 use super::command::Options;

@@ -24,20 +24,51 @@ const MANAGER_LAYERS: &[&[&str]] = &[
     &["authors", "clock", "dial", "metrics", "node_description", "prober", "request", "tag_resolver"],
 ];
 
+/// The modules of `manager/decide`, in the same way.
+const DECIDE_LAYERS: &[&[&str]] = &[
+    &["reports"],
+    &["planning"],
+    &["pass"],
+    &["services", "nodes", "networking"],
+    &["storage"],
+    &["schedule", "validate"],
+    &["queries"],
+    &["base"],
+];
+
+/// The modules of `manager/decide` that only group others.
+const DECIDE_SUBJECTS: [&str; 8] = ["reports", "planning", "services", "nodes", "networking", "storage", "queries", "base"];
+
 #[test]
 fn manager_modules_use_only_lower_layers() {
-    let layer = |module: &str| {
-        let found = MANAGER_LAYERS.iter().position(|layer| layer.contains(&module));
-        found.unwrap_or_else(|| panic!("`{module}` has no layer; add it to MANAGER_LAYERS and to the list in the crate's lib.rs"))
-    };
-    let graph = module_graph(&sources(), "manager/server/src/");
-    for (module, imports) in &graph {
-        let own = layer(module);
-        for import in imports {
-            assert!(layer(import) > own, "manager/server: `{module}` uses `{import}`, which is not in a lower layer");
+    for (directory, layers) in [("manager/server/src/", MANAGER_LAYERS), ("manager/decide/src/", DECIDE_LAYERS)] {
+        let layer = |module: &str| {
+            let found = layers.iter().position(|layer| layer.contains(&module));
+            found.unwrap_or_else(|| panic!("`{module}` has no layer; add it here and to the list in {directory}lib.rs"))
+        };
+        let mut graph = module_graph(&sources(), directory);
+        // Only tests use these modules.
+        graph.retain(|module, _| !["samples", "testbed"].contains(&module.as_str()));
+        for (module, imports) in &graph {
+            let own = layer(module);
+            for import in imports {
+                assert!(layer(import) > own, "{directory}: `{module}` uses `{import}`, which is not in a lower layer");
+            }
         }
+        assert_eq!(graph.len(), layers.concat().len(), "the layers of {directory} list a module that does not exist");
     }
-    assert_eq!(graph.len(), MANAGER_LAYERS.concat().len(), "MANAGER_LAYERS lists a module that does not exist");
+}
+
+#[test]
+fn the_modules_of_a_subject_have_no_cycle() {
+    for subject in DECIDE_SUBJECTS {
+        // The subject is read as if it were a crate.
+        let mut sources = sources();
+        sources.iter_mut().for_each(|source| source.text = source.text.replace(&format!("crate::{subject}::"), "crate::"));
+        let graph = module_graph(&sources, &format!("manager/decide/src/{subject}/"));
+        assert!(graph.len() > 1, "{subject} has no modules");
+        assert_eq!(find_cycle(&graph), None, "these modules of {subject} import each other");
+    }
 }
 
 #[test]

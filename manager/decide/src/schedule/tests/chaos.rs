@@ -6,7 +6,7 @@ use cluster_types::*;
 use proptest::prelude::*;
 
 use crate::Dirty;
-use crate::draft::Draft;
+use crate::base::draft::Draft;
 use crate::schedule::{NodeSet, NodeVerdict, Subject, TaskRequirements, why};
 use crate::testbed::{Testbed, host_port, node_id, service_id, spec};
 

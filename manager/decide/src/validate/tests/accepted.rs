@@ -7,8 +7,10 @@ use std::time::Duration;
 use cluster_types::*;
 use proptest::prelude::*;
 
+use crate::nodes::assignment;
+use crate::services::reap;
 use crate::testbed::{Testbed, host_port, ingress_port, node_id, spec};
-use crate::{assignment, reap, validate};
+use crate::validate;
 
 /// Generates durations from zero to just beyond the maximum.
 fn any_duration() -> impl Strategy<Value = Duration> {

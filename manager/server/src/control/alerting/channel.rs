@@ -2,7 +2,8 @@
 
 use cluster_api::status::code;
 use cluster_api::{ApiError, ApiErrorKind, FieldError, pb};
-use cluster_decide::{alerts, validate};
+use cluster_decide::reports::alerts;
+use cluster_decide::validate;
 use cluster_state::View;
 use cluster_types::alert::{Channel, ChannelKind, Notification, Severity};
 use cluster_types::{FormatVersion, NamedContent, NamedKind};

@@ -1,7 +1,7 @@
 //! Lists the current problems and the alerts.
 
 use cluster_api::{ApiError, pb};
-use cluster_decide::alerts;
+use cluster_decide::reports::alerts;
 use cluster_types::NamedKind;
 
 use crate::control::named;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use cluster_api::status::code;
 use cluster_api::{ApiError, ApiErrorKind, FieldError, pb};
-use cluster_decide::stack::belongs_to;
+use cluster_decide::base::stack_objects::belongs_to;
 use cluster_state::View;
 use cluster_types::alert::Silence;
 use cluster_types::{NamedContent, NamedId, NamedKind, limits};

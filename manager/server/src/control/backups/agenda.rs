@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_api::ApiError;
-use cluster_decide::backup::{BackupChoice, Job, Lane, Policies, agenda, lane, select_backup};
+use cluster_decide::queries::backup_policy::Policies;
+use cluster_decide::storage::backup::{BackupChoice, Job, Lane, agenda, lane, select_backup};
 use cluster_types::backup::{RepositoryStep, Subject};
 use cluster_types::{Change, Named, NamedId, NamedKind, Object};
 use tokio::task::JoinSet;

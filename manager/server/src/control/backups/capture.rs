@@ -9,7 +9,7 @@ use cluster_api::pb::backup_job::What;
 use cluster_api::pb::store_job::Source;
 use cluster_api::{ApiError, pb};
 use cluster_backup_store::Access;
-use cluster_decide::backup::{CapturePlan, DataVersion, detect_shrink, expired_backups, is_dumped, long_pause, plan_capture};
+use cluster_decide::storage::backup::{CapturePlan, DataVersion, detect_shrink, expired_backups, is_dumped, long_pause, plan_capture};
 use cluster_types::backup::{BackupRecord, CaptureMethod, Operation, RepositoryStep, Retention, Subject};
 use cluster_types::bytes::format_bytes;
 use cluster_types::{FormatVersion, Named, NamedId, NodeId};

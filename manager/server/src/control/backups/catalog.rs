@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use cluster_api::ApiError;
 use cluster_backup_store::S3Store;
-use cluster_decide::backup::{recovery, repositories, repository};
+use cluster_decide::queries::backups::{recovery, repositories, repository};
 use cluster_decide::validate;
 use cluster_types::backup::Subject;
 use cluster_types::{NamedContent, NamedId, NamedKind, NodeId, Volume};

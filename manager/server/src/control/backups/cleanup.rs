@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use cluster_api::pb::errand::What;
 use cluster_api::{ApiError, pb};
-use cluster_decide::backup::{awaits_rename, next_renames};
+use cluster_decide::storage::backup::next_renames;
+use cluster_decide::storage::volume::renames::awaits_rename;
 use cluster_raft::StateUpdate;
 use cluster_state::View;
 use cluster_types::backup::SCRATCH_LABEL;

@@ -7,7 +7,7 @@ use cluster_api::pb::backup_job::What;
 use cluster_api::pb::store_job::Source;
 use cluster_api::{ApiError, pb};
 use cluster_backup_store::Access;
-use cluster_decide::backup::{fingerprint, image_blobs};
+use cluster_decide::storage::backup::{fingerprint, image_blobs};
 use cluster_types::NamedId;
 use cluster_types::backup::{BackupRecord, Operation, Recovery, RepositoryStep, Retention, STATE_FILE, Subject};
 

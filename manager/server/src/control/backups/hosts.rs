@@ -8,7 +8,7 @@ use cluster_api::pb::RepositoryFile;
 use cluster_api::pb::backup_job::What;
 use cluster_api::{ApiError, pb};
 use cluster_backup_store::{File, MirroredStore, RemoteStore, Store};
-use cluster_decide::backup::{absent_holders, choose_holders, is_known, was_recovered};
+use cluster_decide::storage::backup::{absent_holders, choose_holders, is_known, was_recovered};
 use cluster_state::View;
 use cluster_types::backup::RepositoryStep;
 use cluster_types::{Change, FormatVersion, NamedKind, NodeId, NodeState, ObjectKey};

@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
 use cluster_api::{ApiError, pb};
-use cluster_decide::backup::{self, Policies, is_eligible, per_node_subjects, repositories_of};
+use cluster_decide::queries::backup_policy::{Policies, is_eligible};
+use cluster_decide::queries::backups::{self, per_node_subjects, repositories_of};
+use cluster_decide::storage::backup;
 use cluster_state::View;
 use cluster_types::backup::{Repository, Subject};
 use cluster_types::{Named, NamedKind};
@@ -62,7 +64,7 @@ pub(crate) async fn problems(
     let (view, freshness) = core.read().await;
     let problems = backup::problems(&view).into_iter().take(MAX_PROBLEMS);
     let problems = problems.map(|problem| pb::BackupProblem { what: problem.what, fix: problem.fix });
-    let newer_host = (backup::recovery(&view).is_some() && core.has_met_newer_node.load(Ordering::Relaxed)).then(|| pb::BackupProblem {
+    let newer_host = (backups::recovery(&view).is_some() && core.has_met_newer_node.load(Ordering::Relaxed)).then(|| pb::BackupProblem {
         what: NEWER_HOST.to_owned(),
         fix: "unless you have done so, let each surviving host that `cluster node ls` lacks or shows as down leave and join again"
             .to_owned(),

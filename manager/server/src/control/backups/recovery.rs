@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use cluster_api::{ApiError, pb};
-use cluster_decide::backup::{forget_lists, targets, unfinished_recovery, update_content};
+use cluster_decide::queries::backups::targets;
+use cluster_decide::storage::backup::{forget_lists, unfinished_recovery, update_content};
 use cluster_types::backup::{BackupTarget, Recovery};
 use cluster_types::{Change, Named, NamedContent};
 

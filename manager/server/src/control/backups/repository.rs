@@ -9,8 +9,9 @@ use cluster_api::pb::backup_job::What;
 use cluster_api::status::code;
 use cluster_api::{ApiError, pb};
 use cluster_backup_store::{Access, Grant, Process, RepositoryLock, S3Store, Store};
-use cluster_decide::backup::{complete_list, detect_missed_shrink, is_known, recovery};
-use cluster_decide::volume::reverts::notice_newer_backups;
+use cluster_decide::queries::backups::recovery;
+use cluster_decide::storage::backup::reverts::notice_newer_backups;
+use cluster_decide::storage::backup::{complete_list, detect_missed_shrink, is_known};
 use cluster_state::View;
 use cluster_types::backup::{BackupRecord, BackupTarget, CaptureMethod, INCARNATION_TAG, Operation, Repository, RepositoryStep, Subject};
 use cluster_types::{Author, Change, FormatVersion, Meta, Named, NamedContent, NamedId, NamedKind, NamedStep, NodeId, Object, Timestamp};
@@ -77,7 +78,7 @@ impl Location {
 
     /// Returns the record, which is empty if the state has none.
     pub(super) fn record(&self, view: &View) -> Repository {
-        let found = cluster_decide::backup::repository(view, self.target, &self.subject);
+        let found = cluster_decide::queries::backups::repository(view, self.target, &self.subject);
         found.cloned().unwrap_or_else(|| Repository::new(self.target, self.subject.clone()))
     }
 

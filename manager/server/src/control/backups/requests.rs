@@ -7,15 +7,15 @@ use cluster_api::pb::backup_job::What;
 use cluster_api::pb::backup_selector::Choice;
 use cluster_api::{ApiError, ApiErrorKind, pb};
 use cluster_backup_store::Access;
-use cluster_decide::backup::{
-    BackupChoice, BackupProblem, RestoreOptions, SelectedBackup, parse_policy, per_node_subjects, plan_capture, plan_restore, recovery,
-    repositories_of, select_backup, targets,
+use cluster_decide::planning::influence::Target;
+use cluster_decide::queries::backup_policy::parse_policy;
+use cluster_decide::queries::backups::{per_node_subjects, recovery, repositories_of, targets};
+use cluster_decide::queries::volumes::node_of;
+use cluster_decide::storage::backup::swap::plan_swap;
+use cluster_decide::storage::backup::{
+    BackupChoice, BackupProblem, RestoreOptions, SelectedBackup, plan_capture, plan_restore, reverts, select_backup,
 };
-use cluster_decide::influence::Target;
 use cluster_decide::validate;
-use cluster_decide::volume::node_of;
-use cluster_decide::volume::reverts;
-use cluster_decide::volume::swap::plan_swap;
 use cluster_state::View;
 use cluster_types::backup::{POLICY_LABEL, Subject};
 use cluster_types::{Change, Named, NamedContent, NamedId, NamedKind, NodeId, Object, Timestamp, Volume};

@@ -6,12 +6,13 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use cluster_api::ApiError;
-use cluster_decide::backup::{
+use cluster_decide::queries::backups::{recovery, repositories_of, targets};
+use cluster_decide::queries::volumes::{node_of, require_unchanged};
+use cluster_decide::storage::backup::swap::SwapPlan;
+use cluster_decide::storage::backup::{
     BackupChoice, DataVersion, RestoreOptions, RestorePlan, RestoredVolume, SelectedBackup, begin_restore, commit_empty, commit_restore,
-    daemon_address, is_on_lost_node, life_probe, plan_restore, recovery, repositories_of, restored_with, select_backup, targets,
+    daemon_address, is_on_lost_node, life_probe, plan_restore, restored_with, select_backup,
 };
-use cluster_decide::volume::swap::SwapPlan;
-use cluster_decide::volume::{node_of, require_unchanged};
 use cluster_state::View;
 use cluster_types::backup::{Operation, RepositoryStep, Subject};
 use cluster_types::{Change, Named, NamedContent, NamedId, NodeId, NodeState};

@@ -7,7 +7,7 @@ use std::time::Duration;
 use cluster_api::ApiError;
 use cluster_api::pb::backup_job::What;
 use cluster_backup_store::Access;
-use cluster_decide::backup::{SelectedBackup, dump_loader, scratch_volume};
+use cluster_decide::storage::backup::{SelectedBackup, dump_loader, scratch_volume};
 use cluster_types::{Change, Named, NodeId, Object};
 
 use super::failed;

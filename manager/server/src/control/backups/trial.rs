@@ -7,7 +7,7 @@ use std::time::Duration;
 use cluster_api::pb::backup_job::What;
 use cluster_api::{ApiError, pb};
 use cluster_backup_store::Access;
-use cluster_decide::backup::{TrialState, trial, trial_state};
+use cluster_decide::storage::backup::{TrialState, trial, trial_state};
 use cluster_types::{Author, Change, NodeId, Object, ObjectKey, Service, ServiceId, TaskId};
 use tokio::time::timeout;
 

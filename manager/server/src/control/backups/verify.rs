@@ -1,7 +1,7 @@
 //! Tests a backup by restoring it on another host and starting its service on the restored data.
 
 use cluster_api::ApiError;
-use cluster_decide::backup::{SelectedBackup, TestPlan, plan_test};
+use cluster_decide::storage::backup::{SelectedBackup, TestPlan, plan_test};
 use cluster_types::backup::{Operation, RepositoryStep, Verification};
 use cluster_types::{NodeState, Task};
 

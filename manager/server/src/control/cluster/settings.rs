@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use cluster_api::{ApiError, FieldError, pb};
-use cluster_decide::overlay;
+use cluster_decide::networking::overlay;
 use cluster_state::View;
 use cluster_types::overlay::{OverlayConfig, OverlayPorts, Transport};
 use cluster_types::{CaRotation, Cluster, ManagerPolicy, NodeState, Protocol, Timestamp};

@@ -2,7 +2,7 @@
 //! each other, and it stays available when that registry is down.
 
 use cluster_api::{ApiError, FieldError, pb};
-use cluster_decide::images::{self, ImageActor, ManifestPush, ManifestRef};
+use cluster_decide::storage::images::{self, ImageActor, ManifestPush, ManifestRef};
 use cluster_state::View;
 use cluster_types::{ImageRef, Manifest};
 

@@ -1,5 +1,5 @@
 //! Asks nodes which volume directories they have, and keeps the state in agreement with them. The
-//! decisions are in `cluster_decide::volume::inventory`.
+//! decisions are in `cluster_decide::storage::volume::inventory`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -7,11 +7,12 @@ use std::time::Duration;
 
 use cluster_api::pb::errand::What;
 use cluster_api::{ApiError, pb};
-use cluster_decide::backup::{SpareBytes, awaits_rename};
-use cluster_decide::volume::generations::{deletion, has_inventory};
-use cluster_decide::volume::inventory::{claims, expectations, reconcile};
-use cluster_decide::volume::node_of;
-use cluster_decide::volume::surveys::{affected_nodes, is_unsettled, nodes_with_data};
+use cluster_decide::queries::volumes::node_of;
+use cluster_decide::storage::backup::SpareBytes;
+use cluster_decide::storage::volume::generations::{deletion, has_inventory};
+use cluster_decide::storage::volume::inventory::{claims, expectations, reconcile};
+use cluster_decide::storage::volume::renames::awaits_rename;
+use cluster_decide::storage::volume::surveys::{affected_nodes, is_unsettled, nodes_with_data};
 use cluster_raft::StateUpdate;
 use cluster_types::volume::{Deletion, VolumeInventory};
 use cluster_types::{FormatVersion, Generation, Named, NamedId, Node, NodeId, NodeState, PendingRename};

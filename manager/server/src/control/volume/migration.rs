@@ -18,10 +18,10 @@ use std::time::Duration;
 
 use cluster_api::pb::errand::What;
 use cluster_api::{ApiError, pb};
-use cluster_decide::backup::DataVersion;
-use cluster_decide::influence::Target;
-use cluster_decide::volume::moves::find_blocker;
-use cluster_decide::volume::{node_of, step};
+use cluster_decide::planning::influence::Target;
+use cluster_decide::queries::volumes::{node_of, step};
+use cluster_decide::storage::backup::DataVersion;
+use cluster_decide::storage::volume::moves::find_blocker;
 use cluster_state::View;
 use cluster_types::bytes::format_bytes;
 use cluster_types::{FormatVersion, Named, NamedContent, NamedId, Node, NodeId, NodeState, RequestId, VolumeMove, VolumeStep};

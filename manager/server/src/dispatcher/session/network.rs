@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use cluster_api::pb;
 use cluster_api::pb::manager_message::Item;
-use cluster_decide::drain;
+use cluster_decide::networking::drain;
 use cluster_state::View;
 use cluster_types::{
     NodeId, SyncItem as _, SyncUpdate, TaskAssignment, TaskId, TaskState, Timestamp, Version, ViewItem, ViewItems, ViewKey,

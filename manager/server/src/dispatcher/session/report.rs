@@ -1,7 +1,7 @@
 //! Validates a node's task and network status reports, and queues them for the log.
 
 use cluster_api::pb;
-use cluster_decide::versioned_files::is_forgotten;
+use cluster_decide::nodes::versioned_files::is_forgotten;
 use cluster_types::limits::{MAX_ERROR_BYTES, MAX_PROBE_OUTPUT_BYTES, MAX_TASK_OUTPUT_BYTES};
 use cluster_types::{Cause, Change, NodeNetwork, NodeStep, TaskId, TaskStatus};
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cluster_decide::images::{self, ImageActor, ManifestPush, ManifestRef};
+use cluster_decide::storage::images::{self, ImageActor, ManifestPush, ManifestRef};
 use cluster_state::View;
 use cluster_types::{Blob, Change, IdStream, Manifest, NodeId, RequestId, Timestamp};
 

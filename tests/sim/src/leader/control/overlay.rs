@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cluster_decide::overlay;
+use cluster_decide::networking::overlay;
 use cluster_state::View;
 use cluster_types::overlay::{OverlayConfig, Transport, TunnelReport};
 use cluster_types::{Change, Cluster, NodeId, NodeNetwork, NodeStep, Object, Timestamp};

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use cluster_decide::stack::{self, StackService, StackSpec as StackWish};
+use cluster_decide::planning::stack::{self, StackService, StackSpec as StackWish};
 use cluster_state::View;
 use cluster_types::{Change, Entry, EntryMode, RequestId};
 

@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use cluster_decide::backup::awaits_rename;
-use cluster_decide::volume::generations::deletion;
+use cluster_decide::storage::volume::generations::deletion;
+use cluster_decide::storage::volume::renames::awaits_rename;
 use cluster_types::{Change, Named, NodeId, ObjectKey, RequestId};
 
 use crate::client::{Origin, Reply, Request};

@@ -1,6 +1,6 @@
 //! Turns the advice of `status` into requests. It reads the same text as a user does.
 
-use cluster_decide::backup::problems;
+use cluster_decide::storage::backup::problems;
 use cluster_seeds::SeededRng;
 use cluster_state::View;
 use cluster_types::Availability;

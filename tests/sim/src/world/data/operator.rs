@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use cluster_decide::backup::{repositories, targets};
+use cluster_decide::queries::backups::{repositories, targets};
 use cluster_seeds::SeededRng;
 use cluster_state::View;
 use cluster_types::backup::{REPLACED_LABEL, SCRATCH_LABEL, Subject};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cluster_decide::stack::{StackService, StackSpec};
+use cluster_decide::planning::stack::{StackService, StackSpec};
 use cluster_seeds::SeededRng;
 use cluster_state::View;
 use cluster_types::backup::POLICY_LABEL;

@@ -1,7 +1,8 @@
 //! Reads what a user could read: `status`, and the records in the volumes and backups that commands list.
 
-use cluster_decide::backup::{awaits_rename, problems};
-use cluster_decide::volume::node_of;
+use cluster_decide::queries::volumes::node_of;
+use cluster_decide::storage::backup::problems;
+use cluster_decide::storage::volume::renames::awaits_rename;
 use cluster_state::View;
 use cluster_types::backup::{BackupRecord, SCRATCH_LABEL, Subject};
 use cluster_types::{NamedKind, NodeId};

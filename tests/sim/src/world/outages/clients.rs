@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cluster_decide::alerts::Readings;
 use cluster_decide::diagnosis::FindingKind;
+use cluster_decide::reports::alerts::Readings;
 use cluster_types::route::ResponseStats;
 use cluster_types::{ServiceSpec, ViewItem};
 

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use cluster_decide::alerts::{self, Readings};
-use cluster_decide::counts;
 use cluster_decide::diagnosis::{Diagnosis, FindingKind, Focus, Health, Snapshot, diagnose};
+use cluster_decide::reports::alerts::{self, Readings};
+use cluster_decide::services::counts;
 use cluster_state::View;
 use cluster_types::alert::Problem;
 use cluster_types::{RolloutOutcome, RolloutReport, RolloutScope, Service, Timestamp};

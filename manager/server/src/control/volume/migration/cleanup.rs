@@ -1,10 +1,10 @@
 //! Cleans up after volume moves: rolls back moves that have no waiting client, and deletes stale
-//! copies as `cluster_decide::volume::stale_copies` allows. This runs on the leader and is driven by the state.
+//! copies as `cluster_decide::storage::volume::stale_copies` allows. This runs on the leader and is driven by the state.
 
 use std::time::Duration;
 
 use cluster_api::pb;
-use cluster_decide::volume::stale_copies::{Keeper, Presence, may_delete};
+use cluster_decide::storage::volume::stale_copies::{Keeper, Presence, may_delete};
 use cluster_raft::{StateUpdate, Subscription};
 use cluster_types::{Change, Named, NamedContent, NamedKind, NamedStep, NodeId, NodeState, Object, VolumeMove, VolumeStep};
 

@@ -1,0 +1,30 @@
+//! The result of a pass.
+
+use cluster_types::{Change, ObjectKey, Timestamp};
+
+use crate::base::dirty::Dirty;
+
+/// A log message about a decision.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Note {
+    /// The object that the message is about.
+    pub about: ObjectKey,
+    /// The message.
+    pub text: String,
+}
+
+/// The result of a pass.
+#[derive(Debug, Clone, Default)]
+pub struct Plan {
+    /// The changes to propose, in order, with `EntryMode::Each`: a stale change is rejected when it
+    /// is applied, and the others still take effect.
+    pub changes: Vec<Change>,
+    /// When to run the next pass if no event arrives.
+    pub wake_at: Option<Timestamp>,
+    /// Log messages about the decisions.
+    pub notes: Vec<Note>,
+    /// The objects that the next pass must reconcile even without an event: those with pending
+    /// timers or unschedulable tasks. The leader loop adds new events to this set. If it could not
+    /// propose all changes, it uses [`Dirty::all`] instead.
+    pub carry: Dirty,
+}

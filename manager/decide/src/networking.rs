@@ -1,0 +1,12 @@
+//! Addresses, the network views of the nodes, routes and their certificates.
+
+pub(crate) mod allocate;
+pub mod canary;
+pub mod certificates;
+pub mod drain;
+pub mod leases;
+pub mod network;
+pub mod network_view;
+pub mod overlay;
+pub mod routes;
+pub mod view_acks;

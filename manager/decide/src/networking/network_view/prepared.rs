@@ -1,0 +1,126 @@
+//! A service's entry in network views. It is built once, and each node gets the part that it needs.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use cluster_state::View;
+use cluster_types::{
+    EndpointView, NetworkAttachment, NetworkId, NodeId, ReplicaInfo, RoutesView, Service, ServiceNetworkView, ServiceView, ViewItem,
+};
+
+use super::fabric::node_is_ready;
+use super::members::{Members, hostname, network_name};
+use super::{is_alive, takes_traffic};
+use crate::networking::canary;
+
+/// A service with its endpoints in all of its networks.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct PreparedService {
+    /// The service with all of its networks, as most nodes get it.
+    whole: Arc<ViewItem>,
+    /// The service with only its first network, for nodes that only forward ingress traffic.
+    first: Arc<ViewItem>,
+    /// Endpoints on nodes that are not ready, by node. They are hidden from other nodes as long as
+    /// the service has an endpoint on a ready node.
+    hidden: BTreeMap<NodeId, Vec<(NetworkId, EndpointView)>>,
+}
+
+/// A task that receives traffic, and whether other nodes may send to it.
+struct Candidate {
+    node: NodeId,
+    is_open: bool,
+    endpoint: EndpointView,
+}
+
+impl PreparedService {
+    pub(super) fn of(view: &View, service: &Service) -> Self {
+        let members = Members::of(view, service);
+        let is_stopped = service.spec.compose().is_some() && !view.tasks_of_service(service.id).any(|task| is_alive(task));
+        let mut candidates = candidates(view, service, &members);
+        let (mut networks, mut hidden): (Vec<_>, BTreeMap<NodeId, Vec<_>>) = (Vec::new(), BTreeMap::new());
+        for network in service.spec.task.network_ids() {
+            let all = candidates.remove(&network).unwrap_or_default();
+            let has_open = all.iter().any(|candidate| candidate.is_open);
+            let (shown, others): (Vec<_>, Vec<_>) = all.into_iter().partition(|candidate| candidate.is_open || !has_open);
+            others.into_iter().for_each(|other| hidden.entry(other.node).or_default().push((network, other.endpoint)));
+            let part = in_network(view, service, network, shown.into_iter().map(|candidate| candidate.endpoint).collect());
+            let (vip, containers) = (part.vip.filter(|_| !is_stopped), members.in_network(view, service, network));
+            networks.push(ServiceNetworkView { vip, containers, ..part });
+        }
+        let (id, name, ports) = (service.id, service.spec.name.clone(), service.endpoint.ports.clone());
+        let (mode, affinity, routes) = (service.spec.endpoint.mode, service.spec.endpoint.affinity, routes(view, service));
+        let service = ServiceView { id, name, mode, affinity, networks, ports, routes };
+        let first = (service.networks.len() > 1).then(|| ServiceView { networks: vec![service.networks[0].clone()], ..service.clone() });
+        let whole = Arc::new(ViewItem::Service(service));
+        let first = first.map_or_else(|| Arc::clone(&whole), |first| Arc::new(ViewItem::Service(first)));
+        Self { whole, first, hidden }
+    }
+
+    /// Returns the part needed by a node that has tasks in the networks `local`, or `None` if the
+    /// node does not need the service.
+    pub(super) fn for_node(&self, node: NodeId, local: &BTreeSet<NetworkId>) -> Option<Arc<ViewItem>> {
+        let ViewItem::Service(service) = &*self.whole else { return None };
+        let is_published = !service.ports.is_empty() || service.routes.is_some();
+        let needs = |place: usize, network: NetworkId| local.contains(&network) || (is_published && place == 0);
+        let all = service.networks.iter().enumerate();
+        let needed: Vec<&ServiceNetworkView> = all.filter(|(place, it)| needs(*place, it.network)).map(|(_, it)| it).collect();
+        if needed.is_empty() {
+            return None;
+        }
+        let own = self.hidden.get(&node);
+        if own.is_none() && needed.len() == service.networks.len() {
+            return Some(Arc::clone(&self.whole));
+        }
+        if own.is_none() && needed.len() == 1 && needed[0].network == service.networks[0].network {
+            return Some(Arc::clone(&self.first));
+        }
+        let mut networks: Vec<ServiceNetworkView> = needed.into_iter().cloned().collect();
+        for network in &mut networks {
+            let own = own.into_iter().flatten().filter(|(id, _)| *id == network.network);
+            let sorted: BTreeSet<_> = own.map(|(_, endpoint)| endpoint).collect();
+            network.endpoints.merge(sorted.into_iter().cloned().collect());
+        }
+        Some(Arc::new(ViewItem::Service(ServiceView { networks, ..service.clone() })))
+    }
+}
+
+fn routes(view: &View, service: &Service) -> Option<RoutesView> {
+    let (list, is_stopped) = (service.spec.routes.clone(), service.spec.mode.tasks() == Some(0) && !service.spec.starts_on_request());
+    let may_sleep = service.spec.starts_on_request() || service.spec.task.container.sleep_after().is_some();
+    let is_updating = crate::queries::replacements::is_updating(service);
+    (!list.is_empty()).then(|| RoutesView { list, is_stopped, is_updating, may_sleep, canary: canary::share(view, service) })
+}
+
+/// Returns the service's tasks that receive traffic, by network.
+fn candidates(view: &View, service: &Service, members: &Members<'_>) -> BTreeMap<NetworkId, Vec<Candidate>> {
+    let mut candidates: BTreeMap<NetworkId, Vec<Candidate>> = BTreeMap::new();
+    for task in view.tasks_of_service(service.id).filter(|task| takes_traffic(task) && !members.is_on_probation(view, task)) {
+        let Some(node) = task.node else { continue };
+        let hostname = hostname(view, service, task);
+        let is_open = view.node(node).is_some_and(|node| node_is_ready(node));
+        let replica = (!service.spec.routes.is_empty()).then(|| ReplicaInfo { node, revision: service.revision_of(task.spec_version) });
+        for has in &task.addresses {
+            let endpoint = EndpointView { address: has.address, hostname: hostname.clone().into(), replica: replica.map(Box::new) };
+            candidates.entry(has.network).or_default().push(Candidate { node, is_open, endpoint });
+        }
+    }
+    candidates
+}
+
+fn in_network(view: &View, service: &Service, network: NetworkId, mut endpoints: Vec<EndpointView>) -> ServiceNetworkView {
+    endpoints.sort();
+    let attachment = service.spec.task.networks.iter().find(|attachment| attachment.network == network);
+    let mut aliases = attachment.map(|attachment: &NetworkAttachment| attachment.aliases.clone()).unwrap_or_default();
+    // A node cannot tell which hyphens in the name of a network stand for dots.
+    let suffix = network_name(view, service, network);
+    if suffix.contains('.') {
+        aliases.extend(aliases.clone().into_iter().map(|alias| format!("{alias}.{suffix}")));
+    }
+    ServiceNetworkView {
+        network,
+        vip: service.endpoint.vips.get(&network).copied(),
+        aliases,
+        endpoints: endpoints.into(),
+        containers: None,
+    }
+}

@@ -1,0 +1,12 @@
+//! The questions about the state that several subjects ask. Each has its one answer here.
+
+pub mod backup_policy;
+pub mod backups;
+pub mod companions;
+pub mod file_copies;
+pub(crate) mod holds;
+pub(crate) mod parents;
+pub(crate) mod replacements;
+pub mod routes;
+pub mod users;
+pub mod volumes;

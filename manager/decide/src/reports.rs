@@ -1,0 +1,4 @@
+//! What users are told: problems, alerts and events.
+
+pub mod alerts;
+pub mod events;

@@ -1,0 +1,145 @@
+//! The recent measurements that the rules need beside the state. Only the leader's memory has them.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+use cluster_state::View;
+use cluster_types::alert::{Problem, Rule};
+use cluster_types::route::ResponseStats;
+use cluster_types::{NodeId, Timestamp, bug};
+
+use super::condition::minutes;
+
+/// How long a matching log line counts as a problem.
+pub const LOG_MATCH_LIFETIME: Duration = minutes(5);
+/// How long the responses of routes are kept.
+pub(super) const RESPONSE_WINDOW: Duration = minutes(5);
+/// The age at which a reading is no longer used.
+const MAX_AGE: Duration = minutes(1);
+/// A disk must have grown in each of [`TREND_STEPS`] periods of this length. One large download is
+/// therefore no trend.
+const TREND_STEP: Duration = minutes(10);
+const TREND_STEPS: usize = 3;
+
+/// The usage of a node. Each pair is the used and the total amount.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct NodeReading {
+    /// The bytes of memory.
+    pub memory: (u64, u64),
+    /// The bytes of the file system that holds the data directory.
+    pub disk: (u64, u64),
+    /// The inodes of that file system.
+    pub inodes: (u64, u64),
+}
+
+/// The usage of a replica.
+#[derive(Debug, Clone, Copy, PartialEq, Default)]
+pub struct ReplicaReading {
+    /// The number of busy cores.
+    pub cpus: f64,
+    /// The bytes of memory.
+    pub memory: u64,
+}
+
+#[derive(Debug, Clone, Default)]
+struct NodeRecord {
+    at: Timestamp,
+    reading: NodeReading,
+    /// The used bytes of the disk at each step of the trend.
+    trend: VecDeque<(Timestamp, u64)>,
+}
+
+/// The recent measurements.
+#[derive(Debug, Clone, Default)]
+pub struct Readings {
+    /// Why the leader cannot write its history, if it cannot.
+    pub history_failure: Option<String>,
+    /// The autoscaler's last decisions.
+    pub scaling: BTreeMap<cluster_types::ServiceId, crate::services::autoscale::Decision>,
+    /// For each service, the hosts whose routers have ejected a replica, with that replica.
+    pub ejections: BTreeMap<String, BTreeSet<(String, String)>>,
+    /// The time of the first reading.
+    started: Option<Timestamp>,
+    nodes: BTreeMap<NodeId, NodeRecord>,
+    replicas: BTreeMap<String, (Timestamp, ReplicaReading)>,
+    routes: BTreeMap<String, VecDeque<(Timestamp, ResponseStats)>>,
+    log_matches: BTreeMap<String, (Timestamp, String)>,
+}
+
+impl Readings {
+    /// Forgets the readings that are too old.
+    pub fn expire(&mut self, now: Timestamp) {
+        self.started.get_or_insert(now);
+        self.nodes.retain(|_, record| now.since(record.at) <= MAX_AGE);
+        self.replicas.retain(|_, (at, _)| now.since(*at) <= MAX_AGE);
+        self.log_matches.retain(|_, (at, _)| now.since(*at) <= LOG_MATCH_LIFETIME);
+        self.routes.values_mut().for_each(|samples| samples.retain(|(at, _)| now.since(*at) < RESPONSE_WINDOW));
+        self.routes.retain(|_, samples| !samples.is_empty());
+    }
+
+    /// Records the usage of a node.
+    pub fn add_node(&mut self, now: Timestamp, node: NodeId, reading: NodeReading) {
+        let record = self.nodes.entry(node).or_default();
+        (record.at, record.reading) = (now, reading);
+        if record.trend.back().is_none_or(|(at, _)| now.since(*at) >= TREND_STEP) {
+            record.trend.drain(..record.trend.len().saturating_sub(TREND_STEPS));
+            record.trend.push_back((now, reading.disk.0));
+        }
+    }
+
+    /// Records the usage of a replica, by the name of its task.
+    pub fn add_replica(&mut self, now: Timestamp, name: &str, reading: ReplicaReading) {
+        self.replicas.insert(name.to_owned(), (now, reading));
+    }
+
+    /// Records the responses of a route since its previous reading.
+    pub fn add_responses(&mut self, now: Timestamp, route: &str, responses: ResponseStats) {
+        if responses.count() > 0 {
+            self.routes.entry(route.to_owned()).or_default().push_back((now, responses));
+        }
+    }
+
+    /// Records a log line that matches one of its service's patterns.
+    pub fn add_log_match(&mut self, at: Timestamp, service: &str, line: String) {
+        self.log_matches.insert(service.to_owned(), (at, line));
+    }
+
+    pub(super) fn node(&self, node: NodeId) -> Option<NodeReading> {
+        self.nodes.get(&node).map(|record| record.reading)
+    }
+
+    /// Returns when a node's disk will be full, at the slowest of its recent rates of growth.
+    pub(super) fn time_until_full(&self, node: NodeId) -> Option<Duration> {
+        let NodeRecord { reading, trend, .. } = self.nodes.get(&node).filter(|record| record.trend.len() > TREND_STEPS)?;
+        let steps = trend.iter().zip(trend.iter().skip(1));
+        let rate = steps.map(|(from, to)| to.1.saturating_sub(from.1) / to.0.since(from.0).as_secs().max(1)).min()?;
+        reading.disk.1.saturating_sub(reading.disk.0).checked_div(rate).map(Duration::from_secs)
+    }
+
+    pub(super) fn replica(&self, name: &str) -> Option<ReplicaReading> {
+        self.replicas.get(name).map(|(_, reading)| *reading)
+    }
+
+    pub(super) fn responses(&self, route: &str, now: Timestamp, window: Duration) -> ResponseStats {
+        let samples = self.routes.get(route).into_iter().flatten().filter(|(at, _)| now.since(*at) < window || bug!(ErrorsKept));
+        samples.fold(ResponseStats::default(), |sum, (_, responses)| sum.merged(responses))
+    }
+
+    pub(super) fn log_match(&self, service: &str) -> Option<&str> {
+        self.log_matches.get(service).map(|(_, line)| line.as_str())
+    }
+
+    /// Returns whether there are enough readings to tell that a problem is over.
+    pub(super) fn can_clear(&self, view: &View, problem: &Problem, now: Timestamp) -> bool {
+        let has_steps = |steps: usize| {
+            let nodes = || view.nodes_by_hostname(&problem.name);
+            nodes().next().is_none() || nodes().any(|node| self.nodes.get(&node.id).is_some_and(|record| record.trend.len() > steps))
+        };
+        match problem.rule {
+            Rule::DiskFull | Rule::NodeMemory | Rule::NodeNetwork => has_steps(0),
+            Rule::DiskFilling => has_steps(TREND_STEPS),
+            Rule::RouteErrors | Rule::Latency => self.started.is_some_and(|started| now.since(started) >= RESPONSE_WINDOW),
+            _ => true,
+        }
+    }
+}

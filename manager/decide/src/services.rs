@@ -1,0 +1,15 @@
+//! The steps that create, replace and remove the tasks of services, and what they no longer need.
+
+pub mod autoscale;
+pub mod counts;
+pub(crate) mod enforce;
+pub(crate) mod job;
+pub(crate) mod migration;
+pub(crate) mod orchestrate;
+pub mod prefetch;
+pub(crate) mod prune;
+pub mod reap;
+pub mod rebalance;
+pub(crate) mod restart;
+pub(crate) mod rollout;
+pub(crate) mod sidecar;

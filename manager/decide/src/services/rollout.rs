@@ -1,0 +1,131 @@
+//! Rolling updates: replaces outdated tasks a few slots at a time, monitors the new tasks, and
+//! pauses, continues or rolls back if too many fail.
+//!
+//! All progress is in the replicated state, so any leader can continue an update: tasks record
+//! their spec and life cycle timestamps, and the service holds the status. Each step of a pass has
+//! its own module. [`status`] determines the status to continue from, [`slot_states`] classifies
+//! the slots, [`verdict`] counts and evaluates failures, [`advance`] starts the next batch or
+//! completes the update, and [`replace`] updates one slot.
+//!
+//! Failure counts are exact despite leader changes and reaping. A failure is counted if the log
+//! index of its report is above the status's `counted`, which is advanced in the same write. A pass
+//! sees every task that it may need to count, because the reaper never deletes a task in the pass
+//! that first sees its exit. Only a slot's first failure counts; later ones are left to the restart
+//! policy.
+//!
+//! The first batch is evaluated before any other slot is touched ([`advance`]), and no old task
+//! stops before its replacement is prepared ([`replace`]). A bad release therefore costs one batch,
+//! and a mistyped image costs nothing.
+//!
+//! A slot is in flight, and counts against `parallelism`, until its new task serves traffic. A slot
+//! whose failure is tolerated stops counting, and the update continues without it. So does one that has
+//! lost its node and fits on no other. A slot that the
+//! previous update left in flight is updated first, or keeps counting while its node is
+//! unavailable. Jobs have no rolling updates.
+
+mod advance;
+mod explain;
+mod probation;
+mod replace;
+mod slot_states;
+mod status;
+mod verdict;
+
+use cluster_types::{Author, ObjectKey, Service, ServiceId, UpdateConfig, UpdateStatus, Version};
+
+use self::slot_states::UpdateSlotStates;
+use self::status::CurrentStatus;
+use self::verdict::RolloutVerdict;
+use crate::base::draft::Draft;
+use crate::base::stale::Staleness;
+
+/// Reconciles each service that changed or has a pending timer.
+pub(crate) fn step(draft: &mut Draft<'_>) {
+    let due = draft.services_due();
+    // An update may be able to continue when another service frees capacity.
+    let starved: Vec<ServiceId> = draft.starved().difference(&due).copied().collect();
+    for id in due {
+        match draft.service(id) {
+            Some(service) if !service.spec.mode.is_job() => reconcile(draft, &service),
+            Some(_) | None => {}
+        }
+    }
+    for id in starved {
+        match draft.service(id) {
+            Some(service) if service.update.is_some() => reconcile(draft, &service),
+            Some(_) | None => {}
+        }
+    }
+}
+
+fn reconcile(draft: &mut Draft<'_>, service: &Service) {
+    let slots = draft.slots(service.id);
+    let CurrentStatus { mut status, kind } = CurrentStatus::of(draft, service);
+    let config = config(service, &status);
+    let mut survey = UpdateSlotStates::new(&status, config);
+    let mut staleness = Staleness::new(service);
+    for slot in slots.iter() {
+        if replace::release_held(draft, service, slot) {
+            survey.progressed = draft.now;
+        }
+        survey.add(draft, &mut staleness, slot);
+    }
+    if !kind.is_live(!survey.stale.is_empty()) {
+        return replace::hand_over(draft, service, &status, &mut staleness, &slots);
+    }
+    survey.settle_stranded();
+    survey.sort();
+    if status.places == 0 {
+        status.places = survey.remaining_slots();
+    }
+    match verdict::evaluate(draft, service, config, &mut status, &mut survey) {
+        RolloutVerdict::RollBack { to, why } => roll_back(draft, service, to, why),
+        RolloutVerdict::Stop => {
+            store(draft, service, status);
+            replace::cancel_held(draft, &slots);
+        }
+        RolloutVerdict::Continue => {
+            let batch = advance::batch(draft, service, config, &mut status, &survey);
+            store(draft, service, status.clone());
+            // Tasks are created after the status is written. If only part of the plan is applied,
+            // there are then no tasks of an update that was never recorded.
+            for place in survey.stale.iter().take(batch) {
+                replace::replace(draft, service, config, place);
+            }
+            replace::hand_over(draft, service, &status, &mut staleness, &slots);
+        }
+    }
+}
+
+/// Returns the configuration that applies to the update.
+pub(crate) fn config(service: &Service, status: &UpdateStatus) -> UpdateConfig {
+    status.config.unwrap_or(service.spec.update)
+}
+
+/// Returns the maximum number of slots in flight.
+pub(crate) fn parallelism(config: UpdateConfig) -> usize {
+    if config.parallelism == 0 { usize::MAX } else { usize::try_from(config.parallelism).unwrap_or(usize::MAX) }
+}
+
+fn store(draft: &mut Draft<'_>, service: &Service, status: UpdateStatus) {
+    let Some(before) = &service.update else { return draft.update(service.id, status) };
+    if before.state != status.state {
+        note(draft, service.id, status.message.clone());
+    }
+    if *before != status {
+        draft.update(service.id, status);
+    }
+}
+
+fn roll_back(draft: &mut Draft<'_>, service: &Service, to: Version, why: String) {
+    note(draft, service.id, format!("rolling back the update: {why}"));
+    let author = Author { by: Author::ROLLOUT.to_owned(), message: why };
+    draft.roll_back(service, to, author);
+}
+
+fn note(draft: &mut Draft<'_>, service: ServiceId, text: String) {
+    draft.note(ObjectKey::Service(service), text);
+}
+
+#[cfg(test)]
+mod tests;

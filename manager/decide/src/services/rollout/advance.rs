@@ -1,0 +1,148 @@
+//! Determines the size of an update's next batch, and detects the end of the update or of its
+//! canary stage.
+
+use cluster_types::wording::STOP_FIRST_NOTE;
+use cluster_types::{FailureAction, Service, Timestamp, UpdateConfig, UpdateState, UpdateStatus, bug};
+
+use super::slot_states::UpdateSlotStates;
+use super::verdict::noun;
+use super::{explain, replace};
+use crate::base::draft::Draft;
+
+/// Returns the number of slots to start updating now, and updates the status accordingly.
+pub(super) fn batch(
+    draft: &mut Draft<'_>,
+    service: &Service,
+    config: UpdateConfig,
+    status: &mut UpdateStatus,
+    survey: &UpdateSlotStates<'_>,
+) -> usize {
+    let room = canary_limit(config, status, survey).min(survey.stale.len());
+    if room == 0 && survey.waiting.is_empty() {
+        finish_stage(draft, service, config, status, survey);
+        return 0;
+    }
+    let batch = if status.state.is_running() { available_parallelism(draft, service, config, status, survey).min(room) } else { 0 };
+    if batch > 0 {
+        (status.not_before, status.progressed) = (None, draft.now);
+        note_order_change(draft, service, config, status);
+    } else if survey.waiting.is_empty() && status.not_before.is_none() && !config.delay.is_zero() {
+        let at = draft.now.plus(config.delay);
+        status.not_before = Some(at);
+        draft.wake(at, service.id);
+    }
+    batch
+}
+
+/// Returns how many more slots may be updated before the canaries are promoted.
+fn canary_limit(config: UpdateConfig, status: &UpdateStatus, survey: &UpdateSlotStates<'_>) -> usize {
+    if config.canary == 0 || status.promoted || status.state.is_rollback() {
+        return usize::MAX;
+    }
+    usize::try_from(config.canary.saturating_sub(survey.taken)).unwrap_or(usize::MAX)
+}
+
+/// Returns how many slots may start updating now. With a delay, a batch starts once the previous
+/// batch has finished and the delay has passed.
+fn available_parallelism(
+    draft: &mut Draft<'_>,
+    service: &Service,
+    config: UpdateConfig,
+    status: &mut UpdateStatus,
+    survey: &UpdateSlotStates<'_>,
+) -> usize {
+    if bug!(ParallelismIgnored) {
+        return usize::MAX;
+    }
+    let most = super::parallelism(config).min(first_batch_limit(draft, service, config, status, survey));
+    if config.delay.is_zero() || most == 0 {
+        return most.saturating_sub(survey.waiting.len());
+    }
+    match status.not_before {
+        Some(at) if at > draft.now => {
+            draft.wake(at, service.id);
+            0
+        }
+        Some(_) if survey.waiting.is_empty() => most,
+        Some(_) | None => 0,
+    }
+}
+
+/// Limits an update to its first batch until that batch has proved healthy, so that a release that
+/// crashes after a few seconds costs only one batch. Returns the maximum number of slots in flight.
+///
+/// The batch is healthy once each of its tasks has served for the monitor period or passed its
+/// health checks. No limit applies after that, during a rollback, or if the failure action is
+/// `continue`.
+fn first_batch_limit(
+    draft: &mut Draft<'_>,
+    service: &Service,
+    config: UpdateConfig,
+    status: &mut UpdateStatus,
+    survey: &UpdateSlotStates<'_>,
+) -> usize {
+    let is_judged = status.proven || status.state.is_rollback() || config.failure_action == FailureAction::Continue;
+    if is_judged || config.parallelism == 0 {
+        return usize::MAX;
+    }
+    let left = usize::try_from(config.parallelism.saturating_sub(survey.taken)).unwrap_or(usize::MAX);
+    if left > 0 || !survey.waiting.is_empty() {
+        return left.saturating_add(survey.waiting.len());
+    }
+    match survey.unproven_until {
+        Some(at) => {
+            draft.wake(at, service.id);
+            0
+        }
+        None => {
+            status.proven = true;
+            usize::MAX
+        }
+    }
+}
+
+/// Handles an update with no slots left to start. After the last monitor period, the update
+/// completes or its canaries wait for promotion.
+fn finish_stage(draft: &mut Draft<'_>, service: &Service, config: UpdateConfig, status: &mut UpdateStatus, survey: &UpdateSlotStates<'_>) {
+    if status.state == UpdateState::Canary && !survey.stale.is_empty() {
+        return;
+    }
+    match survey.watched_until {
+        Some(at) => draft.wake(at, service.id),
+        None if survey.stale.is_empty() => complete(draft.now, draft, service, config, status, survey),
+        None => {
+            status.state = UpdateState::Canary;
+            let next = if config.judge.is_some() && status.verdict.is_none() { "analyzed" } else { "promoted" };
+            status.message = format!("{} of {} tasks updated: waiting to be {next}", survey.taken, status.places);
+        }
+    }
+}
+
+fn complete(
+    now: Timestamp,
+    draft: &Draft<'_>,
+    service: &Service,
+    config: UpdateConfig,
+    status: &mut UpdateStatus,
+    survey: &UpdateSlotStates<'_>,
+) {
+    let shortfall = survey.lost.first().map(|task| {
+        let (lost, name) = (survey.lost.len(), task.name(&service.spec.name));
+        format!(", but {lost} of {} tasks are not running the target version, such as {name}", status.places.max(1))
+    });
+    let order = replace::why_stop_first(draft, service, config).map(|why| format!("; old tasks stopped first, because {why}"));
+    let cause = Some(&service.author.message).filter(|why| status.state.is_rollback() && !why.is_empty()).map(|why| format!(": {why}"));
+    let verdict = status.verdict.as_ref().map(|verdict| format!("; {verdict}"));
+    let extras = [shortfall, cause, order, verdict].into_iter().flatten().collect::<String>();
+    status.message = explain::truncate(format!("{} completed{extras}", noun(status.state)));
+    status.state = if status.state.is_rollback() { UpdateState::RollbackCompleted } else { UpdateState::Completed };
+    (status.completed, status.not_before) = (Some(now), None);
+}
+
+/// Adds a note to the status message if start-first order is not possible.
+fn note_order_change(draft: &Draft<'_>, service: &Service, config: UpdateConfig, status: &mut UpdateStatus) {
+    match replace::why_stop_first(draft, service, config) {
+        Some(why) if !status.mentions_order() => status.message = format!("{}{STOP_FIRST_NOTE}{why}", status.message),
+        Some(_) | None => {}
+    }
+}

@@ -1,0 +1,246 @@
+//! Classifies a service's slots by their update state, once per pass. Also stops the old tasks of
+//! slots whose new task serves traffic.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster_types::{Availability, NodeState, Task, TaskState, Timestamp, UpdateConfig, UpdateStatus, Version, bug};
+
+use super::{probation, replace};
+use crate::base::draft::Draft;
+use crate::base::slots::Slot;
+use crate::base::stale::Staleness;
+
+/// The update states of a service's slots.
+pub(super) struct UpdateSlotStates<'a> {
+    /// Slots that have only outdated tasks.
+    pub(super) stale: Vec<StaleSlot<'a>>,
+    /// The tasks of in-flight slots that do not serve traffic yet: new tasks, and tasks of a
+    /// superseded update on unavailable nodes.
+    pub(super) waiting: Vec<Arc<Task>>,
+    /// The first waiting task that is not blocked by its old task. The progress deadline applies to
+    /// it.
+    pub(super) pressed: Option<Arc<Task>>,
+    /// New tasks that are no longer waited for, because they failed or timed out.
+    pub(super) lost: Vec<Arc<Task>>,
+    /// New tasks that no node can take, because the node of their slot is unavailable.
+    stranded: Vec<Arc<Task>>,
+    /// The first failure of each slot, if not yet counted, in order of exit.
+    pub(super) failures: Vec<Arc<Task>>,
+    /// The log index up to which failures have been counted.
+    pub(super) counted: Version,
+    /// The number of slots that have a task of this update.
+    pub(super) taken: u64,
+    /// The end of the last monitor period, if it is in the future.
+    pub(super) watched_until: Option<Timestamp>,
+    /// Like `watched_until`, but only for tasks without health checks. The first batch does not
+    /// count as healthy before this time.
+    pub(super) unproven_until: Option<Timestamp>,
+    /// The last time that a slot's new task started serving.
+    pub(super) progressed: Timestamp,
+    config: UpdateConfig,
+    base: Version,
+    forgiven: Version,
+    counted_before: Version,
+    given_up: Timestamp,
+    is_proven: bool,
+}
+
+/// A slot that is waiting to be updated.
+pub(super) struct StaleSlot<'a> {
+    pub(super) slot: Slot<'a>,
+    /// Whether a new task has already failed alongside the old one.
+    pub(super) has_failed: bool,
+}
+
+impl<'a> UpdateSlotStates<'a> {
+    pub(super) fn new(status: &UpdateStatus, config: UpdateConfig) -> Self {
+        Self {
+            stale: Vec::new(),
+            waiting: Vec::new(),
+            pressed: None,
+            lost: Vec::new(),
+            stranded: Vec::new(),
+            failures: Vec::new(),
+            counted: status.counted,
+            taken: 0,
+            watched_until: None,
+            unproven_until: None,
+            progressed: status.progressed,
+            config,
+            base: status.base,
+            forgiven: status.forgiven,
+            counted_before: status.counted,
+            given_up: status.given_up,
+            is_proven: status.proven,
+        }
+    }
+
+    pub(super) fn add(&mut self, draft: &mut Draft<'_>, staleness: &mut Staleness, slot: Slot<'a>) {
+        let has_failed = self.count_failures(draft, staleness, slot);
+        let Some(newest) = slot.wanted().rfind(|task| !staleness.is_stale(draft, task)) else {
+            return self.add_stale(draft, slot, has_failed);
+        };
+        if !has_failed && is_stranded(draft, slot, newest) {
+            return self.stranded.push(Arc::clone(newest));
+        }
+        let of_update = newest.spec_version > self.base;
+        self.taken += u64::from(of_update);
+        let is_done = newest.status.state == TaskState::Complete && !has_failed;
+        if newest.status.is_serving() && self.is_on_probation(draft, staleness, slot, newest) {
+            self.wait_for(slot, newest);
+        } else if newest.status.is_serving() || is_done {
+            slot.wanted().filter(|task| task.id != newest.id).for_each(|task| draft.stop(task));
+            self.record_serving(draft.now, newest, of_update, has_failed);
+        } else if has_failed {
+            self.lost.push(Arc::clone(newest));
+        } else if self.is_made_by_update(draft, staleness, (slot, newest)) {
+            self.wait_for(slot, newest);
+        }
+    }
+
+    /// Returns whether the slot's old task still serves in place of `newest`. After the first batch
+    /// has proved healthy, a new task no longer has to outlast the monitor period.
+    fn is_on_probation(&self, draft: &mut Draft<'_>, staleness: &mut Staleness, slot: Slot<'_>, newest: &Task) -> bool {
+        let is_old = |task: &&Arc<Task>| task.spec_version < newest.spec_version && task.status.is_serving();
+        let Some(old) = slot.wanted().filter(is_old).find(|task| staleness.is_stale(draft, task)) else { return false };
+        probation::lasts(draft, old, newest, if self.is_proven { Duration::ZERO } else { self.config.monitor })
+    }
+
+    /// Adds a slot that has only outdated tasks. If the slot's node is unavailable, the slot cannot
+    /// be updated now, but an earlier update may have left it in flight. In that case, we keep its
+    /// newest serving task and stop the others. If no task is serving, the update waits for the
+    /// slot.
+    fn add_stale(&mut self, draft: &mut Draft<'_>, slot: Slot<'a>, has_failed: bool) {
+        if slot.is_filled() && accepts_replacement(draft, slot) {
+            self.stale.push(StaleSlot { slot, has_failed });
+        } else if let Some(serves) = slot.wanted().rfind(|task| task.status.is_serving()) {
+            slot.wanted().filter(|task| task.id != serves.id).for_each(|task| draft.stop(task));
+        } else if let Some(task) = superseded_task(slot).filter(|_| !has_failed) {
+            self.wait_for(slot, task);
+        }
+    }
+
+    fn wait_for(&mut self, slot: Slot<'_>, task: &Arc<Task>) {
+        if task.meta.created < self.given_up {
+            return self.lost.push(Arc::clone(task));
+        }
+        if self.pressed.is_none() && !replace::waits_for_old_task(slot, task) {
+            self.pressed = Some(Arc::clone(task));
+        }
+        self.waiting.push(Arc::clone(task));
+    }
+
+    /// Lets the update continue without the stranded slots, so that a fix can be shipped during an outage.
+    /// If there are no others, it waits for them, because nothing else can show that the new spec works.
+    pub(super) fn settle_stranded(&mut self) {
+        let has_others = self.taken > 0 || !self.stale.is_empty();
+        for task in std::mem::take(&mut self.stranded) {
+            if has_others || task.meta.created < self.given_up {
+                self.lost.push(task);
+            } else {
+                self.pressed.get_or_insert_with(|| Arc::clone(&task));
+                self.waiting.push(task);
+            }
+        }
+    }
+
+    /// Sorts the stale slots: those that are not running first, and those with an earlier failure
+    /// last.
+    pub(super) fn sort(&mut self) {
+        let runs = |slot: Slot<'_>| slot.wanted().any(|task| task.status.state == TaskState::Running);
+        self.stale.sort_by_key(|place| (place.has_failed, runs(place.slot), place.slot.key()));
+        self.failures.sort_by_key(|task| (task.life.ended_at, task.id));
+    }
+
+    /// Returns the number of slots that remain to be updated.
+    pub(super) fn remaining_slots(&self) -> u64 {
+        u64::try_from(self.stale.len() + self.waiting.len()).unwrap_or(u64::MAX)
+    }
+
+    /// Records the monitor period and start time of a serving task. If the slot has failed before,
+    /// the start does not count as progress, because the task may again run only briefly.
+    fn record_serving(&mut self, now: Timestamp, task: &Task, of_update: bool, has_failed: bool) {
+        let Some(ran) = task.life.ran.filter(|_| of_update) else { return };
+        let until = ran.plus(self.config.monitor);
+        if until > now && task.status.state == TaskState::Running {
+            self.watched_until = self.watched_until.max(Some(until));
+            // A serving task with health checks has passed them, so the first batch need not wait
+            // for its monitor period.
+            self.unproven_until = self.unproven_until.max(Some(until).filter(|_| task.status.health.is_none()));
+        }
+        if !has_failed {
+            self.progressed = self.progressed.max(ran);
+        }
+    }
+
+    /// Records a slot's first failure if it has not been counted. Returns whether the slot has any
+    /// failure since the update started or resumed.
+    fn count_failures(&mut self, draft: &Draft<'_>, staleness: &mut Staleness, slot: Slot<'_>) -> bool {
+        let mut first = true;
+        for task in slot.0.iter().filter(|task| task.life.ended_at > self.forgiven && task.spec_version > self.base) {
+            let has_completed = task.status.state == TaskState::Complete && draft.spec_of(task).is_some_and(|spec| spec.may_complete());
+            if has_completed || !failed_early(task, self.config.monitor) || staleness.is_stale(draft, task) {
+                continue;
+            }
+            if first && task.life.ended_at > self.counted_before {
+                self.failures.push(Arc::clone(task));
+            }
+            self.counted = self.counted.max(task.life.ended_at);
+            first = false;
+        }
+        !first
+    }
+
+    /// Returns whether the update must wait for the slot's newest task. That is the case if the
+    /// task replaces a task that was scheduled. It is also the case if the slot has been
+    /// crash-looping for so long during the update that the replaced task has left the history.
+    ///
+    /// A slot that never had a node may never get one, so it does not block the other slots. Note
+    /// that the replaced task may itself match the current spec, if a superseded update stopped it.
+    fn is_made_by_update(&self, draft: &Draft<'_>, staleness: &mut Staleness, (slot, newest): (Slot<'_>, &Task)) -> bool {
+        let placed = |task: &Task| task.status.state >= TaskState::Assigned;
+        let is_new = newest.spec_version > self.base;
+        let is_woken = || is_new && draft.spec_of(newest).is_some_and(|spec| spec.starts_on_request() && spec.mode.tasks() == Some(1));
+        is_woken() || slot.0.iter().any(|task| placed(task) && (is_new || task.spec_version > self.base || staleness.is_stale(draft, task)))
+    }
+}
+
+/// Returns whether no node can take a replica's new task since its old one has lost its node. A slot whose
+/// old task was stopped before that still counts against the parallelism.
+fn is_stranded(draft: &Draft<'_>, slot: Slot<'_>, new: &Task) -> bool {
+    let has_reason = || new.status.error.is_some() || draft.service(new.service).is_some_and(|it| it.unschedulable_reason(new).is_some());
+    let has_lost_node = |old: &Arc<Task>| match old.node.and_then(|node| draft.node(node)) {
+        Some(node) if node.status.state == NodeState::Down => old.should_run() || old.meta.updated >= node.status.since,
+        Some(node) => node.spec.availability == Availability::Drain && old.should_run(),
+        None => true,
+    };
+    new.node.is_none() && has_reason() && slot.0.iter().rfind(|old| old.node.is_some()).is_some_and(has_lost_node)
+}
+
+/// Returns whether a task exited on its own before the monitor period ended. This includes failing
+/// to start and completing too soon.
+fn failed_early(task: &Task, monitor: Duration) -> bool {
+    let by_itself = matches!(task.status.state, TaskState::Failed | TaskState::Rejected | TaskState::Complete);
+    let Some(ended) = task.life.ended.filter(|_| by_itself) else { return false };
+    task.life.ran.is_none_or(|ran| ended.since(ran) < monitor && !bug!(MonitorNotCounted))
+}
+
+/// Detects a slot that a superseded update left without a running task, and returns that update's
+/// replacement task. In such a slot, the old task was stopped and no task of the replacement's spec
+/// has run yet. The slot stays down while its node is unavailable, so the current update counts it
+/// as in flight.
+fn superseded_task<'a>(slot: Slot<'a>) -> Option<&'a Arc<Task>> {
+    let newest = slot.wanted().next_back().filter(|task| !task.status.state.is_terminal())?;
+    let is_like = |task: &Arc<Task>| task.spec_version == newest.spec_version;
+    let (of_update, before): (Vec<&Arc<Task>>, Vec<_>) =
+        slot.0.iter().filter(|task| task.life.ran.is_some()).partition(|task| is_like(task));
+    let was_stopped = |task: &&Arc<Task>| !task.should_run() && task.life.ended.is_none();
+    (of_update.is_empty() && before.last().is_some_and(was_stopped)).then_some(newest)
+}
+
+/// Returns whether the slot's node accepts tasks. A global service's task on an unavailable node is
+/// updated once the node accepts tasks again.
+fn accepts_replacement(draft: &Draft<'_>, slot: Slot<'_>) -> bool {
+    slot.key().node.is_none_or(|node| draft.node(node).is_some_and(|node| node.is_schedulable()))
+}

@@ -1,0 +1,5 @@
+//! Images, and the operations on volumes and their backups.
+
+pub mod backup;
+pub mod images;
+pub mod volume;

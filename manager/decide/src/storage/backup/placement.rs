@@ -1,0 +1,107 @@
+//! Chooses the nodes that receive a restored volume, and those that store a repository.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use cluster_state::View;
+use cluster_types::backup::Repository;
+use cluster_types::{Availability, FormatVersion, Named, NamedKind, Node, NodeId, NodeState, Timestamp, rank_blob_holders};
+
+use crate::base::constraint;
+use crate::queries::users::services_using;
+use crate::queries::volumes::node_of;
+use crate::schedule::failure_after_volume_move;
+use crate::storage::volume::moves::tasks_using;
+
+/// The number of hosts that store each repository of a `hosts` target.
+const COPIES: usize = 2;
+
+fn can_run_backups(node: &Node) -> bool {
+    node.status.state == NodeState::Ready && node.supports(FormatVersion::BACKUPS)
+}
+
+/// The number of bytes that a restore may write on each node that has reported it.
+pub type SpareBytes = BTreeMap<NodeId, u64>;
+
+/// What a node that gets restored data must offer.
+#[derive(Default)]
+pub(crate) struct Placement<'a> {
+    /// The volumes whose users must be able to run there.
+    pub(crate) volumes: &'a [Arc<Named>],
+    /// A node that is chosen only if no other one with enough space qualifies.
+    pub(crate) avoid: Option<NodeId>,
+    /// The one candidate, if there is no choice.
+    pub(crate) only: Option<NodeId>,
+    /// The size of the data, and the space of the nodes.
+    pub(crate) space: Option<(u64, &'a SpareBytes)>,
+}
+
+impl Placement<'_> {
+    /// Returns the least loaded node that qualifies and has enough space. If none has, it returns the one
+    /// with the most, because sparse files need less than their size.
+    ///
+    /// # Errors
+    /// Describes why no node qualifies.
+    pub(crate) fn choose(&self, view: &View, now: Timestamp) -> Result<NodeId, String> {
+        let mut load: BTreeMap<NodeId, u64> = view.node_usage().map(|(node, usage)| (node, u64::from(usage.tasks))).collect();
+        for node in view.named_of(NamedKind::Volume, "").filter_map(|named| named.content.volume()?.node) {
+            *load.entry(node).or_default() += 1;
+        }
+        let mut candidates: Vec<&Arc<Node>> = view.nodes().filter(|node| self.only.is_none_or(|only| only == node.id)).collect();
+        candidates
+            .sort_by_key(|it| (!can_run_backups(it), self.shortfall(it.id), self.avoid == Some(it.id), load.get(&it.id).copied(), it.id));
+        let mut first_objection = None;
+        for node in candidates {
+            let Some(objection) = objection(view, now, self.volumes, node) else { return Ok(node.id) };
+            first_objection.get_or_insert(objection);
+        }
+        Err(first_objection.unwrap_or_else(|| "the cluster has no such node".to_owned()))
+    }
+
+    /// Returns the number of bytes that a node is known to lack.
+    pub(crate) fn shortfall(&self, node: NodeId) -> u64 {
+        self.space.and_then(|(size, spare)| Some(size.saturating_sub(*spare.get(&node)?))).unwrap_or(0)
+    }
+}
+
+/// Returns the reason why `volumes` cannot be placed on a node.
+fn objection(view: &View, now: Timestamp, volumes: &[Arc<Named>], node: &Node) -> Option<String> {
+    let host = &node.description.hostname;
+    if !can_run_backups(node) {
+        return Some(format!("{host} is not ready"));
+    }
+    let states = || volumes.iter().filter_map(|named| named.content.volume());
+    if !volumes.is_empty() && states().all(|volume| volume.node == Some(node.id)) {
+        return None;
+    }
+    if !node.is_schedulable() {
+        return Some(format!("{host} does not accept new tasks"));
+    }
+    if states().any(|volume| volume.remains.contains(&node.id)) {
+        return Some(format!("{host} is still deleting a stale copy of the volume"));
+    }
+    let mut namesakes = volumes.iter().flat_map(|named| view.volumes_named(&named.name).filter(|other| other.id != named.id));
+    if let Some(copy) = namesakes.find(|other| node_of(other) == Some(node.id) && view.volume_user(other.id).is_some()) {
+        return Some(format!("a task on {host} uses its own copy of volume {}", copy.name));
+    }
+    let names: Vec<&str> = volumes.iter().map(|named| named.name.as_str()).collect();
+    let mut users = names.iter().flat_map(|name| services_using(view, name));
+    if let Some(user) = users.find(|service| !constraint::is_eligible(node, &service.spec.task.placement)) {
+        return Some(format!("{host} does not satisfy the placement constraints of service {}", user.spec.name));
+    }
+    tasks_using(view, volumes).find_map(|task| {
+        let refusal = failure_after_volume_move(view, now, task, &names, node.id)?;
+        Some(format!("{} cannot run there: {host} {refusal}", task.name(&view.spec_of(task)?.name)))
+    })
+}
+
+/// Returns the nodes that should store a repository of a `hosts` target. `source` is the node that
+/// has the original data. Nodes that already have a copy are preferred.
+#[must_use]
+pub fn choose_holders(view: &View, repository: &Repository, source: Option<NodeId>) -> BTreeSet<NodeId> {
+    let candidates = view.nodes().filter(|node| can_run_backups(node) && Some(node.id) != source).map(|node| node.id);
+    let mut ranked = rank_blob_holders(&repository.subject.path(), candidates);
+    let is_drained = |id: &NodeId| view.node(*id).is_some_and(|node| node.spec.availability == Availability::Drain);
+    ranked.sort_by_key(|id| (is_drained(id), !repository.holders.contains(id)));
+    ranked.into_iter().take(COPIES).collect()
+}
