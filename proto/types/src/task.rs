@@ -91,9 +91,6 @@ pub struct TaskStatus {
     pub message: String,
     /// The error from the scheduler or node that keeps the task from reaching its desired state.
     pub error: Option<String>,
-    /// The cause that `error` describes. Read it through [`Self::cause`].
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub cause: Option<Cause>,
     /// The container, once it exists.
     pub container: Option<ContainerStatus>,
     /// The task's health, if it has a check.
@@ -102,6 +99,9 @@ pub struct TaskStatus {
     /// The last lines of output of a failed task, up to `limits::MAX_TASK_OUTPUT_BYTES`.
     #[serde(default)]
     pub output: Option<String>,
+    /// The cause that `error` describes. Read it through [`Self::cause`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cause: Option<Cause>,
 }
 
 impl TaskStatus {

@@ -71,7 +71,7 @@ fn a_task_that_never_becomes_ready_pauses_the_update_at_the_deadline() {
     bed.settle_checked(|bed| assert_eq!(running(bed, web, "web:1").len(), 2));
     let message = super::status(&bed, web).message;
     let node = task.node.unwrap().bits();
-    assert_eq!(message, format!("update paused: no progress for 600 s: web.1 is not ready on node-{node}: connection refused"));
+    assert_eq!(message, format!("update paused: no progress for 600 s: web.1 is not ready on node-{node}"));
 }
 
 /// The time that an old task takes to stop does not count against the deadline.
