@@ -83,7 +83,7 @@ fn a_failed_update_emits_events_with_its_author_and_outcome() {
         bed.advance(Duration::from_secs(1));
     }
     let told = lines(&mut bed);
-    assert_eq!(told[0], "service web updated: image web:1 -> web:2, labels[shop.team], env (operator: friday)");
+    assert_eq!(told[0], "service web updated: image web:1 -> web:2, labels[shop.team], env (by operator: friday)");
     assert!(told.iter().any(|line| line.starts_with("service web update paused: ")), "{told:#?}");
     assert!(!told.iter().any(|line| line.contains("secret") || line.contains("sha256")), "{told:#?}");
 }

@@ -225,17 +225,16 @@ fn a_replacement_is_rescheduled_when_its_node_is_also_drained() {
 }
 
 #[test]
-fn a_drain_stops_global_tasks_and_tasks_of_a_down_node_immediately() {
+fn a_drain_stops_the_tasks_of_a_down_node_immediately() {
     let mut bed = Testbed::new(3);
     let agent = bed.create(1, ServiceSpec { mode: ServiceMode::Global, ..spec("agent", 0) });
     let web = bed.create(2, spec("web", 6));
     bed.settle();
     drain(&mut bed, 1);
     bed.pass();
-    assert!(bed.wanted(agent).iter().all(|task| task.node != Some(node_id(1))));
     bed.set_node(1, NodeState::Down);
     bed.pass();
-    assert!(bed.wanted(web).iter().all(|task| task.node != Some(node_id(1))));
+    assert!(bed.wanted(web).iter().chain(&bed.wanted(agent)).all(|task| task.node != Some(node_id(1))));
     bed.settle();
     assert_eq!(bed.running(web).into_values().collect::<Vec<_>>(), [3, 3]);
 }

@@ -61,7 +61,7 @@ fn status_advises_to_resume_a_paused_update_once_its_replica_serves() {
     let task = first_new(&mut bed, web);
     bed.end(task.id, TaskState::Failed);
     bed.pass();
-    assert_eq!((state(&bed, web), advice(&bed)), (Some(UpdateState::Paused), vec!["cluster why web".to_owned()]));
+    assert_eq!((state(&bed, web), advice(&bed)), (Some(UpdateState::Paused), vec!["cluster service rollback web".to_owned()]));
     bed.settle();
     assert_eq!((state(&bed, web), advice(&bed)), (Some(UpdateState::Paused), vec!["cluster rollout resume web".to_owned()]));
 }
@@ -73,7 +73,7 @@ fn status_does_not_advise_to_spread_a_revision_that_has_just_crashed() {
     end_with_output(&mut bed, &task, TaskState::Failed, "panic");
     bed.settle();
     let advice = |now| Vec::from_iter(bed.problems(now).into_iter().map(|it| it.next));
-    assert_eq!((running(&bed, web, "web:2").len(), advice(bed.now)), (1, vec!["cluster why web".to_owned()]));
+    assert_eq!((running(&bed, web, "web:2").len(), advice(bed.now)), (1, vec!["cluster service rollback web".to_owned()]));
     assert_eq!(advice(bed.now.plus(Duration::from_secs(600))), ["cluster rollout resume web"]);
 }
 
