@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_types::{Availability, NodeState, Task, TaskState, Timestamp, UpdateConfig, UpdateStatus, Version, bug};
+use cluster_types::{NodeState, Task, TaskState, Timestamp, UpdateConfig, UpdateStatus, Version, bug};
 
 use super::{probation, replace};
 use crate::base::draft::Draft;
@@ -23,7 +23,7 @@ pub(super) struct UpdateSlotStates<'a> {
     pub(super) pressed: Option<Arc<Task>>,
     /// New tasks that are no longer waited for, because they failed or timed out.
     pub(super) lost: Vec<Arc<Task>>,
-    /// New tasks that no node can take, because the node of their slot is unavailable.
+    /// New tasks that no node can take, because the node of their slot is down.
     stranded: Vec<Arc<Task>>,
     /// The first failure of each slot, if not yet counted, in order of exit.
     pub(super) failures: Vec<Arc<Task>>,
@@ -211,8 +211,7 @@ impl<'a> UpdateSlotStates<'a> {
 fn is_stranded(draft: &Draft<'_>, slot: Slot<'_>, new: &Task) -> bool {
     let has_reason = || new.status.error.is_some() || draft.service(new.service).is_some_and(|it| it.unschedulable_reason(new).is_some());
     let has_lost_node = |old: &Arc<Task>| match old.node.and_then(|node| draft.node(node)) {
-        Some(node) if node.status.state == NodeState::Down => old.should_run() || old.meta.updated >= node.status.since,
-        Some(node) => node.spec.availability == Availability::Drain && old.should_run(),
+        Some(node) => node.status.state == NodeState::Down && (old.should_run() || old.meta.updated >= node.status.since),
         None => true,
     };
     new.node.is_none() && has_reason() && slot.0.iter().rfind(|old| old.node.is_some()).is_some_and(has_lost_node)
