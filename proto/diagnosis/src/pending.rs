@@ -108,16 +108,21 @@ fn unavailable_volume(replica: &Replica<'_>, view: &VolumeFacts) -> Option<Findi
     // Scaling down comes first, because the service would otherwise start on an empty volume.
     let Some(replicas) = replica.service.spec().mode.tasks() else { return Some(finding) };
     let scale = |replicas| format!("cluster service scale --detach {}={replicas}", replica.service.name());
+    let spec = replica.service.spec();
+    let (stop, start) = match spec.autoscale() {
+        Some(policy) => (format!("{} --detach", spec.stop_command()), format!("cluster service update --autoscale {policy} {}", spec.name)),
+        None => (scale(0), scale(replicas)),
+    };
     let removal = snapshot
         .node(view.volume.node)
         .filter(|node| node.status.state == NodeState::Down)
         .map(|_| format!("cluster node rm --force {host}"));
-    let finding = finding.with_guided_step(format!("{condition}import an exported copy, but stop the service first"), scale(0));
+    let finding = finding.with_guided_step(format!("{condition}import an exported copy, but stop the service first"), stop);
     let finding = removal.into_iter().fold(finding, |finding, command| finding.with_guided_step("then remove the node", command));
     Some(
         finding
             .with_guided_step("then remove the volume", format!("cluster volume rm --force {volume}"))
             .with_guided_step("then import the copy", format!("cluster volume import --node NODE {volume} FILE"))
-            .with_guided_step("then start the service", scale(replicas)),
+            .with_guided_step("then start the service", start),
     )
 }

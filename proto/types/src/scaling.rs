@@ -152,6 +152,15 @@ impl ServiceSpec {
         self.autoscale().is_some_and(|policy| policy.min == 0)
     }
 
+    /// Returns the command that stops the service until a user starts it. The autoscaler would undo a mere change of scale.
+    #[must_use]
+    pub fn stop_command(&self) -> String {
+        match self.autoscale() {
+            Some(_) => format!("cluster service update --autoscale off --replicas 0 {}", self.name),
+            None => format!("cluster service scale {}=0", self.name),
+        }
+    }
+
     /// Returns whether the service is autoscaled or can sleep.
     #[must_use]
     pub fn is_elastic(&self) -> bool {

@@ -11,7 +11,7 @@ use cluster_types::ServiceId;
 use tokio::time::Instant;
 
 use super::update::send_update;
-use crate::commands::volume::relocate::move_elsewhere;
+use crate::commands::volume::relocate::{move_elsewhere, move_idle_volumes};
 use crate::print;
 use crate::render::age;
 use crate::watch::drain::DrainProgress;
@@ -46,7 +46,7 @@ pub(crate) struct DrainNode {
     /// Stop any tasks that have not moved after this time
     #[arg(long, value_name = "DURATION", value_parser = value::duration)]
     deadline: Option<Duration>,
-    /// Also move the volumes of the tasks, which stops each of those tasks for a short time
+    /// Also move the volumes of services, which stops each of their tasks for a short time
     #[arg(long, conflicts_with = "detach")]
     move_volumes: bool,
     /// Exit immediately instead of waiting for the drain to finish
@@ -99,6 +99,9 @@ impl DrainNode {
                     let step = drain.observe(&tasks, &stuck, started.elapsed());
                     report.step(&step);
                     if let WaitOutcome::Finished(end, next) = &step.verdict {
+                        if self.move_volumes {
+                            move_idle_volumes(client, node.node.id, screen).await.inspect_err(|_| report.close())?;
+                        }
                         report.done(end, next.as_deref());
                         let advice = "their services cannot start until you end the drain or move them; see `cluster status`";
                         super::remaining_volumes::warn(client, node.node.id, hostname, advice).await;

@@ -5,7 +5,8 @@ use std::time::Duration;
 use clap::Args;
 use cluster_api::pb;
 use cluster_client::{Client, Exit, Failure, NodeView, VolumeView};
-use cluster_types::Task;
+use cluster_types::backup::SCRATCH_LABEL;
+use cluster_types::{NodeId, Task};
 use tokio::time::Instant;
 
 use crate::print;
@@ -39,12 +40,33 @@ pub(crate) struct Move {
 
 /// Moves the volumes of a task to the node with the fewest volumes among those that can run it.
 pub(crate) async fn move_elsewhere(client: &Client, task: &Task, screen: &Screen) -> Result<(), Failure> {
-    let (all, mut nodes) = tokio::try_join!(client.all::<VolumeView>(), client.all::<NodeView>())?;
+    let all = client.all::<VolumeView>().await?;
     let own = all.iter().filter(|view| task.volumes.contains(&view.named.id) && view.volume.node == task.node && !view.volume.each_node);
-    let volumes = Vec::from_iter(own.map(|view| view.named.name.clone()));
+    move_together(client, &all, Vec::from_iter(own.map(|view| view.named.name.clone())), screen).await
+}
+
+/// Moves the volumes of the services that have no task on a node now, such as scheduled jobs and those that sleep.
+pub(crate) async fn move_idle_volumes(client: &Client, node: NodeId, screen: &Screen) -> Result<(), Failure> {
+    let all = client.all::<VolumeView>().await?;
+    let is_movable =
+        |view: &&VolumeView| !view.volume.each_node && view.volume.options.is_empty() && !view.named.labels.contains_key(SCRATCH_LABEL);
+    let mut left = Vec::from_iter(all.iter().filter(is_movable).filter(|view| view.volume.node == Some(node) && !view.services.is_empty()));
+    while let Some(first) = left.pop() {
+        let mut group = vec![first];
+        while let Some(at) = left.iter().position(|view| group.iter().flat_map(|it| &it.services).any(|name| view.services.contains(name)))
+        {
+            group.push(left.remove(at));
+        }
+        move_together(client, &all, Vec::from_iter(group.iter().map(|view| view.named.name.clone())), screen).await?;
+    }
+    Ok(())
+}
+
+async fn move_together(client: &Client, all: &[VolumeView], volumes: Vec<String>, screen: &Screen) -> Result<(), Failure> {
+    let mut nodes = client.all::<NodeView>().await?;
     nodes.retain(|view| view.node.is_schedulable() && !volumes.is_empty());
     nodes.sort_by_cached_key(|view| all.iter().filter(|it| it.volume.node == Some(view.node.id)).count());
-    let mut failure = Failure::new("E0307", "no node can take the volumes of a remaining task").exit(Exit::Placement);
+    let mut failure = Failure::new("E0307", "no node can take the remaining volumes").exit(Exit::Placement);
     for node in nodes {
         match (Move { volumes: volumes.clone(), to: node.node.id.to_string(), quiet: true }).follow(client, screen).await {
             // The managers refuse an unsuitable node before they stop anything.

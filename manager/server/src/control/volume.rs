@@ -189,7 +189,8 @@ async fn check_not_moving(core: &Arc<Core>, view: &View, named: &Named) -> Resul
 }
 
 fn in_use_error(view: &View, named: &Named, task: &Task) -> ApiError {
-    let service = view.service(task.service).map(|service| service.spec.name.clone()).unwrap_or_default();
+    let (service, stop) =
+        view.service(task.service).map(|service| (service.spec.name.clone(), service.spec.stop_command())).unwrap_or_default();
     let message = format!("volume `{}` is used by {}", named.name, task.name(&service));
     let lost = task.node.and_then(|node| view.node(node)).filter(|node| node.status.state == NodeState::Down);
     let error = ApiError::new(ApiErrorKind::Precondition, code::PRECONDITION, message);
@@ -198,14 +199,12 @@ fn in_use_error(view: &View, named: &Named, task: &Task) -> ApiError {
             let hostname = &node.description.hostname;
             error.hint(format!(
                 "if {hostname} is permanently lost, bring the data back with `cluster volume restore {}`. To give the data up, \
-                 stop the service first with `cluster service scale {service}=0`; otherwise it starts with an empty volume",
+                 stop the service first with `{stop}`; otherwise it starts with an empty volume",
                 named.name
             ))
         }
         None if !task.should_run() => error.hint("its container is stopping; run the command again in a few seconds"),
-        None => error.hint(format!(
-            "stop the service first with `cluster service scale {service}=0`, or remove it with `cluster service rm {service}`"
-        )),
+        None => error.hint(format!("stop the service first with `{stop}`, or remove it with `cluster service rm {service}`")),
     }
 }
 

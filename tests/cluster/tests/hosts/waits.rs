@@ -101,3 +101,22 @@ fn a_drain_that_cannot_finish_offers_to_move_the_volumes() {
     lab.until_running("m1", "db", 1);
     assert_eq!((cluster(&lab, "exec db cat /wal/row").as_str(), lab.running("m1", "collector").len()), ("kept\n", 1));
 }
+
+#[test]
+fn the_advice_about_the_volume_of_a_sleeping_service_works() {
+    let lab = Lab::cluster(&["m1"], &["w1"]);
+    cluster(&lab, "volume create --node w1 data");
+    cluster(&lab, "service create --name wiki --autoscale 0..1 --sleep-after 5s --route http://wiki.test --mount src=data,dst=/data web");
+    cluster(&lab, "exec wiki sh -c 'echo kept >/data/row'");
+    lab.until("it sleeps", || (lab.list("m1", &["service", "ls"])[0]["Health"] == "sleeping").then_some(()));
+    cluster(&lab, "node drain w1");
+    let (relocate, stop) = ("node drain --move-volumes w1", "service update --autoscale off --replicas 0 wiki");
+    assert!(cluster(&lab, "why wiki").contains(relocate));
+    cluster(&lab, relocate);
+    cluster(&lab, "service update --sleep-after 1h wiki");
+    assert_eq!(cluster(&lab, "exec wiki cat /data/row"), "kept\n");
+    let refusal = lab.shell("m1", &format!("tar -C /etc -c hosts | {} volume import --replace data -", cluster_lab::binary().display()));
+    assert!(refusal.err.contains(stop), "{refusal:?}");
+    cluster(&lab, stop);
+    assert_eq!(lab.list("m1", &["service", "ls"])[0]["Health"], "stopped");
+}

@@ -3,15 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use cluster_diagnosis::{ServiceFacts, Snapshot, VolumeFacts};
+use cluster_diagnosis::{Attention, Finding, FindingKind, Origin, ServiceFacts, Severity, Snapshot, VolumeFacts};
 use cluster_state::View;
 use cluster_types::backup::Subject;
-use cluster_types::{Named, NamedKind, Service, ServiceId, ServiceState, Timestamp, stack_of};
+use cluster_types::{Availability, Named, NamedKind, NodeState, Service, ServiceId, ServiceState, Timestamp, stack_of};
 
 use super::readings::Readings;
 use super::{routing, thresholds};
 use crate::base::stale::needs_restart;
 use crate::queries::backups::repositories_of;
+use crate::queries::users::may_start_empty;
 use crate::schedule::TaskExplainer;
 use crate::services::counts;
 use crate::storage::backup::volume_problems::{is_unreachable, remedy};
@@ -49,8 +50,30 @@ fn service_facts(view: &View, service: &Arc<Service>, readings: &Readings, now: 
     outdated.retain(|version| view.spec(service.id, *version).is_none_or(|spec| needs_restart(spec, &service.spec)));
     let mut observed = thresholds::findings(view, service, readings, now);
     observed.extend(routing::findings(view, service, now));
+    observed.extend(obstacle_to_waking(view, service));
     let (state, updated) = (ServiceState::of(service, counts), counts::updated_tasks(view, service));
     ServiceFacts { service: Arc::clone(service), tasks, counts, state, updated, outdated, observed }
+}
+
+/// Describes a volume that will keep a sleeping service from starting. It has no task that could show this.
+fn obstacle_to_waking(view: &View, service: &Service) -> Option<Finding> {
+    let spec = Some(&service.spec).filter(|spec| spec.mode.tasks() == Some(0) && spec.starts_on_request())?;
+    spec.task.container.volumes().flat_map(|mount| view.volumes_named(&mount.name)).find_map(|named| {
+        let volume = named.content.volume().filter(|it| !it.each_node && it.options.is_empty() && it.moving.is_none())?;
+        let node = view.node(volume.node?)?;
+        let (host, is_down) = (&node.description.hostname, node.status.state == NodeState::Down);
+        let report = |state: &str| {
+            let summary = format!("{} is asleep and cannot start: its volume {} is on {host}, which is {state}.", spec.name, named.name);
+            Finding::new(FindingKind::VolumeUnavailable, Severity::Failing, &spec.name, summary).with_attention(Attention::Problem)
+        };
+        if is_down {
+            let finding =
+                Finding { origin: Some(Origin::NodeDown(host.clone())), next: Vec::from_iter(remedy(view, named)), ..report("down") };
+            return (!may_start_empty(view, spec, &named.name)).then_some(finding);
+        }
+        (node.spec.availability == Availability::Drain)
+            .then(|| report("drained").with_step("move the volumes", format!("cluster node drain --move-volumes {host}")))
+    })
 }
 
 fn unusable_volume(view: &View, named: &Arc<Named>) -> Option<VolumeFacts> {

@@ -66,10 +66,8 @@ fn check_source(view: &View, source: &Named) -> Result<NodeId, String> {
     if volume.is_missing {
         return Err(format!("is missing on {}", hostname(view, node.id)));
     }
-    if let Some(service) = blocking_service(view, source).map(|service| &service.spec.name) {
-        return Err(format!(
-            "cannot be used while service {service} runs on a directory that it has hidden; stop that first: cluster service scale {service}=0"
-        ));
+    if let Some((service, stop)) = blocking_service(view, source).map(|service| (&service.spec.name, service.spec.stop_command())) {
+        return Err(format!("cannot be used while service {service} runs on a directory that it has hidden; stop that first: {stop}"));
     }
     if volume.moving.is_some() || !volume.remains.is_empty() || awaits_rename(view, source) {
         return Err("is still being moved or set aside; try again when that has finished".to_owned());

@@ -108,10 +108,10 @@ fn found_data_advice(view: &View, found: &Named, volume: &Volume, name: &str) ->
         format!(
             "to use the data that was found on {host}, first run: cluster node update --availability active {host}; then run: {restore}"
         )
-    } else if let Some(service) = blocking_service(view, found).map(|service| &service.spec.name) {
+    } else if let Some(stop) = blocking_service(view, found).map(|service| service.spec.stop_command()) {
         format!(
             "to use the data that was found on {host}, first stop the service that runs on the directory that it hides: \
-             cluster service scale {service}=0; then run: {restore}; then start the service again"
+             {stop}; then run: {restore}; then start the service again"
         )
     } else {
         format!("to use the data that was found on {host}: {restore}")
