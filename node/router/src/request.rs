@@ -68,7 +68,11 @@ pub(crate) async fn handle(router: &Router, peer: &Peer, mut request: Request<In
     // as 500.
     let has_failed = visit.head.is_grpc()
         && response.headers().get("grpc-status").is_some_and(|it| ["2", "13", "14", "15"].iter().any(|code| it == code));
-    note.record_response(if has_failed { 500 } else { response.status().as_u16() });
+    let status = if has_failed { 500 } else { response.status().as_u16() };
+    match hyper::body::Body::size_hint(response.body()).exact() {
+        Some(_) => note.record_head(status),
+        None => note.record_response(status),
+    }
     response.body_mut().note = Some(note);
     response
 }

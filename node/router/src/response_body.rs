@@ -138,8 +138,10 @@ impl Body for ResponseBody {
             None => source.poll(context),
         };
         busy.iter_mut().for_each(|busy| busy.record_body_poll(polled.is_ready()));
-        if let (Poll::Ready(Some(Ok(frame))), Some(note)) = (&polled, note) {
-            note.add_sent_bytes(frame.data_ref().map_or(0, Bytes::len));
+        match (&polled, note) {
+            (Poll::Ready(Some(Ok(frame))), Some(note)) => note.add_sent_bytes(frame.data_ref().map_or(0, Bytes::len)),
+            (Poll::Ready(Some(Err(_))), Some(note)) => note.record_truncation(),
+            _ => {}
         }
         polled
     }

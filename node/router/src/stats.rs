@@ -78,6 +78,8 @@ pub(crate) struct Attempts {
     pub(crate) was_held: bool,
     /// Whether the request has passed the middleware. One that has not is no load, and wakes nothing.
     is_forwarded: bool,
+    /// Whether the response is in the counters of its route.
+    is_counted: bool,
 }
 
 /// Records a request in progress. It writes the access log entry when dropped.
@@ -206,6 +208,12 @@ impl RequestRecorder {
 
     /// Counts the request when its response starts, because a stream may last for days.
     pub(crate) fn record_response(&mut self, status: u16) {
+        self.record_head(status);
+        self.0.0.0.lock().count(&mut self.0.2);
+    }
+
+    /// Notes the start of a response of known length. It is counted at its end, because it may yet break off.
+    pub(crate) fn record_head(&mut self, status: u16) {
         let (book, begun, record) = &mut *self.0;
         (record.status, record.began_after) = (status, begun.elapsed());
         let mut pages = book.0.lock();
@@ -213,13 +221,27 @@ impl RequestRecorder {
             pages.load.respond(status < CLIENT_CLOSED_REQUEST, *begun + record.began_after);
         }
         pages.debt = pages.debt.saturating_sub(1);
-        let counts = pages.counts.entry((record.tries.revision(), Arc::clone(&record.route))).or_default();
-        counts.answers.record(status, record.began_after.as_micros().try_into().unwrap_or(u64::MAX));
-        counts.held += u64::from(record.tries.was_held);
+    }
+
+    /// Makes a server error of a response that has broken off, unless it is a stream.
+    pub(crate) fn record_truncation(&mut self) {
+        if !self.0.2.tries.is_counted {
+            self.0.2.status = 502;
+        }
     }
 
     pub(crate) fn add_sent_bytes(&mut self, bytes: usize) {
         self.0.2.bytes += bytes;
+    }
+}
+
+impl StatsState {
+    fn count(&mut self, record: &mut AccessLogEntry) {
+        if !std::mem::replace(&mut record.tries.is_counted, true) {
+            let counts = self.counts.entry((record.tries.revision(), Arc::clone(&record.route))).or_default();
+            counts.answers.record(record.status, record.began_after.as_micros().try_into().unwrap_or(u64::MAX));
+            counts.held += u64::from(record.tries.was_held);
+        }
     }
 }
 
@@ -230,6 +252,7 @@ impl Drop for RequestRecorder {
         }
         let (book, begun, record) = &mut *self.0;
         let (words, mut pages) = (std::mem::take(&mut record.words), book.0.lock());
+        pages.count(record);
         let over = (pages.last.len() + 1).saturating_sub(pages.room.max(1));
         pages.last.drain(..over);
         pages.last.push_back(AccessLogEntry { words, took: begun.elapsed(), ended: SystemTime::now(), ..record.clone() });

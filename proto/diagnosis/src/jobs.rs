@@ -79,9 +79,21 @@ fn failed(snapshot: &Snapshot, service: &ServiceFacts, status: &JobStatus) -> Fi
     let times = status.ended.map(|ended| (status.started, ended));
     let times = times.or_else(|| status.runs.iter().find(|past| past.iteration == run).map(|past| (past.started, past.ended)));
     let exceeded = service.spec().settings.run_timeout.filter(|limit| times.is_some_and(|(started, ended)| ended.since(started) >= *limit));
+    let failure = last_failure(snapshot, service, |task| task.iteration == run);
+    // Only a limit ends a run before all of its slots have finished, and it may have been changed since.
+    let was_cut_short = failure.is_none()
+        && !status.is_running()
+        && !service.spec().mode.is_global()
+        && status.settled.count_to(status.wanted) < status.wanted;
+    let exceeded = exceeded.or(times.filter(|_| was_cut_short).map(|(started, ended)| ended.since(started)));
+    let has_started = service.tasks().any(|task| task.iteration == run && task.life.ran.is_some());
     let opening = exceeded.iter().fold(opening, |opening, limit| format!("{opening}: it exceeded its time limit of {}", duration(*limit)));
-    let finding = match last_failure(snapshot, service, |task| task.iteration == run) {
+    let finding = match failure {
         Some(failure) => Finding { kind: FindingKind::JobFailed, summary: format!("{opening}: {}", failure.summary), ..failure },
+        None if exceeded.is_some() && !has_started => {
+            Finding::new(FindingKind::JobFailed, Severity::Failing, name, format!("{opening} before any task had started."))
+                .with_step("see what it was waiting for", format!("cluster events --since 1d --until now --filter service={name}"))
+        }
         None => Finding::new(FindingKind::JobFailed, Severity::Failing, name, format!("{opening}.")).with_logs_step().with_tasks_step(),
     };
     finding

@@ -107,6 +107,12 @@ fn diagnose_within(snapshot: &Snapshot, service: &ServiceFacts, focus: &Focus, d
         findings.extend(lifecycle::update(snapshot, service));
     }
     findings.extend(traffic::findings(snapshot, service, focus));
+    // A long wait is the cause of an outage as soon as clients suffer from it.
+    if available == 0 && findings.iter().any(|finding| finding.kind == FindingKind::RequestsFailing) {
+        for wait in findings.iter_mut().filter(|finding| (finding.severity, finding.attention) == (Severity::Waiting, Attention::Problem)) {
+            (wait.severity, wait.attention) = (Severity::Failing, Attention::Alert);
+        }
+    }
     if findings.iter().all(|finding| finding.kind == FindingKind::RolledBack && finding.attention == Attention::None) {
         findings.push(lifecycle::healthy(snapshot, service, focus));
     }

@@ -38,10 +38,16 @@ pub(crate) fn undefined_middleware_message(name: &str) -> String {
 }
 
 pub(crate) fn is_routable(view: &View, target: &ServiceUrl) -> bool {
-    all(view).any(|(service, route)| {
+    receivers(view, target).next().is_some()
+}
+
+/// Returns the services that can receive the requests of a middleware.
+pub(crate) fn receivers<'v>(view: &'v View, target: &ServiceUrl) -> impl Iterator<Item = &'v Service> {
+    let matching = all(view).filter(|(service, route)| {
         let mut aliases = service.spec.task.networks.first().into_iter().flat_map(|network| &network.aliases);
         service.spec.name == target.host || covers(&route.host, &target.host) || aliases.any(|alias| *alias == target.host)
-    })
+    });
+    matching.map(|(service, _)| service)
 }
 
 pub(crate) fn unroutable_message(target: &ServiceUrl) -> String {

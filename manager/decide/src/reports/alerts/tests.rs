@@ -234,3 +234,26 @@ fn one_manager_reports_a_missing_leader_and_its_return() {
         );
     }
 }
+
+#[test]
+fn only_a_majority_of_abandoned_requests_is_a_problem() {
+    for (answered, status, seconds, problems) in [(0, 499, 14, 1), (0, 404, 0, 0), (20, 499, 30, 0)] {
+        let (mut cluster, mut responses) = (Watched::new(), ResponseStats::default());
+        cluster.deploy(1, "web", with_route);
+        cluster.change_leader();
+        (0..answered + 5).for_each(|number| responses.record(if number < answered { 200 } else { status }, seconds * 1_000_000));
+        cluster.readings.add_responses(cluster.bed.now, "http://web.test", responses);
+        assert_eq!(cluster.problems().len(), problems, "{responses:?}");
+    }
+}
+
+#[test]
+fn a_route_names_the_service_that_should_authenticate_its_requests() {
+    let mut cluster = Watched::new();
+    let auth = cluster.deploy(1, "auth", |spec| spec.routes.push("http://auth,internal".parse().unwrap()));
+    cluster.deploy(2, "web", |spec| spec.routes.push("http://web.test,forward-auth=http://auth:80/".parse().unwrap()));
+    assert_eq!(cluster.problems().len(), 0);
+    cluster.bed.update(auth, |spec| spec.mode = spec.mode.scaled(0).unwrap());
+    cluster.run(1);
+    assert_eq!(Vec::from_iter(cluster.problems().into_iter().map(|problem| problem.next)), ["cluster why auth"]);
+}

@@ -21,6 +21,8 @@ use crate::services::counts::running_tasks;
 const MIN_RESPONSES: u64 = 20;
 /// The number of errors in a minute below which they are not a problem.
 const MIN_ERRORS: u64 = 3;
+/// How long a request must have waited to count as unanswered.
+const MIN_UNANSWERED_TIME: Duration = Duration::from_secs(2);
 /// The time that one reading of the responses covers.
 const READING_PERIOD: Duration = Duration::from_secs(10);
 /// How long a deploy is suspected of causing the errors that follow it.
@@ -33,7 +35,8 @@ pub(super) fn findings(view: &View, service: &Service, readings: &Readings, now:
     for route in service.spec.routes.iter().map(Route::name).collect::<BTreeSet<_>>() {
         // The last minute must be bad too. Otherwise a short burst would last as long as the window.
         let windows = [RESPONSE_WINDOW, recent_period(view, service, now)].map(|window| readings.responses(&route, now, window));
-        let found = errors(service, &route, &windows, &thresholds, now).into_iter().chain(latency(service, &route, &windows, &thresholds));
+        let found = errors(service, &route, &windows, &thresholds, now).or_else(|| unanswered(service, &route, &windows, now));
+        let found = found.into_iter().chain(latency(service, &route, &windows, &thresholds));
         all.extend(found.map(|finding| Finding { route: Some(route.clone()), ..finding }));
     }
     all.extend(readings.ejections.get(name).filter(|_| all.is_empty()).and_then(|ejections| ejected_replicas(name, ejections)));
@@ -69,6 +72,21 @@ fn errors(service: &Service, route: &str, [all, recent]: &[ResponseStats; 2], th
             .with_step("list the failed requests", format!("cluster requests --status 5xx {name}"))
             .with_step("read the logs", format!("cluster logs --since 10m {name}")),
     )
+}
+
+/// Describes a route whose clients mostly give up before its timeout. The router counts such a request as a slow
+/// client error. A small share of them is normal, for example with long polling.
+fn unanswered(service: &Service, route: &str, [all, recent]: &[ResponseStats; 2], now: Timestamp) -> Option<Finding> {
+    let (name, other_statuses) = (&service.spec.name, recent.count().saturating_sub(recent.statuses[3]));
+    let abandoned = recent.slower_than(MIN_UNANSWERED_TIME).saturating_sub(other_statuses);
+    (abandoned >= MIN_ERRORS && abandoned > recent.count() / 2).then(|| {
+        let headline = format!("{route} does not respond before its clients give up");
+        let finding = measured(service, FindingKind::RequestsFailing, Rule::RouteErrors, headline)
+            .with_attention(if all.statuses[3] >= MIN_RESPONSES { Attention::Alert } else { Attention::Problem });
+        with_suspected_deploy(finding, service, now)
+            .with_step("list those requests", format!("cluster requests --status 499 {name}"))
+            .with_step("replace the containers", format!("cluster service restart {name}"))
+    })
 }
 
 fn with_suspected_deploy(mut finding: Finding, service: &Service, now: Timestamp) -> Finding {

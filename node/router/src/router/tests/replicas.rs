@@ -175,3 +175,18 @@ async fn a_wrong_port_fails_without_waiting_but_a_replacement_is_awaited() {
     bed.echo(2).await;
     assert_eq!(status(&client.receive().await), 200);
 }
+
+#[tokio::test]
+async fn a_response_that_is_shorter_than_announced_is_logged_as_an_error() {
+    let bed = TestRouter::new().await;
+    let listener = bed.scripted_replica("timeout=1m").await;
+    let mut client = bed.client(GET).await;
+    let mut replica = RawConnection::accept(&listener).await;
+    replica.receive().await;
+    replica.send("HTTP/1.1 200 OK\ncontent-length: 1000\n\nabc").await;
+    drop(replica);
+    assert_eq!(client.message().await, None);
+    let lines = || bed.router.access_log(&AccessLogQuery { service: "web".to_owned(), tail: None, since_ns: None }, None).lines;
+    until(|| !lines().is_empty()).await;
+    assert!(lines()[0].text.contains(r#""status":502"#), "{}", lines()[0].text);
+}
