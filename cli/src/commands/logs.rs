@@ -116,6 +116,12 @@ impl LogOptions {
             pattern: self.grep.clone().unwrap_or_default(),
             archives: self.since.is_some() || self.until.is_some() || self.grep.is_some(),
         };
+        if self.requests && request.archives {
+            print::status(&format!(
+                "The access log has only the latest requests. To search all of them: cluster requests {}",
+                request.reference
+            ));
+        }
         let style = Style { timestamps: self.timestamps, raw: self.raw, ids: !self.no_task_ids, no_trunc: self.no_trunc };
         let (mut reader, mut open) = (LogReader::open(client, request, now).await?, PartialLine::default());
         while let Some(item) = reader.next().await? {

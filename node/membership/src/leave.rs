@@ -71,5 +71,6 @@ fn remove_stored_state(host: &Host) -> Result<(), DaemonError> {
     host.identities.remove().map_err(DaemonError::host("failed to remove this node's identity"))?;
     remove_directory(&host.config.data_dir.join("agent")).map_err(DaemonError::host("failed to remove the task store"))?;
     remove_directory(&host.history_dir()).map_err(DaemonError::host("failed to remove the history"))?;
-    remove_raft(host)
+    remove_raft(host)?;
+    remove_directory(&host.config.data_dir.join("requests")).map_err(DaemonError::host("failed to remove the archived requests"))
 }

@@ -31,4 +31,7 @@ fn requests_are_found_after_a_reboot_and_the_removal_of_their_service() {
     until_node(&lab, "Ready");
     assert_eq!(paths(&lab), ["4 /old", "2 /gone"]);
     assert_eq!(lab.try_run("m1", &["requests", "wbe"]).code, 3);
+    let is_archived = || lab.shell("w1", "test -e /var/lib/cluster/requests").code == 0;
+    assert!(is_archived());
+    assert_eq!((lab.try_run("w1", &["leave"]).code, is_archived()), (0, false));
 }
