@@ -68,6 +68,7 @@ mod routes;
 mod sabotage;
 mod scaling;
 mod secrets_and_configs;
+mod settings;
 mod setup;
 mod shutdown;
 mod stack;

@@ -40,6 +40,13 @@ const FOREIGN_TEXTS: &[&str] = &[
     "Inst ",
     "(file ",
     "bytes {}-",
+    "end of response",
+    "tls handshake eof",
+    "elements = {",
+    // Fixed markers of our protocols and stored formats.
+    "cluster-setup ",
+    "left out",
+    ", log 2",
     // Templates that users write, and the stored author of a volume.
     "table ",
     "json ",
