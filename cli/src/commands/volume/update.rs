@@ -8,6 +8,9 @@ use cluster_types::backup::BackupPolicy;
 use crate::commands::backup_target::flags::{PolicyFlags, to_json};
 use crate::print;
 
+/// The cluster itself changes a volume, for example after a move, which can conflict with the update.
+const ATTEMPTS: u32 = 5;
+
 /// Arguments of `cluster volume update`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -42,13 +45,19 @@ impl Update {
         if policy == BackupPolicy::default() && !self.reset {
             return Err(Failure::usage("no setting was given").fix("see the settings: cluster volume update --help"));
         }
-        let request = pb::UpdateVolumeRequest {
+        let request = || pb::UpdateVolumeRequest {
             request_id: request_id(),
             reference: self.volume.clone(),
             backup: to_json(&policy),
             reset_backup: self.reset,
         };
-        call_with_timeout(client.control().update_volume(request)).await?;
+        for attempts_left in (0..ATTEMPTS).rev() {
+            match call_with_timeout(client.control().update_volume(request())).await {
+                Ok(_) => break,
+                Err(failure) if attempts_left > 0 && failure.code.as_deref() == Some(cluster_api::status::code::CHANGED) => {}
+                Err(failure) => return Err(failure),
+            }
+        }
         print::data(&format!("{}\n", self.volume))
     }
 }
