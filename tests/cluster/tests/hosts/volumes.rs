@@ -61,7 +61,8 @@ fn every_replica_keeps_its_volume_across_updates_scaling_and_restarts() {
         said.contains("waiting for w2").then_some(said)
     });
     assert!(waits.contains(&format!("which is down and has volume {volume}")), "{waits}");
-    lab.until_running("m1", "db", 3);
+    assert!(waits.contains("Unknown (node is down)"), "{waits}");
+    lab.until_running("m1", "db", 2);
     let refused = lab.try_run("m1", &["volume", "rm", &volume]);
     assert!(refused.code != 0 && refused.err.contains("is used by db.") && refused.err.contains("cluster volume restore"), "{refused:?}");
     lab.power_on("w2");

@@ -63,6 +63,7 @@ fn status_advises_to_resume_a_paused_update_once_its_replica_serves() {
     bed.pass();
     assert_eq!((state(&bed, web), advice(&bed)), (Some(UpdateState::Paused), vec!["cluster service rollback web".to_owned()]));
     bed.settle();
+    bed.advance(Duration::from_secs(10));
     assert_eq!((state(&bed, web), advice(&bed)), (Some(UpdateState::Paused), vec!["cluster rollout resume web".to_owned()]));
 }
 
