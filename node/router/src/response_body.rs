@@ -141,6 +141,7 @@ impl Body for ResponseBody {
         match (&polled, note) {
             (Poll::Ready(Some(Ok(frame))), Some(note)) => note.add_sent_bytes(frame.data_ref().map_or(0, Bytes::len)),
             (Poll::Ready(Some(Err(_))), Some(note)) => note.record_truncation(),
+            (Poll::Pending, Some(note)) => note.record_silence(),
             _ => {}
         }
         polled

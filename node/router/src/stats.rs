@@ -32,6 +32,10 @@ const RETRY_COST: u32 = 5;
 const MAX_RETRY_BURST: u32 = 1_000;
 /// nginx's status code for a client that disconnected before the response.
 const CLIENT_CLOSED_REQUEST: u16 = 499;
+/// How long a replica must have been silent for a client's disconnection to count as its timeout.
+const HANG_TIME: Duration = Duration::from_secs(10);
+/// For how long one slow response shows that such a silence is normal for a service, as with long polling.
+const SLOW_RESPONSE_MEMORY: Duration = Duration::from_secs(300);
 
 /// Signals that the access log of some service has new entries.
 pub(crate) static UNCOLLECTED: Notify = Notify::const_new();
@@ -51,6 +55,8 @@ struct StatsState {
     collected: u64,
     held: usize,
     load: LoadCounter,
+    /// When a response last began after [`HANG_TIME`], and was no error.
+    slow_response: Option<Instant>,
     /// The used part of the retry budget. Each request repays one unit.
     debt: u32,
 }
@@ -80,6 +86,8 @@ pub(crate) struct Attempts {
     is_forwarded: bool,
     /// Whether the response is in the counters of its route.
     is_counted: bool,
+    /// Since when the rest of the body has been awaited.
+    silent_since: Option<Instant>,
 }
 
 /// Records a request in progress. It writes the access log entry when dropped.
@@ -220,6 +228,9 @@ impl RequestRecorder {
         if record.tries.is_forwarded {
             pages.load.respond(status < CLIENT_CLOSED_REQUEST, *begun + record.began_after);
         }
+        if status < CLIENT_CLOSED_REQUEST && record.began_after >= HANG_TIME {
+            pages.slow_response = Some(*begun + record.began_after);
+        }
         pages.debt = pages.debt.saturating_sub(1);
     }
 
@@ -232,6 +243,22 @@ impl RequestRecorder {
 
     pub(crate) fn add_sent_bytes(&mut self, bytes: usize) {
         self.0.2.bytes += bytes;
+        self.0.2.tries.silent_since = None;
+    }
+
+    /// Notes that the replica has yet to send the next part of the body.
+    pub(crate) fn record_silence(&mut self) {
+        self.0.2.tries.silent_since.get_or_insert_with(Instant::now);
+    }
+
+    /// Returns whether the client has left because the replica hangs. A request with a body may have been slow itself.
+    fn has_hung(&self) -> bool {
+        let (book, begun, record) = &*self.0;
+        if record.status != 0 {
+            return !record.tries.is_counted && record.tries.silent_since.is_some_and(|since| since.elapsed() >= HANG_TIME);
+        }
+        let is_normal = book.0.lock().slow_response.is_some_and(|at| at.elapsed() < SLOW_RESPONSE_MEMORY);
+        record.words.starts_with("GET ") && begun.elapsed() >= HANG_TIME && !is_normal
     }
 }
 
@@ -247,8 +274,10 @@ impl StatsState {
 
 impl Drop for RequestRecorder {
     fn drop(&mut self) {
-        if self.0.2.status == 0 {
-            self.record_response(CLIENT_CLOSED_REQUEST);
+        match (self.0.2.status, self.has_hung()) {
+            (0, has_hung) => self.record_response(if has_hung { 504 } else { CLIENT_CLOSED_REQUEST }),
+            (_, true) => self.0.2.status = 504,
+            (_, false) => {}
         }
         let (book, begun, record) = &mut *self.0;
         let (words, mut pages) = (std::mem::take(&mut record.words), book.0.lock());

@@ -178,3 +178,21 @@ fn the_views_agree_on_the_faults_of_hosts() {
     lab.power_on("w1");
     expect_no_problem(&lab, "pinned");
 }
+
+#[test]
+fn the_views_agree_on_replicas_that_hang() {
+    let (lab, faults) = (Lab::cluster(&["m1"], &[]), [("silent", ""), ("stalled", "echo Content-Length: 100; echo; echo half;")]);
+    for (name, start) in faults {
+        cluster(&lab, &format!("service create --name {name} --replicas 2 --route http://{name}.test web"));
+        let script = format!(r##"printf "#!/bin/sh\n{start} sleep 100" >/www/cgi-bin/page; chmod +x /www/cgi-bin/page"##);
+        cluster(&lab, &format!("exec {name}.1 sh -c '{script}'"));
+    }
+    let visit = "while sleep 0.3; do for name in silent stalled; do curl -sm 0.3 -H \"Host: $name.test\" 127.0.0.1/cgi-bin/page; done; done >/dev/null";
+    let mut visitor = lab.spawn_program("m1", "sh", &["-c", visit]);
+    for (name, _) in faults {
+        expect(&lab, name, "requests-failing", "/cgi-bin/page (");
+        let replicas = lab.list("m1", &["requests", name, "--status", "504", "--group-by", "replica"]);
+        assert_eq!(replicas.len(), 1, "{replicas:?}");
+    }
+    visitor.kill().and_then(|()| visitor.wait()).unwrap();
+}
