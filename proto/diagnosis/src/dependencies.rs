@@ -62,7 +62,7 @@ pub(crate) fn follow(replica: &Replica<'_>, mut finding: Finding, dependents: &[
 }
 
 /// Gives the failures of a service that has started a root cause, if a service that it needs is down.
-/// Failed and slow requests can also come from a service in the same stack that is not declared as a dependency.
+/// Failed and slow requests can also come from an undeclared one: a service in the same stack that has no route.
 pub(crate) fn attribute(snapshot: &Snapshot, service: &ServiceFacts, diagnosis: &mut Diagnosis, dependents: &[&str]) {
     use FindingKind::{Crashing, Exited, JobFailed, LogPattern, NotReady, RequestsFailing, ScalingStopped, Slow, Unhealthy, UpdatePaused};
     let (chain, stack) = ([dependents, &[service.name()]].concat(), stack_of(&service.spec().labels));
@@ -75,13 +75,19 @@ pub(crate) fn attribute(snapshot: &Snapshot, service: &ServiceFacts, diagnosis: 
         theirs.findings.first().map(|first| Box::new(first.root().clone()))
     };
     let dependency = || service.spec().dependencies().filter_map(|name| snapshot.service(name)).find_map(outage);
-    let neighbor = || snapshot.services.iter().filter(|other| stack.is_some() && stack_of(&other.spec().labels) == stack).find_map(outage);
+    let is_backend = |other: &&ServiceFacts| stack.is_some() && stack_of(&other.spec().labels) == stack && other.spec().routes.is_empty();
+    let neighbor = || snapshot.services.iter().filter(is_backend).find_map(outage);
     for finding in diagnosis.findings.iter_mut().filter(|finding| finding.severity == Severity::Failing) {
         finding.root_cause = match finding.kind {
             Crashing | Exited | JobFailed | LogPattern | NotReady | Unhealthy | UpdatePaused => dependency(),
             RequestsFailing | ScalingStopped | Slow if diagnosis.health != Health::Down => dependency().or_else(neighbor),
+            RequestsFailing => None,
             _ => continue,
         };
+        // Neither a rollback nor a restart helps against a symptom.
+        if finding.kind == RequestsFailing && (finding.root_cause.is_some() || diagnosis.health == Health::Down) {
+            finding.next.clear();
+        }
         let root = finding.root_cause.iter();
         finding.evidence.extend(root.map(|root| format!("The likely cause is that {} {}.", root.service, root.kind.predicate())));
     }

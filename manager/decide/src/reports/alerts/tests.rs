@@ -257,3 +257,35 @@ fn a_route_names_the_service_that_should_authenticate_its_requests() {
     cluster.run(1);
     assert_eq!(Vec::from_iter(cluster.problems().into_iter().map(|problem| problem.next)), ["cluster why auth"]);
 }
+
+#[test]
+fn a_quiet_route_that_always_fails_stays_a_problem() {
+    let mut cluster = Watched::new();
+    cluster.deploy(1, "web", with_route);
+    cluster.change_leader();
+    let counts = (0..6).map(|_| {
+        cluster.bed.advance(Duration::from_secs(40));
+        cluster.readings.add_responses(
+            cluster.bed.now,
+            "http://web.test",
+            ResponseStats { statuses: [0, 0, 0, 0, 1], ..Default::default() },
+        );
+        cluster.problems().len()
+    });
+    assert_eq!(Vec::from_iter(counts), [0, 0, 1, 1, 1, 1]);
+}
+
+#[test]
+fn a_deploy_is_not_blamed_for_the_errors_during_a_restart_of_the_database() {
+    let mut cluster = Watched::new();
+    let [web, db] = [(1, "web"), (2, "db")]
+        .map(|(number, name)| cluster.deploy(number, name, |spec| spec.labels = [(STACK_LABEL.to_owned(), "shop".to_owned())].into()));
+    cluster.bed.update(web, with_route);
+    cluster.run(1);
+    cluster.crash(db, false);
+    cluster.errors = 50;
+    for (minutes, next) in [(1, "cluster requests --status 5xx web"), (2, "cluster stack rollback shop")] {
+        cluster.run(minutes);
+        assert_eq!(cluster.problems()[0].next, next);
+    }
+}

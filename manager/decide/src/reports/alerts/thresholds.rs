@@ -19,7 +19,7 @@ use crate::services::counts::running_tasks;
 
 /// The number of errors, or of requests for the latency, below which a route's statistics open no alert.
 const MIN_RESPONSES: u64 = 20;
-/// The number of errors in a minute below which they are not a problem.
+/// The number of errors below which they are not a problem.
 const MIN_ERRORS: u64 = 3;
 /// How long a request must have waited to count as unanswered.
 const MIN_UNANSWERED_TIME: Duration = Duration::from_secs(2);
@@ -35,7 +35,8 @@ pub(super) fn findings(view: &View, service: &Service, readings: &Readings, now:
     for route in service.spec.routes.iter().map(Route::name).collect::<BTreeSet<_>>() {
         // The last minute must be bad too. Otherwise a short burst would last as long as the window.
         let windows = [RESPONSE_WINDOW, recent_period(view, service, now)].map(|window| readings.responses(&route, now, window));
-        let found = errors(service, &route, &windows, &thresholds, now).or_else(|| unanswered(service, &route, &windows, now));
+        let found = errors(service, &route, &windows, &thresholds).or_else(|| unanswered(service, &route, &windows));
+        let found = found.map(|finding| with_suspected_deploy(finding, view, service, now));
         let found = found.into_iter().chain(latency(service, &route, &windows, &thresholds));
         all.extend(found.map(|finding| Finding { route: Some(route.clone()), ..finding }));
     }
@@ -48,19 +49,24 @@ pub(super) fn findings(view: &View, service: &Service, readings: &Readings, now:
 
 /// Returns the last minute, without the part before a deploy or the end of an outage, which no longer says anything.
 fn recent_period(view: &View, service: &Service, now: Timestamp) -> Duration {
-    let serving_since = running_tasks(view, service).filter(|task| task.status.is_serving()).filter_map(|task| task.life.ran).min();
-    let since = serving_since.max(service.update.as_ref().and_then(|update| update.completed));
+    let since = serving_since(view, service).max(service.update.as_ref().and_then(|update| update.completed));
     since.map_or(minutes(1), |since| now.since(since.plus(READING_PERIOD)).min(minutes(1)))
+}
+
+fn serving_since(view: &View, service: &Service) -> Option<Timestamp> {
+    running_tasks(view, service).filter(|task| task.status.is_serving()).filter_map(|task| task.life.ran).min()
 }
 
 fn measured(service: &Service, kind: FindingKind, rule: Rule, headline: String) -> Finding {
     Finding::new(kind, Severity::Failing, &service.spec.name, format!("{headline}.")).with_rule(rule, headline)
 }
 
-fn errors(service: &Service, route: &str, [all, recent]: &[ResponseStats; 2], thresholds: &Thresholds, now: Timestamp) -> Option<Finding> {
+fn errors(service: &Service, route: &str, [all, recent]: &[ResponseStats; 2], thresholds: &Thresholds) -> Option<Finding> {
     let (name, share) = (&service.spec.name, recent.errors() as f64 / recent.count().max(1) as f64);
     let is_significant = all.errors() >= MIN_RESPONSES;
-    if share <= thresholds.error_rate || recent.errors() < MIN_ERRORS && !is_significant {
+    // A quiet route needs the whole window to collect enough errors.
+    let is_lasting = all.errors() >= MIN_ERRORS && all.errors() as f64 > thresholds.error_rate * all.count() as f64;
+    if share <= thresholds.error_rate || recent.errors() < MIN_ERRORS && !is_significant && !is_lasting {
         return None;
     }
     let headline = format!("{:.0}% of the requests to {route} fail", share * 100.0);
@@ -68,7 +74,7 @@ fn errors(service: &Service, route: &str, [all, recent]: &[ResponseStats; 2], th
         .with_attention(if is_significant { Attention::Alert } else { Attention::Problem })
         .with_detail(format!("Service {name} had {} server errors in the last 5 minutes.", all.errors()));
     Some(
-        with_suspected_deploy(finding, service, now)
+        finding
             .with_step("list the failed requests", format!("cluster requests --status 5xx {name}"))
             .with_step("read the logs", format!("cluster logs --since 10m {name}")),
     )
@@ -76,29 +82,44 @@ fn errors(service: &Service, route: &str, [all, recent]: &[ResponseStats; 2], th
 
 /// Describes a route whose clients mostly give up before its timeout. The router counts such a request as a slow
 /// client error. A small share of them is normal, for example with long polling.
-fn unanswered(service: &Service, route: &str, [all, recent]: &[ResponseStats; 2], now: Timestamp) -> Option<Finding> {
+fn unanswered(service: &Service, route: &str, [all, recent]: &[ResponseStats; 2]) -> Option<Finding> {
     let (name, other_statuses) = (&service.spec.name, recent.count().saturating_sub(recent.statuses[3]));
     let abandoned = recent.slower_than(MIN_UNANSWERED_TIME).saturating_sub(other_statuses);
     (abandoned >= MIN_ERRORS && abandoned > recent.count() / 2).then(|| {
         let headline = format!("{route} does not respond before its clients give up");
         let finding = measured(service, FindingKind::RequestsFailing, Rule::RouteErrors, headline)
             .with_attention(if all.statuses[3] >= MIN_RESPONSES { Attention::Alert } else { Attention::Problem });
-        with_suspected_deploy(finding, service, now)
+        finding
             .with_step("list those requests", format!("cluster requests --status 499 {name}"))
             .with_step("replace the containers", format!("cluster service restart {name}"))
     })
 }
 
-fn with_suspected_deploy(mut finding: Finding, service: &Service, now: Timestamp) -> Finding {
+/// Returns whether something that a service may need has just come back by itself, which explains recent errors.
+fn has_neighbor_returned(view: &View, service: &Service, now: Timestamp) -> bool {
+    let stack = stack_of(&service.spec.labels);
+    let is_related = |other: &Service| {
+        stack.is_some() && stack_of(&other.spec.labels) == stack || service.spec.dependencies().any(|name| name == other.spec.name)
+    };
+    let mut others = view.services().filter(|other| other.id != service.id && !other.spec.mode.is_job() && is_related(other));
+    others.any(|other| {
+        let settled = other.history.last().map(|last| last.at.plus(minutes(1)));
+        serving_since(view, other).is_some_and(|since| now.since(since) < minutes(2) && Some(since) > settled)
+    })
+}
+
+fn with_suspected_deploy(mut finding: Finding, view: &View, service: &Service, now: Timestamp) -> Finding {
     let deploy = service.history.last().filter(|last| last.number > 1 && last.restores.is_none() && now.since(last.at) < DEPLOY_SUSPICION);
-    let Some(deploy) = deploy else { return finding };
+    let Some(deploy) = deploy.filter(|_| !has_neighbor_returned(view, service, now)) else { return finding };
     let message = if deploy.author.message.is_empty() { String::new() } else { format!(" ({})", deploy.author.message) };
     finding.evidence.push(format!("Revision {}{message} was deployed {} ago by {}.", deploy.number, age(deploy.at, now), deploy.author.by));
     let command = match stack_of(&service.spec.labels) {
         Some(stack) => format!("cluster stack rollback {stack}"),
         None => format!("cluster service rollback {}", service.spec.name),
     };
-    finding.with_step("undo that deploy", command)
+    let mut finding = finding.with_step("undo that deploy", command);
+    finding.next.rotate_right(1);
+    finding
 }
 
 fn latency(service: &Service, route: &str, [all, recent]: &[ResponseStats; 2], thresholds: &Thresholds) -> Option<Finding> {
