@@ -82,6 +82,15 @@ impl Replica<'_> {
         self.snapshot.now.since(self.task.meta.created.max(self.task.not_before.unwrap_or_default()))
     }
 
+    /// Returns for how long no earlier task of the slot has run. A new task does not end an outage until it serves.
+    fn vacancy(&self) -> Duration {
+        let (now, earlier) = (self.snapshot.now, || self.earlier.iter().filter(|task| task.desired != DesiredState::Remove));
+        let ends = earlier()
+            .filter(|task| task.life.ran.is_some())
+            .map(|task| if task.status.state.is_terminal() { changed_at(task) } else { now });
+        now.since(ends.max().or_else(|| earlier().map(|task| task.meta.created).min()).unwrap_or(now))
+    }
+
     fn is_overdue(&self) -> bool {
         self.age() >= self.service.spec().update.progress_deadline.max(START_GRACE)
     }
@@ -97,7 +106,7 @@ impl Replica<'_> {
                 let waited = format!("It has not started in {}, which is more than its progress deadline.", duration(self.age()));
                 Finding { severity: Severity::Failing, attention: Attention::Alert, ..finding }.with_detail(waited)
             }
-            _ if is_outage && self.age() >= START_GRACE => finding.with_attention(Attention::Problem),
+            _ if is_outage && self.age().max(self.vacancy()) >= START_GRACE => finding.with_attention(Attention::Problem),
             _ => finding,
         }
     }

@@ -431,3 +431,14 @@ fn the_output_of_a_hook_or_a_check_is_not_in_what_notifications_repeat() {
         assert!(severity == Severity::Failing && !format!("{summary}{details:?}{reported_as:?}").contains("secret"), "{summary}");
     }
 }
+
+#[test]
+fn a_new_task_does_not_hide_an_outage_that_continues() {
+    for (stopped, problems) in [(2, 0), (60, 1)] {
+        let mut cluster = cluster();
+        let old = cluster.add_task(0, TaskState::Shutdown);
+        (old.desired, old.life.ran, old.status.at) = (DesiredState::Shutdown, Some(ago(90)), ago(stopped));
+        cluster.add_task(0, TaskState::Preparing).meta.created = ago(1);
+        assert_eq!(cluster.diagnosis().problems().count(), problems);
+    }
+}
