@@ -25,6 +25,7 @@ pub(super) fn specs(chance: &mut SeededRng) -> Vec<ServiceSpec> {
     db.task.placement.constraints.extend(format!("node.hostname==host-{}", HOSTS - 1).parse());
     (web.mode, web.task.placement.max_per_node) = (ServiceMode::Replicated { replicas: chance.within(2..=HOSTS as u64) }, chance.below(2));
     agent.mode = ServiceMode::Global;
+    db.ports.push(PublishedPort { target: 5432, published: 5432, protocol: Protocol::Tcp, mode: PublishMode::Ingress, address: None });
     syslog.ports.push(PublishedPort { target: 514, published: 514, protocol: Protocol::Udp, mode: PublishMode::Ingress, address: None });
     for routed in [&mut web, &mut api, &mut shop] {
         routed.routes.push(Route::new(Scheme::Http, &format!("{}.test", routed.name)));
