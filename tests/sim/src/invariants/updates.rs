@@ -4,6 +4,7 @@
 //! of the new spec yet. The service therefore never has fewer running tasks than its replicas minus
 //! those slots. A slot whose failure was tolerated does not count. After the progress deadline,
 //! which the leader measures on its own clock, every slot that was still pending counts as failed.
+//! A replica whose node is lost stops counting, because it would be down without the update too.
 //! Jobs have no rolling update: a new spec ends the whole run and starts the next.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -40,10 +41,22 @@ impl Updates {
                     services.insert(service.id);
                     self.give_up(service, event.before.as_ref(), view);
                 }
+                Object::Node(node) if view.node(node.id).is_none_or(|node| node.status.state == NodeState::Down) => {
+                    self.lose(node.id, view)
+                }
                 _ => {}
             }
         }
         services.into_iter().try_for_each(|service| self.check_service(service, view))
+    }
+
+    fn lose(&mut self, node: NodeId, view: &View) {
+        for (service, taken) in &mut self.taken {
+            let placed = |slot| view.tasks_of_slot(*service, slot).filter(|task| task.node.is_some());
+            taken.retain(|(slot, _)| {
+                *slot == 0 || placed(*slot).max_by_key(|task| task.meta.created).and_then(|task| task.node) != Some(node)
+            });
+        }
     }
 
     fn record_task(&mut self, task: &Task, before: Option<&Object>, kind: EventKind, (view, seen): (&View, u64)) {
