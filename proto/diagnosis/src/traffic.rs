@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_types::alert::Rule;
 use cluster_types::wording::{NetworkPart, RouteObstacle};
-use cluster_types::{Node, NodeState, Protocol, PublishMode, PublishedPort, Route, Service, ServiceState, Task};
+use cluster_types::{Node, NodeNetwork, NodeState, Protocol, PublishMode, PublishedPort, Route, Service, ServiceState, Task};
 
 use crate::phrases::list;
 use crate::replicas::START_GRACE;
@@ -115,6 +115,7 @@ fn node_problems(snapshot: &Snapshot, service: &ServiceFacts, focus: &Focus, ent
         problems.entry(problem).or_default().push(&node.description.hostname);
     }
     let describe = |((kind, problem), hosts): ((FindingKind, &str), Vec<&str>)| {
+        let is_of_router = NodeNetwork::is_router_problem(problem);
         let (name, problem, first) = (service.name(), snapshot.quote(problem), hosts[0]);
         let summary = match kind {
             FindingKind::NetworkFailure => format!("{name} runs on {}, where the network is failing: {problem}.", list(&hosts)),
@@ -127,7 +128,9 @@ fn node_problems(snapshot: &Snapshot, service: &ServiceFacts, focus: &Focus, ent
             FindingKind::NetworkFailure => {
                 finding.with_step("or move its tasks", format!("cluster node update --availability drain {first}"))
             }
-            _ => finding,
+            _ if is_of_router => finding,
+            // Another failure of a routing node need not affect requests. If it does, they are measured.
+            _ => Finding { severity: Severity::Waiting, attention: Attention::None, ..finding },
         }
     };
     problems.into_iter().map(describe).collect()
