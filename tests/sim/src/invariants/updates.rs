@@ -47,6 +47,7 @@ impl Updates {
                 _ => {}
             }
         }
+        check_batches(applied, view, seen)?;
         services.into_iter().try_for_each(|service| self.check_service(service, view))
     }
 
@@ -109,14 +110,8 @@ impl Updates {
                 && !wanted.any(|task| task.status.state >= TaskState::Running)
                 && !view.tasks_of_slot(id, *slot).any(tried)
         });
-        let parallelism = |spec: &cluster_types::ServiceSpec| {
-            let of = |parallelism: u64| if parallelism == 0 { u64::MAX } else { parallelism };
-            of(spec.update.parallelism).max(of(spec.rollback.parallelism))
-        };
-        let allowed =
-            service.history.iter().filter_map(|revision| view.spec(id, revision.spec_version)).map(|spec| parallelism(spec)).max();
         let most = self.most.entry(id).or_default();
-        *most = if taken.is_empty() { 0 } else { (*most).max(allowed.unwrap_or(u64::MAX)) };
+        *most = if taken.is_empty() { 0 } else { (*most).max(parallelism(service, view)) };
         if taken.len() as u64 > *most {
             let told = |task: &Arc<Task>| format!("{}.{} {} (desired: {})", task.id.short(), task.slot, task.status.state, task.desired);
             let tasks: Vec<String> = taken.iter().flat_map(|(slot, _)| view.tasks_of_slot(id, *slot)).map(told).collect();
@@ -125,6 +120,38 @@ impl Updates {
         }
         Ok(())
     }
+}
+
+/// Returns the highest parallelism that any revision of a service allows.
+fn parallelism(service: &Service, view: &View) -> u64 {
+    let specs = service.history.iter().filter_map(|revision| view.spec(service.id, revision.spec_version));
+    let limits = specs.flat_map(|spec| [spec.update.parallelism, spec.rollback.parallelism]);
+    limits.map(|limit| if limit == 0 { u64::MAX } else { limit }).max().unwrap_or(u64::MAX)
+}
+
+/// Checks that one entry does not begin to replace more running replicas than the parallelism allows.
+fn check_batches(applied: &Applied, view: &View, seen: u64) -> CheckResult {
+    let mut begun: BTreeMap<ServiceId, u64> = BTreeMap::new();
+    let container = |task: &Task| view.spec_of(task).map(|spec| &spec.task.container);
+    for event in applied.events.iter().filter(|event| event.kind == EventKind::Created) {
+        let Object::Task(new) = &event.object else { continue };
+        let old =
+            view.tasks_of_slot(new.service, new.slot).filter(|old| new.slot > 0 && old.id != new.id).max_by_key(|old| old.meta.created);
+        let Some((old, service)) = old.zip(view.service(new.service).filter(|service| !service.spec.mode.is_job())) else { continue };
+        if old.should_run()
+            && old.status.is_serving()
+            && !old.relocate
+            && container(old) != container(new)
+            && is_stopped_by_update(view, old, seen)
+        {
+            let count = begun.entry(service.id).or_default();
+            *count += 1;
+            if *count > parallelism(service, view) {
+                return Err(format!("an update of {} began {count} slots at once, which exceeds its parallelism", service.spec.name));
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Returns the tasks of a slot that should be running.
