@@ -51,6 +51,14 @@ impl<'a> Views<'a> {
             if why != listed || !cause.map_or(causes.is_empty(), |cause| causes.contains(&cause)) {
                 return Err(format!("for {name}, status names {causes:?}, the list {listed:?} and why {why:?}"));
             }
+            let is_unknown = self
+                .view
+                .tasks_of_service(service.id)
+                .any(|task| task.should_run() && self.view.with_pending_reason(task).status.is_unknown());
+            let is_wanted = !service.spec.mode.is_job() && service.spec.mode.tasks() != Some(0);
+            if is_unknown && is_wanted && why.findings.iter().all(|finding| finding.kind != FindingKind::NodeUnavailable) {
+                return Err(format!("ps shows a task of {name} on a node that is down, but why says {why:?}"));
+            }
             let is_absent = why.health == Health::Down && counts::running_tasks(&self.view, service).next().is_none();
             if is_absent && self.outcome(service) == RolloutOutcome::Succeeded {
                 return Err(format!("a deploy of {name} would succeed, but why says {why:?}"));
