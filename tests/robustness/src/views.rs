@@ -40,7 +40,8 @@ impl Run {
         let (status, why) = (list("status")?.pop()?, list(&format!("why {SERVICE}"))?.pop()?);
         let problems = status["Cluster"].as_object()?.get("Problems").and_then(Value::as_array).into_iter().flatten();
         let status = problems.map(|problem| text(&problem["Affected"], SERVICE)).filter(|cause| !cause.is_empty()).collect();
-        Some(Causes { status, list: text(&row, "Cause"), why: text(&why, "Cause") })
+        let list = if text(&row, "Problem").is_empty() { String::new() } else { text(&row, "Cause") };
+        Some(Causes { status, list, why: text(&why, "Cause") })
     }
 
     pub(crate) fn compare_views(&mut self) -> Option<Violation> {
