@@ -121,7 +121,7 @@ bugs! {
     /// A sidecar keeps running after the task whose network namespace it shares has exited.
     SidecarStays,
     ;
-    /// The diagnosis believes the last report of a task on a node that is down.
+    /// The diagnosis trusts the last report of a task on a node that is down.
     LostNodeIgnored,
     /// A task can wait for any time without becoming a problem.
     WaitUnlimited,

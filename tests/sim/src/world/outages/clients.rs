@@ -1,5 +1,5 @@
 //! Models the clients of each routed or published service. Whether a request succeeds depends only on a host's
-//! network view and on the containers that really run, and never on what the managers believe.
+//! network view and on the containers that really run, and never on the managers' state.
 
 use std::collections::{BTreeMap, BTreeSet};
 
