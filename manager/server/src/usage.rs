@@ -2,6 +2,8 @@
 //! once over their sessions, and each response is streamed to the client as it arrives. A node that
 //! is not connected or does not respond in time is reported as such.
 
+pub(crate) mod activity;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;

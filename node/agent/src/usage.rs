@@ -8,6 +8,7 @@ use std::sync::Arc;
 use cluster_api::{chunking, pb};
 use cluster_runtime::{Counters, Runtime, Usage};
 use cluster_types::TaskId;
+use cluster_types::activity::Listeners;
 use tokio::task::JoinSet;
 
 use crate::data_path::DataPath;
@@ -19,6 +20,9 @@ const MAX_CONCURRENT_SAMPLES: usize = 8;
 /// The maximum number of containers in a response. A larger message would end the session, and no
 /// host runs this many.
 const MAX_CONTAINERS_PER_RESPONSE: usize = 8_000;
+/// The maximum number of listeners of one container, and of all in a response. More are reported as unknown.
+const MAX_LISTENERS: usize = 1_024;
+const MAX_LISTENERS_PER_RESPONSE: usize = 16_000;
 
 /// Takes the usage samples of one session. Samples in progress are cancelled when the session ends.
 pub(crate) struct UsageSampler {
@@ -61,7 +65,9 @@ impl UsageSampler {
             let tasks: BTreeSet<TaskId> = wanted.tasks.iter().filter_map(|task| task.parse().ok()).collect();
             let usage = runtime.usage(Some(&tasks).filter(|_| !wanted.all)).await;
             let loads = data_path.loads(wanted.loads).await.into_iter().map(|(name, load)| (name, load.into())).collect();
-            pb::NodeUsage { loads, volumes: volumes(&*runtime, &wanted.volumes).await, ..usage_response(wanted.question, &usage, &in_use) }
+            let mut response = usage_response(wanted.question, &usage, &in_use);
+            add_activities(&*runtime, &wanted.inspected.into_iter().collect(), &mut response.tasks).await;
+            pb::NodeUsage { loads, volumes: volumes(&*runtime, &wanted.volumes).await, ..response }
         });
     }
 
@@ -95,6 +101,17 @@ fn usage_response(question: String, usage: &Usage, in_use: &TasksInUse) -> pb::N
         headroom,
         tasks: tasks.collect(),
         ..pb::NodeUsage::default()
+    }
+}
+
+async fn add_activities(runtime: &dyn Runtime, inspected: &BTreeSet<String>, tasks: &mut [pb::TaskUsage]) {
+    let mut room = MAX_LISTENERS_PER_RESPONSE;
+    for usage in tasks.iter_mut().filter(|usage| inspected.contains(&usage.task)) {
+        let Ok(task) = usage.task.parse() else { continue };
+        let Some(mut activity) = runtime.activity(task).await else { continue };
+        activity.listeners.take_if(|listeners| listeners.count() > room.min(MAX_LISTENERS));
+        room -= activity.listeners.as_ref().map_or(0, Listeners::count);
+        usage.activity = Some(activity.into());
     }
 }
 

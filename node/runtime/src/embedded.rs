@@ -46,6 +46,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use async_trait::async_trait;
 use cluster_async::compile_once;
+use cluster_types::activity::Activity;
 use cluster_types::volume::Deletion;
 use cluster_types::{CheckKind, Generation, ObservedContainer, Payload, TaskId};
 use rustix::fs::{IFlags, ioctl_getflags, ioctl_setflags};
@@ -287,6 +288,10 @@ impl Runtime for EmbeddedRuntime {
 
     async fn usage(&self, of: Option<&BTreeSet<TaskId>>) -> Usage {
         usage::read(&self.shared, of).await
+    }
+
+    async fn activity(&self, task: TaskId) -> Option<Activity> {
+        listening::activity(&*self.shared.find(task).ok()?).await
     }
 
     async fn volume_sizes(&self, names: &[String]) -> BTreeMap<String, VolumeSize> {

@@ -9,6 +9,7 @@ use std::io::Read;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use cluster_types::activity::Activity;
 use cluster_types::volume::Deletion;
 use cluster_types::{
     CheckKind, Generation, GenericGrant, MountOptions, ObservedContainer, Payload, PublishedPort, ServiceId, TaskAddress, TaskId, TaskSpec,
@@ -256,6 +257,11 @@ pub trait Runtime: Send + Sync + 'static {
     /// Returns the current resource usage of the host and of the running containers in `of`, or of
     /// all by default.
     async fn usage(&self, of: Option<&BTreeSet<TaskId>>) -> Usage;
+
+    /// Returns what is going on inside a container, if it is running and this runtime can tell.
+    async fn activity(&self, _: TaskId) -> Option<Activity> {
+        None
+    }
 
     /// Returns the sizes of the named volumes, omitting those that are not on this host.
     async fn volume_sizes(&self, _: &[String]) -> BTreeMap<String, VolumeSize> {

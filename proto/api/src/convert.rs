@@ -8,6 +8,7 @@
 //! message, or a malformed id or number produces an error that names the field. Semantic validation
 //! happens elsewhere.
 
+mod activity;
 mod added_blocks;
 mod alert;
 mod assignment;

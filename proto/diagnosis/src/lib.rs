@@ -11,7 +11,7 @@ mod jobs;
 mod lifecycle;
 mod pending;
 pub mod phrases;
-pub mod ports;
+mod ports;
 mod replicas;
 mod snapshot;
 mod traffic;
@@ -42,7 +42,7 @@ pub enum Health {
     Ok,
     /// Some replicas do not serve yet, and nothing has failed.
     Starting,
-    /// The service has no replica until a request arrives.
+    /// The service has no replica until a request arrives, or all its replicas are frozen until a connection does.
     Sleeping,
     /// A user has scaled the service to zero.
     Stopped,
@@ -117,10 +117,10 @@ fn diagnose_within(snapshot: &Snapshot, service: &ServiceFacts, focus: &Focus, d
         findings.push(lifecycle::healthy(snapshot, service, focus));
     }
     findings.sort_by_key(Finding::rank);
-    Diagnosis { health: health(service, &findings, available), available, findings }
+    Diagnosis { health: health(snapshot, service, &findings, available), available, findings }
 }
 
-fn health(service: &ServiceFacts, findings: &[Finding], available: u64) -> Health {
+fn health(snapshot: &Snapshot, service: &ServiceFacts, findings: &[Finding], available: u64) -> Health {
     let (spec, is_failing) = (service.spec(), findings.iter().any(|finding| finding.severity == Severity::Failing));
     match spec.mode.tasks() {
         Some(0) if !spec.starts_on_request() => Health::Stopped,
@@ -129,6 +129,7 @@ fn health(service: &ServiceFacts, findings: &[Finding], available: u64) -> Healt
         _ if is_failing => Health::Degraded,
         _ if findings.iter().any(|finding| finding.kind == FindingKind::NodeUnavailable) => Health::Unknown,
         _ if available < service.counts.desired && !spec.mode.is_job() => Health::Starting,
+        _ if snapshot.is_frozen(service) => Health::Sleeping,
         _ => Health::Ok,
     }
 }

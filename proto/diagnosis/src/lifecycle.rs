@@ -10,7 +10,7 @@ use crate::crashes::{MEMORY, MIN_STABLE_TIME, is_recent_crash};
 use crate::exits::last_failure;
 use crate::phrases::{count, list};
 use crate::snapshot::changed_at;
-use crate::{Attention, Finding, FindingKind, Focus, ServiceFacts, Severity, Snapshot, jobs};
+use crate::{Attention, Finding, FindingKind, Focus, ServiceFacts, Severity, Snapshot, jobs, ports};
 
 /// Returns the findings about a service's tasks, with the state of the service taken into account.
 pub(crate) fn of_service(snapshot: &Snapshot, service: &ServiceFacts, of_tasks: Vec<Finding>, available: u64) -> Vec<Finding> {
@@ -84,7 +84,9 @@ pub(crate) fn healthy(snapshot: &Snapshot, service: &ServiceFacts, focus: &Focus
         _ => format!("{name} has {} running, and {finished} completed.", count(serving, "replica")),
     };
     let hosts: BTreeSet<&str> = snapshot.serving(service).map(|task| snapshot.hostname(task.node)).collect();
-    report(FindingKind::Healthy, summary).with_evidence([format!("It runs on {}.", list(hosts))])
+    let frozen = snapshot.is_frozen(service).then(|| "It is asleep, and the next connection wakes it.".to_owned());
+    let evidence = [format!("It runs on {}.", list(hosts))].into_iter().chain(frozen);
+    report(FindingKind::Healthy, summary).with_evidence(evidence.chain(ports::describe_targets(snapshot, service, focus)))
 }
 
 /// Describes the service's update, unless it has completed.

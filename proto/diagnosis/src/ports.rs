@@ -1,100 +1,100 @@
-//! Refines a diagnosis with what a client has found out about the ports inside the containers.
+//! Compares the target ports of a service's routes and published ports with those on which its containers listen.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use cluster_types::{Protocol, PublishMode, PublishedPort, Route, TaskId};
+use cluster_types::activity::{ContainerPort, Listeners};
+use cluster_types::{PublishMode, PublishedPort, Route, Task};
 
 use crate::exits::with_change_step;
 use crate::phrases::list;
+use crate::replicas::{Replica, START_GRACE};
+use crate::snapshot::changed_at;
 use crate::traffic::{Entrance, entrances, port_name};
-use crate::{Finding, FindingKind, Focus, ServiceFacts, Severity, Snapshot};
+use crate::{Attention, Finding, FindingKind, Focus, ServiceFacts, Severity, Snapshot};
 
-/// A port inside a container.
-pub type Port = (u16, Protocol);
+/// The number of ports that one sentence names.
+const MAX_NAMED_PORTS: usize = 10;
+/// The number of neighboring ports that make a range.
+const MIN_RANGE: usize = 3;
 
-/// Whether a port accepts connections.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum PortState {
-    /// It accepts them.
-    Open,
-    /// Only processes in the container can connect.
-    LoopbackOnly,
-    /// Nothing listens on it.
-    Closed,
-    /// The check was not possible, for this reason.
-    Unknown(String),
+/// A serving replica that does not listen on a target port.
+pub(crate) struct ClosedPort<'a> {
+    entrance: Entrance<'a>,
+    listeners: &'a Listeners,
+    /// Whether no other target port is open either.
+    is_unreachable: bool,
+    /// Whether the container may still be starting, or gets no traffic yet.
+    is_early: bool,
 }
 
-/// The result of checking the target ports of one task.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PortProbe {
-    /// The task.
-    pub task: TaskId,
-    /// The state of each port that was checked.
-    pub targets: BTreeMap<Port, PortState>,
-    /// The ports on which the container listens, if its socket tables could be read.
-    pub listening: Option<BTreeMap<Port, PortState>>,
-    /// The ports that the image exposes, if they were looked up.
-    pub exposed: BTreeSet<Port>,
+fn listeners<'a>(service: &'a ServiceFacts, task: &Task) -> Option<&'a Listeners> {
+    service.activities.get(&task.id).filter(|_| !service.outdated.contains(&task.spec_version))?.1.listeners.as_ref()
 }
 
-/// Returns the container ports to which traffic is forwarded.
-#[must_use]
-pub fn target_ports(service: &ServiceFacts, focus: &Focus) -> BTreeSet<Port> {
-    entrances(service, focus).into_iter().map(Entrance::target).collect()
+impl<'a> ClosedPort<'a> {
+    /// Finds the first closed port of a replica. A program opens the ports of a range, as for FTP, only on demand.
+    pub(crate) fn of(snapshot: &Snapshot, service: &'a ServiceFacts, task: &Task, focus: &'a Focus) -> Option<Self> {
+        let listeners = listeners(service, task).filter(|_| snapshot.serves(task))?;
+        let entrances = entrances(service, focus);
+        let targets = BTreeSet::from_iter(entrances.iter().map(|entrance| entrance.target()));
+        let is_unreachable = listeners.open.is_disjoint(&targets);
+        let is_in_range = |(number, protocol): ContainerPort| {
+            (number.saturating_sub(2)..=number.saturating_add(2)).filter(|other| targets.contains(&(*other, protocol))).count() >= MIN_RANGE
+        };
+        let is_needed =
+            |entrance: &Entrance<'_>| is_unreachable || matches!(entrance, Entrance::Route(_)) || !is_in_range(entrance.target());
+        let entrance = entrances.into_iter().find(|entrance| !listeners.open.contains(&entrance.target()) && is_needed(entrance))?;
+        let is_predecessor = |old: &Task| old.replica() == task.replica() && service.outdated.contains(&old.spec_version);
+        let is_on_probation = service.spec().compose().is_some_and(|it| it.has_probation) && snapshot.serving(service).any(is_predecessor);
+        let is_early = is_on_probation || service.activities.get(&task.id)?.0.since(changed_at(task)) < START_GRACE;
+        Some(Self { entrance, listeners, is_unreachable, is_early })
+    }
+
+    /// Returns whether the replica is of no use. One that passes a health check may have other work than these ports.
+    pub(crate) fn disables(&self, task: &Task) -> bool {
+        self.is_unreachable && !self.is_early && task.status.health.is_none()
+    }
+
+    pub(crate) fn describe(&self, replica: &Replica<'_>) -> Finding {
+        let Replica { snapshot, service, task, .. } = *replica;
+        let (name, target) = (replica.name(), self.entrance.target());
+        let forwards = format!("{} forwards to port {}", self.entrance.name(), port_name(target));
+        let report = |summary: String| {
+            let finding =
+                replica.report(FindingKind::PortClosed, if self.is_early { Severity::Waiting } else { Severity::Failing }, summary);
+            let is_minor = !self.is_early && !self.is_unreachable && matches!(self.entrance, Entrance::Port(_));
+            let running = format!("{name} has been running on {} for {}.", replica.hostname(), snapshot.since(changed_at(task)));
+            if is_minor { finding.with_attention(Attention::Problem) } else { finding }.with_evidence([running])
+        };
+        if self.listeners.loopback.contains(&target) {
+            let summary = format!("{forwards}, but {name} listens on that port only on its loopback address (127.0.0.1).");
+            return with_change_step(report(summary), service, "make the program listen on 0.0.0.0", "--args ARGUMENTS");
+        }
+        let summary = format!("{forwards}, but nothing listens on that port in {name}");
+        let of_protocol = |ports: &BTreeSet<ContainerPort>| Vec::from_iter(ports.iter().copied().filter(|port| port.1 == target.1));
+        let (open, local) = (of_protocol(&self.listeners.open), of_protocol(&self.listeners.loopback));
+        let local = (!local.is_empty()).then(|| format!("It listens on {} only on its loopback address.", port_list(&local)));
+        match open.first() {
+            // The program is more likely to be stuck than the port to be wrong.
+            None => Finding { log_task: Some(task.id), ..report(format!("{summary}.")) }.with_evidence(local).with_logs_step(),
+            Some((other, _)) => {
+                let finding = report(format!("{summary}; the container listens on {}.", port_list(&open))).with_evidence(local);
+                match self.entrance {
+                    Entrance::Port(port) if !self.is_unreachable => {
+                        let flags = format!("--publish-rm {}/{}", port.target, port.protocol.as_str());
+                        with_change_step(finding.with_logs_step(), service, "if the port is not needed, stop publishing it", &flags)
+                    }
+                    entrance => with_port_step(finding, service, entrance, *other),
+                }
+            }
+        }
+    }
 }
 
-/// Adds the results of some checks to the findings about a service.
-pub fn refine(findings: &mut Vec<Finding>, snapshot: &Snapshot, (service, focus): (&ServiceFacts, &Focus), probes: &[PortProbe]) {
-    let entrances = entrances(service, focus);
-    let first_of_each = target_ports(service, focus).into_iter().filter_map(|target| entrances.iter().find(|it| it.target() == target));
-    let closed = Vec::from_iter(first_of_each.filter_map(|entrance| closed_port(snapshot, service, *entrance, probes)));
-    if !closed.is_empty() {
-        findings.retain(|finding| !matches!(finding.kind, FindingKind::PortClosed | FindingKind::Healthy));
-        findings.extend(closed);
-        findings.sort_by_key(Finding::rank);
-    }
-    for healthy in findings.iter_mut().filter(|finding| finding.kind == FindingKind::Healthy) {
-        healthy.evidence.extend(entrances.iter().map(|entrance| describe_check(snapshot, *entrance, probes)));
-    }
-}
-
-/// Reports a target port on which a container accepts no connections from outside.
-fn closed_port(snapshot: &Snapshot, service: &ServiceFacts, entrance: Entrance<'_>, probes: &[PortProbe]) -> Option<Finding> {
-    let (target, port) = (entrance.target(), port_name(entrance.target()));
-    let is_closed = |probe: &&PortProbe| matches!(probe.targets.get(&target), Some(PortState::Closed | PortState::LoopbackOnly));
-    let probe = probes.iter().find(is_closed)?;
-    let task = service.tasks().find(|task| task.id == probe.task)?;
-    let (name, source) = (snapshot.task_name(service, task), entrance.name());
-    let checked = format!("{name} has been running on {} for {}.", snapshot.hostname(task.node), snapshot.since(task.status.at));
-    let report =
-        |summary: String| Finding::new(FindingKind::PortClosed, Severity::Failing, service.name(), summary).with_evidence([checked]);
-    if probe.targets.get(&target) == Some(&PortState::LoopbackOnly) {
-        let summary =
-            format!("{source} forwards to port {port}, but {name} listens on that port only on its loopback address (127.0.0.1).");
-        return Some(with_change_step(report(summary), service, "make the program listen on 0.0.0.0", "--args ARGUMENTS"));
-    }
-    let ports_in = |state: PortState| -> Vec<Port> {
-        let found = probe.listening.iter().flatten().filter(|(other, found)| other.1 == target.1 && **found == state);
-        found.map(|(other, _)| *other).collect()
-    };
-    let (open, local) = (ports_in(PortState::Open), ports_in(PortState::LoopbackOnly));
-    let exposed: Vec<Port> = probe.exposed.iter().copied().filter(|other| other.1 == target.1 && *other != target).collect();
-    let names = |ports: &[Port]| format!("port{} {}", if ports.len() == 1 { "" } else { "s" }, list(ports.iter().copied().map(port_name)));
-    let instead = match (open.as_slice(), exposed.as_slice()) {
-        ([], []) => String::new(),
-        ([], exposed) => format!("; the image exposes {}", names(exposed)),
-        (open, _) => format!("; the container listens on {}", names(open)),
-    };
-    let mut finding = report(format!("{source} forwards to port {port}, but nothing listens on that port in {name}{instead}."))
-        .with_evidence((!local.is_empty()).then(|| format!("It listens on {} only on its loopback address.", names(&local))));
-    // If the container has no other listener, the program is more likely to be stuck than the port
-    // to be wrong.
-    if open.is_empty() && (probe.listening.is_some() || exposed.is_empty()) {
-        finding = Finding { log_task: Some(task.id), ..finding }.with_logs_step();
-    }
-    let Some((number, _)) = open.first().or(exposed.first()).copied() else { return Some(finding) };
-    Some(with_port_step(finding, service, entrance, number))
+fn port_list(ports: &[ContainerPort]) -> String {
+    let names =
+        ports.iter().take(MAX_NAMED_PORTS).copied().map(port_name).chain((ports.len() > MAX_NAMED_PORTS).then(|| "others".to_owned()));
+    format!("port{} {}", if ports.len() == 1 { "" } else { "s" }, list(names))
 }
 
 fn with_port_step(finding: Finding, service: &ServiceFacts, entrance: Entrance<'_>, port: u16) -> Finding {
@@ -119,11 +119,16 @@ fn with_port_step(finding: Finding, service: &ServiceFacts, entrance: Entrance<'
     }
 }
 
-fn describe_check(snapshot: &Snapshot, entrance: Entrance<'_>, probes: &[PortProbe]) -> String {
-    let forwards = format!("{} forwards to port {}", entrance.name(), port_name(entrance.target()));
-    match probes.iter().filter_map(|probe| probe.targets.get(&entrance.target())).min_by_key(|state| **state != PortState::Open) {
-        Some(PortState::Open) => format!("{forwards}, which is open."),
-        Some(PortState::Unknown(reason)) => format!("{forwards}, which could not be checked: {}.", snapshot.quote(reason)),
-        _ => format!("{forwards}, which was not checked."),
-    }
+/// States for the first routes and published ports of a healthy service whether their targets are open.
+pub(crate) fn describe_targets(snapshot: &Snapshot, service: &ServiceFacts, focus: &Focus) -> Vec<String> {
+    let known = snapshot.serving(service).find_map(|task| listeners(service, task));
+    let describe = |entrance: Entrance<'_>| {
+        let state = match known {
+            Some(listeners) if listeners.open.contains(&entrance.target()) => "is open",
+            Some(_) => "is part of a range, and is not in use",
+            None => "was not checked",
+        };
+        format!("{} forwards to port {}, which {state}.", entrance.name(), port_name(entrance.target()))
+    };
+    entrances(service, focus).into_iter().take(MAX_NAMED_PORTS).map(describe).collect()
 }

@@ -7,6 +7,7 @@ use cluster_types::{DesiredState, HealthSpec, HealthState, HealthTest, NodeState
 
 use crate::crashes::{Crashes, MIN_STABLE_TIME};
 use crate::phrases::{duration, list};
+use crate::ports::ClosedPort;
 use crate::snapshot::changed_at;
 use crate::{Attention, Finding, FindingKind, Focus, ServiceFacts, Severity, Snapshot, dependencies, exits, pending};
 
@@ -22,6 +23,7 @@ pub(crate) struct Replica<'a> {
     /// The older tasks of the same slot, oldest first.
     pub(crate) earlier: &'a [&'a Task],
     pub(crate) crashes: Crashes,
+    focus: &'a Focus,
 }
 
 /// A finding, the first task that it applies to, and the names of the others.
@@ -34,7 +36,8 @@ pub(crate) fn findings(snapshot: &Snapshot, service: &ServiceFacts, focus: &Focu
     all.sort_by_key(|task| (task.replica(), task.meta.created, task.id));
     let (mut groups, mut available): (BTreeMap<_, Group<'_>>, u64) = Default::default();
     for tasks in all.chunk_by(|one, other| one.replica() == other.replica()) {
-        let replicas = || tasks.iter().enumerate().map(|(at, task)| Replica { snapshot, service, task, earlier: &tasks[..at], crashes });
+        let replicas =
+            || tasks.iter().enumerate().map(|(at, task)| Replica { snapshot, service, task, earlier: &tasks[..at], crashes, focus });
         available += u64::from(replicas().any(|replica| replica.is_available()));
         let is_live = |task: &Task| task.should_run() && !task.status.state.is_terminal();
         let is_selected = |replica: &Replica<'_>| match focus {
@@ -74,7 +77,11 @@ impl Replica<'_> {
         let task = self.task;
         let is_fleeting = self.crashes.is_loop && task.failures > 1 && self.snapshot.now.since(changed_at(task)) < MIN_STABLE_TIME;
         let has_completed = task.should_run() && task.status.state == TaskState::Complete && self.service.may_complete();
-        has_completed || self.snapshot.serves(task) && !is_fleeting
+        has_completed || self.snapshot.serves(task) && !is_fleeting && !self.closed_port().is_some_and(|port| port.disables(task))
+    }
+
+    fn closed_port(&self) -> Option<ClosedPort<'_>> {
+        ClosedPort::of(self.snapshot, self.service, self.task, self.focus)
     }
 
     /// Returns how long the task has been meant to start. A restart delay does not count while it lasts.
@@ -96,12 +103,12 @@ impl Replica<'_> {
     }
 
     /// Makes a problem of a wait that lasts too long, whatever it is for. A silent node is marked as down
-    /// in time, and a user has started the move of a volume.
+    /// in time, a closed port has its own limit, and a user has started the move of a volume.
     fn limit_wait(&self, finding: Finding, available: u64) -> Finding {
         let is_outage = available == 0 && !self.service.spec().mode.is_job();
         match finding.kind {
             _ if finding.severity != Severity::Waiting || bug!(WaitUnlimited) => finding,
-            FindingKind::NodeUnavailable => finding,
+            FindingKind::NodeUnavailable | FindingKind::PortClosed => finding,
             kind if self.is_overdue() && kind != FindingKind::VolumeMoving => {
                 let waited = format!("It has not started in {}, which is more than its progress deadline.", duration(self.age()));
                 Finding { severity: Severity::Failing, attention: Attention::Alert, ..finding }.with_detail(waited)
@@ -131,7 +138,7 @@ impl Replica<'_> {
         }
         match &task.status.health {
             Some(health) if health.state == HealthState::Unhealthy => Some(self.failing_check(health)),
-            _ if task.status.is_serving() => exits::unstable(self),
+            _ if task.status.is_serving() => exits::unstable(self).or_else(|| Some(self.closed_port()?.describe(self))),
             Some(health) if health.state == HealthState::Healthy && state == TaskState::Running => Some(self.failing_check(health)),
             _ => Some(exits::restarting(self).unwrap_or_else(|| self.starting())),
         }

@@ -3,7 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use cluster_types::{Named, Node, NodeId, NodeState, Service, ServiceCounts, ServiceSpec, ServiceState, Task, Timestamp, Version, Volume};
+use cluster_types::activity::Activity;
+use cluster_types::{
+    Named, Node, NodeId, NodeState, Service, ServiceCounts, ServiceSpec, ServiceState, Task, TaskId, Timestamp, Version, Volume,
+};
 
 use crate::phrases::duration;
 use crate::{Finding, NextStep};
@@ -38,6 +41,8 @@ pub struct ServiceFacts {
     pub outdated: BTreeSet<Version>,
     /// What the leader has measured, and what it knows about the routes.
     pub observed: Vec<Finding>,
+    /// What the nodes have last seen inside the containers, and when.
+    pub activities: BTreeMap<TaskId, (Timestamp, Arc<Activity>)>,
 }
 
 /// What is known about a volume.
@@ -91,6 +96,12 @@ impl Snapshot {
 
     pub(crate) fn serving<'a>(&'a self, service: &'a ServiceFacts) -> impl Iterator<Item = &'a Task> {
         service.tasks().filter(|task| self.serves(task))
+    }
+
+    /// Returns whether all replicas that serve are frozen until their next connection.
+    pub(crate) fn is_frozen(&self, service: &ServiceFacts) -> bool {
+        let mut serving = self.serving(service).peekable();
+        serving.peek().is_some() && serving.all(|task| service.activities.get(&task.id).is_some_and(|(_, activity)| activity.is_asleep))
     }
 
     pub(crate) fn is_up(&self, id: Option<NodeId>) -> bool {

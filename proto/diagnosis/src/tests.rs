@@ -1,11 +1,10 @@
 //! Tests of the diagnosis, on snapshots that are built by hand.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use cluster_types::activity::{Activity, Listeners};
 use cluster_types::*;
 
-use crate::ports::{PortProbe, PortState, refine};
 use crate::*;
 
 const NOW: Timestamp = Timestamp(1_000_000_000);
@@ -45,7 +44,7 @@ impl Snapshot {
     fn add_service(&mut self, name: &str) -> &mut ServiceFacts {
         let spec = ServiceSpec { name: name.to_owned(), ..ServiceSpec::default() };
         let service = Service::new(ServiceId::from_bits(self.services.len() as u128 + 1), spec, Author::default());
-        let (tasks, counts, updated, outdated, observed) = Default::default();
+        let (tasks, counts, updated, outdated, observed, activities) = Default::default();
         self.services.push(ServiceFacts {
             service: Arc::new(service),
             state: ServiceState::Ok,
@@ -54,6 +53,7 @@ impl Snapshot {
             updated,
             outdated,
             observed,
+            activities,
         });
         self.services.last_mut().unwrap()
     }
@@ -346,28 +346,51 @@ fn only_the_reports_of_live_nodes_count() {
     cluster.assert_cause(FindingKind::NetworkFailure, "web runs on n1, where the network is failing: DNS does not respond.");
 }
 
+impl Snapshot {
+    /// Sets the TCP ports of the first task, as its node saw them `age` seconds after its start.
+    fn listen(&mut self, age: u64, open: &[u16], loopback: &[u16]) -> Diagnosis {
+        let [open, loopback] = [open, loopback].map(|ports| ports.iter().map(|port| (*port, Protocol::Tcp)).collect());
+        let activity = Activity { is_asleep: false, listeners: Some(Listeners { open, loopback }) };
+        let service = &mut self.services[0];
+        service.counts.desired = 1;
+        service.activities = [(service.tasks[0].id, (ago(30 - age), Arc::new(activity)))].into();
+        diagnose(self, &self.services[0], &Focus::Service)
+    }
+}
+
 #[test]
-fn a_closed_target_port_is_reported_with_the_likely_one() {
+fn a_closed_target_port_is_an_outage_once_the_container_has_had_time_to_start() {
     let mut cluster = cluster();
-    let task = cluster.add_task(0, TaskState::Running).id;
+    cluster.add_task(0, TaskState::Running);
     cluster.spec(0).routes.push("https://shop.test".parse().unwrap());
-    let tcp = |port: u16| (port, Protocol::Tcp);
-    let probe = |state| PortProbe { task, targets: [(tcp(80), state)].into(), listening: None, exposed: BTreeSet::new() };
     let closed = "The route https://shop.test forwards to port 80, but nothing listens on that port in web.1";
 
-    let first = |probe| {
-        let mut findings = cluster.findings();
-        refine(&mut findings, &cluster, (&cluster.services[0], &Focus::Service), &[probe]);
-        findings.remove(0)
-    };
-    let exposing = PortProbe { exposed: [tcp(80), tcp(9000)].into(), ..probe(PortState::Closed) };
-    assert_eq!(first(exposing.clone()).summary, format!("{closed}; the image exposes port 9000."));
-    let finding = first(PortProbe { listening: Some([(tcp(8000), PortState::Open)].into()), ..exposing });
-    assert_eq!((finding.kind, finding.summary), (FindingKind::PortClosed, format!("{closed}; the container listens on port 8000.")));
-    assert_eq!(finding.next[0].command, "cluster service update --route-add 'https://shop.test,port=8000' web");
-    assert!(first(probe(PortState::LoopbackOnly)).summary.contains("only on its loopback address"));
-    let unchecked = first(probe(PortState::Unknown("denied".to_owned())));
-    assert_evidence(&unchecked, "The route https://shop.test forwards to port 80, which could not be checked: denied.");
+    let early = cluster.listen(29, &[8000], &[]);
+    assert_eq!((early.health, early.findings[0].kind, early.problems().count()), (Health::Ok, FindingKind::PortClosed, 0));
+    let Diagnosis { health, findings, .. } = cluster.listen(30, &[8000], &[]);
+    assert_eq!((health, findings[0].attention), (Health::Down, Attention::Alert));
+    assert_eq!(findings[0].summary, format!("{closed}; the container listens on port 8000."));
+    assert_eq!(findings[0].next[0].command, "cluster service update --route-add 'https://shop.test,port=8000' web");
+    assert_eq!(cluster.listen(30, &[], &[]).findings[0].command(), "cluster service logs --tail 50 web");
+    assert!(cluster.listen(30, &[], &[80]).findings[0].summary.contains("only on its loopback address"));
+    assert_evidence(&cluster.listen(30, &[80], &[80]).findings[0], "The route https://shop.test forwards to port 80, which is open.");
+}
+
+#[test]
+fn an_unused_published_port_opens_no_alert_and_a_range_may_be_idle() {
+    let mut cluster = cluster();
+    cluster.add_task(0, TaskState::Running);
+    let publish = |target| PublishedPort { target, published: target, protocol: Protocol::Tcp, mode: PublishMode::Ingress, address: None };
+    cluster.stored(0).endpoint.ports = [21, 80, 5000, 5001, 5002].map(publish).into();
+    assert_eq!(cluster.listen(30, &[21, 80], &[]).health, Health::Ok);
+    let Diagnosis { health, findings, .. } = cluster.listen(30, &[21], &[]);
+    assert_eq!((health, findings[0].attention), (Health::Degraded, Attention::Problem));
+    assert_eq!(findings[0].next[1].command, "cluster service update --publish-rm 80/tcp web");
+    assert_eq!(cluster.listen(30, &[], &[]).health, Health::Down);
+
+    cluster.listen(30, &[21, 80], &[]);
+    cluster.services[0].activities.values_mut().for_each(|(_, activity)| Arc::make_mut(activity).is_asleep = true);
+    assert_eq!(diagnose(&cluster, &cluster.services[0], &Focus::Service).health, Health::Sleeping);
 }
 
 #[test]

@@ -1,15 +1,13 @@
 //! Diagnoses the way from a client to a service's containers: the nodes' networks, the published
-//! ports, the routes and their certificates, and the ports on which the containers listen.
+//! ports, and the routes and their certificates.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_types::alert::Rule;
 use cluster_types::wording::{NetworkPart, RouteObstacle};
-use cluster_types::{Node, NodeNetwork, NodeState, Protocol, PublishMode, PublishedPort, Route, Service, ServiceState, Task};
+use cluster_types::{Node, NodeNetwork, NodeState, Protocol, PublishMode, PublishedPort, Route, Service, Task};
 
 use crate::phrases::list;
-use crate::replicas::START_GRACE;
-use crate::snapshot::changed_at;
 use crate::{Attention, Finding, FindingKind, Focus, Origin, ServiceFacts, Severity, Snapshot};
 
 /// The number of ejected replicas that a finding lists.
@@ -77,21 +75,8 @@ pub(crate) fn findings(snapshot: &Snapshot, service: &ServiceFacts, focus: &Focu
         (Focus::Port(_), Some(_)) => false,
         _ => true,
     };
-    findings.extend(service.observed.iter().filter(is_in_focus).cloned().chain(not_listening(snapshot, service)));
+    findings.extend(service.observed.iter().filter(is_in_focus).cloned());
     findings
-}
-
-/// Reports a container whose node has seen it listen on none of its target ports. During an update, the
-/// old task keeps the traffic until the new one listens.
-fn not_listening(snapshot: &Snapshot, service: &ServiceFacts) -> Option<Finding> {
-    let ports =
-        &service.spec().compose().filter(|it| !it.traffic_ports.is_empty() && service.state != ServiceState::Updating)?.traffic_ports;
-    let task = snapshot.serving(service).find(|task| {
-        let is_silent = task.status.container.as_ref().is_some_and(|container| !container.is_listening);
-        is_silent && snapshot.now.since(changed_at(task)) >= START_GRACE && !service.outdated.contains(&task.spec_version)
-    })?;
-    let summary = format!("{} accepts no connections on port {}.", snapshot.task_name(service, task), list(ports));
-    Some(Finding::new(FindingKind::PortClosed, Severity::Failing, service.name(), summary).with_attention(Attention::Problem))
 }
 
 /// Reports network failures on the nodes that run the tasks, and any problem on the nodes that serve

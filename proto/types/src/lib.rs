@@ -6,6 +6,7 @@
 //! rollout's outcome. `cluster-api` converts these types to and from protobuf messages.
 
 pub mod access;
+pub mod activity;
 pub mod alert;
 pub mod assignment;
 pub mod backup;

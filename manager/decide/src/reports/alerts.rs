@@ -31,7 +31,7 @@ use self::condition::Condition;
 pub use self::alerter::Alerter;
 pub use self::outbox::{Delivery, Outbox, record_channel_status};
 pub use self::readings::{LOG_MATCH_LIFETIME, NodeReading, Readings, ReplicaReading};
-pub use self::snapshot::snapshot;
+pub use self::snapshot::{inspected_tasks, snapshot};
 pub use self::watchdog::{Outage, Watchdog};
 
 /// Returns the current problems, the most urgent first, each with the services that it affects and their

@@ -14,9 +14,10 @@ use cluster_types::{NodeId, Task, TaskState};
 use super::diagnosis;
 use super::reference::{self, ServiceOrTask};
 use crate::core::{Core, Freshness};
+use crate::usage::activity;
 
 /// Explains the placement of a service or task, or of the service behind a route's hostname.
-pub(super) async fn explain(core: &Core, request: pb::ExplainRequest) -> Result<(pb::ExplainResponse, Freshness), ApiError> {
+pub(super) async fn explain(core: &Arc<Core>, request: pb::ExplainRequest) -> Result<(pb::ExplainResponse, Freshness), ApiError> {
     let (view, freshness) = core.read().await;
     let subject = match reference::service_or_task(&view, &request.reference) {
         Ok(ServiceOrTask::Service(service)) => Subject::Service(service.id),
@@ -25,6 +26,9 @@ pub(super) async fn explain(core: &Core, request: pb::ExplainRequest) -> Result<
     };
     let table = why(&view, core.clock.now(), subject).ok_or_else(|| ApiError::not_found("service", &request.reference))?;
     let service = view.service(table.service).ok_or_else(|| ApiError::not_found("service", &request.reference))?;
+    if freshness != Freshness::Stale {
+        activity::refresh(core, &view, service).await;
+    }
     let routes = routes::explain(&view, service, core.clock.wall());
     let scaling = autoscale::describe(&service.spec, core.readings().scaling.get(&service.id));
     let task = if let Subject::Task(task) = subject { Some(task) } else { None };

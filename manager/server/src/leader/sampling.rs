@@ -12,21 +12,25 @@ use cluster_types::Timestamp;
 
 use crate::core::Core;
 use crate::history;
-use crate::usage::{self, responses};
+use crate::usage::{self, activity, responses};
+
+/// The number of samples that a new leader takes at short intervals, so that it soon knows of failing requests.
+const EARLY_SAMPLES: usize = 2;
+const EARLY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Takes samples until the future is dropped.
 pub(super) async fn run(core: &Arc<Core>) {
     let Some(history) = &core.history else { return std::future::pending().await };
     let mut sampler = Sampler::default();
+    for _ in 0..EARLY_SAMPLES {
+        tokio::time::sleep(EARLY_INTERVAL).await;
+        take_sample(core, &mut sampler).await;
+    }
     loop {
         let wall = core.clock.wall().0;
         let end = (wall + SAMPLE_INTERVAL_MS / 10).next_multiple_of(SAMPLE_INTERVAL_MS);
         tokio::time::sleep(Duration::from_millis(end - wall)).await;
-        let now = core.clock.now();
-        let (hosts, routers) = collect(core).await;
-        let frame = sampler.sample(now, &hosts, &routers);
-        update_readings(&mut core.readings(), now, &hosts, &frame);
-        core.readings().ejections = ejections(&routers);
+        let frame = take_sample(core, &mut sampler).await;
         let (start, was_failing) = (Timestamp(end - SAMPLE_INTERVAL_MS), history.failure().is_some());
         if !frame.0.is_empty()
             && let Err(error) = history::access(history, move |history| history.record_usage(start, &frame)).await
@@ -36,6 +40,17 @@ pub(super) async fn run(core: &Arc<Core>) {
         }
         core.readings().history_failure = history.failure();
     }
+}
+
+/// Updates the readings, and returns what was measured since the previous sample.
+async fn take_sample(core: &Arc<Core>, sampler: &mut Sampler) -> Frame {
+    let now = core.clock.now();
+    let (hosts, routers) = collect(core).await;
+    let frame = sampler.sample(now, &hosts, &routers);
+    update_readings(&mut core.readings(), now, &hosts, &frame);
+    activity::record(core, &hosts);
+    core.readings().ejections = ejections(&routers);
+    frame
 }
 
 fn update_readings(readings: &mut Readings, now: Timestamp, hosts: &[pb::UsageResponse], frame: &Frame) {
@@ -64,7 +79,8 @@ fn ejections(routers: &[pb::UsageResponse]) -> BTreeMap<String, BTreeSet<(String
 /// Returns the responses of the hosts and of the routers.
 async fn collect(core: &Arc<Core>) -> (Vec<pb::UsageResponse>, Vec<pb::UsageResponse>) {
     let view = core.raft.view();
-    let hosts = view.nodes().map(|node| (node.id, pb::UsageWanted { all: true, ..pb::UsageWanted::default() })).collect();
+    let mut hosts = view.nodes().map(|node| (node.id, pb::UsageWanted { all: true, ..pb::UsageWanted::default() })).collect();
+    view.services().for_each(|service| activity::add_to_queries(&view, service, &mut hosts));
     // Without routes, no router runs and all counters are zero.
     if cluster_decide::queries::routes::all(&view).next().is_none() {
         let idle = view.nodes().map(|node| pb::UsageResponse { node: node.id.to_string(), ..pb::UsageResponse::default() }).collect();

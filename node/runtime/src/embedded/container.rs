@@ -16,6 +16,7 @@ pub(super) struct Container {
     observed: watch::Sender<ObservedContainer>,
     life: Mutex<RunState>,
     pub(super) sleep: super::sleep::SleepState,
+    pub(super) listeners: super::listening::ListenerCache,
     /// Held while a probe runs, and while the container is frozen.
     pub(super) probing: Arc<tokio::sync::Mutex<()>>,
 }
@@ -43,7 +44,15 @@ impl Container {
         let observed =
             ObservedContainer { phase: ContainerPhase::Prepared, container, checks, awaits_hooks, ..ObservedContainer::default() };
         let life = Mutex::new(RunState { image, ..RunState::default() });
-        Self { directory, record, observed: watch::channel(observed).0, life, sleep: Default::default(), probing: Arc::default() }
+        Self {
+            directory,
+            record,
+            observed: watch::channel(observed).0,
+            life,
+            sleep: Default::default(),
+            listeners: Default::default(),
+            probing: Arc::default(),
+        }
     }
 
     pub(super) fn observed(&self) -> ObservedContainer {

@@ -1,12 +1,15 @@
-//! Detects when a container starts to listen on a port that receives traffic. The managers use that
-//! in place of a health check to decide when a new task can take over from an old one. The agent uses
-//! it to probe a new replica of an autoscaled service early.
+//! Finds the ports on which a container listens. The managers use them in place of a health check to decide
+//! when a new task can take over from an old one, and to report a target port that is closed. The agent uses
+//! them to probe a new replica of an autoscaled service early.
 
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+
+use cluster_types::Protocol;
+use cluster_types::activity::{Activity, Listeners};
 
 use super::Shared;
 use super::container::Container;
@@ -18,8 +21,30 @@ const INTERVALS: (Duration, Duration) = (Duration::from_millis(50), Duration::fr
 const COUNT_INTERVALS: (Duration, Duration) = (Duration::from_millis(5), Duration::from_secs(5));
 /// How often the socket table is read anyway, because one socket may have closed as another opened.
 const FULL_READ_ROUNDS: u64 = 16;
-/// The state of a listening socket in `/proc/net/tcp`.
+/// How long the listeners are reused while the numbers of sockets stay the same.
+const MAX_CACHE_AGE: Duration = Duration::from_secs(30);
+/// The state of a listening TCP socket, and that of a UDP socket without a peer.
 const LISTEN: &str = "0A";
+const UNCONNECTED: &str = "07";
+/// The address of the DNS server that the daemon provides inside a container.
+const EMBEDDED_DNS: &str = "0B00007F";
+
+/// The numbers of TCP and UDP sockets, for IPv4 and for IPv6.
+type SocketCounts = [Vec<u32>; 2];
+
+/// The last listeners that were read. Reading a socket table takes milliseconds, which an idle host should not spend.
+#[derive(Default)]
+pub(super) struct ListenerCache(tokio::sync::Mutex<Option<(Instant, SocketCounts, Listeners)>>);
+
+/// Returns whether a running container sleeps, and its listeners.
+pub(super) async fn activity(container: &Container) -> Option<Activity> {
+    let pid = container.observed().container.pid?;
+    let (counts, mut cache) = (socket_counts(pid), container.listeners.0.lock().await);
+    if cache.as_ref().is_none_or(|(at, before, _)| *before != counts || at.elapsed() > MAX_CACHE_AGE) {
+        *cache = read_listeners(pid, &[Protocol::Tcp, Protocol::Udp]).await.map(|listeners| (Instant::now(), counts, listeners));
+    }
+    Some(Activity { is_asleep: container.sleep.is_asleep(), listeners: cache.as_ref().map(|(.., listeners)| listeners.clone()) })
+}
 
 /// Watches a running container until it listens or exits, if it has traffic ports.
 pub(super) fn watch(shared: &Arc<Shared>, container: &Arc<Container>) {
@@ -46,7 +71,7 @@ pub(super) fn count_ports(shared: &Arc<Shared>, container: &Arc<Container>) {
     }
     let (shared, container, start) = (Arc::downgrade(shared), Arc::clone(container), Instant::now());
     cluster_async::spawn(async move {
-        let mut sockets = Default::default();
+        let mut sockets = SocketCounts::default();
         for round in 0_u64.. {
             tokio::time::sleep((start.elapsed() / 50).clamp(COUNT_INTERVALS.0, COUNT_INTERVALS.1)).await;
             let pid = container.observed().container.pid.filter(|_| !super::sleep::is_ready(&container));
@@ -62,27 +87,44 @@ pub(super) fn count_ports(shared: &Arc<Shared>, container: &Arc<Container>) {
     });
 }
 
-/// Returns the numbers of TCP sockets for IPv4 and IPv6 in a process's network namespace.
-fn socket_counts(pid: u32) -> [Option<u32>; 2] {
+fn socket_counts(pid: u32) -> SocketCounts {
     ["sockstat", "sockstat6"].map(|file| {
-        let text = std::fs::read_to_string(format!("/proc/{pid}/net/{file}")).ok()?;
-        text.lines().find(|line| line.starts_with("TCP"))?.split_whitespace().nth(2)?.parse().ok()
+        let text = std::fs::read_to_string(format!("/proc/{pid}/net/{file}")).unwrap_or_default();
+        let lines = text.lines().filter(|line| line.starts_with("TCP") || line.starts_with("UDP"));
+        lines.filter_map(|line| line.split_whitespace().nth(2)?.parse().ok()).collect()
     })
 }
 
 async fn open_ports(pid: u32) -> BTreeSet<u16> {
-    let tables = ["tcp", "tcp6"].into_iter().filter_map(move |table| File::open(format!("/proc/{pid}/net/{table}")).ok());
-    cluster_async::spawn_blocking(|| tables.flat_map(|table| reachable_ports(BufReader::new(table))).collect()).await.unwrap_or_default()
+    read_listeners(pid, &[Protocol::Tcp]).await.unwrap_or_default().open.into_iter().map(|(port, _)| port).collect()
 }
 
-/// Returns the ports of the listening sockets in a socket table, except those on loopback addresses.
-/// The kernel lists listening sockets first.
-fn reachable_ports(table: impl BufRead) -> impl Iterator<Item = u16> {
-    let rows = table.lines().skip(1).map_while(Result::ok).take_while(|row| row.split_whitespace().nth(3) == Some(LISTEN));
-    rows.filter_map(|row| {
-        let (address, port) = row.split_whitespace().nth(1)?.split_once(':')?;
-        u16::from_str_radix(port, 16).ok().filter(|_| !is_loopback(address))
-    })
+/// Returns `None` if the process has exited. A host without IPv6 has no tables for it.
+async fn read_listeners(pid: u32, protocols: &'static [Protocol]) -> Option<Listeners> {
+    let read = move || {
+        let mut listeners = Listeners::default();
+        for protocol in protocols {
+            let open = |version| File::open(format!("/proc/{pid}/net/{}{version}", protocol.as_str())).ok();
+            for table in [Some(open("")?), open("6")].into_iter().flatten() {
+                add_listeners(&mut listeners, *protocol, BufReader::new(table));
+            }
+        }
+        Some(listeners)
+    };
+    cluster_async::spawn_blocking(read).await.ok()?
+}
+
+/// The kernel lists listening TCP sockets first, so the connections after them are not read.
+fn add_listeners(listeners: &mut Listeners, protocol: Protocol, table: impl BufRead) {
+    let wanted = if protocol == Protocol::Tcp { LISTEN } else { UNCONNECTED };
+    let is_listener = |row: &String| row.split_whitespace().nth(3) == Some(wanted);
+    let rows = table.lines().skip(1).map_while(Result::ok).take_while(|row| protocol == Protocol::Udp || is_listener(row));
+    for row in rows.filter(is_listener) {
+        let local = row.split_whitespace().nth(1).and_then(|local| local.split_once(':')).filter(|(address, _)| *address != EMBEDDED_DNS);
+        let Some((address, port)) = local else { continue };
+        let ports = if is_loopback(address) { &mut listeners.loopback } else { &mut listeners.open };
+        ports.extend(u16::from_str_radix(port, 16).map(|port| (port, protocol)));
+    }
 }
 
 /// Returns whether an address in a socket table is a loopback address.
@@ -96,9 +138,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_listening_sockets_that_other_containers_can_reach_count() {
-        let table = "sl local rem st\n0: 00000000:0050 00000000:0000 0A\n1: 0100007F:0051 00000000:0000 0A\n\
-                     2: 0500540A:1F90 00000000:0000 0A\n3: 0500540A:0052 0600540A:9999 01\n";
-        assert_eq!(reachable_ports(table.as_bytes()).collect::<Vec<_>>(), [80, 8080]);
+    fn listeners_are_told_apart_from_connections_and_loopback_listeners() {
+        let tcp = "sl local rem st\n0: 00000000:0050 00000000:0000 0A\n1: 0100007F:0051 00000000:0000 0A\n2: 0500540A:1F90 00000000:0000 0A\n\
+                   3: 0B00007F:0035 00000000:0000 0A\n4: 0000000000000000FFFF00000100007F:0053 0:0000 0A\n5: 0500540A:0052 0600540A:9999 01\n";
+        let udp = "sl local rem st\n7: 0500540A:9000 0600540A:0035 01\n9: 00000000:0202 00000000:0000 07\n";
+        let mut listeners = Listeners::default();
+        add_listeners(&mut listeners, Protocol::Tcp, tcp.as_bytes());
+        add_listeners(&mut listeners, Protocol::Udp, udp.as_bytes());
+        assert_eq!(listeners.open, [(80, Protocol::Tcp), (514, Protocol::Udp), (8080, Protocol::Tcp)].into());
+        assert_eq!(listeners.loopback, [(81, Protocol::Tcp), (83, Protocol::Tcp)].into());
     }
 }

@@ -52,6 +52,10 @@ impl SleepState {
         self.holders.send_modify(|count| *count += 1);
     }
 
+    pub(super) fn is_asleep(&self) -> bool {
+        *self.is_asleep.borrow()
+    }
+
     pub(super) async fn wait_until_asleep(&self) {
         let _ = self.is_asleep.subscribe().wait_for(|is_asleep| *is_asleep).await;
     }

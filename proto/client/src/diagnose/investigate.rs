@@ -1,23 +1,19 @@
-//! Requests the diagnosis of one subject, and adds the checks of ports and the containers' last lines.
+//! Requests the diagnosis of one subject, and adds the containers' last lines and the failing paths.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_api::pb::logs_response::Item;
 use cluster_api::{ApiError, pb};
 use cluster_diagnosis::phrases::list;
-use cluster_diagnosis::ports::{self, PortProbe};
-use cluster_diagnosis::{Finding, FindingKind, Focus, ServiceFacts, Severity, Snapshot, ejected_replicas};
-use cluster_types::{NodeState, TaskId, Timestamp};
+use cluster_diagnosis::{Finding, FindingKind, Focus, Severity, ejected_replicas};
+use cluster_types::{TaskId, Timestamp};
 use futures::future::join_all;
 
 use super::findings::from_message;
-use super::{address, old_managers, probe};
-use crate::{Client, Exit, Failure, NodeView, ServiceView, TaskView, UsagePoller, UsageSample, requests};
+use super::{address, old_managers};
+use crate::{Client, Exit, Failure, ServiceView, UsagePoller, UsageSample, requests};
 
-/// The number of replicas whose ports are checked.
-const MAX_PROBED_TASKS: usize = 3;
 /// The number of findings for which logs are read, and the number of lines from each.
 const MAX_LOGS: usize = 5;
 const LOG_LINES: u64 = 10;
@@ -39,25 +35,19 @@ pub struct Investigation {
 
 /// Diagnoses what `reference` names: a service, a task, or a URL or host name that a service serves.
 pub async fn investigate(client: &Client, reference: &str, now: Timestamp) -> Result<Investigation, Failure> {
-    let (services, nodes) = tokio::try_join!(client.all::<ServiceView>(), client.all::<NodeView>())?;
+    let services = client.all::<ServiceView>().await?;
     let (mut explained, focus, unmatched) = resolve(client, &services, reference).await?;
     let service = services.iter().find(|service| service.service.id.to_string() == explained.service).cloned();
     let service = service.ok_or_else(|| ApiError::not_found("service", &explained.service_name))?;
-    let nodes = nodes.into_iter().map(|view| (view.node.id, Arc::new(view.node))).collect();
-    let (snapshot, tasks) = (Snapshot { now, nodes, ..Snapshot::default() }, client.tasks_of(&service).await?);
-    let mut facts = old_managers::facts(&service, &tasks);
     // Without a leader, the nodes cannot be asked.
     let has_leader = client.exit() == Exit::Done;
-    let (probes, ejections) = match has_leader {
-        true => tokio::join!(probe_ports(client, &snapshot, &tasks, (&facts, &focus)), read_ejections(client, &service)),
-        false => Default::default(),
-    };
+    let ejections = if has_leader { read_ejections(client, &service).await } else { BTreeSet::new() };
     let mut findings = Vec::from_iter(explained.findings.drain(..).map(from_message));
     if findings.is_empty() {
+        let mut facts = old_managers::facts(&service, &client.tasks_of(&service).await?);
         facts.observed.extend(ejected_replicas(service.name(), &ejections));
-        findings = old_managers::findings(client, snapshot.clone(), &services, (facts.clone(), &focus), &explained.routes).await?;
+        findings = old_managers::findings(client, now, &services, (facts, &focus), &explained.routes).await?;
     }
-    ports::refine(&mut findings, &snapshot, (&facts, &focus), &probes);
     findings.splice(..0, unmatched);
     explained.routes.extend(ejections.iter().map(|(host, replica)| {
         format!("on {host}: the router has temporarily stopped sending requests to {replica} because recent requests failed")
@@ -118,25 +108,6 @@ async fn explain_part(client: &Client, reference: String, focus: &Focus) -> Resu
 fn unrouted(service: &str, unmatched: &Failure) -> Finding {
     let summary = format!("The host has a route to {service}, but {}.", unmatched.what);
     Finding::new(FindingKind::RouteBlocked, Severity::Failing, service, summary).with_step("check the routes", "cluster route ls")
-}
-
-/// Checks the target ports of a few serving tasks, preferring those with the newest spec.
-async fn probe_ports(
-    client: &Client,
-    snapshot: &Snapshot,
-    tasks: &[TaskView],
-    (service, focus): (&ServiceFacts, &Focus),
-) -> Vec<PortProbe> {
-    let targets = ports::target_ports(service, focus);
-    let is_candidate = |view: &&TaskView| {
-        let is_connected =
-            view.task.node.and_then(|node| snapshot.nodes.get(&node)).is_some_and(|node| node.status.state == NodeState::Ready);
-        let is_selected = !matches!(focus, Focus::Task(id) if *id != view.task.id);
-        view.task.should_run() && view.task.status.is_serving() && is_connected && is_selected && !targets.is_empty()
-    };
-    let mut tasks: Vec<&TaskView> = tasks.iter().filter(is_candidate).collect();
-    tasks.sort_by_key(|view| (std::cmp::Reverse(view.task.spec_version), view.task.slot));
-    join_all(tasks.into_iter().take(MAX_PROBED_TASKS).map(|view| probe::probe(client, view, &targets))).await
 }
 
 /// Returns the hosts whose routers have ejected a replica, each with that replica.

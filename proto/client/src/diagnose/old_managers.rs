@@ -1,6 +1,6 @@
 //! Makes the diagnosis in the client, from what managers that cannot make it are able to list.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cluster_diagnosis::{
@@ -8,9 +8,9 @@ use cluster_diagnosis::{
 };
 use cluster_types::alert::Rule;
 use cluster_types::wording::{is_about_node, route_obstacles};
-use cluster_types::{Route, ServiceSpec};
+use cluster_types::{Route, ServiceSpec, Timestamp};
 
-use crate::{Client, Failure, ServiceView, TaskView, VolumeView, alerts};
+use crate::{Client, Failure, NodeView, ServiceView, TaskView, VolumeView, alerts};
 
 /// Returns what a client knows about a service.
 pub(super) fn facts(view: &ServiceView, tasks: &[TaskView]) -> ServiceFacts {
@@ -19,19 +19,28 @@ pub(super) fn facts(view: &ServiceView, tasks: &[TaskView]) -> ServiceFacts {
     let outdated: BTreeSet<_> =
         versions.filter(|version| service.revision_of(*version) != service.revision_of(service.spec_version)).collect();
     let tasks = tasks.iter().map(|view| Arc::new(view.task.clone())).collect();
-    ServiceFacts { service, tasks, counts: view.counts(), state: view.state(), updated: view.updated, outdated, observed: Vec::new() }
+    ServiceFacts {
+        service,
+        tasks,
+        counts: view.counts(),
+        state: view.state(),
+        updated: view.updated,
+        outdated,
+        observed: Vec::new(),
+        activities: BTreeMap::new(),
+    }
 }
 
-/// Diagnoses a service, after completing a snapshot that has only the nodes. `status` has the managers'
-/// lines about its routes.
+/// Diagnoses a service. `status` has the managers' lines about its routes.
 pub(super) async fn findings(
     client: &Client,
-    mut snapshot: Snapshot,
+    now: Timestamp,
     services: &[ServiceView],
     (mut service, focus): (ServiceFacts, &Focus),
     status: &[String],
 ) -> Result<Vec<Finding>, Failure> {
-    let spec = Arc::clone(&service.service.spec);
+    let nodes = client.all::<NodeView>().await?.into_iter().map(|view| (view.node.id, Arc::new(view.node))).collect();
+    let (spec, mut snapshot) = (Arc::clone(&service.service.spec), Snapshot { now, nodes, ..Snapshot::default() });
     let mut queue = Vec::from_iter(spec.dependencies());
     while let Some(name) = queue.pop() {
         if let Some(view) = services.iter().find(|view| view.name() == name && snapshot.service(name).is_none()) {

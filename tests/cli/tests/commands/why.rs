@@ -1,7 +1,5 @@
 //! Runs `cluster why` against a real daemon with the fake runtime.
 
-use std::net::TcpListener;
-
 use cluster_cli_tests::Daemon;
 use serde_json::Value;
 
@@ -65,15 +63,4 @@ services:
         let text = daemon.ok(&["why", "shop-web"]).stdout;
         text.starts_with("shop-web.1 has not started: it is waiting for shop-migrate to finish, but") && text.contains("exit code 3")
     });
-}
-
-/// The fake runtime has no socket tables, and connects to a port of the host instead.
-#[test]
-fn a_target_port_is_checked_by_connecting_to_it() {
-    let (daemon, listener) = (start(), TcpListener::bind("127.0.0.1:0").unwrap());
-    let port = listener.local_addr().unwrap().port();
-    daemon.ok(&["service", "create", "--name", "web", "--publish", &format!("8080:{port}"), "nginx"]);
-    daemon.until("the port is open", || daemon.ok(&["why", "web"]).stdout.contains(&format!("forwards to port {port}, which is open")));
-    drop(listener);
-    assert_eq!(until_cause(&daemon, "shop.test:8080", "port-closed")["Service"], "web");
 }

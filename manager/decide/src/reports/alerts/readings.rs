@@ -1,12 +1,14 @@
 //! The recent measurements that the rules need beside the state. Only the leader's memory has them.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_state::View;
+use cluster_types::activity::Activity;
 use cluster_types::alert::{Problem, Rule};
 use cluster_types::route::ResponseStats;
-use cluster_types::{NodeId, Timestamp, bug};
+use cluster_types::{NodeId, TaskId, Timestamp, bug};
 
 use super::condition::minutes;
 
@@ -62,6 +64,7 @@ pub struct Readings {
     started: Option<Timestamp>,
     nodes: BTreeMap<NodeId, NodeRecord>,
     replicas: BTreeMap<String, (Timestamp, ReplicaReading)>,
+    activities: BTreeMap<TaskId, (Timestamp, Arc<Activity>)>,
     routes: BTreeMap<String, VecDeque<(Timestamp, ResponseStats)>>,
     log_matches: BTreeMap<String, (Timestamp, String)>,
 }
@@ -72,6 +75,7 @@ impl Readings {
         self.started.get_or_insert(now);
         self.nodes.retain(|_, record| now.since(record.at) <= MAX_AGE);
         self.replicas.retain(|_, (at, _)| now.since(*at) <= MAX_AGE);
+        self.activities.retain(|_, (at, _)| now.since(*at) <= MAX_AGE);
         self.log_matches.retain(|_, (at, _)| now.since(*at) <= LOG_MATCH_LIFETIME);
         self.routes.values_mut().for_each(|samples| samples.retain(|(at, _)| now.since(*at) < RESPONSE_WINDOW));
         self.routes.retain(|_, samples| !samples.is_empty());
@@ -90,6 +94,11 @@ impl Readings {
     /// Records the usage of a replica, by the name of its task.
     pub fn add_replica(&mut self, now: Timestamp, name: &str, reading: ReplicaReading) {
         self.replicas.insert(name.to_owned(), (now, reading));
+    }
+
+    /// Records what a node has seen inside a task's container.
+    pub fn add_activity(&mut self, now: Timestamp, task: TaskId, activity: Activity) {
+        self.activities.insert(task, (now, Arc::new(activity)));
     }
 
     /// Records the responses of a route since its previous reading.
@@ -118,6 +127,10 @@ impl Readings {
 
     pub(super) fn replica(&self, name: &str) -> Option<ReplicaReading> {
         self.replicas.get(name).map(|(_, reading)| *reading)
+    }
+
+    pub(super) fn activity(&self, task: TaskId) -> Option<(Timestamp, Arc<Activity>)> {
+        self.activities.get(&task).cloned()
     }
 
     pub(super) fn responses(&self, route: &str, now: Timestamp, window: Duration) -> ResponseStats {

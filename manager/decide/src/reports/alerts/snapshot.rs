@@ -6,7 +6,7 @@ use std::sync::Arc;
 use cluster_diagnosis::{Attention, Finding, FindingKind, Origin, ServiceFacts, Severity, Snapshot, VolumeFacts};
 use cluster_state::View;
 use cluster_types::backup::Subject;
-use cluster_types::{Availability, Named, NamedKind, NodeState, Service, ServiceId, ServiceState, Timestamp, stack_of};
+use cluster_types::{Availability, Named, NamedKind, NodeState, Service, ServiceId, ServiceState, Task, Timestamp, stack_of};
 
 use super::readings::Readings;
 use super::{routing, thresholds};
@@ -52,7 +52,18 @@ fn service_facts(view: &View, service: &Arc<Service>, readings: &Readings, now: 
     observed.extend(routing::findings(view, service, now));
     observed.extend(obstacle_to_waking(view, service));
     let (state, updated) = (ServiceState::of(service, counts), counts::updated_tasks(view, service));
-    ServiceFacts { service: Arc::clone(service), tasks, counts, state, updated, outdated, observed }
+    let activities = tasks.iter().filter_map(|task| Some((task.id, readings.activity(task.id)?))).collect();
+    ServiceFacts { service: Arc::clone(service), tasks, counts, state, updated, outdated, observed, activities }
+}
+
+/// Returns the tasks of a service into whose containers the nodes must look, because clients connect to them or
+/// they may sleep.
+pub fn inspected_tasks<'v>(view: &'v View, service: &Service) -> impl Iterator<Item = &'v Task> {
+    let spec = &service.spec;
+    let is_inspected =
+        !spec.mode.is_job() && (!spec.routes.is_empty() || !spec.ports.is_empty() || spec.task.container.sleep_after().is_some());
+    let tasks = is_inspected.then(|| view.tasks_of_service(service.id)).into_iter().flatten();
+    tasks.filter(|task| task.should_run() && task.status.is_serving()).map(Arc::as_ref)
 }
 
 /// Describes a volume that will keep a sleeping service from starting. It has no task that could show this.
