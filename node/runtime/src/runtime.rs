@@ -12,7 +12,8 @@ use async_trait::async_trait;
 use cluster_types::activity::Activity;
 use cluster_types::volume::Deletion;
 use cluster_types::{
-    CheckKind, Generation, GenericGrant, MountOptions, ObservedContainer, Payload, PublishedPort, ServiceId, TaskAddress, TaskId, TaskSpec,
+    Cause, CheckKind, Generation, GenericGrant, MountOptions, ObservedContainer, Payload, PublishedPort, ServiceId, TaskAddress, TaskId,
+    TaskSpec,
 };
 use futures::stream::BoxStream;
 use serde::{Deserialize, Serialize};
@@ -180,6 +181,21 @@ pub enum RuntimeError {
     /// The container does not exist.
     #[error("no such container: {0}")]
     Missing(TaskId),
+    /// Another error, with the part of the spec that has caused it.
+    #[error("{1}")]
+    Caused(Cause, Box<Self>),
+}
+
+impl RuntimeError {
+    /// Separates the error from its cause.
+    #[must_use]
+    pub fn split_cause(self) -> (Cause, Self) {
+        match self {
+            Self::Caused(cause, error) => (cause, error.split_cause().1),
+            Self::Image { .. } => (Cause::Image, self),
+            Self::Rejected(_) | Self::Failed(_) | Self::Missing(_) => (Cause::Other, self),
+        }
+    }
 }
 
 /// A container runtime.

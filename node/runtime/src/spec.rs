@@ -16,7 +16,7 @@ mod user;
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use cluster_types::{HealthSpec, HostNamespace, NetworkMode};
+use cluster_types::{Cause, HealthSpec, HostNamespace, NetworkMode};
 use serde::{Deserialize, Serialize};
 
 use crate::devices::Device;
@@ -53,10 +53,10 @@ pub struct ImageSettings {
 }
 
 /// An error in building the spec. Retrying would not help, so the task is rejected with this
-/// message.
+/// cause and this message.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct SpecError(pub String);
+#[error("{1}")]
+pub struct SpecError(pub Cause, pub String);
 
 /// The full description of a container except its cgroup. The fields are in the order of setup.
 #[derive(Debug)]

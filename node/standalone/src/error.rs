@@ -28,6 +28,7 @@ impl From<RuntimeError> for StandaloneError {
         match error {
             RuntimeError::Rejected(reason) => Self::Invalid(reason),
             RuntimeError::Missing(task) => Self::Missing(format!("No such container: {}", crate::container_id(task))),
+            RuntimeError::Caused(_, error) => (*error).into(),
             RuntimeError::Failed(_) | RuntimeError::Image { .. } => Self::Failed(error.to_string()),
         }
     }

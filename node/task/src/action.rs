@@ -1,5 +1,7 @@
 //! The actions that the state machine requests from a container runtime, and their outcomes.
 
+use cluster_types::Cause;
+
 /// A container runtime operation. All operations are idempotent, so an operation that a crash
 /// interrupted is repeated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -51,10 +53,8 @@ impl Action {
 pub enum Outcome {
     /// The action succeeded, or had already been performed.
     Done,
-    /// This host cannot run the task, and a retry would fail too. Contains the error message.
-    Rejected(String),
-    /// The image is unavailable. Contains the error message.
-    NoImage(String),
-    /// The action failed. Contains the error message.
-    Failed(String),
+    /// This host cannot run the task, and a retry would fail too. Contains the cause and the error message.
+    Rejected(Cause, String),
+    /// The action failed. Contains the cause and the error message.
+    Failed(Cause, String),
 }

@@ -74,9 +74,8 @@ impl TaskMemory {
         self.attempt = Some(Attempt { action, count, not_before: now.plus(pause) });
         match outcome {
             _ if matches!(action, Action::Stop | Action::Remove) => {}
-            Outcome::NoImage(error) => self.end(TaskState::Rejected, "rejected", Some((Some(Cause::Image), error)), now),
-            Outcome::Rejected(error) => self.end(TaskState::Rejected, "rejected", Some((None, error)), now),
-            Outcome::Failed(error) => self.end(TaskState::Failed, "failed to start", Some((None, error)), now),
+            Outcome::Rejected(cause, error) => self.end(TaskState::Rejected, "rejected", Some((Some(cause), error)), now),
+            Outcome::Failed(cause, error) => self.end(TaskState::Failed, "failed to start", Some((Some(cause), error)), now),
             Outcome::Done => {}
         }
     }

@@ -171,12 +171,11 @@ pub(super) async fn catch_panic<T>(work: impl Future<Output = Result<T, RuntimeE
 }
 
 fn outcome(action: Action, done: Result<(), RuntimeError>) -> Outcome {
-    match done {
+    match done.map_err(RuntimeError::split_cause) {
         Ok(()) => Outcome::Done,
         // The container is already gone, which the following inspection confirms.
-        Err(RuntimeError::Missing(_)) if matches!(action, Action::Stop | Action::Remove) => Outcome::Done,
-        Err(error @ RuntimeError::Image { .. }) => Outcome::NoImage(error.to_string()),
-        Err(RuntimeError::Rejected(reason)) => Outcome::Rejected(reason),
-        Err(error @ (RuntimeError::Failed(_) | RuntimeError::Missing(_))) => Outcome::Failed(error.to_string()),
+        Err((_, RuntimeError::Missing(_))) if matches!(action, Action::Stop | Action::Remove) => Outcome::Done,
+        Err((cause, error @ (RuntimeError::Image { .. } | RuntimeError::Rejected(_)))) => Outcome::Rejected(cause, error.to_string()),
+        Err((cause, error)) => Outcome::Failed(cause, error.to_string()),
     }
 }

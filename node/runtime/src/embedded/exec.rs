@@ -46,7 +46,7 @@ pub(super) fn submit(shared: &Shared, task: TaskId, verb: ShimOperation, streams
     let ended = reply.map(|reply| match reply.map_err(failed("get the exit status of the process"))? {
         Some(Reply::Executed(code)) => Ok(code),
         Some(Reply::Failed(reason) | Reply::Rejected(reason)) => Err(RuntimeError::Rejected(reason)),
-        Some(Reply::Started(_) | Reply::Probed(_)) | None => {
+        Some(Reply::Started(_) | Reply::Probed(_) | Reply::Caused(..)) | None => {
             Err(RuntimeError::Failed("the shim process that supervised the command was killed".to_owned()))
         }
     });

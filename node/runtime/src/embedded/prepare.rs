@@ -5,8 +5,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_network::{AttachOptions, Attachment, HostNetwork};
-use cluster_types::{Checks, ContainerPhase, HostNamespace as Common, NetworkMode};
+use cluster_network::{AttachOptions, Attachment, HostNetwork, NetworkError};
+use cluster_types::{Cause, Checks, ContainerPhase, HostNamespace as Common, NetworkMode};
 
 use super::config::LocalImage;
 use super::container::Container;
@@ -133,7 +133,11 @@ async fn attach(shared: &Shared, config: &ContainerConfig) -> Result<Option<Atta
                 let _ = tokio::time::timeout(NAME_TIMEOUT, network.wait_for_name(config.service, address)).await;
             }
             let attached = network.attach(config.task, &config.addresses, &config.ports, &attach_options(config)).await;
-            attached.map(Some).map_err(failed("attach the container to the network"))
+            attached.map(Some).map_err(|error| {
+                let is_of_port = matches!(error, NetworkError::PortTaken { .. } | NetworkError::NoPort | NetworkError::NoAddress { .. });
+                let error = failed("attach the container to the network")(error);
+                if is_of_port { RuntimeError::Caused(Cause::Port, Box::new(error)) } else { error }
+            })
         }
     }
 }

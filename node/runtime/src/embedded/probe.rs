@@ -27,6 +27,8 @@ pub(super) async fn probe(shared: &Shared, task: TaskId, check: CheckKind) -> Re
             outcome
         }
         Some(Reply::Failed(reason) | Reply::Rejected(reason)) => ProbeOutcome::NotRun(reason),
-        Some(Reply::Started(_) | Reply::Executed(_)) | None => ProbeOutcome::NotRun("the process that ran the probe was killed".to_owned()),
+        Some(Reply::Started(_) | Reply::Executed(_) | Reply::Caused(..)) | None => {
+            ProbeOutcome::NotRun("the process that ran the probe was killed".to_owned())
+        }
     })
 }

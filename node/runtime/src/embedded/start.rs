@@ -72,25 +72,24 @@ pub(super) async fn launch(
     }
     let request = Request { verb, dir: container.directory.0.clone() };
     let reply = shared.spawner.call(&request, given).await.map_err(failed("contact the shim"))?;
+    if let Some(Reply::Started(started)) = &reply {
+        container.set_running(started);
+        watch::spawn(shared, container);
+        shared.notify(container.record.config.task);
+        return Ok(());
+    }
+    let error = start_error(reply);
+    record_start_failure(shared, container, &error.to_string()).await;
+    Err(error)
+}
+
+fn start_error(reply: Option<Reply>) -> RuntimeError {
     match reply {
-        Some(Reply::Started(started)) => {
-            container.set_running(&started);
-            watch::spawn(shared, container);
-            shared.notify(container.record.config.task);
-            Ok(())
-        }
-        Some(Reply::Rejected(reason)) => {
-            record_start_failure(shared, container, &reason).await;
-            Err(RuntimeError::Rejected(reason))
-        }
-        Some(Reply::Failed(reason)) => {
-            record_start_failure(shared, container, &reason).await;
-            Err(RuntimeError::Failed(reason))
-        }
-        Some(Reply::Probed(_) | Reply::Executed(_)) | None => {
-            let reason = "the shim exited before the container was started".to_owned();
-            record_start_failure(shared, container, &reason).await;
-            Err(RuntimeError::Failed(reason))
+        Some(Reply::Rejected(reason)) => RuntimeError::Rejected(reason),
+        Some(Reply::Failed(reason)) => RuntimeError::Failed(reason),
+        Some(Reply::Caused(cause, reply)) => RuntimeError::Caused(cause, Box::new(start_error(Some(*reply)))),
+        Some(Reply::Started(_) | Reply::Probed(_) | Reply::Executed(_)) | None => {
+            RuntimeError::Failed("the shim exited before the container was started".to_owned())
         }
     }
 }

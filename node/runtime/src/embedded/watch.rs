@@ -90,7 +90,7 @@ async fn adopt(shared: &Shared, container: &Container) -> Option<StartRecord> {
     tracing::warn!(task = %container.record.config.task, "the container monitor has exited; starting a new one");
     match shared.spawner.call(&request, &[]).await {
         Ok(Some(Reply::Started(started))) => Some(started),
-        Ok(Some(Reply::Rejected(_) | Reply::Failed(_) | Reply::Probed(_) | Reply::Executed(_)) | None) | Err(_) => None,
+        Ok(_) | Err(_) => None,
     }
 }
 

@@ -10,6 +10,7 @@ use std::io::{self, Write as _};
 use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
 use std::path::Path;
 
+use cluster_types::Cause;
 use rustix::fs::{AtFlags, FileType, Gid, Mode, OFlags, ResolveFlags, Uid, chownat, makedev, mknodat, openat2, symlinkat, unlinkat};
 use rustix::io::Errno;
 use rustix::process::umask;
@@ -51,7 +52,7 @@ pub(super) fn enter(void: &EmptyMountNamespace, root: BorrowedFd<'_>, spec: &Spe
     protect_paths(root, spec, &null).map_err(failed("mask sensitive paths in the container"))?;
     spec.null_replacement.iter().try_for_each(|device| make_device(root, device)).map_err(failed("replace the container's /dev/null"))?;
     for (desired, made) in spec.mounts.iter().zip(&asked) {
-        attach(root, desired, made, &resolve_path::resolve_mount_target(root, desired).map_err(LaunchError::Rejected)?)?;
+        attach(root, desired, made, &resolve_path::resolve_mount_target(root, desired).map_err(invalid_mount)?)?;
     }
     if spec.is_read_only {
         mount::make_read_only(root).map_err(failed("make the container's root file system read-only"))?;
@@ -70,7 +71,7 @@ fn create_mounts(wishes: &[Mount]) -> Result<Vec<OwnedFd>, LaunchError> {
 fn create_mount(desired: &Mount) -> Result<OwnedFd, LaunchError> {
     mount::create(desired).map_err(|error| match (&desired.source, error.kind()) {
         (MountSource::Tree(source), io::ErrorKind::NotFound) => {
-            LaunchError::Rejected(format!("invalid mount: the bind source path does not exist: {}", source.display()))
+            invalid_mount(format!("invalid mount: the bind source path does not exist: {}", source.display()))
         }
         _ => mount_error(desired, &error),
     })
@@ -90,7 +91,11 @@ fn attach(root: BorrowedFd<'_>, desired: &Mount, made: &OwnedFd, place: &Path) -
 }
 
 fn mount_error(desired: &Mount, error: &io::Error) -> LaunchError {
-    LaunchError::Failed(format!("cannot mount {}: {error}", desired.target))
+    LaunchError::Failed(format!("cannot mount {}: {error}", desired.target)).because(Cause::Mount)
+}
+
+fn invalid_mount(reason: String) -> LaunchError {
+    LaunchError::Rejected(reason).because(Cause::Mount)
 }
 
 fn fill_dev(root: BorrowedFd<'_>, dev: &OwnedFd, devices: &[Device]) -> Result<(), LaunchError> {

@@ -57,7 +57,8 @@ fn execute(process: &Process, init: Option<Init>, terminal: Option<&OwnedFd>, mo
     fork::default_signals();
     let _ = SigSet::empty().thread_set_mask();
     let failure = program::execute(&process.args, &process.env);
-    report(monitor, failure.reason, failure.code)
+    LaunchError::Rejected(failure.reason).because(cluster_types::Cause::Executable).report(monitor);
+    failure.code
 }
 
 /// Creates a process group and puts it in the terminal's foreground. The caller must block SIGTTOU,

@@ -9,7 +9,7 @@ use std::fs::File;
 use std::io;
 use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
 
-use cluster_types::HostNamespace;
+use cluster_types::{Cause, HostNamespace};
 use nix::sched::{CloneFlags, setns, unshare};
 use nix::unistd::Pid;
 
@@ -37,11 +37,14 @@ pub(super) enum LaunchError {
     /// A possibly temporary failure on this host.
     #[error("{0}")]
     Failed(String),
+    /// Another error, with the part of the spec that has caused it.
+    #[error("{1}")]
+    Caused(Cause, Box<Self>),
 }
 
 impl From<SpecError> for LaunchError {
-    fn from(error: SpecError) -> Self {
-        Self::Rejected(error.0)
+    fn from(SpecError(cause, reason): SpecError) -> Self {
+        Self::Rejected(reason).because(cause)
     }
 }
 
@@ -50,15 +53,37 @@ impl From<LaunchError> for Reply {
         match error {
             LaunchError::Rejected(reason) => Self::Rejected(reason),
             LaunchError::Failed(reason) => Self::Failed(reason),
+            LaunchError::Caused(cause, error) => Self::Caused(cause, Box::new((*error).into())),
         }
     }
 }
 
 impl LaunchError {
+    pub(super) fn because(self, cause: Cause) -> Self {
+        Self::Caused(cause, Box::new(self))
+    }
+
     /// Sends the error to the monitor, if it is still running.
     pub(super) fn report(&self, monitor: &OwnedFd) {
-        let packet = format!("{}{self}", if matches!(self, Self::Rejected(_)) { 'R' } else { 'F' });
-        let _ = message::send_packet(monitor.as_fd(), packet.as_bytes(), &[]);
+        let _ = message::send_packet(monitor.as_fd(), self.encode().as_bytes(), &[]);
+    }
+
+    /// The message comes last, because the monitor cuts off a long packet.
+    fn encode(&self) -> String {
+        match self {
+            Self::Rejected(reason) => format!("R{reason}"),
+            Self::Failed(reason) => format!("F{reason}"),
+            Self::Caused(cause, error) => format!("C{}:{}", cause.word(), error.encode()),
+        }
+    }
+
+    fn decode(packet: &str) -> Option<Self> {
+        match packet.split_at_checked(1)? {
+            ("R", reason) => Some(Self::Rejected(reason.to_owned())),
+            ("F", reason) => Some(Self::Failed(reason.to_owned())),
+            ("C", rest) => rest.split_once(':').and_then(|(cause, error)| Some(Self::decode(error)?.because(cause.to_owned().into()))),
+            _ => None,
+        }
     }
 }
 
@@ -102,11 +127,7 @@ impl Launcher {
         let mut packet = [0; MAX_ERROR_BYTES];
         let (length, _) =
             message::receive_packet(self.socket.as_fd(), &mut packet).map_err(failed("read the status of the container's init process"))?;
-        match &packet[..length] {
-            [b'R', reason @ ..] => Err(LaunchError::Rejected(String::from_utf8_lossy(reason).into_owned())),
-            [b'F', reason @ ..] => Err(LaunchError::Failed(String::from_utf8_lossy(reason).into_owned())),
-            word => Ok(word == PROCEED),
-        }
+        LaunchError::decode(&String::from_utf8_lossy(&packet[..length])).map_or(Ok(&packet[..length] == PROCEED), Err)
     }
 }
 
@@ -217,8 +238,9 @@ impl Launch<'_> {
         let contents = Contents::of(wanted, &sizes, file).map_err(failed("read the container's secrets and configs"))?;
         versioned_files::unpack(&self.directory.staged_files(), &contents).map_err(failed("write the container's secrets and configs"))?;
         volumes::stage(self.directory, self.record, root, &contents)?;
-        volumes::create_bind_sources(self.record)?;
-        volumes::stage_isolated_binds(self.directory, self.record)?;
+        volumes::create_bind_sources(self.record)
+            .and_then(|()| volumes::stage_isolated_binds(self.directory, self.record))
+            .map_err(|error| error.because(Cause::Mount))?;
         if self.record.docker_socket.is_some() {
             std::os::unix::fs::symlink(docker_socket::container_socket_path(), self.directory.socket_link())
                 .map_err(failed("create the symlink to the Docker socket"))?;

@@ -9,7 +9,7 @@ use std::io::{self, IoSlice, IoSliceMut, Write};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd, RawFd};
 use std::path::PathBuf;
 
-use cluster_types::CheckKind;
+use cluster_types::{Cause, CheckKind};
 use nix::sys::socket::{
     AddressFamily, ControlMessage, ControlMessageOwned, MsgFlags, SockFlag, SockType, UnixAddr, recvmsg, sendmsg, socketpair,
 };
@@ -77,6 +77,8 @@ pub(crate) enum Reply {
     Rejected(String),
     /// The request failed, but a retry may succeed.
     Failed(String),
+    /// A start failed with the inner reply, because of this part of the spec.
+    Caused(Cause, Box<Self>),
 }
 
 /// Sends a request. `reply` is the write end of a pipe, and `streams` are the descriptors that the

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use cluster_types::ContainerSpec;
 pub use cluster_types::linux::CAPABILITIES as ALL;
+use cluster_types::{Cause, ContainerSpec};
 
 use super::SpecError;
 
@@ -67,7 +67,7 @@ fn parse_names(names: &[String]) -> Result<(bool, Capabilities), SpecError> {
                 found.insert(known);
             }
             None if plain == "ALL" => all = true,
-            None => return Err(SpecError(format!("unknown capability `{name}`"))),
+            None => return Err(SpecError(Cause::Other, format!("unknown capability `{name}`"))),
         }
     }
     Ok((all, found))

@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
-use cluster_types::{self as types, HostNamespace, Isolation, MountKind, Protection, VolumeMount};
+use cluster_types::{self as types, Cause, HostNamespace, Isolation, MountKind, Protection, VolumeMount};
 use rustix::mount::MountAttrFlags as Flags;
 
 use super::SpecError;
@@ -251,11 +251,14 @@ fn user_mount(record: &Record, mount: &types::Mount, volumes: &mut impl Iterator
     let target = &mount.target;
     let is_executable = record.config.standalone.as_ref().is_some_and(|more| more.executable.contains(target));
     if !target.starts_with('/') || target == "/" || target.contains('\0') || target.split('/').any(|part| part == "..") {
-        return Err(SpecError(format!("invalid mount target `{target}`: must be an absolute path other than /, without `..`")));
+        return Err(SpecError(
+            Cause::Mount,
+            format!("invalid mount target `{target}`: must be an absolute path other than /, without `..`"),
+        ));
     }
     let (source, flags) = match &mount.kind {
         MountKind::Bind { source } if !source.starts_with('/') => {
-            return Err(SpecError(format!("the mount source `{source}` is not an absolute path")));
+            return Err(SpecError(Cause::Mount, format!("the mount source `{source}` is not an absolute path")));
         }
         MountKind::Bind { source } => (MountSource::Tree(source.into()), WRITABLE),
         // Docker allows device nodes in volumes, which chroots and nested containers need. The

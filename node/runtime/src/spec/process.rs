@@ -1,7 +1,7 @@
 //! Computes a container's process settings by Docker's rules: arguments, environment, working
 //! directory, user and privileges.
 
-use cluster_types::{ContainerSpec, Protection, Ulimit};
+use cluster_types::{Cause, ContainerSpec, Protection, Ulimit};
 
 use super::capabilities::{self, Capabilities};
 use super::{Accounts, ImageSettings, SpecError, resources};
@@ -78,10 +78,10 @@ fn arguments(spec: &ContainerSpec, image: &ImageSettings) -> Result<Vec<String>,
     let rest = if spec.args.is_empty() { defaults } else { &spec.args };
     let all: Vec<String> = program.iter().chain(rest).cloned().collect();
     if all.first().is_none_or(String::is_empty) {
-        return Err(SpecError("no command specified: neither the image nor the spec defines one".to_owned()));
+        return Err(SpecError(Cause::Executable, "no command specified: neither the image nor the spec defines one".to_owned()));
     }
     if all.iter().any(|argument| argument.contains('\0')) {
-        return Err(SpecError("an argument contains a NUL character".to_owned()));
+        return Err(SpecError(Cause::Other, "an argument contains a NUL character".to_owned()));
     }
     Ok(all)
 }
@@ -116,6 +116,6 @@ fn working_dir(spec: &ContainerSpec, image: &ImageSettings) -> Result<String, Sp
     match spec.dir.as_deref().unwrap_or(&image.workdir) {
         "" => Ok("/".to_owned()),
         dir if dir.starts_with('/') && !dir.contains('\0') => Ok(dir.to_owned()),
-        dir => Err(SpecError(format!("the working directory `{dir}` is not an absolute path"))),
+        dir => Err(SpecError(Cause::Other, format!("the working directory `{dir}` is not an absolute path"))),
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use cluster_types::limits::{DEFAULT_PIDS, MAX_PIDS};
 use cluster_types::linux::ULIMITS;
-use cluster_types::{HostNamespace, Limits, NetworkMode, TaskSpec, Ulimit};
+use cluster_types::{Cause, HostNamespace, Limits, NetworkMode, TaskSpec, Ulimit};
 
 use super::SpecError;
 use crate::StandaloneOptions;
@@ -43,10 +43,13 @@ pub(crate) fn max_processes(limits: &Limits) -> Option<u64> {
 pub(super) fn rlimits(ulimits: &[Ulimit]) -> Result<Vec<Ulimit>, SpecError> {
     for limit in ulimits {
         if !ULIMITS.contains(&limit.name.as_str()) {
-            return Err(SpecError(format!("unknown ulimit `{}`", limit.name)));
+            return Err(SpecError(Cause::Other, format!("unknown ulimit `{}`", limit.name)));
         }
         if limit.soft > limit.hard {
-            return Err(SpecError(format!("ulimit {}: the soft limit {} is above the hard limit {}", limit.name, limit.soft, limit.hard)));
+            return Err(SpecError(
+                Cause::Other,
+                format!("ulimit {}: the soft limit {} is above the hard limit {}", limit.name, limit.soft, limit.hard),
+            ));
         }
     }
     Ok(ulimits.to_vec())
@@ -72,7 +75,10 @@ pub(super) fn sysctls(spec: &TaskSpec) -> Result<BTreeMap<String, String>, SpecE
     };
     for name in spec.container.sysctls.keys() {
         if !allowed(name) {
-            return Err(SpecError(format!("sysctl `{name}` cannot be set: it does not belong to one of the container's own namespaces")));
+            return Err(SpecError(
+                Cause::Other,
+                format!("sysctl `{name}` cannot be set: it does not belong to one of the container's own namespaces"),
+            ));
         }
     }
     Ok(spec.container.sysctls.clone())

@@ -83,7 +83,7 @@ fn entrypoint_and_arguments_combine_as_in_docker() {
         assert_eq!(built["process"]["args"], serde_json::json!(wanted));
     }
     let nothing = record(container(|spec| spec.args.clear()), ImageSettings::default());
-    assert!(try_build(&nothing, &Accounts::default()).unwrap_err().0.contains("no command"));
+    assert!(try_build(&nothing, &Accounts::default()).unwrap_err().1.contains("no command"));
 }
 
 #[test]
@@ -174,7 +174,7 @@ fn invalid_settings_are_rejected_with_an_error_that_names_the_setting() {
     ];
     for (word, spec) in refused {
         let error = try_build(&record(spec, ImageSettings::default()), &Accounts::default()).unwrap_err();
-        assert!(error.0.contains(word), "{error} does not name the {word}");
+        assert!(error.1.contains(word), "{error} does not name the {word}");
     }
     let host_sysctl = container(|spec| drop(spec.sysctls.insert("net.ipv4.ip_forward".to_owned(), "1".to_owned())));
     let on_host = record(TaskSpec { network: NetworkMode::Host, ..host_sysctl }, ImageSettings::default());

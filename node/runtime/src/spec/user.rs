@@ -3,6 +3,8 @@
 
 use std::collections::BTreeSet;
 
+use cluster_types::Cause;
+
 use super::SpecError;
 
 /// The contents of the container's `/etc/passwd` and `/etc/group`. A missing file is empty.
@@ -44,9 +46,11 @@ impl Accounts {
         let mut found = match (entry, name.parse::<u32>()) {
             (Some(entry), _) => User { uid: entry.uid, gid: entry.gid, groups: self.memberships(entry.name), home: entry.home.to_owned() },
             (None, Ok(uid)) if uid <= MAX_ID => User { uid, gid: 0, groups: BTreeSet::new(), home: "/".to_owned() },
-            (None, Ok(_)) => return Err(SpecError(format!("user id `{name}` is out of range"))),
-            (None, Err(_)) if number_like(name) => return Err(SpecError(format!("user id `{name}` is out of range"))),
-            (None, Err(_)) => return Err(SpecError(format!("unable to find user {name}: no matching entries in passwd file"))),
+            (None, Ok(_)) => return Err(SpecError(Cause::User, format!("user id `{name}` is out of range"))),
+            (None, Err(_)) if number_like(name) => return Err(SpecError(Cause::User, format!("user id `{name}` is out of range"))),
+            (None, Err(_)) => {
+                return Err(SpecError(Cause::User, format!("unable to find user {name}: no matching entries in passwd file")));
+            }
         };
         if let Some(group) = group.filter(|group| !group.is_empty()) {
             found.gid = self.group_id(group)?;
@@ -63,9 +67,9 @@ impl Accounts {
         match (listed, name.parse::<u32>()) {
             (Some((_, id, _)), _) => Ok(id),
             (None, Ok(id)) if id <= MAX_ID => Ok(id),
-            (None, Ok(_)) => Err(SpecError(format!("group id `{name}` is out of range"))),
-            (None, Err(_)) if number_like(name) => Err(SpecError(format!("group id `{name}` is out of range"))),
-            (None, Err(_)) => Err(SpecError(format!("unable to find group {name}: no matching entries in group file"))),
+            (None, Ok(_)) => Err(SpecError(Cause::User, format!("group id `{name}` is out of range"))),
+            (None, Err(_)) if number_like(name) => Err(SpecError(Cause::User, format!("group id `{name}` is out of range"))),
+            (None, Err(_)) => Err(SpecError(Cause::User, format!("unable to find group {name}: no matching entries in group file"))),
         }
     }
 

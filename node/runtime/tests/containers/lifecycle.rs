@@ -140,7 +140,7 @@ async fn orphans_are_reaped() {
 /// Starts a container that must be rejected, and returns the error message and the exit code.
 async fn refused(host: &Host, change: impl FnOnce(&mut TaskSpec)) -> (String, Option<i32>) {
     let task: TaskId = host.prepare("true", change).await;
-    let error = host.runtime().start(task, &[]).await.unwrap_err();
+    let (_, error) = host.runtime().start(task, &[]).await.unwrap_err().split_cause();
     assert!(matches!(error, RuntimeError::Rejected(_)), "{error:?}");
     let ended = host.wait_for_exit(task).await;
     assert_eq!(ended.phase, ContainerPhase::Exited);

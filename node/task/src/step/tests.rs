@@ -30,9 +30,13 @@ impl World {
         *self.actions.entry(action).or_default() += 1;
         let phase = &mut self.container.phase;
         match (action, *phase) {
-            (Action::Prepare, ContainerPhase::Absent) if self.rejects => return Outcome::Rejected("image: none".to_owned()),
+            (Action::Prepare, ContainerPhase::Absent) if self.rejects => {
+                return Outcome::Rejected(cluster_types::Cause::Other, "image: none".to_owned());
+            }
             (Action::Prepare, ContainerPhase::Absent) => *phase = ContainerPhase::Prepared,
-            (Action::Start, ContainerPhase::Absent) => return Outcome::Failed("there is no container".to_owned()),
+            (Action::Start, ContainerPhase::Absent) => {
+                return Outcome::Failed(cluster_types::Cause::Other, "there is no container".to_owned());
+            }
             (Action::Start, ContainerPhase::Prepared) => {
                 self.starts += 1;
                 *phase = ContainerPhase::Running;
@@ -214,7 +218,7 @@ fn a_container_that_runs_although_its_start_failed_is_stopped() {
     let mut world = World::default();
     world.settle(Some(DesiredState::Running));
     world.ram.status.state = TaskState::Starting;
-    world.ram.record(Action::Start, Outcome::Failed("no answer in time".to_owned()), world.now);
+    world.ram.record(Action::Start, Outcome::Failed(cluster_types::Cause::Other, "no answer in time".to_owned()), world.now);
     world.settle(Some(DesiredState::Running));
     assert_eq!((world.state(), world.container.phase), (TaskState::Failed, ContainerPhase::Exited));
 }
@@ -246,7 +250,7 @@ fn a_failed_removal_is_retried_with_increasing_backoff() {
         let first = step(None, &observed, &memory, now);
         assert_eq!(first.action, Some(Action::Remove));
         memory = first.memory;
-        memory.record(Action::Remove, Outcome::Failed("busy".to_owned()), now);
+        memory.record(Action::Remove, Outcome::Failed(cluster_types::Cause::Other, "busy".to_owned()), now);
         let held = step(None, &observed, &memory, now);
         let wait = held.wake_at.unwrap().since(now).as_millis();
         assert!(held.action.is_none() && wait > last);

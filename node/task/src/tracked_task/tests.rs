@@ -62,7 +62,7 @@ fn a_task_can_shut_down_while_its_image_is_being_pulled() {
 fn a_rejected_action_is_reported_once_on_the_next_advance() {
     let mut held = fresh(DesiredState::Running);
     held.advance(NOW);
-    held.finish_operation(Some((Action::Prepare, Outcome::Rejected("no such image".to_owned()))), NOW);
+    held.finish_operation(Some((Action::Prepare, Outcome::Rejected(cluster_types::Cause::Other, "no such image".to_owned()))), NOW);
     let turn = held.advance(NOW);
     assert_eq!(turn.report.map(|status| (status.state, status.error)), Some((TaskState::Rejected, Some("no such image".to_owned()))));
     assert_eq!(held.advance(NOW).report, None, "once");

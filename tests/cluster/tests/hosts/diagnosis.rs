@@ -19,7 +19,7 @@ const OF_CONTAINERS: [Fault; 11] = [
         "service update -d --limit-memory 64m hungry",
     ],
     ["typo", "rejected", "--no-resolve-image 127.0.0.1:9/none", "--image", "service update -d --image web typo"],
-    ["command", "rejected", "--entrypoint nothing web", "--entrypoint", "service update -d --entrypoint serve command"],
+    ["command", "rejected", "--entrypoint /opt/mount/nothing web", "--entrypoint", "service update -d --entrypoint serve command"],
     ["user", "rejected", "--user ghost web", "--user", "service update -d --user 0:0 user"],
     [
         "mount",

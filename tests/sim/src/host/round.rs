@@ -142,7 +142,7 @@ impl Host {
             }
             Action::CreateVolumes | Action::Start => match self.check_generations(task, action, context) {
                 Ok(()) if action == Action::Start => self.start_container(task, now, all_good, context),
-                checked => checked.map_or_else(Outcome::Failed, |()| Outcome::Done),
+                checked => checked.map_or_else(|error| Outcome::Failed(cluster_types::Cause::Other, error), |()| Outcome::Done),
             },
             Action::Stop => {
                 if self.runtime.stop(task) {

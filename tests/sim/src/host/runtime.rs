@@ -71,11 +71,11 @@ impl Runtime {
             return (Outcome::Done, false);
         }
         if !self.is_network_parent_running(assignment) {
-            return (Outcome::Failed("the container whose network it shares has ended".to_owned()), false);
+            return (Outcome::Failed(cluster_types::Cause::Other, "the container whose network it shares has ended".to_owned()), false);
         }
         let image = &assignment.spec.container.image;
         if !all_good && (image.starts_with("lost") || self.has_no_images) {
-            return (Outcome::Rejected(format!("there is no image {image}")), self.has_no_images);
+            return (Outcome::Rejected(cluster_types::Cause::Other, format!("there is no image {image}")), self.has_no_images);
         }
         let observed = ObservedContainer { phase: ContainerPhase::Prepared, at: Timestamp(1), ..ObservedContainer::default() };
         self.containers.insert(assignment.task, Container { assignment: assignment.clone(), observed, is_stopping: false, ill_until: 0 });
@@ -89,13 +89,15 @@ impl Runtime {
 
     /// Starts a prepared container. Also returns its behavior if this call started it.
     pub(crate) fn start(&mut self, task: TaskId, all_good: bool, now: Timestamp, chance: &mut SeededRng) -> (Outcome, Option<Behavior>) {
-        let Some(container) = self.containers.get_mut(&task) else { return (Outcome::Failed("there is no container".to_owned()), None) };
+        let Some(container) = self.containers.get_mut(&task) else {
+            return (Outcome::Failed(cluster_types::Cause::Other, "there is no container".to_owned()), None);
+        };
         if container.observed.phase != ContainerPhase::Prepared {
             return (Outcome::Done, None);
         }
         let image = container.assignment.spec.container.image.clone();
         if !all_good && image.starts_with("bad") {
-            return (Outcome::Failed("it cannot be started".to_owned()), None);
+            return (Outcome::Failed(cluster_types::Cause::Other, "it cannot be started".to_owned()), None);
         }
         let status = ContainerStatus { pid: Some(1), ..ContainerStatus::default() };
         let open_ports = container.assignment.is_autoscaled.into();
