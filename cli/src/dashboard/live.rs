@@ -70,7 +70,7 @@ async fn state(user: &User) -> Result<Value, Failure> {
         "Index": cluster.log_index,
         "IsStale": client.exit() != Exit::Done,
         "Problems": problems.map(|listed| Vec::from_iter(listed.problems.iter().map(problem_json))),
-        "BackupProblems": Vec::from_iter(backups.problems.iter().map(|problem| json!({ "Problem": problem.what, "Fix": problem.fix }))),
+        "BackupProblems": Vec::from_iter(backups.problems.iter().filter(|problem| problem.rule.is_empty()).map(|problem| json!({ "Problem": problem.what, "Fix": problem.fix }))),
         "Nodes": Vec::from_iter(nodes.iter().map(node_json)),
         "Services": Vec::from_iter(services.into_iter().map(service_json)),
         "Tasks": Vec::from_iter(tasks.iter().filter(is_shown).map(task_json)),

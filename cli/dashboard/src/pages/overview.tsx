@@ -34,8 +34,7 @@ function Problems(): VNode | null {
     return <p class="notice warn">The managers are too old to report problems. Upgrade them with cluster upgrade.</p>;
   const items = [
     ...Problems.map((problem) => <ProblemItem problem={problem} />),
-    // Failed and overdue backups are also among the problems.
-    ...BackupProblems.filter(({ Problem }) => !/^the (last|backup) /.test(Problem)).map(({ Problem, Fix }) => (
+    ...BackupProblems.map(({ Problem, Fix }) => (
       <Finding state="warning" title={sentence(Problem)} details={[Fix]} commands={[]} />
     )),
   ];

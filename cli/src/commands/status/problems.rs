@@ -58,17 +58,18 @@ impl Problems {
             Some(Err(failure)) => rows.push(("problems", format!("unknown: {}", failure.what))),
             None => {}
         }
-        let backups = self.backups.iter().map(|problem| format!("{} ({})", problem.what, problem.fix));
-        rows.extend(fault_warnings(&self.nodes).into_iter().chain(backups).map(|warning| ("warning", warning)));
+        rows.extend(fault_warnings(&self.nodes).into_iter().map(|warning| ("warning", warning)));
+        rows.extend(self.backups.iter().map(|problem| {
+            (if problem.severity.is_empty() { "warning" } else { problem.severity.as_str() }, format!("{} ({})", problem.what, problem.fix))
+        }));
         rows
     }
 
     fn problem_rows<'p>(&self, listed: &'p pb::ListProblemsResponse) -> Vec<(&'p str, String)> {
         let has_own_warning = |problem: &pb::Problem| match problem.rule.parse() {
             _ if !problem.affected.is_empty() => false,
-            Ok(Rule::BackupFailed | Rule::BackupOverdue | Rule::VolumeData) => !self.backups.is_empty(),
             Ok(Rule::NodeNetwork) => self.failing_nodes().contains(&problem.name.as_str()),
-            _ => false,
+            _ => self.backups.iter().any(|backup| backup.rule == problem.rule),
         };
         let mut rows = Vec::new();
         for (index, problem) in listed.problems.iter().take(LISTED_PROBLEMS).filter(|problem| !has_own_warning(problem)).enumerate() {

@@ -26,8 +26,8 @@ pub use lists::{absent_holders, complete_list, forget_lists, is_known, restored_
 pub use pauses::long_pause;
 pub(crate) use placement::Placement;
 pub use placement::{SpareBytes, choose_holders};
-pub(crate) use problems::shrink_problem;
-pub use problems::{BackupProblem, Coverage, problems};
+pub(crate) use problems::urgent_problems;
+pub use problems::{BackupProblem, Concern, Coverage, problems};
 pub(crate) use restore::is_given_up;
 pub use restore::{BackupChoice, RestoredVolume, begin_restore, commit_empty, commit_restore, next_renames, scratch_volume};
 pub(crate) use restore_plan::{Companions, describe_effects};

@@ -19,12 +19,14 @@ pub fn long_pause(view: &View, stored: &Repository, count: usize) -> Option<Back
         stored.backups_of(named).rev().take(count).filter(|it| it.method == CaptureMethod::Pause).map(|it| it.pause).collect();
     let shortest = *pauses.iter().min().filter(|_| pauses.len() == count)?;
     let limit = Policies::of(view).volume(named).settings.or(target.defaults.clone()).pause_limit()?;
-    (shortest * 100 > limit * LONG_PERCENT).then(|| BackupProblem {
-        what: format!(
-            "the last backup of volume {key} paused its writers for {} ms, and backups fail if they need more than {} ms",
-            pauses[0].as_millis(),
-            limit.as_millis()
-        ),
-        fix: format!("allow a longer pause: cluster volume update --max-pause {}s {key}", (limit.max(pauses[0]) * 2).as_secs().max(1)),
+    (shortest * 100 > limit * LONG_PERCENT).then(|| {
+        BackupProblem::new(
+            format!(
+                "the last backup of volume {key} paused its writers for {} ms, and backups fail if they need more than {} ms",
+                pauses[0].as_millis(),
+                limit.as_millis()
+            ),
+            format!("allow a longer pause: cluster volume update --max-pause {}s {key}", (limit.max(pauses[0]) * 2).as_secs().max(1)),
+        )
     })
 }

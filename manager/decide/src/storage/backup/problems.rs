@@ -3,17 +3,19 @@
 use std::collections::BTreeSet;
 
 use cluster_state::View;
-use cluster_types::backup::{Operation, Recovery, Repository, Subject};
+use cluster_types::alert::{Rule, Severity};
+use cluster_types::backup::{FailedOperation, Operation, Recovery, Repository, Subject};
 use cluster_types::bytes::format_bytes;
-use cluster_types::{Named, NamedKind, NodeState};
+use cluster_types::{Named, NamedId, NamedKind, NodeState};
 
 use super::pauses::long_pause;
 use super::restore::is_given_up;
 use super::restore_plan::is_on_lost_node;
 use super::reverts::last_restore;
 use super::shrink::{has_shrunk, later_shrinks, shrunk_from};
+use super::volume_problems::unreachable_problem;
 use crate::queries::backup_policy::{Policies, is_eligible};
-use crate::queries::backups::{recovery, repositories, repositories_of, targets};
+use crate::queries::backups::{repositories, repositories_of, targets};
 use crate::queries::volumes::{hostname, node_of};
 use crate::storage::volume::marks::predates_import;
 
@@ -29,18 +31,73 @@ pub struct BackupProblem {
     pub what: String,
     /// What to do.
     pub fix: String,
+    /// What it is about, if it opens an alert.
+    pub concern: Option<Concern>,
+}
+
+/// A problem with backups or data that cannot wait until a user looks.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Concern {
+    /// The recovery from the target with this name has not been confirmed.
+    Recovery(String),
+    /// The data of the volume with this key is missing from a node that is up.
+    MissingData(String),
+    /// The volume with this key has suddenly shrunk.
+    Shrunk(String),
+    /// An operation on the repository of a subject in a target has failed.
+    Failed(NamedId, Subject, FailedOperation),
+    /// The backup of a subject in a target is overdue.
+    Overdue(NamedId, Subject),
+}
+
+impl Concern {
+    /// Returns the rule of the alert, and its severity.
+    #[must_use]
+    pub fn rule(&self) -> (Rule, Severity) {
+        match self {
+            Self::Recovery(_) | Self::Overdue(..) => (Rule::BackupOverdue, Severity::Critical),
+            Self::MissingData(_) => (Rule::VolumeData, Severity::Critical),
+            Self::Shrunk(_) => (Rule::VolumeData, Severity::Warning),
+            Self::Failed(_, Subject::Volume(_), failure) if matches!(failure.operation, Operation::Verify | Operation::Restore) => {
+                (Rule::BackupFailed, Severity::Critical)
+            }
+            Self::Failed(..) => (Rule::BackupFailed, Severity::Warning),
+        }
+    }
+}
+
+impl BackupProblem {
+    pub(super) fn new(what: String, fix: String) -> Self {
+        Self { what, fix, concern: None }
+    }
+
+    pub(super) fn about(self, concern: Concern) -> Self {
+        Self { concern: Some(concern), ..self }
+    }
 }
 
 /// Returns all problems, the most urgent first.
 #[must_use]
 pub fn problems(view: &View) -> Vec<BackupProblem> {
-    let mut problems = Vec::from_iter(recovery(view).map(recovery_problem));
     let coverage = Coverage::of(view);
+    let mut problems = urgent_problems(view, &coverage);
     problems.extend(super::volume_problems::problems(view, &coverage));
-    problems.extend(coverage.repositories(view).flat_map(|stored| repository_problems(view, stored)));
+    problems.extend(
+        coverage
+            .repositories(view)
+            .flat_map(|stored| long_pause(view, stored, LONG_PAUSES).into_iter().chain(holders_problem(view, stored))),
+    );
     problems.extend(coverage.0.iter().filter_map(|key| exposed_problem(view, key)));
     problems.extend(coverage.0.iter().filter_map(|key| import_problem(view, key)));
     problems.extend(unprotected_problem(view, &coverage.unprotected(view)));
+    problems
+}
+
+/// Returns the first part of [`problems`], which has all those with a [`Concern`].
+pub(crate) fn urgent_problems(view: &View, coverage: &Coverage) -> Vec<BackupProblem> {
+    let mut problems = Vec::from_iter(targets(view).filter_map(|(named, target)| Some(recovery_problem(&named.name, target.recovery?))));
+    problems.extend(super::volume_problems::volumes(view).filter_map(|named| unreachable_problem(view, named, coverage)));
+    problems.extend(coverage.repositories(view).flat_map(|stored| shrink_problem(view, stored).into_iter().chain(failures(view, stored))));
     problems
 }
 
@@ -79,18 +136,19 @@ impl Coverage {
     }
 }
 
-fn recovery_problem(recovery: Recovery) -> BackupProblem {
+fn recovery_problem(target: &str, recovery: Recovery) -> BackupProblem {
     let progress = if recovery == Recovery::RestoringImages { " and is restoring its images" } else { "" };
-    BackupProblem {
-        what: format!(
+    BackupProblem::new(
+        format!(
             "the cluster was recovered from a backup target{progress}; scheduled jobs, certificate orders, backups and pruning are off"
         ),
-        fix: "when the data is back and the old cluster is gone for good: cluster recover --confirm".to_owned(),
-    }
+        "when the data is back and the old cluster is gone for good: cluster recover --confirm".to_owned(),
+    )
+    .about(Concern::Recovery(target.to_owned()))
 }
 
 /// Describes a volume that has suddenly shrunk.
-pub(crate) fn shrink_problem(view: &View, stored: &Repository) -> Option<BackupProblem> {
+fn shrink_problem(view: &View, stored: &Repository) -> Option<BackupProblem> {
     let Subject::Volume(key) = &stored.subject else { return None };
     let named = view.named_by_name(NamedKind::Volume, key)?;
     let (before, now) = (shrunk_from(stored, named)?, stored.backups.last()?);
@@ -101,21 +159,19 @@ pub(crate) fn shrink_problem(view: &View, stored: &Repository) -> Option<BackupP
         return None;
     }
     let again = later_shrinks(stored, named).into_iter().map(|[larger, _]| format!(", and again after backup {}", larger.short_id()));
-    Some(BackupProblem {
-        what: format!(
-            "volume {key} has shrunk from {} to {}{}",
-            format_bytes(before.size),
-            format_bytes(now.size),
-            String::from_iter(again)
-        ),
-        fix: format!(
-            "if that was intended: cluster volume backup --accept-size {key}; otherwise: cluster volume restore --at {} {key}",
-            before.short_id()
-        ),
-    })
+    Some(
+        BackupProblem::new(
+            format!("volume {key} has shrunk from {} to {}{}", format_bytes(before.size), format_bytes(now.size), String::from_iter(again)),
+            format!(
+                "if that was intended: cluster volume backup --accept-size {key}; otherwise: cluster volume restore --at {} {key}",
+                before.short_id()
+            ),
+        )
+        .about(Concern::Shrunk(key.clone())),
+    )
 }
 
-fn repository_problems(view: &View, stored: &Repository) -> Vec<BackupProblem> {
+fn failures(view: &View, stored: &Repository) -> Vec<BackupProblem> {
     let (subject, target) = (&stored.subject, view.named(stored.target).map_or("", |target| &target.name));
     let fix = |operation| match (subject, operation) {
         (Subject::Volume(key), Operation::Backup) => format!("remove the cause, then run: cluster volume backup {key}"),
@@ -126,24 +182,29 @@ fn repository_problems(view: &View, stored: &Repository) -> Vec<BackupProblem> {
         },
         _ => format!("remove the cause; the cluster retries by itself. To test the target: cluster backup-target update {target}"),
     };
-    let mut problems = Vec::from_iter(shrink_problem(view, stored).into_iter().chain(long_pause(view, stored, LONG_PAUSES)));
     // A restore is no longer needed once the volume's node has returned.
     let is_back = |key: &String| view.named_by_name(NamedKind::Volume, key).is_some_and(|named| !is_on_lost_node(view, named));
     let is_moot = |operation| operation == Operation::Restore && matches!(subject, Subject::Volume(key) if is_back(key));
-    for failure in stored.failures.iter().filter(|failure| !is_moot(failure.operation)) {
+    let failed = stored.failures.iter().filter(|failure| !is_moot(failure.operation)).map(|failure| {
         let what = format!("the last {} of {subject} in target {target} failed: {}", failure.operation.noun(), failure.reason);
-        problems.push(BackupProblem { what, fix: fix(failure.operation) });
-    }
-    if stored.is_overdue && stored.failure(Operation::Backup).is_none() {
-        let what = format!("the backup of {subject} in target {target} is overdue");
-        problems.push(BackupProblem { what, fix: "check the volume's node: cluster volume ls, cluster node ls".to_owned() });
-    }
+        BackupProblem::new(what, fix(failure.operation)).about(Concern::Failed(stored.target, subject.clone(), failure.clone()))
+    });
+    let overdue = stored.is_overdue.then(|| {
+        let check = || "check the volume's node: cluster volume ls, cluster node ls".to_owned();
+        let fix = stored.failure(Operation::Backup).map_or_else(check, |_| fix(Operation::Backup));
+        BackupProblem::new(format!("the backup of {subject} in target {target} is overdue"), fix)
+            .about(Concern::Overdue(stored.target, subject.clone()))
+    });
+    failed.chain(overdue).collect()
+}
+
+fn holders_problem(view: &View, stored: &Repository) -> Option<BackupProblem> {
+    let (subject, target) = (&stored.subject, view.named(stored.target).map_or("", |target| &target.name));
     let is_up = |id: &&_| view.node(**id).is_some_and(|node| node.status.state != NodeState::Down);
-    if !stored.holders.is_empty() && !stored.holders.iter().any(|id| is_up(&id)) && !is_given_up(view, stored) {
+    (!stored.holders.is_empty() && !stored.holders.iter().any(|id| is_up(&id)) && !is_given_up(view, stored)).then(|| {
         let what = format!("all hosts that store the backups of {subject} in target {target} are down");
-        problems.push(BackupProblem { what, fix: "start one of them, or give up those backups: cluster node rm --force HOST".to_owned() });
-    }
-    problems
+        BackupProblem::new(what, "start one of them, or give up those backups: cluster node rm --force HOST".to_owned())
+    })
 }
 
 /// Returns the name of another target that has backups of the same volume, and from which no restore has failed.
@@ -163,9 +224,11 @@ fn exposed_problem(view: &View, key: &str) -> Option<BackupProblem> {
     let is_elsewhere =
         |stored: &Repository| stored.holders.is_empty() || stored.holders.iter().any(|it| *it != home && view.node(*it).is_some());
     let mut with_backups = repositories_of(view, &subject).filter(|stored| stored.backups_of(named).next().is_some()).peekable();
-    (with_backups.peek().is_some() && !with_backups.any(is_elsewhere)).then(|| BackupProblem {
-        what: format!("volume {key} is on {}, and no other host has a backup of it", hostname(view, home)),
-        fix: format!("cluster volume backup {key}"),
+    (with_backups.peek().is_some() && !with_backups.any(is_elsewhere)).then(|| {
+        BackupProblem::new(
+            format!("volume {key} is on {}, and no other host has a backup of it", hostname(view, home)),
+            format!("cluster volume backup {key}"),
+        )
     })
 }
 
@@ -173,9 +236,8 @@ fn exposed_problem(view: &View, key: &str) -> Option<BackupProblem> {
 fn import_problem(view: &View, key: &str) -> Option<BackupProblem> {
     let (named, subject) = (view.named_by_name(NamedKind::Volume, key)?, Subject::Volume(key.to_owned()));
     let last = repositories_of(view, &subject).filter_map(|stored| stored.backups_of(named).next_back()).max_by_key(|backup| backup.at)?;
-    (predates_import(last, named) && !is_on_lost_node(view, named)).then(|| BackupProblem {
-        what: format!("volume {key} has no backup from after its last import"),
-        fix: format!("cluster volume backup {key}"),
+    (predates_import(last, named) && !is_on_lost_node(view, named)).then(|| {
+        BackupProblem::new(format!("volume {key} has no backup from after its last import"), format!("cluster volume backup {key}"))
     })
 }
 
@@ -191,5 +253,5 @@ fn unprotected_problem(view: &View, volumes: &[&str]) -> Option<BackupProblem> {
         None => "protect all volumes: cluster backup-target create --help".to_owned(),
         Some(_) => format!("wait for the schedule, or run: cluster volume backup {first}"),
     };
-    Some(BackupProblem { what, fix })
+    Some(BackupProblem::new(what, fix))
 }

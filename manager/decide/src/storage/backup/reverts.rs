@@ -151,5 +151,5 @@ fn problem(view: &View, named: &Named, since: Option<Timestamp>, other: Option<&
     let doubt = if other.is_some_and(|backup| backup.has_failed_test) { ", which has failed its test" } else { "" };
     let restore = other.map(|backup| format!("; or use its last backup{doubt}: cluster volume restore --at {} {name}", backup.short_id()));
     let fix = format!("check the data, and accept it with a backup: cluster volume backup {name}{}", restore.unwrap_or_default());
-    BackupProblem { what, fix }
+    BackupProblem::new(what, fix)
 }

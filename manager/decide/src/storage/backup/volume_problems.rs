@@ -12,7 +12,7 @@ use cluster_types::volume::FOUND_LABEL;
 use cluster_types::{Availability, Named, NamedKind, Node, NodeId, NodeState, ServiceMode, Task, Volume, bug};
 
 use super::swap::blocking_service;
-use super::{BackupChoice, BackupProblem, Coverage, is_given_up, is_on_lost_node, reverts, select_backup};
+use super::{BackupChoice, BackupProblem, Concern, Coverage, is_given_up, is_on_lost_node, reverts, select_backup};
 use crate::base::constraint::is_eligible;
 use crate::base::node_loss::is_lost;
 use crate::queries::backups::repositories_of;
@@ -23,11 +23,16 @@ use crate::storage::volume::generations::is_unused;
 use crate::storage::volume::inventory::awaiting_found_data;
 use crate::storage::volume::renames::awaits_rename;
 
-/// Returns the problems, the most urgent first.
-pub(crate) fn problems(view: &View, coverage: &Coverage) -> Vec<BackupProblem> {
-    let volumes = || view.named_of(NamedKind::Volume, "").filter(|named| !named.labels.contains_key(SCRATCH_LABEL));
-    let mut all: Vec<BackupProblem> = volumes().filter_map(|named| unreachable_problem(view, named, coverage)).collect();
-    all.extend(view.nodes().filter(|node| node.status.state != NodeState::Down).flat_map(|node| found_problems(view, node)));
+/// Returns the volumes of users.
+pub(super) fn volumes(view: &View) -> impl Iterator<Item = &Arc<Named>> {
+    view.named_of(NamedKind::Volume, "").filter(|named| !named.labels.contains_key(SCRATCH_LABEL))
+}
+
+/// Returns the problems of data that is within reach, the most urgent first.
+pub(super) fn problems(view: &View, coverage: &Coverage) -> Vec<BackupProblem> {
+    let volumes = || volumes(view);
+    let mut all =
+        Vec::from_iter(view.nodes().filter(|node| node.status.state != NodeState::Down).flat_map(|node| found_problems(view, node)));
     all.extend(volumes().filter_map(|named| set_aside_problem(view, named)));
     all.extend(volumes().flat_map(|named| reverts::problems(view, named)));
     all.extend(volumes().filter_map(|named| drained_problem(view, named)));
@@ -55,7 +60,7 @@ pub(super) fn reference(view: &View, named: &Named) -> String {
 }
 
 /// Describes a volume whose data is out of reach.
-pub(crate) fn unreachable_problem(view: &View, named: &Named, coverage: &Coverage) -> Option<BackupProblem> {
+pub(super) fn unreachable_problem(view: &View, named: &Named, coverage: &Coverage) -> Option<BackupProblem> {
     let volume = named.content.volume().filter(|volume| volume.options.is_empty() && is_unreachable(view, named))?;
     let (node, is_lost) = (view.node(volume.node?), is_on_lost_node(view, named));
     // A global service needs no volume on a lost node, but the changed copy of a file is the only one.
@@ -84,7 +89,8 @@ pub(crate) fn unreachable_problem(view: &View, named: &Named, coverage: &Coverag
         }
         (None, None) => format!("it has opted out of backups; to start with an empty one: cluster volume rm --force {name}"),
     };
-    Some(BackupProblem { what, fix })
+    // The alert for a lost node covers its volumes.
+    Some(BackupProblem { what, fix, concern: (!is_lost).then(|| Concern::MissingData(named.key())) })
 }
 
 /// Returns how to get back the data of a volume that is out of reach, if there is another copy. Where that
@@ -153,7 +159,7 @@ fn found_problems(view: &View, node: &Node) -> Vec<BackupProblem> {
             None => format!("{host} has the data of a volume {name}, of which the cluster has no record"),
             Some(_) => awaiting_found_data(view, name, node.id).map(|_| format!("{host} has earlier data for the new volume {name}"))?,
         };
-        Some(BackupProblem { what, fix: format!("to use, back up or remove it, first run: cluster volume create --node {host} {name}") })
+        Some(BackupProblem::new(what, format!("to use, back up or remove it, first run: cluster volume create --node {host} {name}")))
     };
     node.found_volumes.iter().filter_map(describe).collect()
 }
@@ -187,7 +193,7 @@ fn set_aside_problem(view: &View, named: &Named) -> Option<BackupProblem> {
             ),
         ),
     };
-    Some(BackupProblem { what: format!("volume {name} keeps {kind} data of volume {origin}, on {place}"), fix })
+    Some(BackupProblem::new(format!("volume {name} keeps {kind} data of volume {origin}, on {place}"), fix))
 }
 
 /// Reports the volume of a service that cannot start again, because its node is drained.
@@ -208,10 +214,10 @@ fn drained_problem(view: &View, named: &Named) -> Option<BackupProblem> {
     } else {
         "run: cluster volume move --to"
     };
-    Some(BackupProblem {
-        what: format!("volume {name} is on {host}, which is drained, so service {} cannot start a task", service.spec.name),
-        fix: format!("end the drain: cluster node update --availability active {host}; or {relocate} NODE {all}"),
-    })
+    Some(BackupProblem::new(
+        format!("volume {name} is on {host}, which is drained, so service {} cannot start a task", service.spec.name),
+        format!("end the drain: cluster node update --availability active {host}; or {relocate} NODE {all}"),
+    ))
 }
 
 /// Reports a service that has fewer replicas than its volume has copies, so that it can start on one
@@ -225,10 +231,10 @@ fn leftover_problem(view: &View, named: &Named) -> Option<BackupProblem> {
     let service = services_using(view, &named.name)
         .find(|it| has_fewer(&it.spec.mode) && (is_file || may_write_volume(view, &it.spec, &named.name)))?;
     let (name, all) = (&named.name, Vec::from_iter(copies.iter().map(|copy| reference(view, copy))).join(", "));
-    Some(BackupProblem {
-        what: format!("service {} can start on any of the separate copies of volume {name}: {all}", service.spec.name),
-        fix: format!("compare them with `cluster volume export -o FILE {name}@HOST`, and remove those that you do not need"),
-    })
+    Some(BackupProblem::new(
+        format!("service {} can start on any of the separate copies of volume {name}: {all}", service.spec.name),
+        format!("compare them with `cluster volume export -o FILE {name}@HOST`, and remove those that you do not need"),
+    ))
 }
 
 /// Reports a service that runs on an uploaded file, while another node has what it has written to that file.
@@ -245,7 +251,7 @@ fn unused_change_problem(view: &View, named: &Named) -> Option<BackupProblem> {
         // `leftover_problem` lists all the copies.
         return None;
     };
-    Some(BackupProblem { what: format!("service {service} runs on an uploaded file that lacks the writes in volume {unused}"), fix })
+    Some(BackupProblem::new(format!("service {service} runs on an uploaded file that lacks the writes in volume {unused}"), fix))
 }
 
 /// Reports the volume of a global service whose node was removed. The service starts empty on a host
@@ -254,13 +260,13 @@ fn orphan_problem(view: &View, named: &Named) -> Option<BackupProblem> {
     let volume = named.content.volume().filter(|volume| volume.each_node && !named.labels.contains_key(COPY_LABEL))?;
     let key = view.node(volume.node?).is_none().then(|| named.key())?;
     select_backup(view, &Subject::Volume(key.clone()), None, &BackupChoice::Best).ok()?;
-    Some(BackupProblem {
-        what: format!("volume {key} is on a node that was removed, and no other node has its data"),
-        fix: format!(
+    Some(BackupProblem::new(
+        format!("volume {key} is on a node that was removed, and no other node has its data"),
+        format!(
             "if that host will not join again: cluster volume rm --force {key}; \
              its backups are kept, and to read them: cluster volume restore --as NEW-NAME {key}"
         ),
-    })
+    ))
 }
 
 /// Reports a task that no node can run, because its volumes are on different nodes.
@@ -284,8 +290,5 @@ fn split_problem(view: &View, task: &Task, coverage: &Coverage) -> Option<Backup
         Some(unused) => format!("remove the one that has no data yet: cluster volume rm --force {}", unused.name),
         None => format!("bring them together: cluster volume move --to {} {others}", to.map_or("NODE".to_owned(), |it| hostname(view, it))),
     };
-    Some(BackupProblem {
-        what: format!("{} cannot start, because its volumes are on different nodes: {places}", task.name(&spec.name)),
-        fix,
-    })
+    Some(BackupProblem::new(format!("{} cannot start, because its volumes are on different nodes: {places}", task.name(&spec.name)), fix))
 }

@@ -63,11 +63,17 @@ pub(crate) async fn problems(
     const MAX_PROBLEMS: usize = 200;
     let (view, freshness) = core.read().await;
     let problems = backup::problems(&view).into_iter().take(MAX_PROBLEMS);
-    let problems = problems.map(|problem| pb::BackupProblem { what: problem.what, fix: problem.fix });
+    let problems = problems.map(|problem| {
+        let words =
+            problem.concern.map(|concern| concern.rule()).map(|(rule, severity)| (rule.word().to_owned(), severity.word().to_owned()));
+        let (rule, severity) = words.unwrap_or_default();
+        pb::BackupProblem { what: problem.what, fix: problem.fix, rule, severity }
+    });
     let newer_host = (backups::recovery(&view).is_some() && core.has_met_newer_node.load(Ordering::Relaxed)).then(|| pb::BackupProblem {
         what: NEWER_HOST.to_owned(),
         fix: "unless you have done so, let each surviving host that `cluster node ls` lacks or shows as down leave and join again"
             .to_owned(),
+        ..pb::BackupProblem::default()
     });
     let problems = problems.chain(newer_host).collect();
     Ok((pb::ListBackupProblemsResponse { problems }, freshness))
