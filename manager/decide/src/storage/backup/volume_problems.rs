@@ -12,7 +12,9 @@ use cluster_types::volume::FOUND_LABEL;
 use cluster_types::{Availability, Named, NamedKind, Node, NodeId, NodeState, ServiceMode, Task, Volume, bug};
 
 use super::swap::blocking_service;
-use super::{BackupChoice, BackupProblem, Concern, Coverage, is_given_up, is_on_lost_node, reverts, select_backup};
+use super::{
+    BackupChoice, BackupProblem, Concern, Coverage, RestoreOptions, is_given_up, is_on_lost_node, plan_restore, reverts, select_backup,
+};
 use crate::base::constraint::is_eligible;
 use crate::base::node_loss::is_lost;
 use crate::queries::backups::repositories_of;
@@ -83,7 +85,10 @@ pub(super) fn unreachable_problem(view: &View, named: &Named, coverage: &Coverag
             "{condition}, and the removed hosts with its backups are lost too: cluster volume rm --force {name}; \
              if one of those has joined again: {restore}"
         ),
-        (None, Some(restore)) => format!("{condition}: {restore}"),
+        (None, Some(restore)) => match restore_obstacle(view, named) {
+            Some(obstacle) => format!("{condition}, a restore is needed, but {obstacle}; change that, then run: {restore}"),
+            None => format!("{condition}: {restore}"),
+        },
         (None, None) if coverage.includes(named) || volume.each_node => {
             format!("{condition}, there is no backup to restore; to start with an empty volume: cluster volume rm --force {name}")
         }
@@ -100,7 +105,10 @@ pub(crate) fn remedy(view: &View, named: &Named) -> Option<NextStep> {
     let is_readable = repositories_of(view, &Subject::Volume(named.key())).any(|stored| !is_given_up(view, stored));
     Some(match (found_data(view, named), restore_command(view, named, &reference(view, named))) {
         (None, None) => return None,
-        (None, Some(restore)) if is_readable => step("restore a backup", restore, is_on_lost_node(view, named)),
+        (None, Some(restore)) if is_readable => match restore_obstacle(view, named) {
+            Some(obstacle) => step(&format!("restore a backup, but first change that {obstacle}"), restore, false),
+            None => step("restore a backup", restore, is_on_lost_node(view, named)),
+        },
         _ => step("follow the advice for the volume", "cluster status".to_owned(), false),
     })
 }
@@ -134,6 +142,13 @@ fn restore_command(view: &View, named: &Named, name: &str) -> Option<String> {
     }
     let better = select(BackupChoice::Best).filter(|best| best.backup.id != newest.backup.id);
     Some(format!("cluster volume restore {}{name}", better.map(|best| format!("--at {} ", best.backup.short_id())).unwrap_or_default()))
+}
+
+/// Returns why the restore of a volume from a lost node would be refused.
+fn restore_obstacle(view: &View, named: &Named) -> Option<String> {
+    let selected = select_backup(view, &Subject::Volume(named.key()), None, &BackupChoice::Best).ok()?;
+    let is_replaceable = is_on_lost_node(view, named) && file_copies::can_change_node(view, named);
+    is_replaceable.then(|| plan_restore(view, view.time(), &selected, &RestoreOptions::default()).err())?
 }
 
 /// Returns the volume with found data that is most likely to be the unreachable data of `named`. Another
