@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use cluster_types::alert::Rule;
 use cluster_types::wording::without_output;
-use cluster_types::{HealthState, ServiceState, Task, TaskState, UpdateStatus};
+use cluster_types::{HealthState, ServiceState, Task, TaskState, UpdateCause, UpdateStatus};
 
 use crate::crashes::{MEMORY, MIN_STABLE_TIME, is_recent_crash};
 use crate::exits::last_failure;
@@ -96,8 +96,9 @@ pub(crate) fn update(snapshot: &Snapshot, service: &ServiceFacts) -> Option<Find
     let (noun, detail) = (if update.state.is_rollback() { "rollback" } else { "update" }, snapshot.quote(without_output(update.detail())));
     let progress = format!("{} of {} run the target revision.", service.updated, count(service.counts.desired, "replica"));
     let (rollback, resume) = (format!("cluster service rollback {name}"), format!("cluster rollout resume {name}"));
+    let is_by_user = service.service.update_cause() == Some(UpdateCause::User);
     let finding = match service.state {
-        ServiceState::Paused | ServiceState::RollbackPaused if !update.is_paused_by_failure(service.spec().update) => {
+        ServiceState::Paused | ServiceState::RollbackPaused if is_by_user => {
             report(FindingKind::UpdatePaused, Severity::Waiting, format!("The {noun} of {name} was paused by a user."))
                 .with_step("resume it", resume)
         }
@@ -115,7 +116,7 @@ pub(crate) fn update(snapshot: &Snapshot, service: &ServiceFacts) -> Option<Find
                 .with_step("update the other replicas", format!("cluster rollout promote {name}"))
                 .with_step("or return to the previous revision", rollback)
         }
-        ServiceState::RollingBack if service.service.history.last().is_some_and(|last| last.author.is_automatic_rollback()) => {
+        ServiceState::RollingBack if !is_by_user => {
             let finding = report(FindingKind::Updating, Severity::Waiting, format!("The update of {name} failed: {detail}."));
             as_failed_update(finding, snapshot, service, "is being rolled back")
                 .with_step("follow it", format!("cluster rollout status {name}"))

@@ -110,7 +110,9 @@ pub use placement::{
 };
 pub use prefetch::ImagePrefetch;
 pub use privileges::DOCKER_ACCESS_LABEL;
-pub use rollout::{Author, FailureAction, Ratio, Revision, RolloutAction, Scaling, UpdateConfig, UpdateOrder, UpdateState, UpdateStatus};
+pub use rollout::{
+    Author, FailureAction, Ratio, Revision, RolloutAction, Scaling, UpdateCause, UpdateConfig, UpdateOrder, UpdateState, UpdateStatus,
+};
 pub use route::{Route, RoutingConfig, Scheme};
 pub use service::{Service, UnschedulableReason};
 pub use service_state::{ServiceCounts, ServiceState};

@@ -172,15 +172,38 @@ pub struct UpdateStatus {
     pub verdict: Option<String>,
 }
 
-impl UpdateStatus {
-    /// Returns whether the update is paused because it failed, and not because a user asked for that.
-    /// `own` is the update configuration in the service's spec.
+/// Why an update is paused or was undone.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum UpdateCause {
+    /// A user asked for it.
+    User,
+    /// Too many new tasks failed, or did not start in time.
+    Failure,
+    /// The canaries failed their analysis.
+    Analysis,
+}
+
+crate::route::words!(UpdateCause, "cause": User = "user", Failure = "failure", Analysis = "canary-analysis");
+
+impl crate::Service {
+    /// Returns why the last update is paused or was undone. It follows from the stored counters and the
+    /// history, so it also holds for a status that an older version wrote.
     #[must_use]
-    pub fn is_paused_by_failure(&self, own: UpdateConfig) -> bool {
-        let config = self.config.unwrap_or(own);
-        matches!(self.state, UpdateState::Paused | UpdateState::RollbackPaused)
-            && config.failure_action != FailureAction::Continue
-            && config.max_failure_ratio.is_exceeded(self.failed, self.places)
+    pub fn update_cause(&self) -> Option<UpdateCause> {
+        let update = self.update.as_ref()?;
+        let config = update.config.unwrap_or(self.spec.update);
+        let has_failed =
+            config.failure_action != FailureAction::Continue && config.max_failure_ratio.is_exceeded(update.failed, update.places);
+        let rollback = self.history.iter().rfind(|revision| revision.restores.is_some());
+        match (update.state, rollback.map(|revision| revision.author.by.as_str())) {
+            (UpdateState::Updating | UpdateState::Canary | UpdateState::Completed, _) => None,
+            (UpdateState::Paused | UpdateState::RollbackPaused, _) => {
+                Some(if has_failed { UpdateCause::Failure } else { UpdateCause::User })
+            }
+            (_, Some(Author::ROLLOUT)) => Some(UpdateCause::Failure),
+            (_, Some(Author::CANARY_ANALYSIS)) => Some(UpdateCause::Analysis),
+            (UpdateState::RollbackStarted | UpdateState::RollbackCompleted, _) => Some(UpdateCause::User),
+        }
     }
 }
 

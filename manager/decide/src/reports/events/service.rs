@@ -82,10 +82,8 @@ fn changed_update(service: &Service, before: &Service) -> Option<EventDetails> {
     }
     let word = if now.state.is_running() && is_resumed { "update resumed".to_owned() } else { state(now.state) };
     let told = EventDetails::new("update", format!("{word}{}", reason_suffix(now.detail()))).with("updatestate.new", now.state.as_str());
-    Some(match then {
-        Some(then) => told.with("updatestate.old", then.as_str()),
-        None => told,
-    })
+    let told = service.update_cause().into_iter().fold(told, |told, cause| told.with("cause", cause.word()));
+    Some(then.into_iter().fold(told, |told, then| told.with("updatestate.old", then.as_str())))
 }
 
 fn state(state: UpdateState) -> String {
