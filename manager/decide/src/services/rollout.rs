@@ -19,7 +19,7 @@
 //!
 //! A slot is in flight, and counts against `parallelism`, until its new task serves traffic. A slot
 //! whose failure is tolerated stops counting, and the update continues without it. So does one that has
-//! lost its node and fits on no other. A slot that the
+//! lost its node and fits on no other, or whose volume is on a drained node. A slot that the
 //! previous update left in flight is updated first, or keeps counting while its node is
 //! unavailable. Jobs have no rolling updates.
 

@@ -4,12 +4,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_types::{NodeState, Task, TaskState, Timestamp, UpdateConfig, UpdateStatus, Version, bug};
+use cluster_types::{Availability, NodeState, Task, TaskState, Timestamp, UpdateConfig, UpdateStatus, Version, bug};
 
 use super::{probation, replace};
 use crate::base::draft::Draft;
 use crate::base::slots::Slot;
 use crate::base::stale::Staleness;
+use crate::queries::file_copies::can_change_node;
+use crate::queries::users::awaited_by;
+use crate::queries::volumes::node_of;
 
 /// The update states of a service's slots.
 pub(super) struct UpdateSlotStates<'a> {
@@ -23,7 +26,7 @@ pub(super) struct UpdateSlotStates<'a> {
     pub(super) pressed: Option<Arc<Task>>,
     /// New tasks that are no longer waited for, because they failed or timed out.
     pub(super) lost: Vec<Arc<Task>>,
-    /// New tasks that no node can take, because the node of their slot is down.
+    /// New tasks that no node can take, because the node of their slot is down or accepts no tasks.
     stranded: Vec<Arc<Task>>,
     /// The first failure of each slot, if not yet counted, in order of exit.
     pub(super) failures: Vec<Arc<Task>>,
@@ -206,12 +209,18 @@ impl<'a> UpdateSlotStates<'a> {
     }
 }
 
-/// Returns whether no node can take a replica's new task since its old one has lost its node. A slot whose
-/// old task was stopped before that still counts against the parallelism.
+/// Returns whether no node can take a replica's new task since its old one has lost its node, or has a volume on
+/// a node that is paused or drained. A slot whose old task was stopped before that still counts against the
+/// parallelism. So does one that only lacks capacity, because it could take the room that another slot makes.
 fn is_stranded(draft: &Draft<'_>, slot: Slot<'_>, new: &Task) -> bool {
     let has_reason = || new.status.error.is_some() || draft.service(new.service).is_some_and(|it| it.unschedulable_reason(new).is_some());
     let has_lost_node = |old: &Arc<Task>| match old.node.and_then(|node| draft.node(node)) {
-        Some(node) => node.status.state == NodeState::Down && (old.should_run() || old.meta.updated >= node.status.since),
+        Some(node) if node.status.state == NodeState::Down => old.should_run() || old.meta.updated >= node.status.since,
+        Some(node) => {
+            let is_pinned =
+                || awaited_by(draft.view, new).iter().any(|volume| can_change_node(draft.view, volume) && node_of(volume) == Some(node.id));
+            node.spec.availability != Availability::Active && old.should_run() && old.status.is_serving() && is_pinned()
+        }
         None => true,
     };
     new.node.is_none() && has_reason() && slot.0.iter().rfind(|old| old.node.is_some()).is_some_and(has_lost_node)

@@ -207,3 +207,27 @@ fn a_replica_without_a_node_does_not_hold_up_the_others() {
         assert!(all_run(&bed, web, "web:2", 3));
     }
 }
+
+#[test]
+fn a_replica_with_a_volume_on_a_drained_node_does_not_hold_up_the_others() {
+    for (drained, order) in
+        [1, 2, 3].into_iter().flat_map(|node| [UpdateOrder::StopFirst, UpdateOrder::StartFirst].map(|order| (node, order)))
+    {
+        let (mut bed, mut spec) = (Testbed::new(3), crate::testbed::with_volume("web", "data-{{.Task.Slot}}"));
+        (spec.mode, spec.update.order, spec.update.failure_action) =
+            (ServiceMode::Replicated { replicas: 3 }, order, FailureAction::Rollback);
+        let web = bed.create(1, spec);
+        bed.settle();
+        bed.update_node(drained, |node| node.availability = Availability::Drain);
+        bed.pass();
+        image(&mut bed, web, "web:2");
+        run_until(&mut bed, |bed| {
+            assert!(bed.wanted(web).iter().filter(|task| task.status.is_serving()).count() >= 2, "one replica at a time");
+            bed.view().service(web).unwrap().update.as_ref().is_some_and(|update| update.state != UpdateState::Updating)
+        });
+        assert_eq!((status(&bed, web).state, running(&bed, web, "web:2").len()), (UpdateState::Completed, 2), "node {drained}, {order:?}");
+        bed.update_node(drained, |node| node.availability = Availability::Active);
+        bed.settle();
+        assert!(all_run(&bed, web, "web:2", 3));
+    }
+}
