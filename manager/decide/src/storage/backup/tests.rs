@@ -435,6 +435,20 @@ fn the_advice_says_when_all_hosts_with_the_backups_were_removed() {
 }
 
 #[test]
+fn the_advice_says_when_no_node_can_take_a_restore() {
+    let (mut bed, db) = cluster(|_| {});
+    store(&mut bed, "only");
+    let (home, constraint) = (home(&bed), format!("node.id=={}", home(&bed)));
+    bed.set_node(home.bits(), NodeState::Down);
+    bed.settle();
+    assert_eq!(problems(&bed.view())[0].fix, "if that node is gone for good: cluster volume restore data");
+    bed.update(db, |spec| spec.task.placement.constraints = vec![constraint.parse().unwrap()]);
+    bed.settle();
+    assert!(problems(&bed.view())[0].fix.contains("does not satisfy the placement constraints of service db"));
+    assert_eq!(bed.problems(bed.now)[0].next, "cluster why db");
+}
+
+#[test]
 fn data_that_was_found_after_the_last_backup_prevents_an_automatic_restore() {
     let (mut bed, _) = cluster(|spec| spec.task.on_node_lost = "restore=1s".parse().unwrap());
     store(&mut bed, "older");
