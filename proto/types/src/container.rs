@@ -32,6 +32,9 @@ pub struct ObservedContainer {
     pub at: Timestamp,
     /// The reason that the container failed to start, or details of its exit beyond the exit code.
     pub error: Option<String>,
+    /// The cause of `error`, if it is known.
+    #[serde(skip)]
+    pub cause: Option<crate::Cause>,
     /// The checks to run while the container is running, including settings from the image.
     #[serde(default)]
     pub checks: Arc<Checks>,

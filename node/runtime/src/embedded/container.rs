@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use cluster_types::{ContainerPhase, ContainerStatus, ObservedContainer, PortBinding, Timestamp};
+use cluster_types::{Cause, ContainerPhase, ContainerStatus, ObservedContainer, PortBinding, Timestamp};
 use tokio::sync::watch;
 
 use crate::ImageLease;
@@ -26,7 +26,7 @@ struct RunState {
     /// The image lease. It is released on exit, because the container never starts again.
     image: Option<ImageLease>,
     started: Option<StartRecord>,
-    start_error: Option<String>,
+    start_error: Option<(Cause, String)>,
     stopping: bool,
 }
 
@@ -116,20 +116,21 @@ impl Container {
         let image = self.run_state().image.take();
         drop(image);
         let start_error = self.run_state().start_error.clone();
-        let oom = exit.oom.then(|| "OOMKilled: the container reached its memory limit".to_owned());
+        let oom = exit.oom.then(|| (Cause::OutOfMemory, "OOMKilled: the container reached its memory limit".to_owned()));
+        let (cause, error) = start_error.or(oom).unzip();
         self.observed.send_modify(|observed| {
             observed.phase = ContainerPhase::Exited;
             observed.container.pid = None;
             observed.container.exit_code = Some(exit.code);
             observed.container.oom_killed = exit.oom;
             observed.at = Timestamp(exit.at);
-            observed.error = start_error.or(oom).or_else(|| exit.error.clone());
+            (observed.cause, observed.error) = (cause, error.or_else(|| exit.error.clone()));
         });
     }
 
     /// Records why the command failed to start. The error is reported with the container's exit.
-    pub(super) fn set_start_error(&self, reason: &str) {
-        self.run_state().start_error = Some(reason.to_owned());
+    pub(super) fn set_start_error(&self, cause: Cause, reason: &str) {
+        self.run_state().start_error = Some((cause, reason.to_owned()));
     }
 
     /// Reports an error without changing the container's phase.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_network::namespace;
-use cluster_types::{ContainerPhase, Payload, TaskId};
+use cluster_types::{Cause, ContainerPhase, Payload, TaskId};
 use rustix::fs::{FlockOperation, flock};
 use tokio::time::timeout;
 
@@ -25,7 +25,7 @@ pub(super) async fn start(shared: &Arc<Shared>, task: TaskId, values: &[Payload]
     }
     inherit::volumes(shared, &container).await?;
     if let Err(reason) = prepare_volumes(&container, values).await {
-        record_start_failure(shared, &container, &reason).await;
+        record_start_failure(shared, &container, Cause::Other, &reason).await;
         return Err(RuntimeError::Failed(reason));
     }
     let (contents, sizes) = versioned_files::pack(values).map_err(failed("pass the secrets and configs to the container"))?;
@@ -64,7 +64,7 @@ pub(super) async fn launch(
     }
     if container.record.config.spec.sidecar_of().is_some() && !container.record.netns.as_deref().is_some_and(namespace::is_alive) {
         let reason = "cannot share the network of another container: that container has exited".to_owned();
-        record_start_failure(shared, container, &reason).await;
+        record_start_failure(shared, container, Cause::Other, &reason).await;
         return Err(RuntimeError::Failed(reason));
     }
     if crate::cgroup::scope::contains(&container.record.cgroup) {
@@ -78,9 +78,9 @@ pub(super) async fn launch(
         shared.notify(container.record.config.task);
         return Ok(());
     }
-    let error = start_error(reply);
-    record_start_failure(shared, container, &error.to_string()).await;
-    Err(error)
+    let (cause, error) = start_error(reply).split_cause();
+    record_start_failure(shared, container, cause.clone(), &error.to_string()).await;
+    Err(RuntimeError::Caused(cause, Box::new(error)))
 }
 
 fn start_error(reply: Option<Reply>) -> RuntimeError {
@@ -110,8 +110,8 @@ pub(super) async fn wait_for_pending_start(directory: &ContainerDir) {
 
 /// Records a failed start as an exit. If PID 1 was already created, it exits by itself and the
 /// monitor records its exit code.
-async fn record_start_failure(shared: &Arc<Shared>, container: &Arc<Container>, reason: &str) {
-    container.set_start_error(reason);
+async fn record_start_failure(shared: &Arc<Shared>, container: &Arc<Container>, cause: Cause, reason: &str) {
+    container.set_start_error(cause, reason);
     match record::load::<StartRecord>(&container.directory.state()) {
         Ok(Some(started)) => {
             container.set_running(&started);
