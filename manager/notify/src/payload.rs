@@ -6,7 +6,7 @@ use reqwest::Url;
 use serde_json::{Value, json};
 
 use crate::destination::{ntfy_topic, parameter};
-use crate::text::{Text, shorten, time};
+use crate::text::{Text, link, shorten, time};
 
 const DISCORD_MAX_BYTES: usize = 2_000;
 /// A length that Slack, Telegram and ntfy all accept.
@@ -24,7 +24,10 @@ pub(crate) fn body(channel: &Channel, url: &Url, notification: &Notification) ->
             json!({ "text": escaped, "mrkdwn": false, "link_names": false, "unfurl_links": false, "unfurl_media": false })
         }
         ChannelKind::Discord => {
-            let content = shorten(&escape_markdown(&chat), DISCORD_MAX_BYTES);
+            // An escaped `#` would break the link, which has no other special characters.
+            let link = link(notification).unwrap_or_default();
+            let (rest, link) = chat.strip_suffix(&link).map_or((chat.as_str(), ""), |rest| (rest, link.as_str()));
+            let content = shorten(&(escape_markdown(rest) + link), DISCORD_MAX_BYTES);
             json!({ "content": content, "allowed_mentions": { "parse": [] }, "flags": DISCORD_SUPPRESS_EMBEDS })
         }
         ChannelKind::Telegram => {
@@ -44,6 +47,7 @@ pub(crate) fn body(channel: &Channel, url: &Url, notification: &Notification) ->
             "cluster": notification.cluster,
             "title": text.title,
             "message": text.body,
+            "link": link(notification),
             "alerts": Vec::from_iter(notification.alerts.iter().map(|(id, alert)| alert_json(*id, alert, channel.includes_output))),
         }),
     })

@@ -14,7 +14,12 @@ fn notification() -> Notification {
     let (details, output) = (vec![HOSTILE.to_owned(), "é".repeat(3_000)], "password".to_owned());
     let problem =
         Problem { key, rule: Rule::CrashLoop, severity: Severity::Critical, kind, name, summary, details, output, next, revision: 1 };
-    Notification { id: "1".to_owned(), cluster: "lab".to_owned(), alerts: vec![(NamedId::from_bits(1), Alert::new(problem, Timestamp(0)))] }
+    Notification {
+        id: "1".to_owned(),
+        cluster: "lab".to_owned(),
+        dashboard: None,
+        alerts: vec![(NamedId::from_bits(1), Alert::new(problem, Timestamp(0)))],
+    }
 }
 
 fn body(url: &str, includes_output: bool) -> Value {
@@ -97,4 +102,17 @@ async fn redirects_and_rate_limits_are_failures() {
     drop(listener);
     let reason = send(&channel, &notification, Timestamp(0)).await.unwrap_err().reason;
     assert!(reason.contains("refused") && !reason.contains("SECRET"), "{reason}");
+}
+
+#[test]
+fn a_message_links_to_the_page_of_its_object() {
+    let mut notification = Notification { dashboard: Some("https://ops.test".to_owned()), ..notification() };
+    for (kind, name, page) in
+        [("service", "web", "services/web"), ("volume", "db@h1 #", "volumes/db%40h1%20%23"), ("certificate", "a", "alerts")]
+    {
+        let problem = &mut notification.alerts[0].1.problem;
+        (problem.kind, problem.name) = (kind.to_owned(), name.to_owned());
+        let body = crate::text::Text::of(&notification, false).body;
+        assert_eq!(body.lines().last(), Some(format!("Dashboard: https://ops.test/#/{page}").as_str()));
+    }
 }

@@ -2,6 +2,10 @@
 
 use cluster_types::Timestamp;
 use cluster_types::alert::{Alert, Notification};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+
+/// Chat services give `_` a meaning, so it is escaped too.
+const ESCAPED_IN_LINKS: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.');
 
 /// A message for people.
 pub(crate) struct Text {
@@ -12,7 +16,7 @@ pub(crate) struct Text {
 
 impl Text {
     pub(crate) fn of(notification: &Notification, includes_output: bool) -> Self {
-        let (title, lines) = match notification.alerts.as_slice() {
+        let (title, mut lines) = match notification.alerts.as_slice() {
             [] => ("Test: notifications work".to_owned(), vec!["Alerts from this cluster will arrive here.".to_owned()]),
             [(_, alert)] => (headline(alert), describe(alert, includes_output)),
             alerts => {
@@ -21,6 +25,7 @@ impl Text {
                 (format!("Alerts: {open} open, {} resolved", alerts.len() - open), lines.collect())
             }
         };
+        lines.extend(link(notification).map(|link| format!("Dashboard: {link}")));
         let body = lines.iter().map(|line| printable(line)).collect::<Vec<_>>().join("\n");
         Self { title: shorten(&printable(&format!("[{}] {title}", notification.cluster)), 250), body }
     }
@@ -28,6 +33,17 @@ impl Text {
     pub(crate) fn whole(&self) -> String {
         format!("{}\n{}", self.title, self.body)
     }
+}
+
+/// Returns the address of the dashboard's page for the object of a message, or for all alerts.
+pub(crate) fn link(notification: &Notification) -> Option<String> {
+    let page = match notification.alerts.as_slice() {
+        [(_, Alert { problem, .. })] if ["service", "node", "volume"].contains(&problem.kind.as_str()) => {
+            format!("{}s/{}", problem.kind, utf8_percent_encode(&problem.name, ESCAPED_IN_LINKS))
+        }
+        _ => "alerts".to_owned(),
+    };
+    Some(format!("{}/#/{page}", notification.dashboard.as_ref()?))
 }
 
 fn headline(alert: &Alert) -> String {

@@ -138,6 +138,8 @@ pub struct Notification {
     pub id: String,
     /// The cluster's name.
     pub cluster: String,
+    /// The address of the published dashboard, without a path.
+    pub dashboard: Option<String>,
     /// The alerts with their IDs. A test message has none.
     pub alerts: Vec<(NamedId, Alert)>,
 }

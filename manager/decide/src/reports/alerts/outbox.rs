@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use cluster_state::View;
 use cluster_types::alert::{Alert, Channel, ChannelKind, DeliveryError, DeliveryFailure, Notification};
+use cluster_types::privileges::DASHBOARD_STACK;
 use cluster_types::{Change, Named, NamedContent, NamedId, Timestamp};
 
 use super::condition::minutes;
@@ -41,9 +42,22 @@ impl Delivery {
             hash.rotate_left(7).wrapping_add(id.bits()).wrapping_add(alert.announcements.into())
         };
         let cluster = view.cluster().map(|cluster| cluster.name.clone()).unwrap_or_default();
-        let notification = Notification { id: format!("{:032x}", alerts.iter().fold(channel_id.bits(), mix)), cluster, alerts };
+        let notification = Notification {
+            id: format!("{:032x}", alerts.iter().fold(channel_id.bits(), mix)),
+            cluster,
+            dashboard: dashboard(view),
+            alerts,
+        };
         Self { channel_id, channel: channel.clone(), notification }
     }
+}
+
+/// Returns the address of the published dashboard. Only an operator can give a service the dashboard's secret, so
+/// no other user can place a link of their own in notifications.
+fn dashboard(view: &View) -> Option<String> {
+    let (spec, secret) = (&view.service_by_name(&format!("{DASHBOARD_STACK}-web"))?.spec, format!("{DASHBOARD_STACK}_settings"));
+    let route = spec.routes.first().filter(|_| spec.task.container.values.iter().any(|mount| mount.name == secret))?;
+    Some(format!("https://{}", route.host))
 }
 
 #[derive(Debug, Default)]

@@ -80,7 +80,7 @@ pub(super) async fn test(core: &Core, key: IdempotencyKey, request: pb::TestChan
 
 async fn send_test(core: &Core, key: IdempotencyKey, channel: &Channel) -> Result<(), String> {
     let cluster = core.raft.view().cluster().map(|cluster| cluster.name.clone()).unwrap_or_default();
-    let notification = Notification { id: key.request().to_string(), cluster, alerts: Vec::new() };
+    let notification = Notification { id: key.request().to_string(), cluster, dashboard: None, alerts: Vec::new() };
     cluster_notify::send(channel, &notification, core.clock.wall()).await.map_err(|error| error.reason)
 }
 
