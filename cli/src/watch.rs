@@ -88,7 +88,7 @@ impl WaitDisplay {
                 *self.services() = goals.iter().map(|goal| (goal.name.clone(), self.screen.report(&goal.name))).collect();
             }
             WaitEvent::Progress(name, step) => self.report(name, |reporter| reporter.step(step)),
-            WaitEvent::Heartbeat(name, step, elapsed) => self.report(name, |reporter| reporter.heartbeat(step, elapsed)),
+            WaitEvent::Heartbeat(name, step, elapsed) => self.report(name, |reporter| reporter.heartbeat(name, step, elapsed)),
             WaitEvent::Succeeded(name, message, next) => self.report(name, |reporter| reporter.done(message, next)),
             WaitEvent::Failed(name, _) => self.report(name, ProgressReporter::close),
         }

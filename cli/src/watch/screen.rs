@@ -92,9 +92,9 @@ impl ProgressReporter {
     }
 
     /// Prints that the wait continues, if there is no progress bar.
-    pub(crate) fn heartbeat(&self, step: &ProgressUpdate, elapsed: Duration) {
+    pub(crate) fn heartbeat(&self, name: &str, step: &ProgressUpdate, elapsed: Duration) {
         if matches!(self.screen, Screen::Lines) {
-            print::status(&heartbeat(step, elapsed));
+            print::status(&heartbeat(name, step, elapsed));
         }
     }
 
@@ -118,8 +118,8 @@ impl ProgressReporter {
     }
 }
 
-/// Formats a heartbeat, such as `still at 3/5 after 30 s: web.4 on n2: preparing`.
-pub(super) fn heartbeat(step: &ProgressUpdate, elapsed: Duration) -> String {
+/// Formats a heartbeat, such as `web is still at 3/5 after 30 s: web.4 on n2: preparing`.
+pub(super) fn heartbeat(name: &str, step: &ProgressUpdate, elapsed: Duration) -> String {
     let now = if step.now.is_empty() { String::new() } else { format!(": {}", step.now) };
-    format!("still at {}/{} after {}{now}", step.running, step.goal, format_elapsed(elapsed))
+    format!("{name} is still at {}/{} after {}{now}", step.running, step.goal, format_elapsed(elapsed))
 }

@@ -225,7 +225,7 @@ fn the_timeout_error_includes_the_cause() {
       fix:   check its progress: cluster service ps web     or wait longer with --timeout
       Stopped waiting. The change continues in the background.
     ");
-    insta::assert_snapshot!(super::screen::heartbeat(&slow, Duration::from_secs(30)), @"still at 0/1 after 30 s: web.1 on n1: preparing");
+    insta::assert_snapshot!(super::screen::heartbeat("web", &slow, Duration::from_secs(30)), @"web is still at 0/1 after 30 s: web.1 on n1: preparing");
 }
 
 #[test]
@@ -491,7 +491,7 @@ fn drain_progress_reports_moving_and_unmovable_tasks() {
         view
     };
     let node = here(1, 1, TaskState::Running).task.node.unwrap();
-    let mut drain = DrainProgress::new(node, "n1");
+    let mut drain = DrainProgress::new(node, "n1", false);
     let running = |slots: &[u64]| slots.iter().map(|slot| here(u128::from(*slot), *slot, TaskState::Running)).collect::<Vec<_>>();
     let mut said = String::new();
     let mut look = |drain: &mut DrainProgress, seconds: u64, tasks: Vec<TaskView>| {

@@ -91,7 +91,7 @@ impl DrainNode {
         let (started, report) = (Instant::now(), screen.report(hostname));
         let timeout = self.timeout.unwrap_or_else(|| self.deadline.map_or(DEFAULT_WAIT_TIMEOUT, |deadline| deadline + STOP_MARGIN));
         let mut end = (!timeout.is_zero()).then(|| started + timeout);
-        let (mut drain, mut services) = (DrainProgress::new(node.node.id, hostname), BTreeSet::new());
+        let (mut drain, mut services) = (DrainProgress::new(node.node.id, hostname, self.move_volumes), BTreeSet::new());
         let mut changes = ChangeWatcher::new(client.clone(), String::new());
         loop {
             match affected_tasks(client, node, &mut services).await {
@@ -107,7 +107,7 @@ impl DrainNode {
                         super::remaining_volumes::warn(client, node.node.id, hostname, advice).await;
                         return Ok(());
                     }
-                    if let Some(task) = drain.pinned_task().filter(|_| self.move_volumes) {
+                    if let Some(task) = drain.pinned_task() {
                         move_elsewhere(client, task, screen).await.inspect_err(|_| report.close())?;
                         end = end.map(|_| Instant::now() + timeout);
                         continue;

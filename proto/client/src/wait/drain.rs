@@ -22,12 +22,14 @@ pub struct DrainProgress {
     blocked_since: Option<Duration>,
     /// A task that a volume keeps on the node.
     pinned: Option<Task>,
+    /// Whether the caller moves the volumes of such tasks.
+    moves_volumes: bool,
 }
 
 impl DrainProgress {
     /// Starts tracking the drain of a node.
-    pub fn new(node: NodeId, hostname: &str) -> Self {
-        Self { node, hostname: hostname.to_owned(), places: BTreeMap::new(), blocked_since: None, pinned: None }
+    pub fn new(node: NodeId, hostname: &str, moves_volumes: bool) -> Self {
+        Self { node, hostname: hostname.to_owned(), places: BTreeMap::new(), blocked_since: None, pinned: None, moves_volumes }
     }
 
     /// Records a poll of the tasks of the affected services. `stuck` maps task names to the reason
@@ -67,9 +69,9 @@ impl DrainProgress {
         self.blocked_since.is_some_and(|since| elapsed.saturating_sub(since) >= SCHEDULING_TIMEOUT)
     }
 
-    /// Returns a task that can leave the node only together with its volumes.
+    /// Returns a task whose volumes the caller must move now.
     pub fn pinned_task(&self) -> Option<&Task> {
-        self.pinned.as_ref()
+        self.pinned.as_ref().filter(|_| self.moves_volumes)
     }
 
     /// Returns the timeout error, which lists the remaining tasks.
@@ -106,6 +108,9 @@ impl DrainProgress {
     fn move_status(&self, view: &TaskView, tasks: &[TaskView], stuck: &BTreeMap<String, String>) -> String {
         let other = |other: &&TaskView| other.task.should_run() && other.task.node != Some(self.node) && same_slot(other, view);
         let successor = tasks.iter().filter(other).max_by_key(|other| other.task.id);
+        if self.moves_volumes && matches!(obstacle(view, tasks), Some(Cause::Volume(_))) {
+            return "waiting for its volumes to move".to_owned();
+        }
         if let Some(reason) = stuck.get(&view.name()) {
             return format!("cannot move: {}", reason.lines().collect::<Vec<_>>().join("; "));
         }
