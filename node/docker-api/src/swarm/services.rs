@@ -21,7 +21,7 @@ pub(super) async fn list(engine: &Arc<Engine>, call: Call) -> ApiResult {
         let filters = call.filters(&["id", "name", "label", "mode", "runtime"])?;
         let mut all = Vec::new();
         for view in moment.client.all::<ServiceView>().await? {
-            if matches_filters(&view.service, &filters) {
+            if !view.spec().is_internal() && matches_filters(&view.service, &filters) {
                 all.push((previous(&moment, &view.service).await?, view));
             }
         }

@@ -42,6 +42,7 @@ async fn list_json(moment: &Snapshot, filters: &Filters) -> Result<Bytes, ApiErr
     tasks.retain(|view| services.is_empty() || services.iter().any(|of| of.service.id == view.task.service));
     tasks.retain(|view| nodes.is_empty() || nodes.iter().any(|of| Some(of.node.id) == view.task.node));
     let around = TaskContext::fetch(moment, &tasks).await?;
+    tasks.retain(|view| !services.is_empty() || !around.spec(&view.task).is_some_and(ServiceSpec::is_internal));
     tasks.retain(|view| matches_filters(view, around.spec(&view.task), filters));
     if is_progress {
         services = if services.is_empty() { moment.client.all().await? } else { services };
