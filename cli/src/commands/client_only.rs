@@ -34,6 +34,10 @@ pub(crate) async fn uninstall(_force: bool) -> Result<(), Failure> {
     Err(super::unavailable("uninstall a node from this host"))
 }
 
+pub(crate) async fn describe() -> Option<cluster_client::setup::HostState> {
+    None
+}
+
 pub(crate) fn load_identity(_data_dir: &Path) -> io::Result<Option<[String; 3]>> {
     Err(io::Error::other("the client-only binary cannot read a node's certificate"))
 }

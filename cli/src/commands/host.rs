@@ -86,6 +86,11 @@ pub(crate) async fn uninstall(force: bool) -> Result<(), Failure> {
     cluster_install::uninstall(force, &|line| print::status(&line.text(""))).await
 }
 
+/// Returns this host's place in its cluster.
+pub(crate) async fn describe() -> Option<cluster_client::setup::HostState> {
+    cluster_install::describe().await.ok()
+}
+
 /// Returns the certificate, the key and the root certificate of the node with this data directory,
 /// or `None` if it is not in a cluster.
 pub(crate) fn load_identity(data_dir: &Path) -> io::Result<Option<[String; 3]>> {

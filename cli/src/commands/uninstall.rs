@@ -1,11 +1,13 @@
 //! `cluster uninstall`: removes cluster and its data from hosts, except for volumes.
 
 use clap::Args;
+use cluster_api::status::code;
 use cluster_client::{Destination, Failure};
+use futures::future::join_all;
 
 use crate::commands::batch::BatchResults;
 use crate::commands::host;
-use crate::setup::{Machines, SshFlags};
+use crate::setup::{Machine, Machines, SshFlags};
 use cluster_client::setup::SetupRequest;
 
 /// Arguments of `cluster uninstall`.
@@ -33,8 +35,17 @@ impl Uninstall {
     /// have left.
     pub(crate) async fn run(self) -> Result<(), Failure> {
         let (here, there): (Vec<_>, Vec<_>) = self.machines.into_iter().partition(|machine| machine.host == "here");
-        let mut each = BatchResults::default();
-        for mut machine in Machines::connect(&there, &self.access).await?.unchecked() {
+        let (mut each, mut machines) = (BatchResults::default(), Machines::connect(&there, &self.access).await?.unchecked());
+        if !self.force && here.len() + there.len() > 1 && has_all_managers(&mut machines, !here.is_empty()).await {
+            join_all(machines.into_iter().map(|machine| machine.link.close())).await;
+            let failure =
+                Failure::new(code::QUORUM, "these hosts include the last manager, so their cluster and all its state would be deleted");
+            return Err(failure
+                .fix("to keep the cluster, promote a node that stays: cluster node promote NODE")
+                .fix("to delete it, repeat the command with --force")
+                .note("Nothing was changed."));
+        }
+        for mut machine in machines {
             let removed = machine.request(&SetupRequest::Remove { force: self.force }).await;
             each.record(removed.map_err(|failure| machine.with_host_prefix(failure)));
             machine.link.close().await;
@@ -44,4 +55,12 @@ impl Uninstall {
         }
         each.finish()
     }
+}
+
+/// Returns whether some hosts are all the managers of a cluster. One that cannot tell refuses to leave later.
+async fn has_all_managers(machines: &mut [Machine], includes_this_host: bool) -> bool {
+    let responses = join_all(machines.iter_mut().map(|machine| machine.request(&SetupRequest::Describe))).await;
+    let own = if includes_this_host { host::describe().await } else { None };
+    let hosts = Vec::from_iter(responses.into_iter().flatten().chain(own));
+    hosts.iter().any(|host| !host.managers.is_empty() && host.managers.iter().all(|manager| hosts.iter().any(|it| it.node == *manager)))
 }

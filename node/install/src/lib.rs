@@ -17,7 +17,7 @@ use cluster_client::setup::ReportLine;
 
 pub use remote::serve;
 pub use service::stop_containers;
-pub use uninstall::{halt, remove as uninstall};
+pub use uninstall::{describe, halt, remove as uninstall};
 pub use upgrade_supervisor::UpgradeSupervisor;
 
 /// Receives the result of each check and step.

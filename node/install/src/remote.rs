@@ -54,6 +54,7 @@ async fn handle_request(ask: SetupRequest, begun: &mut UndoLog, tell: Reporter<'
             begun.commit();
             Ok(HostState::default())
         }
+        SetupRequest::Describe => uninstall::describe().await,
         SetupRequest::Remove { force } => uninstall::remove(force, tell).await.map(|()| HostState::default()),
     }
 }

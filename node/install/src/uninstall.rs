@@ -8,13 +8,13 @@ use std::time::{Duration, Instant};
 use cluster_api::pb;
 use cluster_api::status::code;
 use cluster_async::compile_once;
-use cluster_client::{Client, Exit, Failure, call_with_timeout, call_without_timeout, request_id};
+use cluster_client::{Client, Exit, Failure, NodeView, call_with_timeout, call_without_timeout, request_id};
 use cluster_host::socket::GROUP;
 use nix::unistd::Group;
 use tokio::time::sleep;
 
 use crate::{Reporter, service};
-use cluster_client::setup::{BINARY_PATH, ReportLine, STAGED_BINARY_PATH, StepStatus};
+use cluster_client::setup::{BINARY_PATH, HostState, ReportLine, STAGED_BINARY_PATH, StepStatus};
 
 /// The subdirectory of the data directory that is kept.
 const VOLUMES_DIR: &str = "volumes";
@@ -65,6 +65,18 @@ pub async fn remove(force: bool, tell: Reporter<'_>) -> Result<(), Failure> {
     let kept = if kept { format!("; volumes were kept in {}", config.data_dir.join(VOLUMES_DIR).display()) } else { String::new() };
     tell(ReportLine::new(StepStatus::Ok, "files", format!("removed{kept}")));
     Ok(())
+}
+
+/// Returns this host's node ID, and those of all managers if it is one.
+pub async fn describe() -> Result<HostState, Failure> {
+    if service::daemon_pid().await.is_none() {
+        return Ok(HostState::default());
+    }
+    let client = service::client().await?;
+    let status = call_with_timeout(client.local()?.status(pb::StatusRequest {})).await?;
+    let nodes = if status.role == i32::from(pb::Role::ManagerNode) { client.allow_stale().all::<NodeView>().await? } else { Vec::new() };
+    let managers = nodes.iter().filter(|view| view.node.is_manager()).map(|view| view.node.id.to_string()).collect();
+    Ok(HostState { node: status.node_id, managers, ..HostState::default() })
 }
 
 /// Stops the daemon and removes its containers, interfaces, rules and cgroups. Its files are kept.

@@ -32,6 +32,8 @@ pub enum SetupRequest {
     Undo,
     /// Confirms the changes, so that they are no longer rolled back.
     Keep,
+    /// Returns the host's node ID and the managers of its cluster, without changing anything.
+    Describe,
     /// Uninstalls everything except volumes.
     Remove {
         /// Whether to continue even if the cluster rejects the node's removal or is unreachable.
@@ -161,6 +163,9 @@ pub struct HostState {
     /// The unlock key, if autolock is enabled.
     #[serde(default)]
     pub unlock_key: String,
+    /// The node IDs of the cluster's managers, if the host is one of them and was asked to describe itself.
+    #[serde(default)]
+    pub managers: Vec<String>,
 }
 
 impl ReportLine {

@@ -53,6 +53,9 @@ fn bare_hosts_are_set_up_and_uninstalled_with_one_command_each() {
 
     let last = lab.run_with_ssh("admin", &format!("uninstall {}", at("h1")));
     assert!(last.code == 1 && last.err.contains("last manager") && last.err.contains("--force"), "{last:?}");
+    let all = lab.run_with_ssh("admin", &format!("uninstall {} {} {}", at("h3"), at("h2"), at("h1")));
+    assert!(all.code == 1 && all.err.contains("Nothing was changed.") && all.err.contains("--force"), "{all:?}");
+    assert_eq!(daemons(), before, "no host is uninstalled if the last one would be refused");
     lab.shell("h2", "mkdir -p /var/lib/cluster/volumes/db");
     let gone = lab.run_with_ssh("admin", &format!("uninstall {} {}", at("h2"), at("h3")));
     assert_eq!(gone.code, 0, "{gone:?}");
