@@ -2,7 +2,7 @@
 
 use clap::Args;
 use cluster_types::ServiceSpec;
-use cluster_types::scaling::{AUTOSCALE_LABEL, Autoscale, SLEEP_LABEL, Signal, parse_sleep_after};
+use cluster_types::scaling::{Autoscale, Signal};
 
 /// The flags for autoscaling and sleep, shared by `create` and `update`.
 #[derive(Debug, Clone, Default, Args)]
@@ -29,10 +29,7 @@ impl ScalingFlags {
     /// Applies the flags that were given.
     pub(crate) fn apply(&self, spec: &mut ServiceSpec) -> Result<(), String> {
         if let Some(text) = &self.sleep_after {
-            match parse_sleep_after(text).map_err(|reason| format!("--sleep-after: {reason}"))? {
-                Some(_) => spec.task.container.labels.insert(SLEEP_LABEL.to_owned(), text.clone()),
-                None => spec.task.container.labels.remove(SLEEP_LABEL),
-            };
+            spec.task.container.set_sleep_after(text).map_err(|reason| format!("--sleep-after: {reason}"))?;
         }
         let (old, given) = (spec.autoscale(), [self.autoscale_cpu, self.autoscale_requests, self.autoscale_rate]);
         let range = match self.autoscale.as_deref() {
@@ -42,11 +39,10 @@ impl ScalingFlags {
             Some(text) => Some(Autoscale::from_range(text).map_err(|reason| format!("--autoscale: {reason}"))?),
         };
         let targets = std::array::from_fn(|signal| given[signal].or(old.map(|old| old.targets[signal])).unwrap_or(0));
-        match range {
-            Some(range) => spec.labels.insert(AUTOSCALE_LABEL.to_owned(), Autoscale { targets, ..range }.to_string()),
-            None if given == [None; 3] => spec.labels.remove(AUTOSCALE_LABEL),
-            None => return Err("a target for autoscaling requires a range: add --autoscale MIN..MAX".to_owned()),
-        };
+        if range.is_none() && given != [None; 3] {
+            return Err("a target for autoscaling requires a range: add --autoscale MIN..MAX".to_owned());
+        }
+        spec.set_autoscale(range.map(|range| Autoscale { targets, ..range }));
         Ok(())
     }
 }

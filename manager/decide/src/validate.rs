@@ -67,7 +67,7 @@ pub fn service(spec: &ServiceSpec) -> Vec<Problem> {
     }
     name(&mut problems, "name", &spec.name);
     labels(&mut problems, &spec.labels);
-    check_service_label(&spec.labels).unwrap_or_else(|why| problems.add("labels", format!("{POLICY_LABEL}: {why}")));
+    check_service_label(spec).unwrap_or_else(|why| problems.add("labels", format!("{POLICY_LABEL}: {why}")));
     crate::validate::alerts::check_policy(spec).unwrap_or_else(|why| problems.add("labels", why));
     job::check(&mut problems, spec);
     problems.within("task", |problems| task::check(problems, &spec.task));

@@ -36,7 +36,7 @@ pub fn spec(service: &ServiceSpec, stack: Option<&str>, suffix: &str, auto_remov
         (attachment.aliases, attachment.address) = (Vec::new(), None);
     }
     let container = &mut task.container;
-    container.labels.remove(cluster_types::scaling::SLEEP_LABEL);
+    container.stay_awake();
     (container.health, container.readiness) = (HealthSpec { test: HealthTest::None, ..HealthSpec::default() }, None);
     container.hostname = Some(name.clone());
     if let Some(compose) = &mut container.compose {

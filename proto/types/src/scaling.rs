@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{ContainerSpec, ServiceSpec, duration};
+use crate::{ServiceSpec, duration};
 
 /// The service label that holds an [`Autoscale`].
 pub const AUTOSCALE_LABEL: &str = "cluster.scaling";
@@ -131,21 +131,7 @@ pub fn parse_sleep_after(text: &str) -> Result<Option<Duration>, String> {
     }
 }
 
-impl ContainerSpec {
-    /// Returns the idle time after which the container sleeps.
-    #[must_use]
-    pub fn sleep_after(&self) -> Option<Duration> {
-        parse_sleep_after(self.labels.get(SLEEP_LABEL)?).ok()?
-    }
-}
-
 impl ServiceSpec {
-    /// Returns the autoscaling settings.
-    #[must_use]
-    pub fn autoscale(&self) -> Option<Autoscale> {
-        self.labels.get(AUTOSCALE_LABEL)?.parse().ok()
-    }
-
     /// Returns whether the service stops when it is idle, and starts again for a request.
     #[must_use]
     pub fn starts_on_request(&self) -> bool {

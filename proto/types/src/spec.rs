@@ -4,6 +4,7 @@
 //! `decide::validate` validates specs.
 
 mod kernel_paths;
+mod labeled;
 mod node;
 mod settings;
 

@@ -4,7 +4,7 @@ use clap::Args;
 use cluster_api::pb;
 use cluster_client::update::{UpdateOptions, update_spec};
 use cluster_client::{Client, Failure, ServiceView};
-use cluster_types::alert::{AlertPolicy, POLICY_LABEL};
+use cluster_types::alert::AlertPolicy;
 use cluster_types::{ServiceSpec, stack_of};
 
 use crate::print;
@@ -62,13 +62,12 @@ impl Set {
                 print::status("The next deploy replaces these settings. To keep them, add x-alerts to the Compose file.");
             }
         }
-        print::data(&format!("{}\n", edited.labels.get(POLICY_LABEL).map_or("{}", String::as_str)))
+        print::data(&format!("{}\n", serde_json::to_string(&edited.alert_policy()).unwrap_or_default()))
     }
 
     fn edit(&self, spec: &ServiceSpec) -> Result<ServiceSpec, Failure> {
         let mut spec = spec.clone();
-        let old: AlertPolicy =
-            spec.labels.remove(POLICY_LABEL).filter(|_| !self.reset).and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default();
+        let old = if self.reset { AlertPolicy::default() } else { spec.alert_policy() };
         let policy = AlertPolicy {
             off: self.off.unwrap_or(old.off),
             cpu: self.cpu.clone().or(old.cpu),
@@ -81,9 +80,7 @@ impl Set {
         policy.check().map_err(|(key, help)| {
             Failure::usage(format!("invalid value for --{}: {help}", key.trim_end_matches('s').replace('_', "-")))
         })?;
-        if policy != AlertPolicy::default() {
-            spec.labels.insert(POLICY_LABEL.to_owned(), serde_json::to_string(&policy).unwrap_or_default());
-        }
+        spec.set_alert_policy(Some(&policy).filter(|policy| **policy != AlertPolicy::default()));
         Ok(spec)
     }
 }

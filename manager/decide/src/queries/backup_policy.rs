@@ -40,7 +40,7 @@ impl<'v> Policies<'v> {
     #[must_use]
     pub fn of(view: &'v View) -> Self {
         let entries = |service: &'v Arc<Service>| {
-            let policies = parse_service_label(&service.spec.labels).unwrap_or_default();
+            let policies = service.spec.try_backup_policies().unwrap_or_default();
             policies.into_iter().map(move |(name, policy)| (&**service, name, policy))
         };
         let mut of_services: Vec<_> = view.services().flat_map(entries).collect();
@@ -141,15 +141,10 @@ pub fn check_policy(policy: &BackupPolicy) -> Result<(), String> {
     Ok(())
 }
 
-fn parse_service_label(labels: &Labels) -> Result<BTreeMap<String, BackupPolicy>, String> {
-    let parsed = labels.get(POLICY_LABEL).map(|text| serde_json::from_str(text)).transpose();
-    parsed.map(Option::unwrap_or_default).map_err(|error| format!("must be a JSON object with backup settings by volume name: {error}"))
-}
-
 /// Validates the policies in a service's labels.
-pub(crate) fn check_service_label(labels: &Labels) -> Result<(), String> {
+pub(crate) fn check_service_label(spec: &ServiceSpec) -> Result<(), String> {
     let check = |(name, policy): (&String, &BackupPolicy)| check_policy(policy).map_err(|reason| format!("volume {name}: {reason}"));
-    parse_service_label(labels)?.iter().try_for_each(check)
+    spec.try_backup_policies()?.iter().try_for_each(check)
 }
 
 /// Validates the policy in a volume's labels.

@@ -23,8 +23,8 @@ use std::sync::Arc;
 
 use cluster_diagnosis::FindingKind;
 use cluster_state::View;
-use cluster_types::alert::{Alert, AlertPolicy, Channel, POLICY_LABEL, Problem, Rule};
-use cluster_types::{Change, Named, NamedContent, NamedKind, Object, ServiceSpec, Timestamp, stack_of};
+use cluster_types::alert::{Alert, Channel, Problem, Rule};
+use cluster_types::{Change, Named, NamedContent, NamedKind, Object, Timestamp, stack_of};
 
 use self::condition::Condition;
 
@@ -82,12 +82,6 @@ pub fn is_silenced(view: &View, problem: &Problem, now: Timestamp) -> bool {
             && silence.rule.is_none_or(|rule| rule == problem.rule)
             && silence.target.as_deref().is_none_or(|target| target == problem.name || Some(target) == stack)
     })
-}
-
-/// Returns a service's alert settings.
-#[must_use]
-pub fn policy(spec: &ServiceSpec) -> AlertPolicy {
-    spec.labels.get(POLICY_LABEL).and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
 }
 
 /// Returns the change that gives an object new content, unless it already has that content.

@@ -1,17 +1,15 @@
 //! Validates the settings for autoscaling and sleep.
 
-use cluster_types::scaling::{AUTOSCALE_LABEL, Autoscale, SLEEP_LABEL, parse_sleep_after};
+use cluster_types::scaling::Autoscale;
 use cluster_types::{NetworkMode, Protocol, ServiceMode, ServiceSpec};
 
 use super::{Problems, job, networks};
 
 pub(super) fn check(problems: &mut Problems, spec: &ServiceSpec) {
-    if let Some(Err(reason)) = spec.labels.get(AUTOSCALE_LABEL).map(|text| autoscale(spec, text.parse()?)) {
+    if let Err(reason) = spec.try_autoscale().and_then(|policy| policy.map_or(Ok(()), |policy| autoscale(spec, policy))) {
         problems.add("autoscale", reason);
     }
-    if let Some(Err(reason)) =
-        spec.task.container.labels.get(SLEEP_LABEL).map(|text| parse_sleep_after(text)?.map_or(Ok(()), |_| sleep(spec)))
-    {
+    if let Err(reason) = spec.task.container.try_sleep_after().and_then(|time| time.map_or(Ok(()), |_| sleep(spec))) {
         problems.add("sleep_after", reason);
     }
 }

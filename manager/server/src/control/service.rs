@@ -13,7 +13,6 @@ use cluster_decide::services::counts;
 use cluster_decide::storage::volume::rollbacks::removal_warnings;
 use cluster_decide::validate::{self, Problem};
 use cluster_state::View;
-use cluster_types::alert::POLICY_LABEL;
 use cluster_types::{
     Author, Change, Object, ObjectKey, Revision, Service, ServiceCounts, ServiceId, ServiceSpec, ServiceState, ServiceStep, Version,
 };
@@ -220,7 +219,7 @@ pub(super) fn check_spec(view: &View, spec: &mut ServiceSpec, of: Option<&Servic
     let has_traefik_labels = spec.labels.keys().chain(spec.task.container.labels.keys()).any(|key| key.starts_with("traefik."));
     let notes = if has_traefik_labels { blocking::run(|| labels::apply(view, spec)) } else { labels::apply(view, spec) };
     let check = || of.map_or_else(|| validate::service(spec), |service| validate::update(&service.spec, spec));
-    let may_have_patterns = !spec.routes.is_empty() || spec.labels.contains_key(POLICY_LABEL);
+    let may_have_patterns = !spec.routes.is_empty() || !spec.alert_policy().log_patterns.is_empty();
     let mut problems = if may_have_patterns { blocking::run(check) } else { check() };
     problems.extend(validate::service_in_cluster(view, spec, of.map(|service| service.id)));
     reject_problems(problems)?;

@@ -308,7 +308,7 @@ fn invalid_backup_settings_are_reported_once_with_their_line() {
 
 #[test]
 fn alert_settings_are_checked_and_reach_the_managers() {
-    let policy = |keys| cluster_decide::reports::alerts::policy(&web(&service(keys)));
+    let policy = |keys| web(&service(keys)).alert_policy();
     assert!(policy("x-alerts: false").off);
     let full = policy("x-alerts: {cpu: 1.5, memory: 90%, for: 2m, log_patterns: [' 500 ', panic]}");
     assert_eq!((full.cpu.as_deref(), full.log_pattern().as_deref()), (Some("1.5"), Some("(?: 500 )|(?:panic)")));

@@ -179,7 +179,7 @@ fn errors_must_last_and_a_service_can_set_its_own_thresholds() {
         assert_eq!(cluster.run(minutes), NOTHING);
     }
     let policy = r#"{"error_rate": "2%", "memory": "1g", "for": "30s", "log_patterns": ["panic"]}"#;
-    cluster.bed.update(web, |spec| spec.labels = [(POLICY_LABEL.to_owned(), policy.to_owned())].into());
+    cluster.bed.update(web, |spec| spec.labels = [(cluster_types::alert::POLICY_LABEL.to_owned(), policy.to_owned())].into());
     assert_eq!(cluster.run(1), ["critical: 3% of the requests to http://web.test fail"]);
     cluster.readings.add_replica(cluster.bed.now, "web.1", ReplicaReading { cpus: 4.0, memory: 2 << 30 });
     cluster.readings.add_log_match(cluster.bed.now, "web", "panic: secret".to_owned());
@@ -192,7 +192,9 @@ fn a_silence_postpones_the_message_and_a_muted_service_sends_none() {
     let mut cluster = Watched::new();
     let until = cluster.bed.now.plus(Duration::from_secs(600));
     cluster.add(2, NamedContent::Silence(Silence { target: Some("shop".to_owned()), rule: None, until }));
-    for (number, name, label, value) in [(1, "web", STACK_LABEL, "shop"), (2, "test", POLICY_LABEL, r#"{"off": true}"#)] {
+    for (number, name, label, value) in
+        [(1, "web", STACK_LABEL, "shop"), (2, "test", cluster_types::alert::POLICY_LABEL, r#"{"off": true}"#)]
+    {
         cluster.deploy(number, name, |spec| {
             on_node(spec, 9);
             spec.labels = [(label.to_owned(), value.to_owned())].into();

@@ -11,7 +11,6 @@ use cluster_types::route::ResponseStats;
 use cluster_types::{Route, Service, Task, Timestamp, stack_of};
 
 use super::condition::minutes;
-use super::policy;
 use super::readings::{RESPONSE_WINDOW, Readings};
 use crate::base::age::age;
 use crate::services::autoscale::Limit;
@@ -29,7 +28,7 @@ const READING_PERIOD: Duration = Duration::from_secs(10);
 const DEPLOY_SUSPICION: Duration = minutes(60);
 
 pub(super) fn findings(view: &View, service: &Service, readings: &Readings, now: Timestamp) -> Vec<Finding> {
-    let (name, policy, mut all) = (&service.spec.name, policy(&service.spec), Vec::new());
+    let (name, policy, mut all) = (&service.spec.name, service.spec.alert_policy(), Vec::new());
     let is_stopped = service.spec.mode.tasks() == Some(0) && !service.spec.starts_on_request();
     let Some(thresholds) = policy.thresholds().ok().filter(|_| !is_stopped) else { return all };
     for route in service.spec.routes.iter().map(Route::name).collect::<BTreeSet<_>>() {

@@ -1,6 +1,6 @@
-//! Converts `x-alerts` to the label that holds a service's alert settings.
+//! Converts `x-alerts` to a service's alert settings.
 
-use cluster_types::alert::{AlertPolicy, POLICY_LABEL};
+use cluster_types::alert::AlertPolicy;
 
 use super::Target;
 use super::setting::{Content, InvalidSetting, Setting, parse_bool};
@@ -15,7 +15,7 @@ pub(super) fn alerts(target: &mut Target<'_, '_>, setting: &Setting) -> Result<(
             ..AlertPolicy::default()
         },
     };
-    target.spec.labels.insert(POLICY_LABEL.to_owned(), serde_json::to_string(&policy).unwrap_or_default());
+    target.spec.set_alert_policy(Some(&policy));
     Ok(())
 }
 

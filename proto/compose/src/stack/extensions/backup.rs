@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use cluster_types::backup::{BackupPolicy, DumpCommands, POLICY_LABEL, Retention, parse_max_pause};
+use cluster_types::backup::{BackupPolicy, DumpCommands, Retention, parse_max_pause};
 use cluster_types::{MountKind, ServiceSpec};
 
 use super::Target;
@@ -28,7 +28,7 @@ pub(super) fn apply(target: &mut Target<'_, '_>) {
         }
     }
     if !policies.is_empty() {
-        target.spec.labels.insert(POLICY_LABEL.to_owned(), serde_json::to_string(&policies).unwrap_or_default());
+        target.spec.set_backup_policies(&policies);
     }
 }
 

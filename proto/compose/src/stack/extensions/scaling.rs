@@ -1,6 +1,6 @@
-//! Converts `x-autoscale` and `x-sleep-after` to the labels that hold these settings.
+//! Converts `x-autoscale` and `x-sleep-after` to the settings of a service.
 
-use cluster_types::scaling::{AUTOSCALE_LABEL, Autoscale, SLEEP_LABEL, Signal, parse_sleep_after};
+use cluster_types::scaling::{Autoscale, Signal, parse_sleep_after};
 
 use super::Target;
 use super::setting::{Content, InvalidSetting, Setting};
@@ -13,7 +13,7 @@ pub(super) fn autoscale(target: &mut Target<'_, '_>, setting: &Setting) -> Resul
         _ if matches!(setting.text(HELP)?, "off" | "false") => return Ok(()),
         Content::Text(_) | Content::List(_) => setting.text(HELP)?.parse().map_err(invalid(setting))?,
     };
-    target.spec.labels.insert(AUTOSCALE_LABEL.to_owned(), policy.to_string());
+    target.spec.set_autoscale(Some(policy));
     Ok(())
 }
 
@@ -33,7 +33,7 @@ fn invalid(setting: &Setting) -> impl Fn(String) -> InvalidSetting {
 }
 
 pub(super) fn sleep_after(target: &mut Target<'_, '_>, setting: &Setting) -> Result<(), InvalidSetting> {
-    let label = |text: &str| Some(parse_sleep_after(text).ok()?.map(|_| (SLEEP_LABEL.to_owned(), text.to_owned())));
-    target.spec.task.container.labels.extend(setting.read("use a duration of up to a year, such as 10m, or off", label)?);
-    Ok(())
+    let text = setting
+        .read("use a duration of up to a year, such as 10m, or off", |text| parse_sleep_after(text).ok().map(|_| text.to_owned()))?;
+    target.spec.task.container.set_sleep_after(&text).map_err(invalid(setting))
 }
