@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand};
 use cluster_api::pb;
-use cluster_client::update::{current_update_goal, steer};
+use cluster_client::update::{control_update, current_update_goal};
 use cluster_client::{Client, Failure, ServiceView};
 
 use crate::commands::batch::BatchResults;
@@ -84,7 +84,7 @@ impl Pause {
     async fn run(self, client: &Client) -> Result<(), Failure> {
         let mut each = BatchResults::default();
         for reference in &self.services {
-            if let Some(view) = each.record(steer(client, reference, pb::Steer::PauseRollout).await) {
+            if let Some(view) = each.record(control_update(client, reference, pb::Steer::PauseRollout).await) {
                 print::status(&format!("ok  paused the update of {0}. To resume it: cluster rollout resume {0}", view.name()));
             }
         }
@@ -94,7 +94,7 @@ impl Pause {
 
 impl ContinueArgs {
     async fn run(self, client: &Client, how: pb::Steer) -> Result<(), Failure> {
-        let view = steer(client, &self.service, how).await?;
+        let view = control_update(client, &self.service, how).await?;
         if self.wait.detached() { Ok(()) } else { follow(client, view, &self.wait).await }
     }
 }

@@ -72,7 +72,7 @@ pub(crate) fn status_text(host: &pb::StatusResponse, cluster: Option<&Result<pb:
     let session = match (host.session_open, host.trouble.as_str()) {
         (true, _) => "open".to_owned(),
         (false, "") => "not open: this node receives no updates from the managers".to_owned(),
-        (false, trouble) => format!("not open: {trouble}"),
+        (false, last_error) => format!("not open: {last_error}"),
     };
     lines.push(("session", session));
     if !host.network_trouble.is_empty() {

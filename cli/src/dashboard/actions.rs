@@ -79,8 +79,8 @@ impl Action {
                 send_lines(output, update::update_spec(client, &service, options, |old| Ok(forced(old))).await?.warnings).await
             }
             Self::RollBack { service, revision } => drop(update::roll_back(client, &service, revision, MESSAGE.to_owned()).await?),
-            Self::Promote { service } => drop(update::steer(client, &service, pb::Steer::Promote).await?),
-            Self::Resume { service } => drop(update::steer(client, &service, pb::Steer::Resume).await?),
+            Self::Promote { service } => drop(update::control_update(client, &service, pb::Steer::Promote).await?),
+            Self::Resume { service } => drop(update::control_update(client, &service, pb::Steer::Resume).await?),
             Self::Drain { node } => set_availability(client, node, pb::Availability::Drain).await?,
             Self::Activate { node } => set_availability(client, node, pb::Availability::Active).await?,
             Self::BackUp { volume } => {

@@ -36,7 +36,7 @@ pub(crate) fn service(view: &ServiceView, now: Timestamp) -> String {
     }
     update(&mut lines, view, now);
     history(&mut lines, view, now);
-    lines.extend(view.warnings().map(|trouble| ("warning", trouble.lines().collect::<Vec<_>>().join("; "))));
+    lines.extend(view.warnings().map(|last_error| ("warning", last_error.lines().collect::<Vec<_>>().join("; "))));
     text(&lines)
 }
 
@@ -55,7 +55,7 @@ pub(crate) fn node(view: &NodeView, now: Timestamp) -> String {
     lines.push(("platform", format!("{}/{}", description.platform.os, description.platform.arch)));
     push_nonempty(&mut lines, "resources", amounts(description.capacity.nano_cpus, description.capacity.memory));
     lines.push(("version", description.version.clone()));
-    push_nonempty(&mut lines, "warning", node.network.trouble.clone().unwrap_or_default());
+    push_nonempty(&mut lines, "warning", node.network.last_error.clone().unwrap_or_default());
     text(&lines)
 }
 

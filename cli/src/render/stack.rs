@@ -11,11 +11,11 @@ pub(crate) fn plan(name: &str, planned: &pb::DeployStackResponse) -> String {
     if planned.steps.is_empty() {
         return format!("plan  {name}: no changes\n");
     }
-    let count = |deed: Deed| planned.steps.iter().filter(|step| step.deed() == deed).count();
+    let count = |action: Deed| planned.steps.iter().filter(|step| step.deed() == action).count();
     let counts = [("to create", Deed::Create), ("to update", Deed::Update), ("to remove", Deed::Remove)];
     let counts: Vec<String> = counts
         .into_iter()
-        .map(|(what, deed)| (count(deed), what))
+        .map(|(what, action)| (count(action), what))
         .filter(|(count, _)| *count > 0)
         .map(|(n, what)| format!("{n} {what}"))
         .collect();

@@ -34,7 +34,7 @@ fn ago(seconds: u64) -> Timestamp {
 }
 
 /// Returns a node fixture.
-pub(crate) fn node(number: u128, hostname: &str, seat: bool, state: NodeState) -> NodeView {
+pub(crate) fn node(number: u128, hostname: &str, raft_member: bool, state: NodeState) -> NodeView {
     let address = "10.0.0.1:4740".parse().unwrap();
     NodeView {
         node: Node {
@@ -42,7 +42,7 @@ pub(crate) fn node(number: u128, hostname: &str, seat: bool, state: NodeState) -
             meta: meta(1_764_000_000_000),
             id: NodeId::from_bits(u128::MAX / 7 + number),
             spec: NodeSpec {
-                role: if seat { Role::Manager } else { Role::Worker },
+                role: if raft_member { Role::Manager } else { Role::Worker },
                 availability: Availability::Active,
                 labels: [("zone".into(), "a".into())].into(),
                 ..NodeSpec::default()
@@ -56,12 +56,12 @@ pub(crate) fn node(number: u128, hostname: &str, seat: bool, state: NodeState) -
                 ..NodeDescription::default()
             },
             status: NodeStatus { state, message: String::new(), address: "10.0.0.1".into(), since: ago(60), ..NodeStatus::default() },
-            manager: seat.then_some(RaftMember { raft_id: 3, address }),
+            manager: raft_member.then_some(RaftMember { raft_id: 3, address }),
             number: u16::try_from(number).ok(),
             network: NodeNetwork::default(),
         },
         leader: number == 1,
-        reachable: seat && state == NodeState::Ready,
+        reachable: raft_member && state == NodeState::Ready,
         is_self: number == 1,
     }
 }
@@ -315,7 +315,7 @@ fn inspect_shows_network_errors_and_conflicts_of_services_and_nodes() {
     let mut view = node(2, "n2", false, NodeState::Ready);
     view.node.network = NodeNetwork {
         conflicts: vec![(8080, Protocol::Tcp), (53, Protocol::Udp)],
-        trouble: Some("the kernel has no vxlan".into()),
+        last_error: Some("the kernel has no vxlan".into()),
         repairs: 3,
         repaired: Some("a rule was gone".into()),
         tunnel: None,

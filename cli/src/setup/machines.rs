@@ -70,7 +70,7 @@ impl Machines {
         let checked = self.0.into_iter().map(async |mut machine| {
             let column = machine.column.clone();
             match machine.request(&SetupRequest::Check(part.clone(), machine.link.via())).await {
-                Ok(standing) => (column, Ok(Machine { is_member: standing.was_member, ..machine })),
+                Ok(host_state) => (column, Ok(Machine { is_member: host_state.was_member, ..machine })),
                 Err(failure) => {
                     machine.link.close().await;
                     (column, Err(failure))

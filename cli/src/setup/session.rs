@@ -111,7 +111,7 @@ impl SetupSession {
         while let Some(line) = self.said.next_line().await? {
             match serde_json::from_str(&line) {
                 Ok(SetupResponse::Line(line)) => tell(line),
-                Ok(SetupResponse::Done(standing)) => return Ok(standing),
+                Ok(SetupResponse::Done(host_state)) => return Ok(host_state),
                 Ok(SetupResponse::Failed(refusal)) => return Err(refusal.into()),
                 Err(error) => return Err(Failure::new("E0901", format!("unexpected response from {}: {error}", self.to.host))),
             }

@@ -169,7 +169,7 @@ fn cluster_objects() -> Vec<Change> {
         join: JoinSecrets { worker: secret.clone(), manager: secret },
         network,
         given_up: Vec::new(),
-        sealing: None,
+        encryption: None,
         node_timeout: None,
         docker_settings: None,
         overlay: None,

@@ -47,8 +47,8 @@ pub(crate) fn add_manager(state: &mut State, number: u64, role: Role, raft_id: O
     let node = state.view().node(node_id(number)).cloned().unwrap();
     let spec = NodeSpec { role, ..NodeSpec::default() };
     let update = Change::Update { object: Object::Node(Arc::new(Node { spec, ..Node::clone(&node) })), expect: node.meta.version };
-    let seat = raft_id.map(|raft_id| RaftMember { raft_id, address: ([127, 0, 0, 1], 4740).into() });
-    apply(state, 0, [update, Change::Node(node_id(number), NodeStep::Seat(seat))]);
+    let raft_member = raft_id.map(|raft_id| RaftMember { raft_id, address: ([127, 0, 0, 1], 4740).into() });
+    apply(state, 0, [update, Change::Node(node_id(number), NodeStep::Seat(raft_member))]);
 }
 
 pub(crate) fn spec() -> ServiceSpec {

@@ -234,9 +234,10 @@ impl<'a> GroupScheduler<'a, '_, '_> {
             let spot = place::admit(self.fleet, &self.demand, &mut self.stats, node, |node| addresses.allocate(task.id, node))?;
             Ok((spot, companion.map(|companion| companion.id)))
         });
-        let (outcome, beside) = outcome.map_or_else(|reason| (Err(Arc::new(reason)), None), |(spot, beside)| (Ok(spot), beside));
+        let (outcome, network_parent) =
+            outcome.map_or_else(|reason| (Err(Arc::new(reason)), None), |(spot, network_parent)| (Ok(spot), network_parent));
         let mut decision = Decision::of(task, outcome).with_volumes(self.draft, self.fleet, self.spec, task);
-        decision.before.extend(beside.map(|other| Change::Task(task.id, TaskStep::Beside(other))));
+        decision.before.extend(network_parent.map(|other| Change::Task(task.id, TaskStep::NetworkParent(other))));
         decision
     }
 

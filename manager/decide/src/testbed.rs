@@ -94,7 +94,7 @@ pub(crate) fn cluster() -> Cluster {
         join: JoinSecrets { worker: secret.clone(), manager: secret },
         network: NetworkPool::large(),
         given_up: Vec::new(),
-        sealing: None,
+        encryption: None,
         node_timeout: None,
         docker_settings: None,
         overlay: None,

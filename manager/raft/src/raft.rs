@@ -153,12 +153,12 @@ impl Raft {
         first.unwrap_or_else(|| self.subscribe())
     }
 
-    /// Returns the gRPC service that other managers call. `seats` handles membership requests from
+    /// Returns the gRPC service that other managers call. `membership_handler` handles membership requests from
     /// new managers.
     #[must_use]
-    pub fn service(&self, seats: Arc<dyn MembershipHandler>) -> RaftServer<RaftService> {
+    pub fn service(&self, membership_handler: Arc<dyn MembershipHandler>) -> RaftServer<RaftService> {
         let label = Recipient { cluster: self.inner.config.cluster_id, target: self.inner.config.raft_id };
-        RaftService::new(label, self.inner.raft.clone(), self.inner.snapshots.clone(), self.inner.vigil.clone(), seats)
+        RaftService::new(label, self.inner.raft.clone(), self.inner.snapshots.clone(), self.inner.vigil.clone(), membership_handler)
     }
 
     /// Stops Raft and closes the log. All acknowledged data is on disk.

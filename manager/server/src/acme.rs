@@ -56,13 +56,13 @@ pub(crate) async fn run(core: &Core) {
     loop {
         let ((view, mut feed), now) = (core.raft.subscribe(), core.clock.wall());
         let mut sleep = MAX_SLEEP;
-        for (at, name, chore) in certificates::scheduled_actions(&view, now) {
+        for (at, name, action) in certificates::scheduled_actions(&view, now) {
             if at > now {
                 sleep = sleep.min(at.since(now));
             } else if busy.len() < MAX_CONCURRENT_JOBS && busy.insert(name.clone()) {
                 let known = view.named_by_name(NamedKind::Certificate, &name).cloned();
                 let certificate = known.as_ref().and_then(|named| named.content.certificate()).cloned().unwrap_or_default();
-                cases.push(CertificateJob { core, name, known, certificate }.run(chore));
+                cases.push(CertificateJob { core, name, known, certificate }.run(action));
             }
         }
         let news = async {
@@ -91,8 +91,8 @@ fn affects_certificates(event: &Event) -> bool {
 
 impl CertificateJob<'_> {
     /// Performs the action, and returns the job's domain name.
-    async fn run(mut self, chore: CertificateAction) -> String {
-        let written = match chore {
+    async fn run(mut self, action: CertificateAction) -> String {
+        let written = match action {
             CertificateAction::Order => self.try_once().await,
             CertificateAction::Ask => self.fetch_renewal_info().await,
             CertificateAction::Forget => self.remove().await,
@@ -110,7 +110,7 @@ impl CertificateJob<'_> {
         match tried.unwrap_or_else(|_| Err(AttemptError::transient("timed out waiting for the ACME server to complete the order"))) {
             Ok(issued) => {
                 tracing::info!(name = self.name, issuer = issuer.directory, "obtained a certificate");
-                self.certificate = Certificate { issued: Some(issued), order: None, setback: None, proof: self.certificate.proof };
+                self.certificate = Certificate { issued: Some(issued), order: None, backoff: None, proof: self.certificate.proof };
             }
             Err(AttemptError(fault, why)) => {
                 tracing::warn!(name = self.name, issuer = issuer.directory, why, "failed to obtain a certificate");

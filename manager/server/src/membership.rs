@@ -51,15 +51,15 @@ impl MembershipHandler for MembershipService {
             return Err(ApiError::precondition("this node is a worker; promote it with `cluster node promote` first").into());
         }
         dial_back(&self.core, address).await?;
-        let seat = RaftMember { raft_id: self.core.unique_index().await?, address };
-        let view = self.core.propose(key, vec![Change::Node(node, NodeStep::Seat(Some(seat)))]).await?;
+        let raft_member = RaftMember { raft_id: self.core.unique_index().await?, address };
+        let view = self.core.propose(key, vec![Change::Node(node, NodeStep::Seat(Some(raft_member)))]).await?;
         // Read the membership back from the state, because a retried request keeps the membership
         // from its first attempt.
-        let seat =
+        let raft_member =
             view.node(node).and_then(|node| node.manager.clone()).ok_or_else(|| ApiError::conflict("the raft membership was revoked"))?;
-        tracing::info!(%node, raft_id = seat.raft_id, %address, "granted raft membership to a manager");
-        let seals = require_cluster(&view)?.sealing.is_some();
-        Ok(Response::new(pb::SeatResponse { raft_id: seat.raft_id, manager_addresses: manager_addresses(&view), seals }))
+        tracing::info!(%node, raft_id = raft_member.raft_id, %address, "granted raft membership to a manager");
+        let seals = require_cluster(&view)?.encryption.is_some();
+        Ok(Response::new(pb::SeatResponse { raft_id: raft_member.raft_id, manager_addresses: manager_addresses(&view), seals }))
     }
 }
 
@@ -165,17 +165,20 @@ fn next_action(core: &Core) -> Option<MembershipAction> {
     if let Some(step) = membership::next_change(&view, &group) {
         return Some(MembershipAction::Group(step));
     }
-    let is_member = |seat: &RaftMember| group.voters.contains(&seat.raft_id) || group.learners.contains(&seat.raft_id);
-    let leaver = |node: &&Arc<Node>| node.spec.role == Role::Worker && node.manager.as_ref().is_some_and(|seat| !is_member(seat));
+    let is_member = |raft_member: &RaftMember| group.voters.contains(&raft_member.raft_id) || group.learners.contains(&raft_member.raft_id);
+    let leaver =
+        |node: &&Arc<Node>| node.spec.role == Role::Worker && node.manager.as_ref().is_some_and(|raft_member| !is_member(raft_member));
     if let Some(leaver) = view.nodes().find(leaver) {
         return Some(MembershipAction::ClearMembership(leaver.id));
     }
     let members = core.raft.membership();
-    let moved = |seat: &&RaftMember| members.voters.iter().any(|member| member.id == seat.raft_id && member.address != Some(seat.address));
+    let moved = |raft_member: &&RaftMember| {
+        members.voters.iter().any(|member| member.id == raft_member.raft_id && member.address != Some(raft_member.address))
+    };
     view.nodes()
         .filter_map(|node| node.manager.as_ref())
         .find(moved)
-        .map(|seat| MembershipAction::UpdateAddress(seat.raft_id, seat.address))
+        .map(|raft_member| MembershipAction::UpdateAddress(raft_member.raft_id, raft_member.address))
 }
 
 /// Returns the Raft group as this leader sees it.
@@ -199,9 +202,9 @@ async fn execute(core: &Core, task: MembershipAction) -> Result<(), ApiError> {
     match task {
         MembershipAction::Group(membership::MembershipChange::AddLearner { node, raft_id }) => {
             let view = core.raft.view();
-            let seat = view.node(node).and_then(|node| node.manager.as_ref());
-            let seat = seat.ok_or_else(|| ApiError::conflict("the raft membership was revoked"))?;
-            core.raft.add_learner(raft_id, seat.address).await.map_err(api_error)
+            let raft_member = view.node(node).and_then(|node| node.manager.as_ref());
+            let raft_member = raft_member.ok_or_else(|| ApiError::conflict("the raft membership was revoked"))?;
+            core.raft.add_learner(raft_id, raft_member.address).await.map_err(api_error)
         }
         MembershipAction::Group(membership::MembershipChange::Promote { raft_id }) => core.raft.promote(raft_id).await.map_err(api_error),
         MembershipAction::Group(membership::MembershipChange::Remove { raft_id }) => core.raft.remove(raft_id).await.map_err(api_error),
@@ -260,9 +263,9 @@ pub(crate) fn check_demotable(core: &Core, view: &View, node: &Node) -> Result<(
 
 /// Removes a manager from the Raft group immediately, because its node is being removed.
 async fn remove_member(core: &Core, node: &Node) -> Result<(), ApiError> {
-    let Some(seat) = &node.manager else { return Ok(()) };
+    let Some(raft_member) = &node.manager else { return Ok(()) };
     core.propose(IdempotencyKey::random(), vec![Change::Node(node.id, NodeStep::Seat(None))]).await?;
-    core.raft.remove(seat.raft_id).await.or_else(|error| match error {
+    core.raft.remove(raft_member.raft_id).await.or_else(|error| match error {
         // The reconciliation loop is already making a change, and will remove the member.
         MembershipError::Busy => Ok(()),
         error => Err(api_error(error)),

@@ -52,5 +52,5 @@ pub struct ProbeResult {
     /// Whether a probe with the other host's full MTU arrived.
     pub full: bool,
     /// The error that prevented this host from sending, if any.
-    pub trouble: Option<String>,
+    pub last_error: Option<String>,
 }

@@ -84,20 +84,20 @@ impl Drop for WaitGuard<'_> {
     }
 }
 
-/// Connects a client to a node. `summon` has the leader send a connect-back request with the given
+/// Connects a client to a node. `request_connection` has the leader send a connect-back request with the given
 /// id.
-pub(crate) async fn open<S>(core: &Core, relay: &Relay, mut asked: Streaming<pb::ToNode>, summon: S) -> Result<ToCaller, Status>
+pub(crate) async fn open<S>(core: &Core, relay: &Relay, mut asked: Streaming<pb::ToNode>, request_connection: S) -> Result<ToCaller, Status>
 where
     S: AsyncFnOnce(&str, pb::Errand) -> Result<pb::Reached, Status>,
 {
     let first = timeout(FIRST_MESSAGE_TIMEOUT, asked.message())
         .await
         .map_err(|_| Status::deadline_exceeded("timed out waiting for the relay request"))??;
-    let Some(pb::ToNode { item: Some(Asked::Errand(errand)) }) = first else {
+    let Some(pb::ToNode { item: Some(Asked::Errand(relay_request)) }) = first else {
         return Err(Status::invalid_argument("the first message from a client must be a relay request"));
     };
     let (waiting, met) = relay.register()?;
-    let reached = summon(&waiting.id, errand).await?;
+    let reached = request_connection(&waiting.id, relay_request).await?;
     let slow = || Status::from(connect_back_error(core, &reached));
     let visit = timeout(CONNECT_BACK_TIMEOUT, met).await.map_err(|_| slow())?.map_err(|_| slow())?;
     if visit.node.to_string() != reached.node {
@@ -108,15 +108,15 @@ where
     Ok(futures::stream::once(async { Ok(first) }).chain(visit.said).boxed())
 }
 
-/// Connects the manager itself to a node. `summon` sends a connect-back request with the given id.
+/// Connects the manager itself to a node. `request_connection` sends a connect-back request with the given id.
 pub(crate) async fn connect_node(
     relay: &Relay,
     node: NodeId,
-    summon: impl AsyncFnOnce(&str) -> Result<(), ApiError>,
+    request_connection: impl AsyncFnOnce(&str) -> Result<(), ApiError>,
 ) -> Result<NodeConnection, ApiError> {
     let full = |status: Status| ApiError::unavailable(status.message().to_owned());
     let (waiting, met) = relay.register().map_err(full)?;
-    summon(&waiting.id).await?;
+    request_connection(&waiting.id).await?;
     let slow = || ApiError::unavailable(format!("it did not connect within {} s", CONNECT_BACK_TIMEOUT.as_secs()));
     let visit = timeout(CONNECT_BACK_TIMEOUT, met).await.map_err(|_| slow())?.map_err(|_| slow())?;
     if visit.node == node { Ok(visit) } else { Err(ApiError::denied("a different node connected than the one that was requested")) }

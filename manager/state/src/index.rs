@@ -293,7 +293,7 @@ impl Index<Task> for TaskIndex {
             self.nodes.insert((node, task.id));
             *self.counts.entry(node).or_default() += 1;
         }
-        self.sidecars.extend(task.beside.map(|_| task.id));
+        self.sidecars.extend(task.network_parent.map(|_| task.id));
     }
 
     fn replace(&mut self, task: &Arc<Task>) {
@@ -310,6 +310,6 @@ impl Index<Task> for TaskIndex {
     }
 
     fn keys_differ(before: &Task, after: &Task) -> bool {
-        (before.service, before.slot, before.node, before.beside) != (after.service, after.slot, after.node, after.beside)
+        (before.service, before.slot, before.node, before.network_parent) != (after.service, after.slot, after.node, after.network_parent)
     }
 }

@@ -143,12 +143,14 @@ impl State {
         let network = self.networks.get(id).ok_or(Rejection::Missing(key))?;
         match step {
             NetworkStep::Claim(number, _) if network.block(*number).is_none() => refuse(key, format!("it has no address block {number}")),
-            NetworkStep::Claim(_, BlockOwner::Node(node) | BlockOwner::Lent { node, .. }) if self.nodes.get(*node).is_none() => {
+            NetworkStep::Claim(_, BlockOwner::Node(node) | BlockOwner::Leased { node, .. }) if self.nodes.get(*node).is_none() => {
                 Err(Rejection::Missing(ObjectKey::Node(*node)))
             }
-            NetworkStep::Claim(_, owner @ BlockOwner::Lent { node, .. }) => check_block_lease(network, *node, *owner),
+            NetworkStep::Claim(_, owner @ BlockOwner::Leased { node, .. }) => check_block_lease(network, *node, *owner),
             NetworkStep::Claim(..) | NetworkStep::TakeBack(..) | NetworkStep::Names(..) => Ok(()),
-            NetworkStep::Release(number) if network.leases().any(|(lent, node, _)| lent == *number && self.nodes.get(node).is_some()) => {
+            NetworkStep::Release(number)
+                if network.leases().any(|(leased, node, _)| leased == *number && self.nodes.get(node).is_some()) =>
+            {
                 refuse(key, format!("address block {number} is leased"))
             }
             NetworkStep::Release(number) => {

@@ -40,9 +40,9 @@ pub(crate) fn step(service: &mut Service, step: &ServiceStep, revisions: &Revisi
             check_current(service, *target)?;
             apply_canary_verdict(service, verdict, *promotes, stamp)?;
         }
-        ServiceStep::Steer(target, steer) => {
+        ServiceStep::Control(target, rollout_action) => {
             check_current(service, *target)?;
-            apply_rollout_action(service, *steer, stamp)?;
+            apply_rollout_action(service, *rollout_action, stamp)?;
         }
     }
     step.apply_to(service);
@@ -59,13 +59,13 @@ fn check_current(service: &Service, version: Version) -> Result<(), String> {
 /// Rejects a status that was computed before the latest pause, resume or promote action. The action
 /// takes precedence, and the rollout must re-evaluate.
 fn check_actions_seen(service: &Service, status: &UpdateStatus) -> Result<(), String> {
-    let steered = service.update.as_ref().map_or(Version::default(), |update| update.steered);
-    if status.steered == steered {
+    let last_action = service.update.as_ref().map_or(Version::default(), |update| update.last_action);
+    if status.last_action == last_action {
         return Ok(());
     }
     Err(format!(
         "the update was paused, resumed or promoted at index {}, but this status is based on index {}",
-        steered.0, status.steered.0
+        last_action.0, status.last_action.0
     ))
 }
 
@@ -153,19 +153,19 @@ fn roll_back(service: &mut Service, to: Version, spec: &Arc<ServiceSpec>, author
         config: Some(config),
         counted: stamp.index,
         forgiven: stamp.index,
-        steered: stamp.index,
+        last_action: stamp.index,
         ..UpdateStatus::default()
     });
     Ok(())
 }
 
-fn apply_rollout_action(service: &mut Service, steer: RolloutAction, stamp: Stamp) -> Result<(), String> {
+fn apply_rollout_action(service: &mut Service, rollout_action: RolloutAction, stamp: Stamp) -> Result<(), String> {
     use UpdateState::{Canary, Paused, RollbackPaused, RollbackStarted, Updating};
     let current = service.spec_version;
     let Some(update) = service.update.as_mut().filter(|update| update.target == current) else {
         return Err("no update has been started for its current spec".to_owned());
     };
-    let state = match (steer, update.state) {
+    let state = match (rollout_action, update.state) {
         (RolloutAction::Pause, Updating | Canary) => Paused,
         (RolloutAction::Pause, RollbackStarted) => RollbackPaused,
         (RolloutAction::Resume, Paused) => Updating,
@@ -175,19 +175,19 @@ fn apply_rollout_action(service: &mut Service, steer: RolloutAction, stamp: Stam
             return Err(format!("the update is {}", state.as_str()));
         }
     };
-    update.message = match steer {
+    update.message = match rollout_action {
         RolloutAction::Pause => "paused by a user",
         RolloutAction::Resume => "resumed by a user",
         RolloutAction::Promote => "promoted by a user",
     }
     .to_owned();
     update.state = state;
-    update.steered = stamp.index;
-    update.promoted |= steer == RolloutAction::Promote;
-    if steer != RolloutAction::Pause {
+    update.last_action = stamp.index;
+    update.promoted |= rollout_action == RolloutAction::Promote;
+    if rollout_action != RolloutAction::Pause {
         (update.progressed, update.not_before) = (stamp.at, Some(stamp.at));
     }
-    if steer == RolloutAction::Resume {
+    if rollout_action == RolloutAction::Resume {
         (update.failed, update.counted, update.forgiven) = (0, stamp.index, stamp.index);
     }
     Ok(())
@@ -203,7 +203,7 @@ fn apply_canary_verdict(service: &mut Service, verdict: &str, promotes: bool, st
         apply_rollout_action(service, RolloutAction::Promote, stamp)?;
     }
     if let Some(update) = &mut service.update {
-        (update.message, update.verdict, update.steered) = (verdict.to_owned(), Some(verdict.to_owned()), stamp.index);
+        (update.message, update.verdict, update.last_action) = (verdict.to_owned(), Some(verdict.to_owned()), stamp.index);
     }
     Ok(())
 }

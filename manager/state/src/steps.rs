@@ -13,7 +13,7 @@ use crate::table::Stamp;
 pub(crate) fn step_task(task: &mut Task, step: &TaskStep, stamp: Stamp, exists: impl Fn(NodeId) -> bool) -> Result<(), String> {
     match step {
         TaskStep::Assign(node, ..) => check_assign(task, *node, exists(*node)),
-        TaskStep::Explain(_) | TaskStep::Volumes(_) | TaskStep::Beside(_) => check_unassigned(task),
+        TaskStep::Explain(_) | TaskStep::Volumes(_) | TaskStep::NetworkParent(_) => check_unassigned(task),
         TaskStep::Desire(desired) if *desired < task.desired => {
             Err(format!("its desired state is already {} and cannot go back to {desired}", task.desired))
         }
@@ -96,8 +96,8 @@ pub(crate) fn step_network(network: &mut Network, step: &NetworkStep) -> Result<
         NetworkStep::Release(number) => {
             network.blocks.remove(number);
         }
-        NetworkStep::TakeBack(node, loan) => {
-            let lease = BlockOwner::Lent { node: *node, loan: *loan };
+        NetworkStep::TakeBack(node, lease_id) => {
+            let lease = BlockOwner::Leased { node: *node, lease_id: *lease_id };
             network.blocks = std::mem::take(&mut network.blocks).into_iter().filter(|(_, owner)| *owner != lease).collect();
         }
         NetworkStep::Names(node, names) => {

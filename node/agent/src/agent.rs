@@ -121,7 +121,7 @@ pub struct AgentStatus {
     /// The state of the session with the managers.
     pub presence: SessionState,
     /// Why the last session ended or could not be opened.
-    pub trouble: Option<String>,
+    pub last_error: Option<String>,
     /// The number of sessions opened since the agent started.
     pub sessions: u64,
     /// The number of times that a manager requested a new certificate because the node's role
@@ -161,8 +161,8 @@ impl Agent {
     /// Fails if the task store can be neither read nor recreated.
     #[compile_once]
     pub async fn start(config: AgentConfig, runtime: Arc<dyn Runtime>) -> Result<Self, TaskStoreError> {
-        let ledger = open_task_store(config.data_dir.clone()).await?;
-        let contents = ledger.contents();
+        let task_store = open_task_store(config.data_dir.clone()).await?;
+        let contents = task_store.contents();
         let manager_list = ManagerList::new(config.managers, contents.managers.clone());
         let fence = Fence { incarnation: contents.fence.0, term: contents.fence.1 };
         let fence = fence.max(Fence { incarnation: config.incarnation, term: 0 });
@@ -175,10 +175,10 @@ impl Agent {
         let (farewell, stop) = (CancellationToken::new(), CancellationToken::new());
         let (views, applier) = applier(Arc::clone(&config.data_path));
         let (dial, stopped) = (Arc::clone(&config.dial), stop.clone());
-        let errands = RelayHandler::new(dial, Arc::clone(&runtime), config.successor, config.store, watched.clone(), stopped);
+        let relay_handler = RelayHandler::new(dial, Arc::clone(&runtime), config.successor, config.store, watched.clone(), stopped);
         let connector = Connector {
             view_bytes: Arc::clone(&view_bytes),
-            errands,
+            relay_handler,
             dial: config.dial,
             describe: config.describe,
             standalone: config.standalone,
@@ -202,7 +202,7 @@ impl Agent {
             runtime,
             clock: config.clock,
             reports: Arc::clone(&reports),
-            ledger,
+            task_store,
             boot_id: config.boot_id,
         };
         let tasks = TaskTracker::new();
@@ -341,7 +341,7 @@ async fn open_task_store(directory: Option<PathBuf>) -> Result<TaskStore, TaskSt
     if let Some(aside) = opened.damaged {
         tracing::error!(path = %aside.display(), "the task store was corrupt and has been moved aside; containers keep running, and the managers will resend the assignments");
     }
-    Ok(opened.ledger)
+    Ok(opened.task_store)
 }
 
 /// Returns a random value that distinguishes two agents with the same node identity.

@@ -81,22 +81,22 @@ impl ViewSender {
 impl Applier {
     /// Runs until the view sender is dropped.
     pub(crate) async fn run(mut self) {
-        let mut trouble = None;
+        let mut last_error = None;
         while self.known.changed().await.is_ok() {
             let known = self.known.borrow_and_update().clone();
             let version = known.stamp.version.0;
             match self.data_path.apply(&known.items, known.stamp.version).await {
                 Ok(()) => {
-                    if trouble.take().is_some() {
+                    if last_error.take().is_some() {
                         tracing::info!(version, "applied the network view after earlier failures");
                     }
                     self.applied.send_replace(known.stamp);
                 }
                 Err(error) => {
-                    if trouble.as_ref() != Some(&error) {
+                    if last_error.as_ref() != Some(&error) {
                         tracing::error!(%error, version, "failed to apply the network view; retrying");
                     }
-                    trouble = Some(error);
+                    last_error = Some(error);
                     self.wait_before_retry().await;
                 }
             }

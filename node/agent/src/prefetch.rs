@@ -18,12 +18,12 @@ pub(crate) struct ImagePrefetcher {
     runtime: Arc<dyn Runtime>,
     wanted: SyncSet<ImagePrefetch>,
     /// For each service, the background task that pulls and then holds its image.
-    keepers: BTreeMap<ServiceId, AbortOnDropHandle<()>>,
+    lease_holders: BTreeMap<ServiceId, AbortOnDropHandle<()>>,
 }
 
 impl ImagePrefetcher {
     pub(crate) fn new(runtime: Arc<dyn Runtime>) -> Self {
-        Self { runtime, wanted: SyncSet::new(), keepers: BTreeMap::new() }
+        Self { runtime, wanted: SyncSet::new(), lease_holders: BTreeMap::new() }
     }
 
     /// Applies an update from the managers: pulls new images and releases those that are no longer
@@ -31,10 +31,10 @@ impl ImagePrefetcher {
     pub(crate) fn apply(&mut self, delivery: &SyncUpdate<ImagePrefetch>) {
         let mut wanted = self.wanted.clone();
         delivery.apply(&mut wanted);
-        self.keepers.retain(|service, _| wanted.get(service) == self.wanted.get(service));
+        self.lease_holders.retain(|service, _| wanted.get(service) == self.wanted.get(service));
         for (service, image) in &wanted {
             let keep = || AbortOnDropHandle::new(cluster_async::spawn(prefetch_and_hold(Arc::clone(&self.runtime), Arc::clone(image))));
-            self.keepers.entry(*service).or_insert_with(keep);
+            self.lease_holders.entry(*service).or_insert_with(keep);
         }
         self.wanted = wanted;
     }

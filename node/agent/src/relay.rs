@@ -82,35 +82,35 @@ impl RelayHandler {
     }
 
     /// Handles a connect-back request from the leader in a background task.
-    pub(crate) fn spawn(&self, summons: pb::Summons) {
-        let errands = self.clone();
+    pub(crate) fn spawn(&self, connect_request: pb::Summons) {
+        let relay_handler = self.clone();
         cluster_async::spawn(async move {
-            let (id, manager) = (summons.id.clone(), summons.manager.clone());
-            if let Some(Err(status)) = errands.stop.run_until_cancelled(errands.serve(summons)).await {
+            let (id, manager) = (connect_request.id.clone(), connect_request.manager.clone());
+            if let Some(Err(status)) = relay_handler.stop.run_until_cancelled(relay_handler.serve(connect_request)).await {
                 tracing::info!(%id, %manager, code = %status.code(), message = status.message(), "relay request failed");
             }
         });
     }
 
-    async fn serve(&self, summons: pb::Summons) -> Result<(), Status> {
-        let manager = summons.manager.clone();
-        let _in_use = self.in_use.mark(&summons.task);
+    async fn serve(&self, connect_request: pb::Summons) -> Result<(), Status> {
+        let manager = connect_request.manager.clone();
+        let _in_use = self.in_use.mark(&connect_request.task);
         tokio::select! {
-            served = self.connect_back(summons) => served,
+            served = self.connect_back(connect_request) => served,
             () = self.wait_for_manager_removal(&manager) => Err(Status::permission_denied("the relaying node is no longer a manager")),
         }
     }
 
-    async fn connect_back(&self, summons: pb::Summons) -> Result<(), Status> {
-        let channel = self.dial.dial(&summons.manager).map_err(|error| Status::unavailable(error.to_string()))?;
+    async fn connect_back(&self, connect_request: pb::Summons) -> Result<(), Status> {
+        let channel = self.dial.dial(&connect_request.manager).map_err(|error| Status::unavailable(error.to_string()))?;
         let (sender, messages) = mpsc::channel(OUTGOING_QUEUE_CAPACITY);
         let caller = RelaySender(sender);
-        caller.send(pb::FromNode { item: Some(Say::Errand(summons.id)), takes: input::INPUT_WINDOW_BYTES }).await;
+        caller.send(pb::FromNode { item: Some(Say::Errand(connect_request.id)), takes: input::INPUT_WINDOW_BYTES }).await;
         let mut client = DispatcherClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
         let mut heard = client.serve(ReceiverStream::new(messages)).await?.into_inner();
         let held = self.room.try_acquire();
         let last = match &held {
-            Ok(_) => self.dispatch(&summons.task, summons.errand, &mut heard, &caller).await,
+            Ok(_) => self.dispatch(&connect_request.task, connect_request.errand, &mut heard, &caller).await,
             Err(_) => Err(format!("this node is already serving the maximum of {MAX_RELAY_REQUESTS} relay requests; try again later")),
         };
         caller.send_item(last.map_or_else(Say::Failed, Say::Exited)).await;
@@ -137,13 +137,13 @@ impl RelayHandler {
     async fn dispatch(
         &self,
         task: &str,
-        errand: Option<pb::Errand>,
+        relay_request: Option<pb::Errand>,
         heard: &mut Streaming<pb::ToNode>,
         caller: &RelaySender,
     ) -> Result<i32, String> {
         let runtime = self.runtime.as_ref();
         let task = || task.parse::<TaskId>().map_err(|_| format!("`{task}` is not a valid task ID"));
-        match errand.and_then(|errand| errand.what) {
+        match relay_request.and_then(|relay_request| relay_request.what) {
             Some(What::Exec(wanted)) => exec::exec(runtime, task()?, wanted, heard, caller).await,
             Some(What::Attach(pb::Attach {})) => exec::relay_streams(runtime.attach(task()?).await, heard, caller).await,
             Some(What::CopyOut(wanted)) => {

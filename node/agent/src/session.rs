@@ -38,7 +38,7 @@ pub(crate) struct Connector {
     pub(crate) describe: Arc<dyn Fn() -> NodeDescription + Send + Sync>,
     pub(crate) standalone: watch::Receiver<StandaloneUsage>,
     pub(crate) runtime: Arc<dyn cluster_runtime::Runtime>,
-    pub(crate) errands: RelayHandler,
+    pub(crate) relay_handler: RelayHandler,
     pub(crate) reports: Arc<ReportQueue>,
     pub(crate) commands: mpsc::Sender<WorkerCommand>,
     pub(crate) status: watch::Sender<AgentStatus>,
@@ -102,7 +102,7 @@ impl Connector {
     }
 
     fn set_last_error(&self, reason: String) {
-        self.status.send_modify(|status| status.trouble = Some(reason));
+        self.status.send_modify(|status| status.last_error = Some(reason));
     }
 
     async fn handle_removal(&mut self, reason: String) {

@@ -69,7 +69,7 @@ pub(crate) struct WriteCounters {
 
 /// The result of opening a task store.
 pub(crate) struct OpenedTaskStore {
-    pub(crate) ledger: TaskStore,
+    pub(crate) task_store: TaskStore,
     /// The path to which a corrupt file was moved, if there was one.
     pub(crate) damaged: Option<PathBuf>,
 }
@@ -93,23 +93,23 @@ impl TaskStore {
     /// Opens or creates the task store in a directory.
     pub(crate) fn open(directory: &Path) -> Result<OpenedTaskStore, TaskStoreError> {
         let (log, found) = LogFile::open(directory)?;
-        let mut ledger = Self::with_log(Some(log));
+        let mut task_store = Self::with_log(Some(log));
         let damaged = match found {
             file::FileContents::Records(records) => {
-                records.into_iter().for_each(|record| ledger.contents.apply(record));
+                records.into_iter().for_each(|record| task_store.contents.apply(record));
                 None
             }
             file::FileContents::Damaged(aside) => Some(aside),
         };
-        if let Err(error) = ledger.checkpoint() {
+        if let Err(error) = task_store.checkpoint() {
             // A full disk must not prevent a restarted agent from adopting its containers. Only a
             // failure to create a new store is fatal.
-            if ledger.log.as_ref().is_none_or(|log| log.size() == 0) {
+            if task_store.log.as_ref().is_none_or(|log| log.size() == 0) {
                 return Err(error);
             }
             tracing::warn!(%error, "failed to compact the task store");
         }
-        Ok(OpenedTaskStore { ledger, damaged })
+        Ok(OpenedTaskStore { task_store, damaged })
     }
 
     /// Returns whether the store has no file.

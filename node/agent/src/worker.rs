@@ -62,7 +62,7 @@ pub(crate) struct WorkerConfig {
     pub(crate) runtime: Arc<dyn Runtime>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) reports: Arc<ReportQueue>,
-    pub(crate) ledger: TaskStore,
+    pub(crate) task_store: TaskStore,
     pub(crate) boot_id: String,
 }
 
@@ -72,7 +72,7 @@ pub(crate) struct Worker {
     clock: Arc<dyn Clock>,
     reports: Arc<ReportQueue>,
     /// The task store, or `None` for fake agents, which persist nothing.
-    ledger: Option<Arc<Mutex<TaskStore>>>,
+    task_store: Option<Arc<Mutex<TaskStore>>>,
     held: BTreeMap<TaskId, TrackedTask>,
     /// The secrets and configs of tasks that have yet to start. They are never persisted, and the
     /// managers resend them after a restart.
@@ -97,14 +97,14 @@ impl Worker {
     /// Creates a worker from the task store and the runtime's existing containers. Retries until
     /// the runtime can list them.
     pub(crate) async fn new(config: WorkerConfig) -> Self {
-        let contents = config.ledger.contents().clone();
+        let contents = config.task_store.contents().clone();
         let mut worker = Self {
             node: config.node,
             permits: ConcurrencyLimits::default(),
             runtime: config.runtime,
             clock: config.clock,
             reports: config.reports,
-            ledger: (!config.ledger.is_in_memory()).then(|| Arc::new(Mutex::new(config.ledger))),
+            task_store: (!config.task_store.is_in_memory()).then(|| Arc::new(Mutex::new(config.task_store))),
             held: BTreeMap::new(),
             values: SyncSet::new(),
             strays: BTreeSet::new(),

@@ -88,26 +88,26 @@ impl Runner {
         &self,
         files: &mut StageLayers,
         settings: &ImageConfig,
-        (run, lent): (&Run, &RunMounts),
+        (run, mounted): (&Run, &RunMounts),
         (step, say): (usize, &OutputSender),
         sandbox: Option<&Sandbox>,
     ) -> Result<(), String> {
-        let mut config = config(step, settings, (run, lent), self.limits, &self.containers);
+        let mut config = config(step, settings, (run, mounted), self.limits, &self.containers);
         if let Some(sandbox) = sandbox.filter(|_| run.network == Network::Isolated) {
             config.addresses.push(sandbox.address(config.task).await?);
         }
-        let stubs = MountStubs::of(files.layers(), lent.targets())?;
-        self.stacks.lock().insert(config.spec.container.image.clone(), (files.layers().to_vec(), lent.trees.clone()));
-        let ended = self.run_container(&config, (run, lent), say).await;
+        let stubs = MountStubs::of(files.layers(), mounted.targets())?;
+        self.stacks.lock().insert(config.spec.container.image.clone(), (files.layers().to_vec(), mounted.trees.clone()));
+        let ended = self.run_container(&config, (run, mounted), say).await;
         let written = self.runtime.upper_dir(config.task);
         let kept = ended.and_then(|()| stubs.clear(&written).and_then(|()| files.add(&written)).map_err(|error| error.to_string()));
         let removed = self.runtime.remove(config.task).await.map_err(|error| error.to_string());
         kept.and(removed)
     }
 
-    async fn run_container(&self, config: &ContainerConfig, (run, lent): (&Run, &RunMounts), say: &OutputSender) -> Result<(), String> {
+    async fn run_container(&self, config: &ContainerConfig, (run, mounted): (&Run, &RunMounts), say: &OutputSender) -> Result<(), String> {
         let script = run.script.iter().map(|(_, script)| Payload::from(script.clone().into_bytes()));
-        let secrets = lent.files.iter().map(|(_, content)| content).chain(&lent.variables).cloned();
+        let secrets = mounted.files.iter().map(|(_, content)| content).chain(&mounted.variables).cloned();
         let values: Vec<Payload> = script.chain(secrets).collect();
         self.runtime.prepare(config).await.map_err(|error| error.to_string())?;
         let mut changes = self.runtime.events();
@@ -116,7 +116,7 @@ impl Runner {
         let mut lines = self.runtime.logs(config.task, follow).await.map_err(|error| error.to_string())?;
         while let Some(line) = lines.next().await {
             let line = line.map_err(|error| error.to_string())?;
-            let text = lent.redact(visible_text(&String::from_utf8_lossy(&line.text)).to_owned());
+            let text = mounted.redact(visible_text(&String::from_utf8_lossy(&line.text)).to_owned());
             let _ = say.send(if line.stderr { ProgressKind::ErrorLine(text) } else { ProgressKind::Line(text) }).await;
         }
         // Wait for the exit status, because the log stream can end before the exit is reported.
@@ -152,10 +152,16 @@ fn visible_text(line: &str) -> &str {
     line.trim_end_matches('\r').rsplit('\r').next().unwrap_or_default()
 }
 
-fn config(step: usize, settings: &ImageConfig, (run, lent): (&Run, &RunMounts), limits: Limits, options: &RunSettings) -> ContainerConfig {
+fn config(
+    step: usize,
+    settings: &ImageConfig,
+    (run, mounted): (&Run, &RunMounts),
+    limits: Limits,
+    options: &RunSettings,
+) -> ContainerConfig {
     let task = TaskId::from_bits(rand::random());
     let script = |(path, _): &(String, String)| FileMount { mode: 0o755, ..FileMount::newest(FileKind::Config, "script", path) };
-    let shm = Some(options.shm_size).filter(|size| *size > 0 && lent.targets().all(|target| target != SHM_PATH));
+    let shm = Some(options.shm_size).filter(|size| *size > 0 && mounted.targets().all(|target| target != SHM_PATH));
     let shm =
         shm.map(|size| Mount { kind: MountKind::Tmpfs { size: Some(size), mode: None }, target: SHM_PATH.to_owned(), read_only: false });
     let container = ContainerSpec {
@@ -165,10 +171,10 @@ fn config(step: usize, settings: &ImageConfig, (run, lent): (&Run, &RunMounts), 
         dir: Some(settings.working_dir.clone()).filter(|dir| !dir.is_empty()),
         user: Some(settings.user.clone()).filter(|user| !user.is_empty()),
         hostname: Some("build".to_owned()),
-        mounts: shm.into_iter().chain(lent.mounts.iter().cloned()).collect(),
+        mounts: shm.into_iter().chain(mounted.mounts.iter().cloned()).collect(),
         hosts: options.hosts.clone(),
         ulimits: options.ulimits.clone(),
-        values: run.script.iter().map(script).chain(lent.files.iter().map(|(file, _)| file.clone())).collect(),
+        values: run.script.iter().map(script).chain(mounted.files.iter().map(|(file, _)| file.clone())).collect(),
         init: false,
         stop_grace: Duration::ZERO,
         ..ContainerSpec::default()
@@ -186,7 +192,7 @@ fn config(step: usize, settings: &ImageConfig, (run, lent): (&Run, &RunMounts), 
         ports: Vec::new(),
         addresses: Vec::new(),
         generic: Default::default(),
-        beside: None,
+        network_parent: None,
         counts_ports: false,
         standalone: None,
     }

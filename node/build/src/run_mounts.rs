@@ -38,33 +38,33 @@ impl RunMounts {
         caches: &CacheMounts,
         secrets: &BTreeMap<String, Payload>,
     ) -> Result<Self, String> {
-        let mut lent = Self { caches: acquire_caches(&mounts, caches).await, ..Self::default() };
+        let mut mounted = Self { caches: acquire_caches(&mounts, caches).await, ..Self::default() };
         for (mount, source) in mounts {
             let target = mount.target.clone().unwrap_or_default();
             match &mount.what {
-                What::Secret(secret) => lent.secret(secret, mount.target.as_deref(), secrets)?,
+                What::Secret(secret) => mounted.secret(secret, mount.target.as_deref(), secrets)?,
                 What::Tmpfs(size) => {
                     let size = size.map(|size| format!(",size={size}")).unwrap_or_default();
                     let options = [("type", "tmpfs".to_owned()), ("device", "tmpfs".to_owned()), ("o", format!("mode=1777{size}"))];
                     let options = options.map(|(key, value)| (key.to_owned(), value)).into();
-                    lent.mount(target, mount.read_only, MountKind::Volume(VolumeMount { options, ..VolumeMount::default() }));
+                    mounted.mount(target, mount.read_only, MountKind::Volume(VolumeMount { options, ..VolumeMount::default() }));
                 }
                 What::Bind(files) => {
                     source.as_ref().map(|source| source.open(&files.source)).transpose()?;
                     let layers = source.as_ref().map(|source| source.layers.clone()).unwrap_or_default();
-                    lent.trees.insert(target.clone(), LayerSubtree { layers, source: files.source.clone() });
-                    lent.sources.extend(source);
-                    lent.mount(target, mount.read_only, MountKind::Volume(VolumeMount::default()));
+                    mounted.trees.insert(target.clone(), LayerSubtree { layers, source: files.source.clone() });
+                    mounted.sources.extend(source);
+                    mounted.mount(target, mount.read_only, MountKind::Volume(VolumeMount::default()));
                 }
                 What::Cache(id, _, files, owned) => {
                     let from = files.as_ref().map_or("/", |files| files.source.as_str());
                     let fill = |directory: &Path| source.map_or(Ok(()), |source| copy::populate(&source, from, directory));
-                    let data = lent.caches.get(id).map(|cache| cache.data(id, *owned, fill)).transpose()?.unwrap_or_default();
-                    lent.mount(target, mount.read_only, MountKind::Bind { source: data.to_string_lossy().into_owned() });
+                    let data = mounted.caches.get(id).map(|cache| cache.data(id, *owned, fill)).transpose()?.unwrap_or_default();
+                    mounted.mount(target, mount.read_only, MountKind::Bind { source: data.to_string_lossy().into_owned() });
                 }
             }
         }
-        Ok(lent)
+        Ok(mounted)
     }
 
     fn mount(&mut self, target: String, read_only: bool, kind: MountKind) {

@@ -231,9 +231,9 @@ impl Stage {
         let settings = &self.stage_state.settings;
         match step {
             Step::Run(run) => {
-                let lent = build.resolve_mounts(run, place).await?;
+                let mounted = build.resolve_mounts(run, place).await?;
                 let _turn = build.lock_limits().await;
-                build.runner().await?.run(&mut self.files, settings, (run, &lent), (at, &say), build.sandbox.as_ref()).await
+                build.runner().await?.run(&mut self.files, settings, (run, &mounted), (at, &say), build.sandbox.as_ref()).await
             }
             Step::Workdir(path) => {
                 let (path, user) = (path.clone(), settings.user.clone());
@@ -259,7 +259,7 @@ impl Stage {
 fn reads_context(step: &Step) -> bool {
     match step {
         Step::Copy(copy) => !copy.sources.is_empty() && copy.transfer.flags.iter().all(|(flag, _)| flag != "from"),
-        Step::Run(run) => run.loans.iter().filter_map(RunMount::files).any(|files| files.from.is_none()),
+        Step::Run(run) => run.run_mounts.iter().filter_map(RunMount::files).any(|files| files.from.is_none()),
         Step::Workdir(_) | Step::ConfigOnly => false,
     }
 }
@@ -310,7 +310,7 @@ impl Build<'_> {
     /// Returns the digests of the files that a command mounts.
     async fn mount_digests(&self, run: &Run, place: usize) -> Result<Vec<String>, String> {
         let mut seen = Vec::new();
-        for files in run.loans.iter().filter_map(RunMount::files) {
+        for files in run.run_mounts.iter().filter_map(RunMount::files) {
             let (from, source) = (self.source(files.from.as_deref(), place).await?, files.source.clone());
             let _permit = self.reads.acquire().await;
             let known = self.builder.turns.digests.clone();
@@ -321,16 +321,16 @@ impl Build<'_> {
 
     /// Resolves a command's `--mount` options.
     async fn resolve_mounts(&self, run: &Run, place: usize) -> Result<RunMounts, String> {
-        let mut loans = Vec::new();
-        for loan in &run.loans {
-            let source = match loan.files() {
+        let mut run_mounts = Vec::new();
+        for run_mount in &run.run_mounts {
+            let source = match run_mount.files() {
                 Some(files) => Some(self.source(files.from.as_deref(), place).await?),
                 None => None,
             };
-            loans.push((loan, source));
+            run_mounts.push((run_mount, source));
         }
         let scope = if self.sandbox.is_some() { CacheScope::Sandbox } else { CacheScope::Host };
-        RunMounts::new(loans, &CacheMounts(self.builder.images.cache_mounts(), scope), &self.order.secrets).await
+        RunMounts::new(run_mounts, &CacheMounts(self.builder.images.cache_mounts(), scope), &self.order.secrets).await
     }
 }
 

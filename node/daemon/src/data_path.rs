@@ -153,8 +153,8 @@ async fn merge_reports(
     loop {
         let mut now = network.borrow_and_update().clone();
         let said = others.iter_mut().map(|other| other.borrow_and_update().clone());
-        let troubles: Vec<String> = std::iter::once(now.trouble.take()).chain(said).flatten().collect();
-        now.trouble = (!troubles.is_empty()).then(|| troubles.join("; "));
+        let problems: Vec<String> = std::iter::once(now.last_error.take()).chain(said).flatten().collect();
+        now.last_error = (!problems.is_empty()).then(|| problems.join("; "));
         told.send_if_modified(|before| std::mem::replace(before, now.clone()) != now);
         let [names, checks, routers] = &mut others;
         tokio::select! {
@@ -179,13 +179,13 @@ mod tests {
         let (told, mut report) = watch::channel(NodeNetwork::default());
         let merging =
             AbortOnDropHandle::new(tokio::spawn(merge_reports(network_said, [names_said, watch::channel(None).1, router_said], told)));
-        assert_eq!(report.wait_for(|report| report.repairs == 1).await.unwrap().trouble, None);
+        assert_eq!(report.wait_for(|report| report.repairs == 1).await.unwrap().last_error, None);
         names.send_replace(Some("no names".to_owned()));
-        assert!(report.wait_for(|report| report.trouble.as_deref() == Some("no names")).await.is_ok());
-        network.send_modify(|report| report.trouble = Some("no way".to_owned()));
-        assert!(report.wait_for(|report| report.trouble.as_deref() == Some("no way; no names")).await.is_ok());
+        assert!(report.wait_for(|report| report.last_error.as_deref() == Some("no names")).await.is_ok());
+        network.send_modify(|report| report.last_error = Some("no way".to_owned()));
+        assert!(report.wait_for(|report| report.last_error.as_deref() == Some("no way; no names")).await.is_ok());
         names.send_replace(None);
-        assert!(report.wait_for(|report| report.trouble.as_deref() == Some("no way")).await.is_ok());
+        assert!(report.wait_for(|report| report.last_error.as_deref() == Some("no way")).await.is_ok());
         drop((network, names, routers));
         merging.await.unwrap();
     }

@@ -15,21 +15,21 @@ const RETRY_DELAY: Duration = Duration::from_secs(3);
 
 /// A handle to the DNS server, which stops when the handle is dropped.
 pub(crate) struct DnsService {
-    trouble: watch::Receiver<Option<String>>,
+    last_error: watch::Receiver<Option<String>>,
     _monitor: AbortOnDropHandle<()>,
 }
 
 impl DnsService {
     /// Starts the DNS server. `network` identifies the container that sent each query.
     pub(crate) fn start(network: HostNetwork) -> Self {
-        let (said, trouble) = watch::channel(None);
-        Self { trouble, _monitor: AbortOnDropHandle::new(cluster_async::spawn(run(network, said))) }
+        let (said, last_error) = watch::channel(None);
+        Self { last_error, _monitor: AbortOnDropHandle::new(cluster_async::spawn(run(network, said))) }
     }
 
     /// Subscribes to the error that keeps the server from listening. The value is `None` while it
     /// is running.
     pub(crate) fn last_error(&self) -> watch::Receiver<Option<String>> {
-        self.trouble.clone()
+        self.last_error.clone()
     }
 }
 
@@ -85,11 +85,11 @@ mod tests {
         let network = HostNetwork::open(config).await.unwrap();
         let other = UdpSocket::bind((RESOLVER, PORT)).await.unwrap();
         let names = DnsService::start(network.clone());
-        let mut trouble = names.last_error();
-        let said = trouble.wait_for(Option::is_some).await.unwrap().clone();
+        let mut last_error = names.last_error();
+        let said = last_error.wait_for(Option::is_some).await.unwrap().clone();
         assert!(said.unwrap().starts_with("container DNS is unavailable"));
         drop(other);
-        trouble.wait_for(Option::is_none).await.unwrap();
+        last_error.wait_for(Option::is_none).await.unwrap();
         assert!(UdpSocket::bind((RESOLVER, PORT)).await.is_err(), "the DNS server did not bind the port");
         drop(names);
         network.close().await;

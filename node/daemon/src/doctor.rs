@@ -80,7 +80,7 @@ async fn tunnels(network: &cluster_network::HostNetwork) -> Vec<Check> {
 fn port_conflicts(report: &NodeNetwork) -> Vec<Check> {
     let published =
         report.conflicts.iter().map(|(port, protocol)| format!("another program uses the published port {port}/{}", protocol.as_str()));
-    let problems = || report.trouble.iter().flat_map(|trouble| trouble.split("; ")).map(ToOwned::to_owned);
+    let problems = || report.last_error.iter().flat_map(|last_error| last_error.split("; ")).map(ToOwned::to_owned);
     let warnings =
         published.chain(problems().filter(|problem| NodeNetwork::is_router_problem(problem))).map(|text| (Outcome::Warning, text));
     let failures = problems().filter(|problem| NetworkPart::of(problem) == NetworkPart::Dns).map(|text| (Outcome::Failed, text));
@@ -104,12 +104,12 @@ mod tests {
 
     #[test]
     fn a_taken_dns_port_is_a_failure_and_other_taken_ports_are_warnings() {
-        let trouble = format!(
+        let last_error = format!(
             "{}: in use; outbound traffic is dropped; port 80 cannot be opened for routes: in use",
             cluster_types::wording::DNS_UNAVAILABLE
         );
         let report =
-            NodeNetwork { trouble: Some(trouble), conflicts: vec![(8080, cluster_types::Protocol::Tcp)], ..NodeNetwork::default() };
+            NodeNetwork { last_error: Some(last_error), conflicts: vec![(8080, cluster_types::Protocol::Tcp)], ..NodeNetwork::default() };
         let outcomes: Vec<Outcome> = port_conflicts(&report).iter().map(|check| check.outcome).collect();
         assert_eq!(outcomes, [Outcome::Failed, Outcome::Warning, Outcome::Warning]);
     }

@@ -52,7 +52,7 @@ impl pb::local_server::Local for Local {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             containers: u32::try_from(containers).unwrap_or(u32::MAX),
             runtime: format!("{:?}", self.membership.host.config.runtime).to_lowercase(),
-            network_trouble: self.containers.data_path.report().borrow().trouble.clone().unwrap_or_default(),
+            network_trouble: self.containers.data_path.report().borrow().last_error.clone().unwrap_or_default(),
             ..pb::StatusResponse::default()
         };
         self.membership.describe(&mut status).await;

@@ -166,11 +166,11 @@ impl ImageService {
     #[compile_once]
     pub async fn list_images(&self, _: Request<pb::ListImagesRequest>) -> Result<Response<pb::ListImagesResponse>, Status> {
         let images = self.builder.images.list().iter().map(images::image_to_proto).collect();
-        let (kept, trouble) = match self.registry.cluster_images().await {
+        let (kept, last_error) = match self.registry.cluster_images().await {
             Ok(kept) => (kept, String::new()),
             Err(error) => (Vec::new(), error.message),
         };
-        Ok(Response::new(pb::ListImagesResponse { images, kept, trouble }))
+        Ok(Response::new(pb::ListImagesResponse { images, kept, trouble: last_error }))
     }
 
     /// Removes an image from this host and from the cluster.

@@ -66,7 +66,7 @@ fn spawn_connection(
     room: &ClientLimits,
     hangups: &Arc<HangupWatcher>,
 ) -> io::Result<()> {
-    let Some(seat) = room.try_acquire(access, || client_key(&stream).unwrap_or_default()) else {
+    let Some(permit) = room.try_acquire(access, || client_key(&stream).unwrap_or_default()) else {
         let message = format!(
             "too many connections: the limit is {MAX_CONNECTIONS_PER_READER} per container and {MAX_READER_CONNECTIONS} per host; close some and try again"
         );
@@ -75,7 +75,7 @@ fn spawn_connection(
         return Ok(());
     };
     let hung_up = hangups.watch(&stream)?;
-    cluster_async::spawn(serve_connection(Arc::clone(engine), stream, seat, hung_up));
+    cluster_async::spawn(serve_connection(Arc::clone(engine), stream, permit, hung_up));
     Ok(())
 }
 
@@ -95,11 +95,11 @@ pub(crate) fn raw_error_response(status: StatusCode, message: &str) -> Vec<u8> {
 }
 
 /// Serves one connection. `hung_up` completes when the client disconnects.
-pub(crate) async fn serve_connection<S>(engine: Arc<Engine>, stream: S, seat: ConnectionPermit, hung_up: impl Future<Output = ()>)
+pub(crate) async fn serve_connection<S>(engine: Arc<Engine>, stream: S, permit: ConnectionPermit, hung_up: impl Future<Output = ()>)
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    serve_with(stream, hung_up, |request, gone| seat.throttle(dispatch(Arc::clone(&engine), request, seat.access, gone))).await;
+    serve_with(stream, hung_up, |request, gone| permit.throttle(dispatch(Arc::clone(&engine), request, permit.access, gone))).await;
 }
 
 /// Serves one connection with any handler. The handler receives a token that is canceled when the

@@ -297,7 +297,7 @@ fn config(number: u128, spec: &ContainerSpec) -> ContainerConfig {
         ports: Vec::new(),
         addresses: Vec::new(),
         generic: Default::default(),
-        beside: None,
+        network_parent: None,
         counts_ports: false,
         standalone: None,
     }

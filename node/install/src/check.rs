@@ -23,10 +23,10 @@ const DISK_CHECK_PATH: &str = "/var/lib";
 
 /// Runs all checks.
 pub(crate) async fn check(part: &SetupRole, tell: Reporter<'_>) -> Result<HostState, Failure> {
-    let standing = host_state(part).await?;
-    if !standing.node.is_empty() {
+    let host_state = host_state(part).await?;
+    if !host_state.node.is_empty() {
         tell(ReportLine::new(StepStatus::Ok, "cluster", "this host is already a member"));
-        return Ok(standing);
+        return Ok(host_state);
     }
     let config = service::config()?;
     let mut found = Findings { tell, failures: Vec::new() };
@@ -37,7 +37,7 @@ pub(crate) async fn check(part: &SetupRole, tell: Reporter<'_>) -> Result<HostSt
     let commands = firewall(&config, part, tell).await;
     let network = network(&config, part, tell).await.map_err(|failure| commands.into_iter().fold(failure, Failure::fix));
     found.failures.extend(network.err().inspect(|failure| tell(ReportLine::new(StepStatus::Fail, "network", failure.what.clone()))));
-    found.finish().map(|()| standing)
+    found.finish().map(|()| host_state)
 }
 
 /// Reports check results and collects the failures.

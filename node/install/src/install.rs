@@ -34,9 +34,9 @@ pub(crate) async fn install_and_join(part: SetupRole, begun: &mut UndoLog, tell:
     install_packages(begun, tell).await?;
     create_group(begun, tell).await;
     start(begun, tell).await?;
-    let standing = check::host_state(&part).await?;
-    if !standing.node.is_empty() {
-        return Ok(standing);
+    let host_state = check::host_state(&part).await?;
+    if !host_state.node.is_empty() {
+        return Ok(host_state);
     }
     begun.record(Change::Joined);
     let client = service::client().await?;
@@ -44,7 +44,7 @@ pub(crate) async fn install_and_join(part: SetupRole, begun: &mut UndoLog, tell:
         SetupRole::First(first) => {
             let made = call_without_timeout(client.local()?.init(pb::InitRequest::from(first))).await?;
             let pb::InitResponse { cluster_name: cluster, node_id: node, advertise_address: address, advertise_reason: reason, .. } = made;
-            Ok(HostState { node, cluster, address, reason, unlock_key: made.unlock_key, ..standing })
+            Ok(HostState { node, cluster, address, reason, unlock_key: made.unlock_key, ..host_state })
         }
         SetupRole::Further { token, address, advertise, .. } => {
             let request = pb::JoinRequest { token, address, advertise_address: advertise };
@@ -52,7 +52,7 @@ pub(crate) async fn install_and_join(part: SetupRole, begun: &mut UndoLog, tell:
             while let Some(told) = checks.next().await {
                 let told = told?;
                 if !told.node_id.is_empty() {
-                    return Ok(HostState { node: told.node_id, ..standing });
+                    return Ok(HostState { node: told.node_id, ..host_state });
                 }
             }
             Err(Failure::new("E0503", "the daemon closed the join request without a result"))

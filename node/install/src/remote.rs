@@ -46,8 +46,8 @@ async fn handle_request(ask: SetupRequest, begun: &mut UndoLog, tell: Reporter<'
         SetupRequest::Check(part, via) => check::check(&apply_ssh_address(part, &via)?.0, tell).await,
         SetupRequest::Enter(part, via) => {
             let (part, is_from_ssh) = apply_ssh_address(part, &via)?;
-            let standing = install::install_and_join(part, begun, tell).await?;
-            Ok(if is_from_ssh { HostState { reason: "the address that ssh connected to".to_owned(), ..standing } } else { standing })
+            let host_state = install::install_and_join(part, begun, tell).await?;
+            Ok(if is_from_ssh { HostState { reason: "the address that ssh connected to".to_owned(), ..host_state } } else { host_state })
         }
         SetupRequest::Undo => begun.undo().await.map(|()| HostState::default()),
         SetupRequest::Keep => {

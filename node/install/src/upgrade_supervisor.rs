@@ -64,7 +64,8 @@ impl UpgradeSupervisor {
             _ if self.watch => self.switch_binary().await,
             Some(wanted) => self.receive_binary(wanted),
             None => {
-                let running = RunningBinary { digest: self.running_digest()?, trouble: fs::read_to_string(&self.note).unwrap_or_default() };
+                let running =
+                    RunningBinary { digest: self.running_digest()?, last_error: fs::read_to_string(&self.note).unwrap_or_default() };
                 Ok(serde_json::to_writer(std::io::stdout(), &running)
                     .map_err(std::io::Error::from)
                     .and_then(|()| std::io::stdout().flush())?)
@@ -125,8 +126,8 @@ impl UpgradeSupervisor {
         fs::hard_link(&program, &old)?;
         fs::rename(&fresh, &program)?;
         kill(Pid::from_raw(self.daemon), Signal::SIGUSR2).map_err(std::io::Error::from)?;
-        if let Err(trouble) = self.wait_until_healthy(&program, had_session).await {
-            fs::write(&self.note, trouble)?;
+        if let Err(last_error) = self.wait_until_healthy(&program, had_session).await {
+            fs::write(&self.note, last_error)?;
             fs::rename(&old, &program)?;
             before.restart(&program).await?;
         }
@@ -137,7 +138,7 @@ impl UpgradeSupervisor {
     /// before. The daemon keeps its PID, because it re-executes itself.
     async fn wait_until_healthy(&self, program: &Path, had_session: bool) -> Result<(), String> {
         let begun = Instant::now();
-        let mut trouble = "the daemon is not responding".to_owned();
+        let mut last_error = "the daemon is not responding".to_owned();
         let mut startup = Startup::new(service::cpu_ticks(self.daemon));
         while !startup.has_timed_out(begun.elapsed()) {
             if !is_alive(self.daemon) {
@@ -146,12 +147,12 @@ impl UpgradeSupervisor {
             let runs = file_id(Path::new(&format!("/proc/{}/exe", self.daemon))) == file_id(program);
             match self.status().await {
                 Ok(status) if runs && (status.session_open || !had_session) => return Ok(()),
-                Ok(status) if runs => trouble = format!("the daemon cannot reach a manager: {}", status.trouble),
+                Ok(status) if runs => last_error = format!("the daemon cannot reach a manager: {}", status.trouble),
                 Ok(_) | Err(_) => startup.observe(begun.elapsed(), service::cpu_ticks(self.daemon)),
             }
             sleep(POLL_INTERVAL).await;
         }
-        Err(format!("after {} s, {trouble}", begun.elapsed().as_secs()))
+        Err(format!("after {} s, {last_error}", begun.elapsed().as_secs()))
     }
 
     async fn status(&self) -> Result<pb::StatusResponse, Failure> {

@@ -104,8 +104,8 @@ pub async fn unlock<T>(
     key: Option<UnlockKey>,
     interrupt: impl Future<Output = T>,
 ) -> Result<Option<T>, DaemonError> {
-    let has_seat = host.identities.is_raft_member().map_err(DaemonError::host("failed to read this node's identity"))?;
-    if !has_seat {
+    let has_membership = host.identities.is_raft_member().map_err(DaemonError::host("failed to read this node's identity"))?;
+    if !has_membership {
         // Only Raft members have a keyring. Remove any that was left behind because the daemon was
         // killed during a promotion or demotion.
         host.keyring.remove().map_err(DaemonError::host("failed to remove an old keyring"))?;

@@ -74,7 +74,7 @@ impl EncryptedStorage {
 /// Returns `None` if encryption at rest is not enabled yet. Otherwise returns the cluster's unlock
 /// key, which is `Some(None)` if autolock is disabled.
 fn desired_unlock_key(raft: &Raft) -> Option<Option<UnlockKey>> {
-    Some(raft.view().cluster()?.sealing.as_ref()?.unlock)
+    Some(raft.view().cluster()?.encryption.as_ref()?.unlock)
 }
 
 /// Waits until the cluster object changes.

@@ -74,7 +74,7 @@ fn generate_cluster(
         address: advertise.address,
         certificate_lifetime: host.config.certificate_life,
         network,
-        sealing: Some(EncryptionConfig { unlock }),
+        encryption: Some(EncryptionConfig { unlock }),
         overlay_encryption: request.overlay_encryption.unwrap_or(has_overlay),
         ipv6: request.ipv6.unwrap_or_else(|| has_overlay && address::has_ipv6()),
     };

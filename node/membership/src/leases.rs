@@ -32,23 +32,23 @@ impl ManagerLeaseClient {
 }
 
 impl BlockLeaseClient for ManagerLeaseClient {
-    fn acquire<'a>(&'a self, network: &'a str, loan: u64) -> BoxFuture<'a, Result<(), StandaloneError>> {
+    fn acquire<'a>(&'a self, network: &'a str, lease_id: u64) -> BoxFuture<'a, Result<(), StandaloneError>> {
         Box::pin(async move {
             let (managers, credentials) =
                 self.connection_info().await.ok_or_else(|| StandaloneError::Missing(format!("network {network} not found")))?;
-            let lent = managers::call_any(&managers, &credentials, |channel| {
-                let request = pb::BorrowRequest { network: network.to_owned(), loan };
+            let leased = managers::call_any(&managers, &credentials, |channel| {
+                let request = pb::BorrowRequest { network: network.to_owned(), loan: lease_id };
                 async move { DispatcherClient::new(channel).borrow(request).await }.boxed()
             });
-            lent.await.map(drop).map_err(|error| lease_error(network, error))
+            leased.await.map(drop).map_err(|error| lease_error(network, error))
         })
     }
 
-    fn release<'a>(&'a self, loans: &'a [u64]) -> BoxFuture<'a, Result<(), StandaloneError>> {
+    fn release<'a>(&'a self, lease_ids: &'a [u64]) -> BoxFuture<'a, Result<(), StandaloneError>> {
         Box::pin(async move {
             let Some((managers, credentials)) = self.connection_info().await else { return Ok(()) };
             let taken = managers::call_any(&managers, &credentials, |channel| {
-                let request = pb::GiveBackRequest { loans: loans.to_vec() };
+                let request = pb::GiveBackRequest { loans: lease_ids.to_vec() };
                 async move { DispatcherClient::new(channel).give_back(request).await }.boxed()
             });
             taken.await.map(drop).map_err(|error| StandaloneError::Failed(error.message))

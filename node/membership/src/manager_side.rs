@@ -44,7 +44,7 @@ pub(crate) struct ManagerListener {
 pub(crate) struct ManagerSide {
     pub(crate) manager: Manager,
     port: ManagerListener,
-    sealing: JoinHandle<()>,
+    encryption: JoinHandle<()>,
 }
 
 impl ManagerListener {
@@ -103,11 +103,11 @@ impl ManagerSide {
         let history_dir = Some(host.history_dir());
         let settings =
             ManagerConfig { certificate_lifetime, search, prober, history_dir, tags: host.engine.tags.clone(), ..ManagerConfig::default() };
-        let sealing = cluster_async::spawn(host.encrypted_storage().run(raft.clone()));
+        let encryption = cluster_async::spawn(host.encrypted_storage().run(raft.clone()));
         let manager = Manager::start(settings, raft, credentials.clone());
         port.gate.open(with_authorization(manager.serve(), &manager));
         host.control.open(with_authorization(manager.control(), &manager));
-        Self { manager, port, sealing }
+        Self { manager, port, encryption }
     }
 
     /// Stops the listener, the manager and Raft, in that order.
@@ -118,7 +118,7 @@ impl ManagerSide {
         self.manager.stop().await;
         raft.shutdown().await;
         // Wait for the encryption task, because it writes files that the caller may remove next.
-        let _ = self.sealing.await;
+        let _ = self.encryption.await;
     }
 }
 

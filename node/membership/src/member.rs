@@ -107,8 +107,8 @@ impl Member {
     fn known_managers(&self) -> Vec<String> {
         let own = self.identity.advertise.to_string();
         let view = self.raft().map(|raft| raft.view());
-        let seats = view.iter().flat_map(|view| view.nodes()).filter_map(|node| Some(node.manager.as_ref()?.address.to_string()));
-        let known = [self.agent.status().managers, seats.collect(), self.identity.managers.clone()];
+        let raft_members = view.iter().flat_map(|view| view.nodes()).filter_map(|node| Some(node.manager.as_ref()?.address.to_string()));
+        let known = [self.agent.status().managers, raft_members.collect(), self.identity.managers.clone()];
         let others = known.map(|managers| managers.into_iter().filter(|manager| *manager != own).collect::<Vec<_>>());
         let others = others.into_iter().find(|managers| !managers.is_empty()).unwrap_or_default();
         others.into_iter().chain(self.identity.manager_name.clone()).chain(self.manager.is_some().then_some(own)).collect()
@@ -129,9 +129,9 @@ impl Member {
             }
             renewed => renewed?,
         };
-        let seat = issued.seat.map(|seat| Some(seat.raft_id).filter(|raft_id| *raft_id != 0));
+        let raft_member = issued.seat.map(|raft_member| Some(raft_member.raft_id).filter(|raft_id| *raft_id != 0));
         self.install_certificate(host, issued, key)?;
-        if seat.is_some_and(|seat| seat != self.identity.raft_id) {
+        if raft_member.is_some_and(|raft_member| raft_member != self.identity.raft_id) {
             // The node was demoted, and possibly promoted again, so its old Raft state is obsolete.
             self.leave_raft(host).await?;
         }
@@ -214,14 +214,14 @@ impl Member {
     /// Returns the new Raft ID.
     async fn join_raft(&mut self, host: &Host) -> Result<u64, DaemonError> {
         remove_raft(host)?;
-        let seat = managers::join_raft(&self.identity.managers, &self.credentials, self.identity.advertise.to_string()).await?;
-        if seat.seals {
+        let raft_member = managers::join_raft(&self.identity.managers, &self.credentials, self.identity.advertise.to_string()).await?;
+        if raft_member.seals {
             host.keyring.initialize(None).map_err(DaemonError::host("failed to create this manager's keyring"))?;
         }
-        self.identity.raft_id = Some(seat.raft_id);
-        self.identity.managers = seat.manager_addresses;
+        self.identity.raft_id = Some(raft_member.raft_id);
+        self.identity.managers = raft_member.manager_addresses;
         host.identities.save(&self.identity).map_err(DaemonError::host("failed to save this manager's Raft membership"))?;
-        Ok(seat.raft_id)
+        Ok(raft_member.raft_id)
     }
 
     async fn leave_raft(&mut self, host: &Host) -> Result<(), DaemonError> {
@@ -294,9 +294,9 @@ impl Member {
     /// the node has the manager role but no running manager.
     pub(crate) fn renewal_requested(&self) -> impl Future<Output = ()> + use<> {
         let (mut status, seen) = (self.agent.watch(), self.renewals_seen);
-        let lacks_seat = self.role() == Role::Manager && self.manager.is_none();
+        let lacks_membership = self.role() == Role::Manager && self.manager.is_none();
         async move {
-            if lacks_seat {
+            if lacks_membership {
                 return;
             }
             if status.wait_for(|status| status.renewals_wanted > seen).await.is_err() {

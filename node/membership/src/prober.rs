@@ -79,7 +79,7 @@ impl Prober for HostProber {
     async fn exchange(&self, Probe { peer, port, nonce, turn }: Probe) -> Result<ProbeResult, String> {
         let Interface { address: own, mtu, .. } = self.interface(Some(peer)).await?;
         let exchange = ProbeExchange::open(ProbePath { own, peer, port, nonce }, mtu).await.map_err(|error| error.to_string())?;
-        let (arrived, trouble) = exchange.run(LISTEN_DURATION, turn).await;
-        Ok(ProbeResult { small: arrived.small, full: arrived.full, trouble })
+        let (arrived, last_error) = exchange.run(LISTEN_DURATION, turn).await;
+        Ok(ProbeResult { small: arrived.small, full: arrived.full, last_error })
     }
 }

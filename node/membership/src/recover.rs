@@ -210,8 +210,8 @@ impl RecoveryInput {
         };
         // The backup may come from a cluster with encryption at rest, for which this host has no
         // keyring yet.
-        if let Some(sealing) = view.cluster().and_then(|cluster| cluster.sealing.as_ref()) {
-            sealed.keyring.set_unlock_key(sealing.unlock).map_err(DaemonError::host("failed to create this manager's keyring"))?;
+        if let Some(encryption) = view.cluster().and_then(|cluster| cluster.encryption.as_ref()) {
+            sealed.keyring.set_unlock_key(encryption.unlock).map_err(DaemonError::host("failed to create this manager's keyring"))?;
         }
         let config = RaftConfig {
             dir: staged_dir(&data_dir, raft_id),

@@ -54,7 +54,7 @@ pub(crate) fn describe(member: &Member, status: &mut pb::StatusResponse) {
             status.session_open = true;
             status.leader_address = manager;
         }
-        SessionState::Connecting => status.trouble = agent.trouble.unwrap_or_default(),
+        SessionState::Connecting => status.trouble = agent.last_error.unwrap_or_default(),
         SessionState::Removed { reason } => status.trouble = reason,
     }
     if let Some(raft) = member.raft() {

@@ -35,7 +35,7 @@ pub(crate) async fn write(page: &mut Page, sources: &Sources, part: Option<&Node
         "Total number of repairs of externally modified firewall rules, routes or interfaces.",
     )
     .set(network.repairs);
-    page.gauge("cluster_agent_network_healthy", "Whether the container network is healthy.").set(u8::from(network.trouble.is_none()));
+    page.gauge("cluster_agent_network_healthy", "Whether the container network is healthy.").set(u8::from(network.last_error.is_none()));
     swarm::engine(page, part, count(ContainerPhase::Running), count(ContainerPhase::Exited) + count(ContainerPhase::Prepared));
 }
 

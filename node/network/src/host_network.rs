@@ -84,7 +84,7 @@ pub struct HostNetwork {
 struct HostNetworkInner {
     config: NetworkConfig,
     places: KernelNames,
-    ledger: AttachmentStore,
+    task_store: AttachmentStore,
     saved: SavedView,
     saved_local: SavedView,
     /// The host's own network namespace.

@@ -83,12 +83,12 @@ impl ProbeExchange {
         let Self { receiver, sender } = self;
         // The first round is sent before listening, because the other host's probes may already
         // have arrived, which would end the wait immediately.
-        let trouble = sender.send().await;
+        let last_error = sender.send().await;
         cluster_async::spawn(async move {
             sender.resend().await;
             drop(kept);
         });
-        (receiver.wait_for_probes(timeout).await, trouble)
+        (receiver.wait_for_probes(timeout).await, last_error)
     }
 }
 

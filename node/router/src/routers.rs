@@ -38,7 +38,7 @@ pub struct Routers {
     certificates: watch::Sender<Option<Arc<SyncSet<CertificateBundle>>>>,
     wake: Arc<Notify>,
     answering: watch::Sender<BTreeSet<Ipv4Addr>>,
-    trouble: watch::Sender<Option<String>>,
+    last_error: watch::Sender<Option<String>>,
     /// The control sockets of the routers, with the active one last.
     sockets: watch::Sender<Vec<PathBuf>>,
     awaited: watch::Sender<Vec<String>>,
@@ -50,8 +50,8 @@ impl Routers {
     pub async fn discover(directory: PathBuf) -> Self {
         let wake = Arc::default();
         let crew = Mutex::new(RouterSupervisor::discover(directory, Arc::clone(&wake)).await);
-        let (certificates, answering, trouble, sockets, awaited) = Default::default();
-        Self { crew, certificates, wake, answering, trouble, sockets, awaited }
+        let (certificates, answering, last_error, sockets, awaited) = Default::default();
+        Self { crew, certificates, wake, answering, last_error, sockets, awaited }
     }
 
     /// Replaces a router that exits, polls draining replicas and retries ports that could not be
@@ -62,8 +62,11 @@ impl Routers {
 
     async fn keep_running(&self) {
         loop {
-            let pause =
-                if self.answering.borrow().is_empty() { self.trouble.borrow().as_ref().map(|_| RETRY_DELAY) } else { Some(POLL_INTERVAL) };
+            let pause = if self.answering.borrow().is_empty() {
+                self.last_error.borrow().as_ref().map(|_| RETRY_DELAY)
+            } else {
+                Some(POLL_INTERVAL)
+            };
             let _ = tokio::time::timeout(pause.unwrap_or(Duration::MAX), self.wake.notified()).await;
             self.reconcile(&mut *self.crew.lock().await).await;
         }
@@ -116,7 +119,7 @@ impl Routers {
     /// the host serves them or has none.
     #[must_use]
     pub fn last_error(&self) -> watch::Receiver<Option<String>> {
-        self.trouble.subscribe()
+        self.last_error.subscribe()
     }
 
     /// Returns the active router's traffic counters for the named services, or for all services if
@@ -148,11 +151,11 @@ impl Routers {
 
     async fn reconcile(&self, crew: &mut RouterSupervisor) {
         let certificates = self.certificates.borrow().clone();
-        let trouble = Some(crew.reconcile(certificates.as_ref()).await.join("; ")).filter(|trouble| !trouble.is_empty());
+        let last_error = Some(crew.reconcile(certificates.as_ref()).await.join("; ")).filter(|last_error| !last_error.is_empty());
         self.sockets.send_if_modified(|known| std::mem::replace(known, crew.sockets()) != *known);
         self.answering.send_if_modified(|told| std::mem::replace(told, crew.draining()) != *told);
-        if self.trouble.send_if_modified(|told| std::mem::replace(told, trouble.clone()) != *told) {
-            trouble.inspect(|trouble| tracing::warn!("{trouble}"));
+        if self.last_error.send_if_modified(|told| std::mem::replace(told, last_error.clone()) != *told) {
+            last_error.inspect(|last_error| tracing::warn!("{last_error}"));
         }
     }
 }

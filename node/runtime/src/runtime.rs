@@ -45,8 +45,8 @@ pub struct ContainerConfig {
     #[serde(default)]
     pub generic: GenericGrant,
     /// The network parent: the task whose network namespace this container shares.
-    #[serde(default)]
-    pub beside: Option<TaskId>,
+    #[serde(rename = "beside", default)]
+    pub network_parent: Option<TaskId>,
     /// Whether to report [`ObservedContainer::open_ports`] until the checks pass. This is not stored.
     #[serde(skip)]
     pub counts_ports: bool,

@@ -207,13 +207,13 @@ impl Container {
     /// # Errors
     /// Returns a conflict error otherwise.
     pub fn ensure_running(&self) -> Result<(), StandaloneError> {
-        let trouble = match self.state.phase {
+        let problem = match self.state.phase {
             Phase::Running => return Ok(()),
             Phase::Paused => "is paused, unpause the container before exec",
             Phase::Restarting => "is restarting, wait until the container is running",
             Phase::Created | Phase::Exited | Phase::Removing | Phase::Removed => "is not running",
         };
-        Err(StandaloneError::Conflict(format!("Container {} {trouble}", self.id)))
+        Err(StandaloneError::Conflict(format!("Container {} {problem}", self.id)))
     }
 }
 

@@ -62,7 +62,7 @@ pub struct StandaloneEngine {
     index: Mutex<Index>,
     /// The address block lease client. `None` until the daemon has determined whether it is in a
     /// cluster.
-    lender: tokio::sync::watch::Sender<Option<Arc<dyn BlockLeaseClient>>>,
+    lease_client: tokio::sync::watch::Sender<Option<Arc<dyn BlockLeaseClient>>>,
     /// Held from choosing a leased address until it is assigned, and while choosing leases to
     /// release.
     lending: tokio::sync::Mutex<()>,

@@ -19,7 +19,7 @@ type Links<'a> = BTreeMap<(NetworkId, &'a str), Vec<String>>;
 pub(crate) fn items<'a>(networks: impl Iterator<Item = &'a Network>, containers: &[Arc<Container>]) -> ViewItems {
     let networks = networks.filter_map(|network| {
         let (id, name, internal) = (network.key, network.name.clone(), network.is_internal);
-        Some(ViewItem::Network(NetworkView { id, name, subnet: network.subnet?, internal, lent: Vec::new(), names: Default::default() }))
+        Some(ViewItem::Network(NetworkView { id, name, subnet: network.subnet?, internal, leased: Vec::new(), names: Default::default() }))
     });
     let links = links(containers);
     let names = containers.iter().filter_map(|container| service(container, &links));
@@ -29,7 +29,7 @@ pub(crate) fn items<'a>(networks: impl Iterator<Item = &'a Network>, containers:
 /// Returns the DNS names in this host's blocks of a cluster network, if they differ from the
 /// managers' copy.
 pub(crate) fn unpublished_names(view: &ViewItems, network: &NetworkView) -> Option<LeasedNames> {
-    let is_own = |address: &Ipv4Addr| network.lent.iter().any(|(_, block)| block.contains(*address));
+    let is_own = |address: &Ipv4Addr| network.leased.iter().any(|(_, block)| block.contains(*address));
     let services = view.values().filter_map(|item| if let ViewItem::Service(service) = &**item { Some(service) } else { None });
     let parts = services.flat_map(|service| &service.networks).filter(|part| part.network == network.id);
     let endpoints = parts.flat_map(|part| part.endpoints.iter().filter(|it| is_own(&it.address)).map(move |it| (it, &part.aliases)));

@@ -17,7 +17,7 @@ pub(crate) fn assignment(desired: DesiredState) -> TaskAssignment {
         ports: Vec::new(),
         addresses: Vec::new(),
         generic: BTreeMap::new(),
-        beside: None,
+        network_parent: None,
         generations: [].into(),
         is_autoscaled: false,
     }

@@ -93,9 +93,9 @@ impl RelayStream {
             _ => "the remote command was terminated",
         };
         let is_of_node = matches!(what, What::Upgrade(_) | What::ShowDisk(_) | What::Talk(_));
-        let errand = pb::Errand { reference: reference.to_owned(), what: Some(what) };
+        let relay_request = pb::Errand { reference: reference.to_owned(), what: Some(what) };
         let mut control = client.control();
-        let (_, answer) = tokio::join!(speaker.send(Say::Errand(errand)), control.relay(ReceiverStream::new(sent)));
+        let (_, answer) = tokio::join!(speaker.send(Say::Errand(relay_request)), control.relay(ReceiverStream::new(sent)));
         let mut said = match answer {
             Ok(said) => said.into_inner(),
             Err(status) if is_of_node => return Err(client.suggest::<NodeView>(reference, status.into()).await),

@@ -220,7 +220,8 @@ pub struct RunningBinary {
     /// The SHA-256 of the binary.
     pub digest: String,
     /// The reason that the last upgrade was rolled back, or empty if it was not.
-    pub trouble: String,
+    #[serde(rename = "trouble")]
+    pub last_error: String,
 }
 
 /// Returns the SHA-256 of `bytes` in hexadecimal.

@@ -139,10 +139,10 @@ pub async fn roll_back(client: &Client, reference: &str, to: Option<u64>, messag
 }
 
 /// Pauses, resumes or promotes the update in progress.
-pub async fn steer(client: &Client, reference: &str, how: pb::Steer) -> Result<ServiceView, Failure> {
+pub async fn control_update(client: &Client, reference: &str, how: pb::Steer) -> Result<ServiceView, Failure> {
     let request = pb::SteerUpdateRequest { reference: reference.to_owned(), steer: how.into(), request_id: request_id() };
     match call_with_timeout(client.control().steer_update(request)).await {
-        Ok(steered) => service_from_response(steered.service),
+        Ok(last_action) => service_from_response(last_action.service),
         Err(failure) => Err(client.suggest::<ServiceView>(reference, failure).await),
     }
 }

@@ -342,7 +342,7 @@ fn only_the_reports_of_live_nodes_count() {
     cluster.assert_cause(FindingKind::PortConflict, "The published port 8080 of web is not open on n2: another program is using it.");
     cluster.node_mut(2).status.state = NodeState::Down;
     assert_eq!(cluster.findings()[0].kind, FindingKind::Healthy);
-    cluster.node_mut(1).network.trouble = Some("DNS does not respond".to_owned());
+    cluster.node_mut(1).network.last_error = Some("DNS does not respond".to_owned());
     cluster.assert_cause(FindingKind::NetworkFailure, "web runs on n1, where the network is failing: DNS does not respond.");
 }
 

@@ -87,13 +87,13 @@ fn node_problems(snapshot: &Snapshot, service: &ServiceFacts, focus: &Focus, ent
     let has_routes = only_task.is_none() && entrances.iter().any(|entrance| matches!(entrance, Entrance::Route(_)));
     let mut problems: BTreeMap<(FindingKind, &str), Vec<&str>> = BTreeMap::new();
     for node in live_nodes(snapshot) {
-        let problem = match (node.network_fault(), node.network.trouble.as_deref()) {
+        let problem = match (node.network_fault(), node.network.last_error.as_deref()) {
             (Some(fault), _) if service.tasks().filter(is_placed).any(|task| task.node == Some(node.id)) => {
                 (FindingKind::NetworkFailure, fault)
             }
-            (_, Some(trouble)) if has_routes && node.spec.serves_routes() => (
-                if NetworkPart::of(trouble) == NetworkPart::RouterPort { FindingKind::PortConflict } else { FindingKind::RouteBlocked },
-                trouble,
+            (_, Some(last_error)) if has_routes && node.spec.serves_routes() => (
+                if NetworkPart::of(last_error) == NetworkPart::RouterPort { FindingKind::PortConflict } else { FindingKind::RouteBlocked },
+                last_error,
             ),
             _ => continue,
         };

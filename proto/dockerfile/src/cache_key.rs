@@ -125,7 +125,7 @@ impl CacheKey {
         words
             .field(&settings.user)
             .field(&settings.working_dir)
-            .list(run.loans.iter().map(mount_key))
+            .list(run.run_mounts.iter().map(mount_key))
             .field(format!("{:?}", run.network))
             .list(seen)
             .key()
@@ -181,12 +181,12 @@ impl Copy {
 
 /// Returns the part of a mount that contributes to the key. Mounted files are hashed separately,
 /// and the contents of caches and secrets are excluded.
-fn mount_key(loan: &RunMount) -> String {
-    let (kind, variable) = match &loan.what {
+fn mount_key(run_mount: &RunMount) -> String {
+    let (kind, variable) = match &run_mount.what {
         RunMountKind::Cache(..) => ("cache", None),
-        RunMountKind::Bind(_) => (if loan.read_only { "bind" } else { "writable bind" }, None),
+        RunMountKind::Bind(_) => (if run_mount.read_only { "bind" } else { "writable bind" }, None),
         RunMountKind::Tmpfs(_) => ("tmpfs", None),
         RunMountKind::Secret(secret) => ("secret", secret.variable.as_deref()),
     };
-    format!("{kind} {} {}", loan.target.as_deref().unwrap_or_default(), variable.unwrap_or_default())
+    format!("{kind} {} {}", run_mount.target.as_deref().unwrap_or_default(), variable.unwrap_or_default())
 }

@@ -85,7 +85,7 @@ pub struct Run {
     /// The network mode.
     pub network: Network,
     /// The mounts.
-    pub loans: Vec<RunMount>,
+    pub run_mounts: Vec<RunMount>,
     /// The path and content of a heredoc script that must be available to the command.
     pub script: Option<(String, String)>,
 }
@@ -338,7 +338,7 @@ impl StageState {
     fn run(&self, flags: &[(String, String)], command: &Command, heredocs: &[Heredoc]) -> Result<EvaluatedInstruction, String> {
         let read = |(_, text): &(String, String)| run_mount::parse(text, &self.settings.working_dir, &|word| self.expand(word));
         let network = network::from_run_flags(flags, self.network)?;
-        let loans: Vec<RunMount> = flags.iter().filter(|(flag, _)| flag == "mount").map(read).collect::<Result<_, _>>()?;
+        let run_mounts: Vec<RunMount> = flags.iter().filter(|(flag, _)| flag == "mount").map(read).collect::<Result<_, _>>()?;
         let (command, script) = match (command, heredocs) {
             (Command::Shell(text), [only]) if text.starts_with("<<") && !text.contains(char::is_whitespace) => self.script(only),
             (Command::Shell(text), [_, ..]) => {
@@ -356,9 +356,9 @@ impl StageState {
             return Err(format!("the command and its environment are larger than {} MiB", MAX_COMMAND_BYTES >> 20));
         }
         // The builder keeps the path of every directory above a mount point.
-        let mount_points = loans.iter().filter_map(|mount| mount.target.as_ref()).map(|path| path.len() * path.matches('/').count());
+        let mount_points = run_mounts.iter().filter_map(|mount| mount.target.as_ref()).map(|path| path.len() * path.matches('/').count());
         self.budget.spend(size_of_strings(env.iter().chain(self.given.keys())) + mount_points.sum::<usize>())?;
-        Ok(EvaluatedInstruction { step: Step::Run(Run { command, env, unseen, network, loans, script }), history: Some(history) })
+        Ok(EvaluatedInstruction { step: Step::Run(Run { command, env, unseen, network, run_mounts, script }), history: Some(history) })
     }
 
     /// Returns the command for a heredoc. Normally, the content is passed directly to the shell. If

@@ -32,8 +32,8 @@ pub struct TaskAssignment {
     #[serde(default)]
     pub generic: GenericGrant,
     /// The task on the same node whose network namespace this task shares.
-    #[serde(default)]
-    pub beside: Option<TaskId>,
+    #[serde(rename = "beside", default)]
+    pub network_parent: Option<TaskId>,
     /// The generation that each named volume must have. If one is `None`, the node creates that volume, and
     /// the task waits until the managers have recorded it. A volume that is not listed may start empty.
     #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]

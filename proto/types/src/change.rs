@@ -109,7 +109,8 @@ pub enum TaskStep {
     /// Sets the task's network parent, which is the task whose network namespace it will share.
     /// This step precedes the assignment to the parent's node, and is rejected if the task is
     /// already assigned.
-    Beside(TaskId),
+    #[serde(rename = "Beside")]
+    NetworkParent(TaskId),
 }
 
 /// A change to one field of a node.
@@ -152,7 +153,8 @@ pub enum ServiceStep {
     },
     /// Pauses, resumes or promotes the update to the given spec version. Rejected if the current
     /// update has another target or its state does not allow the action.
-    Steer(Version, RolloutAction),
+    #[serde(rename = "Steer")]
+    Control(Version, RolloutAction),
     /// Sets the job status. Rejected if the run number would decrease.
     Job(JobStatus),
     /// Records why tasks cannot be scheduled, for each spec version that has pending tasks.

@@ -34,7 +34,7 @@ impl TaskStep {
             }
             Self::Relocate(relocate) => task.relocate = *relocate,
             Self::Volumes(volumes) => task.volumes.clone_from(volumes),
-            Self::Beside(other) => task.beside = Some(*other),
+            Self::NetworkParent(other) => task.network_parent = Some(*other),
         }
     }
 }
@@ -66,7 +66,7 @@ impl NodeStep {
         match self {
             Self::Describe(description) => node.description = description.clone(),
             Self::Status(status) => node.status = status.clone(),
-            Self::Seat(seat) => node.manager = seat.clone(),
+            Self::Seat(raft_member) => node.manager = raft_member.clone(),
             Self::Number(number) => node.number = Some(*number),
             Self::Network(network) => node.network = network.clone(),
             Self::FoundVolumes(names) => node.found_volumes.clone_from(names),
@@ -83,7 +83,7 @@ impl ServiceStep {
             Self::Endpoint(endpoint) => service.endpoint = endpoint.clone(),
             Self::Job(job) => service.job = Some(job.clone()),
             Self::Unplaced(unplaced) => service.unplaced.clone_from(unplaced),
-            Self::RollBack { .. } | Self::Renew { .. } | Self::Steer(..) | Self::Judge { .. } => {}
+            Self::RollBack { .. } | Self::Renew { .. } | Self::Control(..) | Self::Judge { .. } => {}
         }
     }
 }

@@ -31,7 +31,7 @@ pub struct ViewUpdate {
     /// The items that are sent in full.
     pub items: SyncUpdate<ViewItem>,
     /// The endpoint deltas for services that are not sent in full.
-    pub turnovers: Vec<EndpointDelta>,
+    pub endpoint_deltas: Vec<EndpointDelta>,
     /// The new blocks of peers that are not sent in full.
     pub blocks: Vec<AddedBlock>,
 }
@@ -88,7 +88,7 @@ impl EndpointDelta {
 impl ViewUpdate {
     /// Adds a chunk, and returns the complete update if `more` is false.
     pub fn accumulate(&mut self, piece: Self, more: bool) -> Option<Self> {
-        self.turnovers.extend(piece.turnovers);
+        self.endpoint_deltas.extend(piece.endpoint_deltas);
         self.blocks.extend(piece.blocks);
         let items = self.items.accumulate(piece.items, more)?;
         Some(Self { items, ..std::mem::take(self) })
@@ -99,12 +99,12 @@ impl ViewUpdate {
     /// # Errors
     /// Fails without changing the view if a delta does not match it.
     pub fn apply(self, items: &mut ViewItems) -> Result<(), DeltaMismatch> {
-        if let Some(misfit) = self.turnovers.iter().find(|turnover| !turnover.applies_to(items)) {
-            return Err(DeltaMismatch(misfit.service));
+        if let Some(mismatch) = self.endpoint_deltas.iter().find(|endpoint_delta| !endpoint_delta.applies_to(items)) {
+            return Err(DeltaMismatch(mismatch.service));
         }
         self.items.apply(items);
         self.blocks.into_iter().for_each(|block| block.apply(items));
-        self.turnovers.into_iter().for_each(|turnover| turnover.apply(items));
+        self.endpoint_deltas.into_iter().for_each(|endpoint_delta| endpoint_delta.apply(items));
         Ok(())
     }
 }
@@ -142,12 +142,12 @@ mod tests {
         #[test]
         fn deltas_turn_any_endpoints_into_any_others(old in service(), new in service(), most in 1..9_usize) {
             let whole = EndpointDelta::between(&old, &new).unwrap();
-            for turnover in &whole {
-                let had = old.networks.iter().find(|part| part.network == turnover.network).unwrap();
-                prop_assert!(turnover.come.iter().all(|come| !had.endpoints.iter().contains(&come)), "a known endpoint is not sent again");
+            for endpoint_delta in &whole {
+                let had = old.networks.iter().find(|part| part.network == endpoint_delta.network).unwrap();
+                prop_assert!(endpoint_delta.come.iter().all(|come| !had.endpoints.iter().contains(&come)), "a known endpoint is not sent again");
             }
-            let (turnovers, mut items) = (whole.iter().flat_map(|turnover| turnover.split(most)).collect(), view(&old));
-            ViewUpdate { turnovers, ..ViewUpdate::default() }.apply(&mut items).unwrap();
+            let (endpoint_deltas, mut items) = (whole.iter().flat_map(|endpoint_delta| endpoint_delta.split(most)).collect(), view(&old));
+            ViewUpdate { endpoint_deltas, ..ViewUpdate::default() }.apply(&mut items).unwrap();
             prop_assert_eq!(items, view(&new));
         }
 
@@ -163,8 +163,8 @@ mod tests {
 
         #[test]
         fn a_mismatched_update_changes_nothing(old in service()) {
-            let turnover = EndpointDelta { service: old.id, network: NetworkId::from_bits(9), gone: Vec::new(), come: Default::default() };
-            let (delivery, mut items) = (ViewUpdate { items: SyncUpdate::full(&ViewItems::new()), turnovers: vec![turnover], blocks: Vec::new() }, view(&old));
+            let endpoint_delta = EndpointDelta { service: old.id, network: NetworkId::from_bits(9), gone: Vec::new(), come: Default::default() };
+            let (delivery, mut items) = (ViewUpdate { items: SyncUpdate::full(&ViewItems::new()), endpoint_deltas: vec![endpoint_delta], blocks: Vec::new() }, view(&old));
             prop_assert_eq!(delivery.apply(&mut items), Err(DeltaMismatch(old.id)));
             prop_assert_eq!(items, view(&old));
         }

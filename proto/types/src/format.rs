@@ -96,7 +96,7 @@ impl Change {
             // newer format.
             Self::Named(_, NamedStep::Write { data, .. }) if data.bytes().is_empty() => FormatVersion::SEEDED_VOLUMES,
             Self::Named(..) | Self::Service(_, ServiceStep::Renew { .. }) => FormatVersion::SECRETS,
-            Self::Task(_, TaskStep::Beside(_)) => FormatVersion::SIDECARS,
+            Self::Task(_, TaskStep::NetworkParent(_)) => FormatVersion::SIDECARS,
             Self::Service(_, ServiceStep::Judge { .. }) => FormatVersion::ROUTES,
             Self::Network(_, NetworkStep::Claim(_, owner)) if owner.is_leased() => FormatVersion::BLOCK_LEASES,
             Self::Network(_, NetworkStep::TakeBack(..)) => FormatVersion::BLOCK_LEASES,
@@ -166,7 +166,7 @@ impl Cluster {
     /// encrypted data.
     #[must_use]
     pub fn format(&self) -> FormatVersion {
-        match (self.node_timeout, &self.sealing) {
+        match (self.node_timeout, &self.encryption) {
             _ if self.overlay.is_some() || self.ipv6 || self.manager_policy.is_some() => FormatVersion::TUNNELS,
             _ if self.ca_rotation.is_some() || !self.ca_lineage.is_empty() => FormatVersion::TUNNELS,
             _ if self.docker_settings.is_some() => FormatVersion::COMPOSE,

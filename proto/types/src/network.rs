@@ -72,12 +72,14 @@ pub enum BlockOwner {
     Services,
     /// The block is leased to a node for standalone containers. Only that node tracks which
     /// addresses are in use.
-    Lent {
+    #[serde(rename = "Lent")]
+    Leased {
         /// The lease holder.
         node: NodeId,
         /// The lease id, chosen by the node. It prevents a delayed or duplicated request from
         /// affecting a later lease.
-        loan: u64,
+        #[serde(rename = "loan")]
+        lease_id: u64,
     },
 }
 
@@ -86,7 +88,7 @@ impl BlockOwner {
     #[must_use]
     pub fn node(self) -> Option<NodeId> {
         match self {
-            Self::Node(node) | Self::Lent { node, .. } => Some(node),
+            Self::Node(node) | Self::Leased { node, .. } => Some(node),
             Self::Services => None,
         }
     }
@@ -95,7 +97,7 @@ impl BlockOwner {
     /// addresses.
     #[must_use]
     pub fn is_leased(self) -> bool {
-        matches!(self, Self::Lent { .. })
+        matches!(self, Self::Leased { .. })
     }
 }
 
@@ -103,7 +105,7 @@ impl Network {
     /// Returns the block number, node and lease id of each leased block.
     pub fn leases(&self) -> impl Iterator<Item = (u32, NodeId, u64)> {
         self.blocks.iter().filter_map(|(number, owner)| match *owner {
-            BlockOwner::Lent { node, loan } => Some((*number, node, loan)),
+            BlockOwner::Leased { node, lease_id } => Some((*number, node, lease_id)),
             BlockOwner::Node(_) | BlockOwner::Services => None,
         })
     }
@@ -306,7 +308,8 @@ pub struct NodeNetwork {
     /// The ingress ports that the node could not open because another program uses them.
     pub conflicts: Vec<(u16, Protocol)>,
     /// The current network error, if any.
-    pub trouble: Option<String>,
+    #[serde(rename = "trouble")]
+    pub last_error: Option<String>,
     /// The number of times that the kernel's rules, routes or interfaces were repaired after
     /// another program changed them.
     pub repairs: u64,

@@ -121,8 +121,8 @@ pub struct NetworkView {
     /// Whether the network is isolated from external traffic.
     pub internal: bool,
     /// The blocks leased to this node, with their lease ids.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub lent: Vec<(u64, Subnet)>,
+    #[serde(rename = "lent", default, skip_serializing_if = "Vec::is_empty")]
+    pub leased: Vec<(u64, Subnet)>,
     /// The DNS names in the leased blocks of all nodes.
     #[serde(default, skip_serializing_if = "crate::LeasedNames::is_empty")]
     pub names: crate::LeasedNames,

@@ -58,12 +58,12 @@ impl Node {
     /// down, its report is stale and is ignored.
     #[must_use]
     pub fn network_fault(&self) -> Option<&str> {
-        self.network.trouble.as_deref().filter(|text| self.status.state != NodeState::Down && !NodeNetwork::is_router_problem(text))
+        self.network.last_error.as_deref().filter(|text| self.status.state != NodeState::Down && !NodeNetwork::is_router_problem(text))
     }
 }
 
 impl NodeNetwork {
-    /// Returns whether a problem in `trouble` affects only the HTTP router.
+    /// Returns whether a problem in `last_error` affects only the HTTP router.
     #[must_use]
     pub fn is_router_problem(problem: &str) -> bool {
         matches!(NetworkPart::of(problem), NetworkPart::Router | NetworkPart::RouterPort)

@@ -161,8 +161,8 @@ pub struct UpdateStatus {
     pub given_up: Timestamp,
     /// The log index at which a user last paused, resumed or promoted the update. The state machine
     /// sets this field, and rejects any status that was computed before that user action.
-    #[serde(default)]
-    pub steered: Version,
+    #[serde(rename = "steered", default)]
+    pub last_action: Version,
     /// Whether the new tasks of the first batch have been shown to keep running. Until then, no
     /// other slot is updated.
     #[serde(default)]

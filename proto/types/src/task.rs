@@ -61,8 +61,8 @@ pub struct Task {
     pub volumes: TaskVolumes,
     /// The network parent: the task on the same node whose network namespace this task shares. This
     /// task stops when the parent does. Written before the task is assigned.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub beside: Option<TaskId>,
+    #[serde(rename = "beside", default, skip_serializing_if = "Option::is_none")]
+    pub network_parent: Option<TaskId>,
 }
 
 /// The start and exit times of a task, taken from the log entries that reported them. They are
@@ -178,7 +178,7 @@ impl Task {
             iteration: 0,
             generic: GenericGrant::new(),
             volumes: TaskVolumes::new(),
-            beside: None,
+            network_parent: None,
             relocate: false,
             life: Lifetime::default(),
         }

@@ -69,7 +69,7 @@ impl Cluster {
             address,
             certificate_lifetime,
             network: NetworkPool::large(),
-            sealing: None,
+            encryption: None,
             ipv6: false,
             overlay_encryption: false,
         };

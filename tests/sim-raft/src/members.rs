@@ -38,8 +38,8 @@ pub(crate) async fn run(world: Arc<World>) {
             continue;
         }
         let outside: Vec<u64> = world.ids().into_iter().filter(|id| !voters.contains(id)).collect();
-        let seated = world.chance(|chance| if chance.percent(50) { chance.pick(&outside) } else { None });
-        match seated {
+        let is_raft_member = world.chance(|chance| if chance.percent(50) { chance.pick(&outside) } else { None });
+        match is_raft_member {
             Some(id) => add_member(&world, &raft, id).await,
             None if voters.len() > MIN_VOTERS => {
                 // As in a real cluster, a leader never removes itself.

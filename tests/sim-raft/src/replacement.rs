@@ -182,7 +182,7 @@ fn cluster() -> Object {
         overlay: None,
         ipv6: false,
         given_up: Vec::new(),
-        sealing: None,
+        encryption: None,
         node_timeout: None,
         docker_settings: None,
     }))

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use cluster_types::RequestId;
 
 pub(crate) use self::operation::{BackupAction, FileAction, ImageAction, NodeEdit, Operation, SpecEdit};
-pub(crate) use self::spec::random_operation as random_wish;
+pub(crate) use self::spec::random_operation as random_stack;
 pub(crate) use self::stack::RELEASE_LABEL;
 use crate::context::Context;
 use crate::event::Event;

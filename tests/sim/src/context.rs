@@ -22,7 +22,7 @@ pub(crate) struct Context {
     pub(crate) chance: SeededRng,
     pub(crate) queue: Queue,
     pub(crate) links: Links,
-    pub(crate) errands: Relays,
+    pub(crate) open_relays: Relays,
     /// The backups that are stored, by ID.
     pub(crate) bucket: BTreeMap<String, Records>,
     pub(crate) is_bucket_down: bool,

@@ -58,11 +58,11 @@ pub(crate) enum Event {
     /// The agent sends its pending status reports.
     AgentStart { host: usize, life: u64, boots: bool },
     /// An agent restarts. `boots` is set if its machine rebooted.
-    Relay { errand: RelayId, to_node: bool, word: RelayMessage, since: u64 },
+    Relay { relay_id: RelayId, to_node: bool, word: RelayMessage, since: u64 },
     /// A relay message arrives that was first sent at `since`.
-    RelayTimeout { errand: RelayId },
+    RelayTimeout { relay_id: RelayId },
     /// Both ends of a relay connection time out.
-    Copied { host: usize, life: u64, errand: RelayId },
+    Copied { host: usize, life: u64, relay_id: RelayId },
     /// A host has finished reading or writing a volume's directory.
     Move { manager: usize, life: u64, lead: u64, id: RequestId },
     /// The leader checks the progress of a volume move.

@@ -41,7 +41,7 @@ pub(crate) struct Host {
     pub(crate) boot: u64,
     /// The generation of the agent process.
     pub(crate) life: u64,
-    pub(crate) ledger: TaskStore,
+    pub(crate) task_store: TaskStore,
     pub(crate) runtime: Runtime,
     pub(crate) volumes: Volumes,
     /// The disk of the volumes, while the host runs without it.
@@ -66,7 +66,7 @@ impl Host {
             wall: WallClock::default(),
             boot: 1,
             life: 0,
-            ledger: TaskStore::default(),
+            task_store: TaskStore::default(),
             runtime: Runtime::default(),
             volumes: Volumes::default(),
             unmounted: None,
@@ -80,9 +80,9 @@ impl Host {
     /// Starts the agent, which adopts the tasks in the task store and the runtime's containers.
     pub(crate) fn start(&mut self, context: &mut Context) {
         self.life += 1;
-        let mut agent = Agent::new(context.chance.next_u64(), SlewedClock::new(context.now, self.wall), self.ledger.fence());
+        let mut agent = Agent::new(context.chance.next_u64(), SlewedClock::new(context.now, self.wall), self.task_store.fence());
         let present: BTreeSet<TaskId> = self.runtime.tasks().collect();
-        let contents = self.ledger.read();
+        let contents = self.task_store.read();
         for task in present.iter().filter(|task| self.runtime.starts(**task) > 0) {
             context.watch.found_saved(self.index, *task, contents.tasks.get(task));
         }
@@ -105,7 +105,7 @@ impl Host {
         // A prefix of the records that it was writing may have reached the kernel.
         if let Some(round) = agent.round {
             let written = context.chance.index(round.records.len() + 1);
-            self.ledger.append(round.records.into_iter().take(written), false);
+            self.task_store.append(round.records.into_iter().take(written), false);
         }
     }
 
@@ -121,7 +121,7 @@ impl Host {
         self.is_on = false;
         let ended = (self.index, self.life - 1);
         context.end_relays(|ends| ends.host == ended, true, true);
-        self.ledger.lose_power(&mut context.chance);
+        self.task_store.lose_power(&mut context.chance);
         let ended = self.runtime.lose_power(&mut context.chance);
         ended.into_iter().for_each(|task| context.watch.stopped(self.index, task));
         self.view.clear();

@@ -254,8 +254,8 @@ impl Checker {
     }
 
     /// Records that a node was asked to delete a volume for a client.
-    pub(crate) fn asked_to_delete(&mut self, errand: RelayId, volume: NamedId) {
-        self.volumes.asked(errand, volume);
+    pub(crate) fn asked_to_delete(&mut self, relay_id: RelayId, volume: NamedId) {
+        self.volumes.asked(relay_id, volume);
     }
 
     /// Records that a client removed only the record of a volume.
@@ -276,16 +276,16 @@ impl Checker {
 
     /// Records that a host deleted a volume's directory, with the relay request that asked for it,
     /// if any.
-    pub(crate) fn deleted(&mut self, host: usize, (name, content): (&str, &Content), errand: Option<RelayId>) {
+    pub(crate) fn deleted(&mut self, host: usize, (name, content): (&str, &Content), relay_id: Option<RelayId>) {
         if let Some(facts) = &mut self.facts {
-            let asked = self.volumes.asked_for(errand);
+            let asked = self.volumes.asked_for(relay_id);
             return facts.push(Fact::Deleted { host, volume: name.to_owned(), records: content.records.clone(), asked });
         }
         if backups::is_restorable(name) {
-            let found = self.backups.deleted(host, name, content.number, self.volumes.asked_for(errand));
+            let found = self.backups.deleted(host, name, content.number, self.volumes.asked_for(relay_id));
             return self.record("backups", found);
         }
-        let found = self.volumes.deleted(host, name, errand);
+        let found = self.volumes.deleted(host, name, relay_id);
         self.record("volumes", found);
     }
 

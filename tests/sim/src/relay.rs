@@ -72,7 +72,7 @@ impl RelayMessage {
 pub(crate) struct RelayEnds {
     pub(crate) host: (usize, u64),
     pub(crate) manager: (usize, u64),
-    pub(crate) deed: VolumeAction,
+    pub(crate) action: VolumeAction,
 }
 
 /// The open relay connections.
@@ -90,18 +90,18 @@ impl Relays {
         self.count
     }
 
-    pub(crate) fn ends(&self, errand: RelayId) -> Option<&RelayEnds> {
-        self.open.get(&errand)
+    pub(crate) fn ends(&self, relay_id: RelayId) -> Option<&RelayEnds> {
+        self.open.get(&relay_id)
     }
 
     /// Closes a connection. Messages in flight are dropped.
-    pub(crate) fn close(&mut self, errand: RelayId) {
-        self.open.remove(&errand);
+    pub(crate) fn close(&mut self, relay_id: RelayId) {
+        self.open.remove(&relay_id);
     }
 
     /// Records which agent process connected.
-    pub(crate) fn connected(&mut self, errand: RelayId, life: u64) {
-        if let Some(ends) = self.open.get_mut(&errand) {
+    pub(crate) fn connected(&mut self, relay_id: RelayId, life: u64) {
+        if let Some(ends) = self.open.get_mut(&relay_id) {
             ends.host.1 = life;
         }
     }
@@ -109,24 +109,24 @@ impl Relays {
 
 impl Context {
     /// Sends a message from the node to the manager, or in the other direction if `to_node` is set.
-    pub(crate) fn send_relay(&mut self, errand: RelayId, to_node: bool, word: RelayMessage) {
+    pub(crate) fn send_relay(&mut self, relay_id: RelayId, to_node: bool, word: RelayMessage) {
         let millis = self.chance.within(0..=3);
-        self.after(millis, Event::Relay { errand, to_node, word, since: self.now });
+        self.after(millis, Event::Relay { relay_id, to_node, word, since: self.now });
     }
 
     /// Returns whether a message can be delivered now. Otherwise it is retransmitted until the
     /// connection times out.
-    pub(crate) fn deliver_relay(&mut self, errand: RelayId, to_node: bool, word: &RelayMessage, since: u64) -> bool {
-        let Some(ends) = self.errands.ends(errand) else { return false };
+    pub(crate) fn deliver_relay(&mut self, relay_id: RelayId, to_node: bool, word: &RelayMessage, since: u64) -> bool {
+        let Some(ends) = self.open_relays.ends(relay_id) else { return false };
         let (host, manager) = (ends.host.0, ends.manager.0);
         let (from, to) = if to_node { (manager, host) } else { (host, manager) };
         if self.links.is_reachable(from, to) {
             return true;
         }
         if self.now > since + PEER_TIMEOUT_MS.start() {
-            self.after(0, Event::RelayTimeout { errand });
+            self.after(0, Event::RelayTimeout { relay_id });
         } else {
-            self.after_random(RETRANSMIT_DELAY_MS, Event::Relay { errand, to_node, word: word.clone(), since });
+            self.after_random(RETRANSMIT_DELAY_MS, Event::Relay { relay_id, to_node, word: word.clone(), since });
         }
         false
     }
@@ -134,12 +134,12 @@ impl Context {
     /// Ends the connections of a process that exited. The peers are notified by its kernel, or time
     /// out if the machine is down too.
     pub(crate) fn end_relays(&mut self, is_end: impl Fn(&RelayEnds) -> bool, of_node: bool, is_silent: bool) {
-        let ended: Vec<RelayId> = self.errands.open.iter().filter(|(_, ends)| is_end(ends)).map(|(errand, _)| *errand).collect();
-        for errand in ended {
+        let ended: Vec<RelayId> = self.open_relays.open.iter().filter(|(_, ends)| is_end(ends)).map(|(relay_id, _)| *relay_id).collect();
+        for relay_id in ended {
             if is_silent {
-                self.after_random(PEER_TIMEOUT_MS, Event::RelayTimeout { errand });
+                self.after_random(PEER_TIMEOUT_MS, Event::RelayTimeout { relay_id });
             } else {
-                self.send_relay(errand, !of_node, RelayMessage::Disconnected);
+                self.send_relay(relay_id, !of_node, RelayMessage::Disconnected);
             }
         }
     }

@@ -15,7 +15,7 @@ mod setup;
 use cluster_seeds::{Report, Row};
 use cluster_types::{NodeId, TaskId};
 
-use crate::client::{Client, Origin, random_wish};
+use crate::client::{Client, Origin, random_stack};
 use crate::context::Context;
 use crate::event::Event;
 use crate::fault::Class;
@@ -98,8 +98,8 @@ impl World {
             | Event::Cleanup { .. }
             | Event::HangUp { .. }
             | Event::Request { .. } => self.manager_step(event),
-            Event::Relay { errand, to_node, word, since } => self.relay_step((errand, to_node), word, since),
-            Event::RelayTimeout { errand } => self.time_out_relay(errand),
+            Event::Relay { relay_id, to_node, word, since } => self.relay_step((relay_id, to_node), word, since),
+            Event::RelayTimeout { relay_id } => self.time_out_relay(relay_id),
             Event::Client { client, attempt } => self.client_step(client, attempt),
             Event::Reply { client, attempt, answer } => self.clients[client].on_reply(attempt, answer, &mut self.context),
             Event::Fault => self.inject_fault(),
@@ -165,7 +165,7 @@ impl World {
             Event::ContainerChanged { host, life, task } if alive(&self.hosts, host, life) => {
                 self.hosts[host].on_container_changed(task, context)
             }
-            Event::Copied { host, life, errand } if alive(&self.hosts, host, life) => self.hosts[host].copied(errand, context),
+            Event::Copied { host, life, relay_id } if alive(&self.hosts, host, life) => self.hosts[host].copied(relay_id, context),
             Event::ViewApplied { host, life } if alive(&self.hosts, host, life) => self.hosts[host].apply_view(context),
             Event::Report { host, life } if alive(&self.hosts, host, life) => self.hosts[host].report(context),
             Event::Effect { host, boot, life, task, action } if self.hosts[host].boot == boot => {
@@ -185,7 +185,7 @@ impl World {
         let view = self.newest().state.view();
         self.clients[client].on_timer(attempt, &mut self.context, |context| match &mut self.scenario {
             Some(scenario) => scenario.operator.next(&view, &mut context.chance),
-            None => random_wish(&view, &mut context.chance),
+            None => random_stack(&view, &mut context.chance),
         });
     }
 

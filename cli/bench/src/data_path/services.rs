@@ -56,7 +56,7 @@ pub(super) fn empty_view() -> ViewItems {
         name: DEFAULT_NETWORK_NAME.to_owned(),
         subnet: subnet(),
         internal: false,
-        lent: Vec::new(),
+        leased: Vec::new(),
         names: Default::default(),
     };
     [own, ViewItem::Network(network)].into_iter().map(|item| (item.key(), Arc::new(item))).collect()

@@ -64,7 +64,7 @@ pub(super) fn config(bench: &StartBench, number: u32) -> ContainerConfig {
         ports: Vec::new(),
         addresses: Vec::new(),
         generic: Default::default(),
-        beside: None,
+        network_parent: None,
         counts_ports: false,
         standalone: None,
     }

@@ -97,18 +97,18 @@ impl Add {
     async fn add(&self, client: &Client, part: &SetupRole, mut machine: Machine) -> Result<String, Failure> {
         let begun = Instant::now();
         let added = async {
-            let standing = machine.request(&SetupRequest::Enter(part.clone(), machine.link.via())).await?;
-            let is_changed = self.configure_and_wait(client, &standing).await?;
+            let host_state = machine.request(&SetupRequest::Enter(part.clone(), machine.link.via())).await?;
+            let is_changed = self.configure_and_wait(client, &host_state).await?;
             machine.request(&SetupRequest::Keep).await?;
-            Ok((standing, is_changed))
+            Ok((host_state, is_changed))
         };
         match added.await {
-            Ok((standing, is_changed)) => {
+            Ok((host_state, is_changed)) => {
                 let role = if self.manager { "a manager" } else { "a node" };
-                let how = if standing.was_member && !is_changed { "is already" } else { "is now" };
-                let line = format!("{} {how} {role} of the cluster ({})", standing.hostname, format_elapsed(begun.elapsed()));
+                let how = if host_state.was_member && !is_changed { "is already" } else { "is now" };
+                let line = format!("{} {how} {role} of the cluster ({})", host_state.hostname, format_elapsed(begun.elapsed()));
                 print::raw_status(&format!("{}  {}", Colors::stderr().success("ok"), sanitize(&line)));
-                Ok(standing.node)
+                Ok(host_state.node)
             }
             Err(failure) => Err(machine.abandon(failure).await),
         }
@@ -116,18 +116,18 @@ impl Add {
 
     /// Applies the role and labels, then waits until the node is ready. Returns true if the node
     /// had to be updated.
-    async fn configure_and_wait(&self, client: &Client, standing: &HostState) -> Result<bool, Failure> {
-        let spec = client.one::<NodeView>(&standing.node).await?.node.spec;
+    async fn configure_and_wait(&self, client: &Client, host_state: &HostState) -> Result<bool, Failure> {
+        let spec = client.one::<NodeView>(&host_state.node).await?.node.spec;
         let is_changed =
             (self.manager && spec.role != Role::Manager) || self.label.iter().any(|(key, value)| spec.labels.get(key) != Some(value));
         if is_changed {
             let role = self.manager.then(|| pb::Role::ManagerNode.into());
             let request = pb::UpdateNodeRequest { role, labels_set: self.label.iter().cloned().collect(), ..Default::default() };
-            super::update::send_update(client, &standing.node, request).await?;
+            super::update::send_update(client, &host_state.node, request).await?;
         }
         let begun = Instant::now();
         let is_ready = |view: &NodeView| view.node.status.state == NodeState::Ready && (!self.manager || view.reachable);
-        while !client.one::<NodeView>(&standing.node).await.is_ok_and(|view| is_ready(&view)) {
+        while !client.one::<NodeView>(&host_state.node).await.is_ok_and(|view| is_ready(&view)) {
             if begun.elapsed() > READY_TIMEOUT {
                 let failure = Failure::new("E0504", format!("the node did not become ready within {}", format_elapsed(READY_TIMEOUT)))
                     .exit(Exit::Timeout);

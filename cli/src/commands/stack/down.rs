@@ -44,8 +44,9 @@ impl Down {
 /// gone. The plan includes the `volumes` that the caller will delete.
 pub(crate) async fn remove(client: &Client, name: &str, volumes: &[VolumeView], yes: bool) -> Result<(), Failure> {
     let mut planned = plan_removal(client, name).await?;
-    let deed = pb::stack_step::Deed::Remove.into();
-    let step = |view: &VolumeView| pb::StackStep { deed, noun: "volume".to_owned(), name: view.name().to_owned(), fields: Vec::new() };
+    let action = pb::stack_step::Deed::Remove.into();
+    let step =
+        |view: &VolumeView| pb::StackStep { deed: action, noun: "volume".to_owned(), name: view.name().to_owned(), fields: Vec::new() };
     planned.steps.extend(volumes.iter().map(step));
     print::status(render::plan(name, &planned).trim_end());
     if !yes && !planned.steps.is_empty() && terminal::stdin_is_terminal() && !terminal::confirm(client, "Continue?")? {

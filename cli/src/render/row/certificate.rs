@@ -10,7 +10,7 @@ use crate::render::age;
 
 /// Returns the certificate's state as one word.
 pub(super) fn state(certificate: &Certificate) -> &'static str {
-    match (&certificate.issued, &certificate.setback) {
+    match (&certificate.issued, &certificate.backoff) {
         (Some(issued), _) if issued.until <= age::now() => "ended",
         (Some(_), _) => "valid",
         (None, Some(_)) => "failing",
@@ -40,8 +40,8 @@ impl Row for CertificateView {
     }
 
     fn json(&self) -> Value {
-        let Certificate { issued, setback, order, .. } = &self.certificate;
-        let (issued, setback) = (issued.as_ref(), setback.as_ref());
+        let Certificate { issued, backoff, order, .. } = &self.certificate;
+        let (issued, backoff) = (issued.as_ref(), backoff.as_ref());
         json!({
             "Name": self.name(),
             "State": state(&self.certificate),
@@ -51,16 +51,16 @@ impl Row for CertificateView {
             "ExpiresAt": issued.map(|issued| rfc3339(issued.until)),
             "RenewAt": issued.and_then(|issued| Some(rfc3339(issued.renewal.as_ref()?.at))),
             "Ordered": order.is_some(),
-            "Error": setback.map(|setback| &setback.why),
-            "RetryAt": setback.map(|setback| rfc3339(setback.retry_at)),
+            "Error": backoff.map(|backoff| &backoff.why),
+            "RetryAt": backoff.map(|backoff| rfc3339(backoff.retry_at)),
         })
     }
 
     fn detail_lines(&self, _: bool) -> Vec<String> {
         self.certificate
-            .setback
+            .backoff
             .iter()
-            .map(|setback| format!("  {} (next attempt {})", setback.why, relative_time(setback.retry_at)))
+            .map(|backoff| format!("  {} (next attempt {})", backoff.why, relative_time(backoff.retry_at)))
             .collect()
     }
 }

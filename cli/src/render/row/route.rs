@@ -60,7 +60,7 @@ impl Row for RouteRow<'_> {
     }
 
     fn detail_lines(&self, _: bool) -> Vec<String> {
-        self.certificate.iter().filter_map(|certificate| Some(format!("  {}", certificate.setback.as_ref()?.why))).collect()
+        self.certificate.iter().filter_map(|certificate| Some(format!("  {}", certificate.backoff.as_ref()?.why))).collect()
     }
 }
 

@@ -77,14 +77,14 @@ pub fn scheduled_actions(view: &View, now: Timestamp) -> Vec<(Timestamp, String,
     let mut agenda = Vec::new();
     for (named, certificate) in all(view) {
         // Configuring an issuer cancels any earlier backoff.
-        let pause = certificate.setback.as_ref().filter(|_| named.meta.version > set_at).map(|setback| setback.retry_at);
-        let chore = match wanted.remove(named.name.as_str()) {
+        let pause = certificate.backoff.as_ref().filter(|_| named.meta.version > set_at).map(|backoff| backoff.retry_at);
+        let action = match wanted.remove(named.name.as_str()) {
             Some(from) if from <= now || certificate.issued.is_some() => {
                 Some(next_action(certificate, &issuers, from.max(pause.unwrap_or_default())))
             }
             _ => removal_time(certificate).map(|at| (at, CertificateAction::Forget)),
         };
-        agenda.extend(chore.map(|(at, chore)| (at, named.name.clone(), chore)));
+        agenda.extend(action.map(|(at, action)| (at, named.name.clone(), action)));
     }
     agenda.extend(wanted.into_iter().map(|(name, from)| (from, name.to_owned(), CertificateAction::Order)));
     agenda.sort_by_key(|(at, ..)| *at);
@@ -126,8 +126,8 @@ fn expires_at(view: &View, name: &str) -> Option<Timestamp> {
 /// name also gets its own certificate if orders for the wildcard have been failing for an hour and
 /// the wildcard certificate is missing or about to expire.
 fn relies_on_wildcard(view: &View, name: &str, wildcard: &str) -> bool {
-    let (until, setback) = (expires_at(view, wildcard), certificate_named(view, wildcard).and_then(|it| it.setback.as_ref()));
-    let is_lost = setback.is_some_and(|it| it.retry_at.since(it.since) > HOUR && until < Some(it.retry_at.plus(DAY)));
+    let (until, backoff) = (expires_at(view, wildcard), certificate_named(view, wildcard).and_then(|it| it.backoff.as_ref()));
+    let is_lost = backoff.is_some_and(|it| it.retry_at.since(it.since) > HOUR && until < Some(it.retry_at.plus(DAY)));
     !is_lost && (until.is_some() || expires_at(view, name).is_none())
 }
 
@@ -165,9 +165,9 @@ fn next_action(certificate: &Certificate, issuers: &[Issuer], earliest: Timestam
 /// rejection backoff are kept until they expire, in case the route returns. Imported certificates
 /// are never removed.
 fn removal_time(certificate: &Certificate) -> Option<Timestamp> {
-    match (&certificate.issued, &certificate.setback) {
+    match (&certificate.issued, &certificate.backoff) {
         (Some(issued), _) => issued.renewal.as_ref().map(|_| issued.until),
-        (None, Some(setback)) if setback.refusals > 0 => Some(setback.retry_at.plus(HOUR)),
+        (None, Some(backoff)) if backoff.refusals > 0 => Some(backoff.retry_at.plus(HOUR)),
         (None, _) => Some(Timestamp::default()),
     }
 }
@@ -177,10 +177,10 @@ fn removal_time(certificate: &Certificate) -> Option<Timestamp> {
 #[must_use]
 pub fn issuer(view: &View, certificate: &Certificate, now: Timestamp) -> Issuer {
     let left = certificate.issued.as_ref().map_or(Duration::ZERO, |issued| issued.until.since(now));
-    let failed = certificate.setback.as_ref().filter(|setback| now.since(setback.since) >= (left / 2).clamp(3 * MIN_RETRY_DELAY, DAY));
+    let failed = certificate.backoff.as_ref().filter(|backoff| now.since(backoff.since) >= (left / 2).clamp(3 * MIN_RETRY_DELAY, DAY));
     let rank = |issuer: &Issuer| {
         let has_order = certificate.order.as_ref().is_some_and(|order| order.directory == issuer.directory);
-        (!has_order, failed.is_some_and(|setback| setback.directory == issuer.directory))
+        (!has_order, failed.is_some_and(|backoff| backoff.directory == issuer.directory))
     };
     issuers(view).into_iter().min_by_key(rank).unwrap_or_default()
 }
@@ -194,7 +194,7 @@ pub fn challenge_type(name: &str, certificate: &Certificate, issuer: &Issuer) ->
 /// Records a failed attempt and schedules the retry.
 pub fn record_failure(certificate: &mut Certificate, issuer: &Issuer, (fault, why): (OrderFailure, &str), now: Timestamp) {
     let OrderBackoff { since, mut refusals, .. } =
-        certificate.setback.take().unwrap_or(OrderBackoff { since: now, ..OrderBackoff::default() });
+        certificate.backoff.take().unwrap_or(OrderBackoff { since: now, ..OrderBackoff::default() });
     let mut pause = if fault == OrderFailure::RateLimited { HOUR } else { (now.since(since) / 2).clamp(MIN_RETRY_DELAY, MAX_RETRY_DELAY) };
     // An order that keeps failing for an hour is abandoned and counts as a rejection.
     let is_vain = certificate.order.as_ref().is_some_and(|order| now.since(order.placed.max(since)) > HOUR);
@@ -205,7 +205,7 @@ pub fn record_failure(certificate: &mut Certificate, issuer: &Issuer, (fault, wh
         certificate.proof = if certificate.proof == ChallengeType::Http { ChallengeType::TlsAlpn } else { ChallengeType::Http };
     }
     let why = why[..why.floor_char_boundary(limits::MAX_ERROR_BYTES)].to_owned();
-    certificate.setback = Some(OrderBackoff { why, since, refusals, directory: issuer.directory.clone(), retry_at: now.plus(pause) });
+    certificate.backoff = Some(OrderBackoff { why, since, refusals, directory: issuer.directory.clone(), retry_at: now.plus(pause) });
 }
 
 /// Returns the renewal time: a point in the window that the ACME server suggests, or else after two
@@ -244,16 +244,16 @@ pub fn served(view: &View) -> SyncSet<FileContent> {
 #[must_use]
 pub fn problem(view: &View, host: &str, now: Timestamp) -> Option<(RouteObstacle, String)> {
     let until = all(view).filter(|(_, it)| it.covers(host)).filter_map(|(_, it)| Some(it.issued.as_ref()?.until)).max();
-    let setback = certificate_named(view, host)
+    let backoff = certificate_named(view, host)
         .or_else(|| certificate_named(view, &wildcard_of(host)?))
-        .and_then(|certificate| certificate.setback.as_ref());
+        .and_then(|certificate| certificate.backoff.as_ref());
     let state = match until {
         None => format!("{host} has no certificate yet"),
         Some(until) if until <= now => format!("the certificate for {host} has expired"),
-        Some(_) => setback.map(|_| format!("the certificate for {host} could not be renewed"))?,
+        Some(_) => backoff.map(|_| format!("the certificate for {host} could not be renewed"))?,
     };
-    let why = setback.map(|setback| format!("{} (retrying in {} s)", setback.why, setback.retry_at.since(now).as_secs()));
-    let obstacle = if setback.is_some() || until.is_some() { RouteObstacle::Certificate } else { RouteObstacle::CertificateOrder };
+    let why = backoff.map(|backoff| format!("{} (retrying in {} s)", backoff.why, backoff.retry_at.since(now).as_secs()));
+    let obstacle = if backoff.is_some() || until.is_some() { RouteObstacle::Certificate } else { RouteObstacle::CertificateOrder };
     Some((obstacle, format!("{state}: {}", why.unwrap_or_else(|| "an order is in progress".to_owned()))))
 }
 

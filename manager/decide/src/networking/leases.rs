@@ -33,9 +33,9 @@ pub enum LeaseError {
 
 /// Returns the changes that allocate a block to a lease, which must be applied atomically. Returns
 /// no changes if the lease already has a block.
-pub fn grant(view: &View, node: NodeId, reference: &str, loan: u64) -> Result<Vec<Change>, LeaseError> {
+pub fn grant(view: &View, node: NodeId, reference: &str, lease_id: u64) -> Result<Vec<Change>, LeaseError> {
     let network = find_network(view, reference).ok_or_else(|| LeaseError::Unknown(reference.to_owned()))?;
-    let (name, limit, owner) = (&network.spec.name, network.lease_limit(), BlockOwner::Lent { node, loan });
+    let (name, limit, owner) = (&network.spec.name, network.lease_limit(), BlockOwner::Leased { node, lease_id });
     if !network.spec.attachable {
         return Err(LeaseError::NotAttachable(name.clone()));
     }
@@ -56,10 +56,10 @@ pub fn grant(view: &View, node: NodeId, reference: &str, loan: u64) -> Result<Ve
 /// Returns the changes that release the given leases. Leases that the node does not hold are
 /// ignored.
 #[must_use]
-pub fn release(view: &View, node: NodeId, loans: &[u64]) -> Vec<Change> {
-    let all = view.networks().flat_map(|network| network.leases().map(|(_, to, loan)| (network.id, to, loan)));
-    let meant = all.filter(|(_, to, loan)| *to == node && loans.contains(loan));
-    meant.map(|(network, _, loan)| Change::Network(network, NetworkStep::TakeBack(node, loan))).collect()
+pub fn release(view: &View, node: NodeId, lease_ids: &[u64]) -> Vec<Change> {
+    let all = view.networks().flat_map(|network| network.leases().map(|(_, to, lease_id)| (network.id, to, lease_id)));
+    let meant = all.filter(|(_, to, lease_id)| *to == node && lease_ids.contains(lease_id));
+    meant.map(|(network, _, lease_id)| Change::Network(network, NetworkStep::TakeBack(node, lease_id))).collect()
 }
 
 /// Returns the change that sets the DNS names in a node's leased blocks of a network, or `None` if

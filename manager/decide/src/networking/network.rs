@@ -44,8 +44,8 @@ pub fn usage(view: &View, network: &Network) -> AddressUsage {
             AddressHolder::Service(_) => usage.services += 1,
         }
     }
-    let lent: u64 = network.leases().filter_map(|(number, ..)| network.block(number)).map(Subnet::size).sum();
-    usage.free = network.subnet.size().saturating_sub(usage.tasks + usage.services + lent);
+    let leased: u64 = network.leases().filter_map(|(number, ..)| network.block(number)).map(Subnet::size).sum();
+    usage.free = network.subnet.size().saturating_sub(usage.tasks + usage.services + leased);
     usage
 }
 

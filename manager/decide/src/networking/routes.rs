@@ -34,8 +34,8 @@ pub fn explain(view: &View, service: &Service, now: Timestamp) -> Vec<String> {
         )
     };
     let hosts = view.nodes().filter(|node| node.spec.serves_routes() && !service.spec.routes.is_empty());
-    let troubles = hosts.filter_map(|node| Some(format!("on {}: {}", node.description.hostname, node.network.trouble.as_ref()?)));
-    service.spec.routes.iter().map(of_route).chain(label_problems.clone()).chain(troubles).collect()
+    let problems = hosts.filter_map(|node| Some(format!("on {}: {}", node.description.hostname, node.network.last_error.as_ref()?)));
+    service.spec.routes.iter().map(of_route).chain(label_problems.clone()).chain(problems).collect()
 }
 
 /// Describes the Traefik labels of a service that cannot be applied.

@@ -122,7 +122,7 @@ fn assignment(task: &Task, desired: DesiredState, spec: &ServiceSpec, template: 
         ports: spec.host_ports().copied().collect(),
         addresses: task.addresses.clone(),
         generic: task.generic.clone(),
-        beside: task.beside,
+        network_parent: task.network_parent,
         generations: BTreeMap::new(),
         is_autoscaled: spec.autoscale().is_some(),
     }

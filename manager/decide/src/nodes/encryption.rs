@@ -16,7 +16,7 @@ use crate::base::draft::Draft;
 const DOWNGRADE_WINDOW: Duration = Duration::from_secs(24 * 60 * 60);
 
 pub(crate) fn step(draft: &mut Draft<'_>) {
-    let Some(cluster) = draft.view.cluster().filter(|cluster| cluster.sealing.is_none()) else { return };
+    let Some(cluster) = draft.view.cluster().filter(|cluster| cluster.encryption.is_none()) else { return };
     // Wait until every node supports encryption. A node that has never connected has not reported
     // its version, so we wait for it too.
     if draft.nodes().any(|node| !node.supports(FormatVersion::ENCRYPTION) || node.status.state == NodeState::Unknown) {
@@ -27,7 +27,7 @@ pub(crate) fn step(draft: &mut Draft<'_>) {
     if draft.now < due {
         return draft.wake_any(due);
     }
-    let sealed = Cluster { sealing: Some(EncryptionConfig::default()), ..Cluster::clone(cluster) };
+    let sealed = Cluster { encryption: Some(EncryptionConfig::default()), ..Cluster::clone(cluster) };
     draft.note(ObjectKey::Cluster(cluster.id), "enabling encryption at rest on the managers".to_owned());
     draft.push(Change::Update { object: Object::Cluster(Arc::new(sealed)), expect: cluster.meta.version });
 }

@@ -144,11 +144,11 @@ pub enum RemoveManagerError {
 /// holds the Raft IDs of the reachable members, including the leader. Always succeeds for a node
 /// that is not a Raft member.
 pub fn can_remove_manager(view: &View, node: NodeId, reachable: &BTreeSet<u64>) -> Result<(), RemoveManagerError> {
-    let seats = desired_voters(view);
-    if !seats.values().any(|holder| *holder == node) {
+    let raft_members = desired_voters(view);
+    if !raft_members.values().any(|holder| *holder == node) {
         return Ok(());
     }
-    let left = || seats.iter().filter(|(_, holder)| **holder != node).map(|(raft_id, _)| raft_id);
+    let left = || raft_members.iter().filter(|(_, holder)| **holder != node).map(|(raft_id, _)| raft_id);
     let (managers, answering) = (left().count(), left().filter(|raft_id| reachable.contains(raft_id)).count());
     let needed = majority(managers);
     match managers {

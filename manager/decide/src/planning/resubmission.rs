@@ -16,7 +16,7 @@ pub fn step(view: &View, service: &Service) -> Option<ServiceStep> {
     let last = match &service.update {
         _ if service.spec.mode.is_job() => return None,
         Some(update) if update.state == UpdateState::Paused && update.target == target => {
-            return Some(ServiceStep::Steer(target, RolloutAction::Resume));
+            return Some(ServiceStep::Control(target, RolloutAction::Resume));
         }
         Some(update) if !update.state.is_completed() => return None,
         update => update.clone().unwrap_or_else(initial),
@@ -50,6 +50,6 @@ mod tests {
         }
         let with = |state| Service { update: service.update.clone().map(|update| UpdateStatus { state, ..update }), ..service.clone() };
         assert_eq!(step(&view, &with(UpdateState::Updating)), None);
-        assert_eq!(step(&view, &with(UpdateState::Paused)), Some(ServiceStep::Steer(service.spec_version, RolloutAction::Resume)));
+        assert_eq!(step(&view, &with(UpdateState::Paused)), Some(ServiceStep::Control(service.spec_version, RolloutAction::Resume)));
     }
 }

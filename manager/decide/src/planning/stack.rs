@@ -107,7 +107,7 @@ pub struct PlanStep {
     /// The object's name.
     pub name: String,
     /// The action.
-    pub deed: StepAction,
+    pub action: StepAction,
 }
 
 /// The action performed on an object.
@@ -202,7 +202,7 @@ struct StackDraft<'a> {
 }
 
 impl StackDraft<'_> {
-    fn push(&mut self, change: Change, name: String, deed: StepAction) {
+    fn push(&mut self, change: Change, name: String, action: StepAction) {
         let (key, index) = (change.key(), self.state.index().0 + 1);
         let known = |state: &State| match key {
             ObjectKey::Named(id) => state.view().named(id).map_or("object", |named| named.content.kind().noun()),
@@ -214,7 +214,7 @@ impl StackDraft<'_> {
             None => {
                 self.plan.changes.push(change);
                 let noun = known(&self.state);
-                self.plan.steps.push(PlanStep { key, noun, name, deed });
+                self.plan.steps.push(PlanStep { key, noun, name, action });
             }
             Some(refused) => self.refused(&name, &refused),
         }

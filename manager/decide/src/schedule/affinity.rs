@@ -33,12 +33,12 @@ pub(super) enum AffinityPeers {
 
 impl Affinities {
     /// Computes the scores. `company` looks up a service by name or ID.
-    pub(super) fn of(fleet: &mut NodeSet, wishes: &[Affinity], company: impl Fn(&NodeSet, &str) -> AffinityPeers) -> Self {
+    pub(super) fn of(fleet: &mut NodeSet, preferences: &[Affinity], company: impl Fn(&NodeSet, &str) -> AffinityPeers) -> Self {
         let mut sums = Self::default();
-        if !wishes.is_empty() {
+        if !preferences.is_empty() {
             sums.fixed = vec![0; fleet.rooms.len()];
         }
-        for desired in wishes {
+        for desired in preferences {
             let weight = i32::from(desired.weight);
             match &desired.target {
                 AffinityTarget::With(service) => sums.add_peers(weight, company(fleet, service)),

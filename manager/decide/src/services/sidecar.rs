@@ -17,7 +17,7 @@ use crate::queries::parents::has_ended;
 /// Stops the sidecar tasks whose parent has stopped or is stopping. Their replacements wait for the
 /// next parent.
 pub(crate) fn step(draft: &mut Draft<'_>) {
-    let is_left = |task: &Arc<Task>| task.beside.is_some_and(|other| draft.task(other).is_none_or(|other| has_ended(&other)));
+    let is_left = |task: &Arc<Task>| task.network_parent.is_some_and(|other| draft.task(other).is_none_or(|other| has_ended(&other)));
     let tasks = draft.view.sidecars().filter_map(|task| draft.task(task.id));
     let left: Vec<Arc<Task>> = tasks.filter(|task| !has_ended(task) && is_left(task) && !bug!(SidecarStays)).collect();
     for task in left {

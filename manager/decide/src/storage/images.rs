@@ -240,8 +240,8 @@ pub fn peer_registries(view: &View) -> impl Iterator<Item = (NodeId, SocketAddr)
 }
 
 fn address(node: &Node) -> Option<SocketAddr> {
-    let seat = node.manager.as_ref().map(|seat| seat.address.ip());
-    let host = node.description.data_address.map(Into::into).or(seat).or_else(|| node.status.address.parse().ok())?;
+    let raft_member = node.manager.as_ref().map(|raft_member| raft_member.address.ip());
+    let host = node.description.data_address.map(Into::into).or(raft_member).or_else(|| node.status.address.parse().ok())?;
     Some((host, node.description.registry?).into())
 }
 
@@ -282,9 +282,9 @@ pub struct BlobReconciliation {
 /// Compares the blobs that a node has with those it should have.
 #[must_use]
 pub fn reconcile_blobs(view: &View, node: NodeId, has: &BTreeSet<String>) -> BlobReconciliation {
-    let keepers: Vec<NodeId> = blob_holders(view).map(|(node, _)| node).collect();
-    let needed = required_blobs(view, keepers.len());
-    let keeps = |digest: &str| keepers.contains(&node) && is_blob_holder(digest, node, &keepers);
+    let holders: Vec<NodeId> = blob_holders(view).map(|(node, _)| node).collect();
+    let needed = required_blobs(view, holders.len());
+    let keeps = |digest: &str| holders.contains(&node) && is_blob_holder(digest, node, &holders);
     let missing = needed.iter().filter(|(digest, _)| !has.contains(**digest) && keeps(digest));
     let (kept, unneeded): (Vec<String>, _) = has.iter().cloned().partition(|digest| needed.contains_key(digest.as_str()));
     BlobReconciliation {
@@ -297,10 +297,10 @@ pub fn reconcile_blobs(view: &View, node: NodeId, has: &BTreeSet<String>) -> Blo
 /// Returns the digests and sizes of all manifests and their blobs. Mirrored images are left out if
 /// there is only one node, which already has them unpacked. If two manifests disagree on a blob's
 /// size, the verified one wins, because a fetch with the wrong size fails.
-fn required_blobs(view: &View, keepers: usize) -> BTreeMap<&str, u64> {
+fn required_blobs(view: &View, holders: usize) -> BTreeMap<&str, u64> {
     let manifests =
         view.named_of(NamedKind::Manifest, "").filter_map(|named| Some((named.name.split_once('@')?.1, named.content.manifest()?)));
-    let manifests = manifests.filter(|(_, manifest)| keepers > 1 || manifest.origin.is_none());
+    let manifests = manifests.filter(|(_, manifest)| holders > 1 || manifest.origin.is_none());
     let (vouched, loose): (Vec<_>, Vec<_>) = manifests.partition(|(_, manifest)| manifest.node.is_none());
     let all = loose.into_iter().chain(vouched).flat_map(|(digest, manifest)| {
         // For an external index, only the index itself is required. Each manifest that it lists is

@@ -118,7 +118,8 @@ fn check_ingress_network(problems: &mut Problems, view: &View, spec: &ServiceSpe
 /// Returns why the cluster itself needs a port. The managers' port is reserved on workers too,
 /// because they may be promoted.
 fn reserved_port_reason(view: &View, port: &PublishedPort) -> Option<&'static str> {
-    let is_managers = || view.nodes().filter_map(|node| node.manager.as_ref()).any(|seat| seat.address.port() == port.published);
+    let is_managers =
+        || view.nodes().filter_map(|node| node.manager.as_ref()).any(|raft_member| raft_member.address.port() == port.published);
     match port.protocol {
         Protocol::Tcp if port.published == REGISTRY_PORT => Some("is reserved for the cluster registry"),
         Protocol::Tcp => is_managers().then_some("is reserved for the cluster's managers"),

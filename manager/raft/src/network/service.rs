@@ -36,7 +36,7 @@ pub struct RaftService {
     raft: openraft::Raft<TypeConfig, StateMachine>,
     snapshots: Arc<SnapshotStore>,
     vigil: Arc<LeaderWatch>,
-    seats: Arc<dyn MembershipHandler>,
+    membership_handler: Arc<dyn MembershipHandler>,
 }
 
 impl RaftService {
@@ -45,9 +45,9 @@ impl RaftService {
         raft: openraft::Raft<TypeConfig, StateMachine>,
         snapshots: Arc<SnapshotStore>,
         vigil: Arc<LeaderWatch>,
-        seats: Arc<dyn MembershipHandler>,
+        membership_handler: Arc<dyn MembershipHandler>,
     ) -> RaftServer<Self> {
-        let service = Self { label, raft, snapshots, vigil, seats };
+        let service = Self { label, raft, snapshots, vigil, membership_handler };
         RaftServer::new(service).max_decoding_message_size(MAX_MESSAGE_BYTES).max_encoding_message_size(MAX_MESSAGE_BYTES)
     }
 
@@ -163,6 +163,6 @@ impl RaftRpc for RaftService {
     }
 
     async fn seat(&self, request: Request<SeatRequest>) -> Result<Response<SeatResponse>, Status> {
-        self.seats.seat(request).await
+        self.membership_handler.seat(request).await
     }
 }

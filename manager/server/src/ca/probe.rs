@@ -79,8 +79,8 @@ impl ProbeHandler {
         let Ok(Ok(turn)) = tokio::time::timeout(QUEUE_TIMEOUT, Arc::clone(&self.turns).acquire_owned()).await else {
             return Err(ProbeError::Skipped("the manager is busy probing other nodes".to_owned()));
         };
-        let ProbeResult { small, full, trouble } = prober.exchange(Probe { peer, port, nonce, turn }).await.map_err(unable)?;
-        (answer.small_arrived, answer.full_arrived, answer.trouble) = (small, full, trouble.unwrap_or_default());
+        let ProbeResult { small, full, last_error } = prober.exchange(Probe { peer, port, nonce, turn }).await.map_err(unable)?;
+        (answer.small_arrived, answer.full_arrived, answer.trouble) = (small, full, last_error.unwrap_or_default());
         Ok(())
     }
 }

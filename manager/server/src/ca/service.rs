@@ -176,8 +176,8 @@ impl Core {
     /// Issues a certificate for a node in its current role.
     fn issue_certificate(&self, view: &View, node: &Node, request_pem: &str, from: Option<IpAddr>) -> Result<pb::IssueResponse, ApiError> {
         let issued = sign(view, (node, from), request_pem, self.clock.wall(), self.certificate_lifetime)?;
-        let seat = pb::HeldSeat { raft_id: node.manager.as_ref().map_or(0, |seat| seat.raft_id) };
-        Ok(pb::IssueResponse { seat: Some(seat), ..issued })
+        let raft_member = pb::HeldSeat { raft_id: node.manager.as_ref().map_or(0, |raft_member| raft_member.raft_id) };
+        Ok(pb::IssueResponse { seat: Some(raft_member), ..issued })
     }
 }
 
@@ -191,7 +191,7 @@ impl Core {
 pub fn issue_own_certificate(view: &View, own: NodeId, lifetime: Duration) -> Result<Option<(pb::IssueResponse, String)>, ApiError> {
     let Some(node) = view.node(own).filter(|node| node.role() == Role::Manager) else { return Ok(None) };
     let (key_pem, request_pem) = certificate::generate_key_and_csr().map_err(api_error)?;
-    let address = node.manager.as_ref().map(|seat| seat.address.ip());
+    let address = node.manager.as_ref().map(|raft_member| raft_member.address.ip());
     Ok(Some((sign(view, (node, address), &request_pem, SystemClock::default().wall(), lifetime)?, key_pem)))
 }
 

@@ -89,7 +89,7 @@ mod tests {
             join,
             network: NetworkPool::large(),
             given_up: Vec::new(),
-            sealing: None,
+            encryption: None,
             node_timeout: None,
             docker_settings: None,
             overlay: None,

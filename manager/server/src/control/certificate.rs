@@ -50,7 +50,7 @@ pub(super) async fn renew(
         })?;
         (renewal.at, renewal.ask_at) = (now, renewal.ask_at.map(|at| at.max(now)));
     }
-    certificate.setback.iter_mut().for_each(|setback| setback.retry_at = now);
+    certificate.backoff.iter_mut().for_each(|backoff| backoff.retry_at = now);
     Ok((&*core
         .upsert_named(key, Some(known), &known.name, by.author(String::new())?, NamedContent::Certificate(certificate.into()))
         .await?)

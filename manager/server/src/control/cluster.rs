@@ -51,7 +51,7 @@ pub(super) async fn get(core: &Core, _: pb::GetClusterRequest) -> Result<(pb::Ge
 }
 
 fn encryption(cluster: &Cluster) -> pb::Encryption {
-    match cluster.sealing {
+    match cluster.encryption {
         None => pb::Encryption::None,
         Some(EncryptionConfig { unlock: None }) => pb::Encryption::KeyOnDisk,
         Some(EncryptionConfig { unlock: Some(_) }) => pb::Encryption::Autolock,
@@ -90,7 +90,7 @@ pub(super) async fn update(
             Some(false) => None,
             Some(true) => current_unlock_key(&wanted).or_else(|| Some(new_key())),
         };
-        (wanted.sealing, unlock_key) = (Some(EncryptionConfig { unlock }), format_key(unlock));
+        (wanted.encryption, unlock_key) = (Some(EncryptionConfig { unlock }), format_key(unlock));
     }
     replace(core, key, &view, wanted).await?;
     Ok(pb::UpdateClusterResponse { unlock_key })
@@ -124,7 +124,7 @@ pub(super) async fn unlock_key(
 }
 
 fn current_unlock_key(cluster: &Cluster) -> Option<UnlockKey> {
-    cluster.sealing.as_ref().and_then(|sealing| sealing.unlock)
+    cluster.encryption.as_ref().and_then(|encryption| encryption.unlock)
 }
 
 fn new_key() -> UnlockKey {
@@ -138,7 +138,7 @@ fn format_key(key: Option<UnlockKey>) -> String {
 /// Stores the unlock key and enables encryption at rest. When a manager applies the change, it
 /// encrypts its data on disk and protects its own encryption keys with `unlock`.
 async fn set_unlock_key(core: &Core, key: IdempotencyKey, view: &Arc<View>, unlock: Option<UnlockKey>) -> Result<Arc<View>, ApiError> {
-    replace(core, key, view, Cluster { sealing: Some(EncryptionConfig { unlock }), ..Cluster::clone(require_cluster(view)?) }).await
+    replace(core, key, view, Cluster { encryption: Some(EncryptionConfig { unlock }), ..Cluster::clone(require_cluster(view)?) }).await
 }
 
 /// Stores the cluster object, unless it is unchanged.

@@ -40,20 +40,20 @@ pub(super) async fn request_via_leader(
     control: &ControlService,
     caller: Caller,
     id: &str,
-    errand: pb::Errand,
+    relay_request: pb::Errand,
 ) -> Result<pb::Reached, Status> {
     let (raft, deadline) = (&control.core.raft, Instant::now() + START_TIMEOUT);
-    let may_start = || Instant::now() < deadline && on_demand_service(&raft.view(), &errand).is_some();
+    let may_start = || Instant::now() < deadline && on_demand_service(&raft.view(), &relay_request).is_some();
     // A follower may still see the task that was stopped, so the leader can refuse more than once.
     loop {
-        match ask_leader(control, caller, id, errand.clone()).await {
+        match ask_leader(control, caller, id, relay_request.clone()).await {
             Err(status) if ApiError::from(&status).kind == ApiErrorKind::Precondition && may_start() => {}
             result => return result,
         }
         // The leader is also asked at intervals, because a change of leader can lose the start.
         for _ in 0..POLLS_PER_WAKE {
             tokio::time::sleep(WAKE_POLL_INTERVAL).await;
-            if running_task(&raft.view(), &errand.reference).is_ok() {
+            if running_task(&raft.view(), &relay_request.reference).is_ok() {
                 break;
             }
         }
@@ -61,20 +61,22 @@ pub(super) async fn request_via_leader(
 }
 
 /// Returns the service whose container a request needs, if that service stops while it is idle.
-fn on_demand_service<'v>(view: &'v View, errand: &pb::Errand) -> Option<&'v Service> {
-    let Some(What::Exec(_) | What::Attach(_) | What::CopyIn(_) | What::CopyOut(_) | What::Connect(_)) = errand.what else { return None };
-    let Ok(ServiceOrTask::Service(service)) = reference::service_or_task(view, &errand.reference) else { return None };
+fn on_demand_service<'v>(view: &'v View, relay_request: &pb::Errand) -> Option<&'v Service> {
+    let Some(What::Exec(_) | What::Attach(_) | What::CopyIn(_) | What::CopyOut(_) | What::Connect(_)) = relay_request.what else {
+        return None;
+    };
+    let Ok(ServiceOrTask::Service(service)) = reference::service_or_task(view, &relay_request.reference) else { return None };
     service.spec.starts_on_request().then_some(service)
 }
 
-async fn ask_leader(control: &ControlService, caller: Caller, id: &str, errand: pb::Errand) -> Result<pb::Reached, Status> {
+async fn ask_leader(control: &ControlService, caller: Caller, id: &str, relay_request: pb::Errand) -> Result<pb::Reached, Status> {
     let core = &control.core;
     let view = core.raft.view();
     let own = view
         .node(core.node)
         .and_then(|node| node.manager.as_ref())
         .ok_or_else(|| Status::unavailable("this manager is not a raft member yet"))?;
-    let request = pb::SummonRequest { request_id: id.to_owned(), manager: own.address.to_string(), errand: Some(errand) };
+    let request = pb::SummonRequest { request_id: id.to_owned(), manager: own.address.to_string(), errand: Some(relay_request) };
     let mut request = Request::new(request);
     request.extensions_mut().insert(caller);
     let answer = ControlClient::new(Forward::new(core, ControlServer::new(control.clone()))).summon(request).await?.into_inner();
@@ -87,38 +89,39 @@ pub(super) async fn request_connect_back(
     by: &Requester,
     request: pb::SummonRequest,
 ) -> Result<pb::SummonResponse, ApiError> {
-    let mut errand = required("errand", request.errand)?;
-    let volume = volume::resolve_relay_target(core, by, &mut errand).await?;
+    let mut relay_request = required("errand", request.errand)?;
+    let volume = volume::resolve_relay_target(core, by, &mut relay_request).await?;
     let view = core.read_current().await?;
-    if let Some(service) = on_demand_service(&view, &errand)
+    if let Some(service) = on_demand_service(&view, &relay_request)
         && let Some(wake) = autoscale::wake(&view, &service.spec.name)
     {
         by.authorize(&view, [Target::Service(&service.spec)])?;
         core.reports.push_change(wake);
     }
-    let (node, reached) = match errand.what {
+    let (node, reached) = match relay_request.what {
         Some(What::Upgrade(_) | What::Talk(_)) => {
             by.authorize_daemon_access()?;
-            daemon_target(&view, &errand.reference)?
+            daemon_target(&view, &relay_request.reference)?
         }
-        Some(What::Build(_)) => build_target(&view, &errand.reference)?,
-        Some(What::ShowDisk(_)) => daemon_target(&view, &errand.reference)?,
+        Some(What::Build(_)) => build_target(&view, &relay_request.reference)?,
+        Some(What::ShowDisk(_)) => daemon_target(&view, &relay_request.reference)?,
         Some(What::ExportVolume(_) | What::ImportVolume(_)) => {
-            let (node, reached) = daemon_target(&view, &errand.reference)?;
+            let (node, reached) = daemon_target(&view, &relay_request.reference)?;
             (node, pb::Reached { task_name: volume, ..reached })
         }
-        _ => container_target(&view, by, &errand.reference)?,
+        _ => container_target(&view, by, &relay_request.reference)?,
     };
-    if matches!(errand.what, Some(What::RemoveVolume(_) | What::RemoveGeneration(_))) {
+    if matches!(relay_request.what, Some(What::RemoveVolume(_) | What::RemoveGeneration(_))) {
         return Err(ApiError::precondition("a volume cannot be removed through a relay request").hint("use `cluster volume rm NAME`"));
     }
-    if matches!(errand.what, Some(What::BackupProcess(_) | What::RenameVolume(_))) {
+    if matches!(relay_request.what, Some(What::BackupProcess(_) | What::RenameVolume(_))) {
         return Err(
             ApiError::denied("only the leader may send this relay request").hint("use `cluster volume backup` or `cluster volume restore`")
         );
     }
-    let summons = pb::Summons { id: request.request_id, manager: request.manager, task: reached.task.clone(), errand: Some(errand) };
-    let sent = wait_for_session(core, node).await.is_some_and(|session| session.send(Item::Summons(summons)));
+    let connect_request =
+        pb::Summons { id: request.request_id, manager: request.manager, task: reached.task.clone(), errand: Some(relay_request) };
+    let sent = wait_for_session(core, node).await.is_some_and(|session| session.send(Item::Summons(connect_request)));
     if sent {
         return Ok(pb::SummonResponse { reached: Some(reached) });
     }
@@ -140,14 +143,15 @@ pub(super) async fn run(control: &ControlService, node: &Node, what: What) -> Re
 pub(super) async fn connect(control: &ControlService, node: &Node, what: What) -> Result<NodeConnection, ApiError> {
     let core = &control.core;
     let view = core.raft.view();
-    let own = view.node(core.node).and_then(|node| node.manager.as_ref()).map(|seat| seat.address.to_string()).unwrap_or_default();
-    let errand = Some(pb::Errand { reference: node.id.to_string(), what: Some(what) });
-    let summon = async |id: &str| {
-        let summons = pb::Summons { id: id.to_owned(), manager: own, task: String::new(), errand };
-        let sent = wait_for_session(core, node).await.is_some_and(|session| session.send(Item::Summons(summons)));
+    let own =
+        view.node(core.node).and_then(|node| node.manager.as_ref()).map(|raft_member| raft_member.address.to_string()).unwrap_or_default();
+    let relay_request = Some(pb::Errand { reference: node.id.to_string(), what: Some(what) });
+    let request_connection = async |id: &str| {
+        let connect_request = pb::Summons { id: id.to_owned(), manager: own, task: String::new(), errand: relay_request };
+        let sent = wait_for_session(core, node).await.is_some_and(|session| session.send(Item::Summons(connect_request)));
         if sent { Ok(()) } else { Err(ApiError::unavailable("it is not connected")) }
     };
-    relay::connect_node(&control.relay, node.id, summon).await
+    relay::connect_node(&control.relay, node.id, request_connection).await
 }
 
 /// Resolves a reference to a node's daemon.

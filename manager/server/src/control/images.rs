@@ -126,9 +126,9 @@ impl Images for ControlService {
             address: address.to_string(),
             is_manager: is_manager(node),
         };
-        let keepers = images::blob_holders(&view).zip(images::peer_registries(&view)).map(holder);
+        let holders = images::blob_holders(&view).zip(images::peer_registries(&view)).map(holder);
         let root_pem = view.cluster().map(|cluster| cluster.trusted_roots()).unwrap_or_default();
-        Ok(response_with_freshness((pb::ListKeepersResponse { keepers: keepers.collect(), root_pem }, freshness)))
+        Ok(response_with_freshness((pb::ListKeepersResponse { keepers: holders.collect(), root_pem }, freshness)))
     }
 
     async fn review_content(&self, request: Request<pb::ReviewContentRequest>) -> Result<Response<pb::ReviewContentResponse>, Status> {

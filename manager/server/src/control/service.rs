@@ -112,18 +112,18 @@ fn find_revision(view: &View, service: &Service, number: u64) -> Result<Version,
 }
 
 /// Pauses, resumes or promotes the update in progress.
-pub(super) async fn steer(
+pub(super) async fn control_update(
     core: &Core,
     key: IdempotencyKey,
     by: &Requester,
     request: pb::SteerUpdateRequest,
 ) -> Result<pb::SteerUpdateResponse, ApiError> {
-    let steer = pb::Steer::try_from(request.steer).map_err(|_| FieldError::new("steer", "is not a known value"))?.into();
+    let rollout_action = pb::Steer::try_from(request.steer).map_err(|_| FieldError::new("steer", "is not a known value"))?.into();
     let view = core.read_current().await?;
     let service = reference::service(&view, &request.reference)?;
     by.authorize(&view, [Target::Service(&service.spec)])?;
     let id = service.id;
-    let view = core.propose(key, vec![Change::Service(id, ServiceStep::Steer(service.spec_version, steer))]).await?;
+    let view = core.propose(key, vec![Change::Service(id, ServiceStep::Control(service.spec_version, rollout_action))]).await?;
     Ok(pb::SteerUpdateResponse { service: Some(current_message(&view, id)?) })
 }
 

@@ -198,10 +198,10 @@ fn deploy_response(baseline: Baseline, plan: &Plan, warnings: Vec<String>) -> pb
 }
 
 fn step_message(step: &PlanStep) -> pb::StackStep {
-    let (deed, fields) = match &step.deed {
+    let (action, fields) = match &step.action {
         StepAction::Create => (pb::stack_step::Deed::Create, Vec::new()),
         StepAction::Update(fields) => (pb::stack_step::Deed::Update, fields.iter().map(preview::field_change_message).collect()),
         StepAction::Remove => (pb::stack_step::Deed::Remove, Vec::new()),
     };
-    pb::StackStep { deed: deed.into(), noun: step.noun.to_owned(), name: step.name.clone(), fields }
+    pb::StackStep { deed: action.into(), noun: step.noun.to_owned(), name: step.name.clone(), fields }
 }

@@ -112,15 +112,15 @@ fn nodes_with_data<'v>(view: &'v View, named: &Named) -> impl Iterator<Item = &'
 /// Resolves the volume of an export or import request, and rewrites the request with the volume's
 /// name and node. For an import, assigns the volume to a node if it has none yet. Returns a
 /// description of the volume for messages.
-pub(super) async fn resolve_relay_target(core: &Arc<Core>, by: &Requester, errand: &mut pb::Errand) -> Result<String, ApiError> {
-    let (name, comes) = match &mut errand.what {
+pub(super) async fn resolve_relay_target(core: &Arc<Core>, by: &Requester, relay_request: &mut pb::Errand) -> Result<String, ApiError> {
+    let (name, comes) = match &mut relay_request.what {
         Some(What::ExportVolume(wanted)) => (&mut wanted.name, false),
         Some(What::ImportVolume(wanted)) => (&mut wanted.name, true),
         _ => return Ok(String::new()),
     };
     let view = core.read_current().await?;
-    let named = reference::volume(&view, &errand.reference)?;
-    let NamedContent::Volume(volume) = &named.content else { return Err(ApiError::not_found("volume", &errand.reference)) };
+    let named = reference::volume(&view, &relay_request.reference)?;
+    let NamedContent::Volume(volume) = &named.content else { return Err(ApiError::not_found("volume", &relay_request.reference)) };
     by.authorize(&view, comes.then_some(Target::Volume(&named.name)))?;
     name.clone_from(&named.name);
     if !volume.options.is_empty() {
@@ -133,7 +133,7 @@ pub(super) async fn resolve_relay_target(core: &Arc<Core>, by: &Requester, erran
     if comes || awaits_rename(&view, named) {
         check_not_moving(core, &view, named).await?;
     }
-    if let Some(What::ExportVolume(wanted @ pb::ExportVolume { max_pause_ms: 0, .. })) = &mut errand.what {
+    if let Some(What::ExportVolume(wanted @ pb::ExportVolume { max_pause_ms: 0, .. })) = &mut relay_request.what {
         wanted.max_pause_ms = pause_limit(&view, named).as_millis().try_into().unwrap_or(u64::MAX);
     }
     if comes && volume.is_missing {
@@ -149,7 +149,7 @@ pub(super) async fn resolve_relay_target(core: &Arc<Core>, by: &Requester, erran
         None if comes => assign_node(core, &view, named.id).await?,
         None => return Err(ApiError::precondition(format!("volume `{}` has no data yet", named.name))),
     };
-    errand.reference = node.to_string();
+    relay_request.reference = node.to_string();
     Ok(format!("volume {}", named.name))
 }
 

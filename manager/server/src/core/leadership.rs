@@ -83,14 +83,14 @@ impl Core {
 
     fn is_own(&self, leader: Option<(u64, SocketAddr)>) -> bool {
         let view = self.raft.view();
-        let own = view.node(self.node).and_then(|node| node.manager.as_ref()).map(|seat| seat.raft_id);
+        let own = view.node(self.node).and_then(|node| node.manager.as_ref()).map(|raft_member| raft_member.raft_id);
         leader.is_some_and(|(id, _)| Some(id) == own)
     }
 
     /// Returns the leader's node.
     pub(crate) fn leader_node<'v>(&self, view: &'v View) -> Option<&'v Arc<Node>> {
         let (leader, _) = self.raft.leadership().borrow().leader?;
-        view.nodes().find(|node| node.manager.as_ref().is_some_and(|seat| seat.raft_id == leader))
+        view.nodes().find(|node| node.manager.as_ref().is_some_and(|raft_member| raft_member.raft_id == leader))
     }
 
     /// Returns the error for an agent or client that reached a manager that is not the leader. It

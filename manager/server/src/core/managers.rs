@@ -47,10 +47,10 @@ impl ManagerPresence {
 
 /// Returns the addresses of the managers, with those that are ready first.
 pub(crate) fn manager_addresses(view: &View) -> Vec<String> {
-    let mut seats: Vec<_> =
+    let mut raft_members: Vec<_> =
         view.nodes().filter_map(|node| Some((node.status.state != NodeState::Ready, node.manager.as_ref()?.address))).collect();
-    seats.sort();
-    seats.into_iter().map(|(_, address)| address.to_string()).collect()
+    raft_members.sort();
+    raft_members.into_iter().map(|(_, address)| address.to_string()).collect()
 }
 
 impl Core {
@@ -68,8 +68,9 @@ impl Core {
 
     /// Like [`Core::probe_managers`], with another timeout.
     pub(crate) async fn probe_managers_within(&self, view: &View, timeout: Duration) -> BTreeSet<NodeId> {
-        let seats = view.nodes().filter_map(|node| Some((node.id, node.manager.as_ref()?.address)));
-        let probes = seats.map(async |(node, address)| (node == self.node || self.probe_manager(address, timeout).await).then_some(node));
+        let raft_members = view.nodes().filter_map(|node| Some((node.id, node.manager.as_ref()?.address)));
+        let probes =
+            raft_members.map(async |(node, address)| (node == self.node || self.probe_manager(address, timeout).await).then_some(node));
         futures::future::join_all(probes).await.into_iter().flatten().collect()
     }
 

@@ -53,8 +53,8 @@ impl Core {
             Some(known) => Change::Update { object, expect: known.meta.version },
             None => Change::Create(object),
         }];
-        if let Some(open) = self.raft.view().cluster().filter(|cluster| cluster.sealing.is_none()) {
-            let sealed = Cluster { sealing: Some(EncryptionConfig::default()), ..Cluster::clone(open) };
+        if let Some(open) = self.raft.view().cluster().filter(|cluster| cluster.encryption.is_none()) {
+            let sealed = Cluster { encryption: Some(EncryptionConfig::default()), ..Cluster::clone(open) };
             changes.push(Change::Update { object: Object::Cluster(Arc::new(sealed)), expect: open.meta.version });
         }
         self.propose(key, changes).await?.named(id).cloned().ok_or_else(|| ApiError::not_found(noun, name))

@@ -41,8 +41,9 @@ pub(super) type RecoveryWatch = watch::Sender<RecoveryStatus>;
 async fn check_once(core: &Core) {
     let view = core.raft.view();
     let own = view.cluster().map_or(0, |cluster| cluster.incarnation);
-    let seats = view.nodes().filter(|node| node.id != core.node).filter_map(|node| Some(node.manager.as_ref()?.address));
-    let others: BTreeSet<SocketAddr> = seats.chain(view.cluster().iter().flat_map(|cluster| cluster.given_up.iter().copied())).collect();
+    let raft_members = view.nodes().filter(|node| node.id != core.node).filter_map(|node| Some(node.manager.as_ref()?.address));
+    let others: BTreeSet<SocketAddr> =
+        raft_members.chain(view.cluster().iter().flat_map(|cluster| cluster.given_up.iter().copied())).collect();
     let answers = others.into_iter().map(async |address| (fetch_incarnation(core, address).await, address));
     let newest = futures::future::join_all(answers).await.into_iter().max().filter(|(theirs, _)| *theirs > own);
     core.successor.send_if_modified(|known| {

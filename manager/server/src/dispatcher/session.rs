@@ -42,7 +42,7 @@ pub(crate) struct Session {
     /// is updated when the node is asked to renew the certificate.
     peer: AgentPeer,
     /// Whether the node is assumed to be a Raft member.
-    seated: bool,
+    is_raft_member: bool,
     stamp: SessionStamp,
     /// The task assignments last sent.
     sent: Option<Assignments>,
@@ -86,7 +86,7 @@ impl Session {
             outbox,
             // Assume that a manager is still a Raft member. If it lost its membership while it was
             // disconnected, `needs_renewal` then detects the change and requests one renewal.
-            seated: peer.role == Role::Manager,
+            is_raft_member: peer.role == Role::Manager,
             peer,
             stamp,
             sent: None,
@@ -278,9 +278,9 @@ impl Session {
     /// role. Renewal is needed if the node's role changed, or if it lost its Raft membership. The
     /// second condition catches a node that was demoted and promoted again between two checks.
     fn needs_renewal(&mut self, node: &Node) -> bool {
-        let (role, seated) = (node.role(), node.manager.is_some());
-        let otherwise = role != self.peer.role || (role == Role::Manager && self.seated && !seated);
-        (self.peer.role, self.seated) = (role, seated);
+        let (role, is_raft_member) = (node.role(), node.manager.is_some());
+        let otherwise = role != self.peer.role || (role == Role::Manager && self.is_raft_member && !is_raft_member);
+        (self.peer.role, self.is_raft_member) = (role, is_raft_member);
         otherwise
     }
 

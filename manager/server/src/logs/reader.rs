@@ -117,8 +117,8 @@ impl LogReader {
         // A task that was named explicitly gets a notice if it has no logs. For a service, such
         // tasks are skipped.
         let tasks: Vec<Arc<Task>> = tasks.filter(|task| self.wanted.of.is_empty() || has_container(task)).collect();
-        let patience = if self.wanted.archives.is_empty() { FIRST_RESPONSE_TIMEOUT } else { SEARCH_MERGE_DELAY };
-        let mut lines = LogMerger::new(if self.wanted.follow { MERGE_DELAY } else { patience });
+        let first_wait = if self.wanted.archives.is_empty() { FIRST_RESPONSE_TIMEOUT } else { SEARCH_MERGE_DELAY };
+        let mut lines = LogMerger::new(if self.wanted.follow { MERGE_DELAY } else { first_wait });
         let goes_on = self.follows_new_tasks();
         if !goes_on {
             self.await_sessions(&view, &tasks).await;

@@ -44,7 +44,7 @@ pub struct FirstNode {
     /// The cluster's address pool. The default is [`NetworkPool::large`].
     pub network: NetworkPool,
     /// The encryption at rest settings. `None` allows versions without that feature to join.
-    pub sealing: Option<EncryptionConfig>,
+    pub encryption: Option<EncryptionConfig>,
     /// Whether the overlay is encrypted.
     pub overlay_encryption: bool,
     /// Whether containers have IPv6 addresses.
@@ -147,7 +147,7 @@ impl NewCluster {
             join,
             network: self.birth.network,
             given_up: Vec::new(),
-            sealing: self.birth.sealing.clone(),
+            encryption: self.birth.encryption.clone(),
             node_timeout: None,
             docker_settings: None,
             overlay: self.birth.overlay_encryption.then(|| OverlayConfig::encrypted(self.birth.network.data_port, now)),

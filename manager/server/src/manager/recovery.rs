@@ -119,8 +119,8 @@ fn begin_restore(view: &View, source: &RecoverySource) -> Result<Vec<Change>, Ap
 }
 
 fn next_incarnation(cluster: &Arc<Cluster>, view: &View, survivor: &Survivor, now: Timestamp) -> Change {
-    let seats = view.nodes().filter(|node| node.id != survivor.node).filter_map(|node| Some(node.manager.as_ref()?.address));
-    let given_up = seats.chain(cluster.given_up.iter().copied()).filter(|address| *address != survivor.address).collect();
+    let raft_members = view.nodes().filter(|node| node.id != survivor.node).filter_map(|node| Some(node.manager.as_ref()?.address));
+    let given_up = raft_members.chain(cluster.given_up.iter().copied()).filter(|address| *address != survivor.address).collect();
     let incarnation = now.0.max(cluster.incarnation + 1);
     let cluster_now = Cluster { incarnation, given_up, ..Cluster::clone(cluster) };
     Change::Update { object: Object::Cluster(Arc::new(cluster_now)), expect: cluster.meta.version }
@@ -137,9 +137,9 @@ fn with_role(node: &Node, role: Role) -> Change {
     Change::Update { object: Object::Node(Arc::new(Node { spec, ..node.clone() })), expect: node.meta.version }
 }
 
-fn make_sole_manager(view: &View, survivor: &Survivor, seat: RaftMember) -> Vec<Change> {
+fn make_sole_manager(view: &View, survivor: &Survivor, raft_member: RaftMember) -> Vec<Change> {
     if let Some(node) = view.node(survivor.node) {
-        return vec![with_role(node, Role::Manager), Change::Node(node.id, NodeStep::Seat(Some(seat)))];
+        return vec![with_role(node, Role::Manager), Change::Node(node.id, NodeStep::Seat(Some(raft_member)))];
     }
     let node = Node {
         meta: Meta::default(),
@@ -147,7 +147,7 @@ fn make_sole_manager(view: &View, survivor: &Survivor, seat: RaftMember) -> Vec<
         spec: NodeSpec { role: Role::Manager, ..NodeSpec::default() },
         description: survivor.description.clone(),
         status: NodeStatus { address: survivor.address.ip().to_string(), ..NodeStatus::default() },
-        manager: Some(seat),
+        manager: Some(raft_member),
         number: None,
         found_volumes: [].into(),
         network: NodeNetwork::default(),
@@ -183,7 +183,7 @@ mod tests {
             address: address(9),
             certificate_lifetime: Duration::from_secs(60),
             network,
-            sealing: None,
+            encryption: None,
             ipv6: false,
             overlay_encryption: false,
         };

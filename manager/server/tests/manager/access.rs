@@ -99,8 +99,9 @@ async fn the_deploy_role_gets_no_host_access() {
     // The token also cannot exec into the container or reach a host's daemon, which executes any
     // request.
     for what in [What::Exec(pb::Exec::default()), What::Talk(pb::Talk {}), What::Upgrade(pb::Upgrade::default())] {
-        let errand = pb::ToNode { item: Some(pb::to_node::Item::Errand(pb::Errand { reference: "agent".into(), what: Some(what) })) };
-        let refusal = control(&bed, &text).relay(request_with_token(&text, tokio_stream::once(errand))).await.unwrap_err();
+        let relay_request =
+            pb::ToNode { item: Some(pb::to_node::Item::Errand(pb::Errand { reference: "agent".into(), what: Some(what) })) };
+        let refusal = control(&bed, &text).relay(request_with_token(&text, tokio_stream::once(relay_request))).await.unwrap_err();
         assert_eq!(refusal.code(), Code::PermissionDenied, "{refusal}");
     }
 }

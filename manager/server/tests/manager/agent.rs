@@ -27,7 +27,7 @@ pub(crate) struct AgentState {
     pub(crate) sequence: u64,
     pub(crate) committed: u64,
     pub(crate) logs_wanted: Vec<pb::LogsWanted>,
-    pub(crate) summons: Vec<pb::Summons>,
+    pub(crate) connect_request: Vec<pb::Summons>,
     pub(crate) usage_wanted: Vec<pb::UsageWanted>,
     pub(crate) renewals: u32,
     /// The last complete network view.
@@ -39,7 +39,7 @@ pub(crate) struct AgentState {
     /// The chunks of an incomplete view.
     pieces: ViewUpdate,
     /// The number of endpoint deltas received.
-    pub(crate) turnovers: usize,
+    pub(crate) endpoint_deltas: usize,
     /// Whether views are applied without being acknowledged, as if the host's network setup hung.
     pub(crate) silent: bool,
     /// All tasks that the agent has been told to stop.
@@ -161,7 +161,7 @@ fn handle_message(seen: &mut AgentState, message: pb::ManagerMessage) -> Option<
         }
         Down::ReportsCommitted(count) => seen.committed = count,
         Down::LogsWanted(wanted) => seen.logs_wanted.push(wanted),
-        Down::Summons(summons) => seen.summons.push(summons),
+        Down::Summons(connect_request) => seen.connect_request.push(connect_request),
         Down::UsageWanted(wanted) => seen.usage_wanted.push(wanted),
         Down::RenewNow(pb::RenewNow {}) => seen.renewals += 1,
         Down::Welcome(_) | Down::Values(_) | Down::Certificates(_) | Down::Ahead(_) | Down::HeartbeatPeriodMs(_) | Down::LogsDone(_) => {}
@@ -192,7 +192,7 @@ fn apply_network_chunk(seen: &mut AgentState, piece: pb::NetworkPiece) -> Option
     assert_eq!(piece.full, seen.views == 0 && seen.pieces == ViewUpdate::default(), "a session begins with a full view");
     let whole = seen.pieces.accumulate(piece.try_into().unwrap(), more)?;
     assert!(version > seen.version || seen.views == 0, "versions grow");
-    seen.turnovers += whole.turnovers.len();
+    seen.endpoint_deltas += whole.endpoint_deltas.len();
     whole.apply(&mut seen.view).unwrap();
     (seen.version, seen.views) = (version, seen.views + 1);
     (!seen.silent).then_some(Up::NetworkApplied(pb::NetworkApplied { version }))

@@ -24,7 +24,7 @@ impl Prober for Recorder {
 
     async fn exchange(&self, probe: Probe) -> Result<ProbeResult, String> {
         self.0.lock().unwrap().push(probe);
-        Ok(ProbeResult { small: true, full: false, trouble: Some("no full ones".to_owned()) })
+        Ok(ProbeResult { small: true, full: false, last_error: Some("no full ones".to_owned()) })
     }
 }
 

@@ -23,23 +23,23 @@ struct Caller {
 
 fn call(bed: &TestBed, reference: &str) -> Caller {
     let (says, said) = mpsc::channel(4);
-    let errand = pb::Errand { reference: reference.to_owned(), what: Some(pb::errand::What::Exec(pb::Exec::default())) };
-    says.try_send(pb::ToNode { item: Some(Asked::Errand(errand)) }).unwrap();
+    let relay_request = pb::Errand { reference: reference.to_owned(), what: Some(pb::errand::What::Exec(pb::Exec::default())) };
+    says.try_send(pb::ToNode { item: Some(Asked::Errand(relay_request)) }).unwrap();
     let mut control = bed.control.clone();
     let answer = tokio::spawn(async move { control.relay(ReceiverStream::new(said)).await.map(tonic::Response::into_inner) });
     Caller { says, answer }
 }
 
 pub(crate) async fn next_connect_back_request(agent: &Agent) -> pb::Summons {
-    let summons = async {
+    let connect_request = async {
         loop {
-            if let Some(summons) = agent.told.lock().unwrap().summons.pop() {
-                return summons;
+            if let Some(connect_request) = agent.told.lock().unwrap().connect_request.pop() {
+                return connect_request;
             }
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(WAIT_TIMEOUT, summons).await.unwrap()
+    tokio::time::timeout(WAIT_TIMEOUT, connect_request).await.unwrap()
 }
 
 /// Connects back as a node for a relay request, and sends the given messages.
@@ -56,9 +56,9 @@ async fn messages_and_disconnects_are_relayed_between_client_and_node() {
     let bed = TestBed::new().await;
     let (own, agent) = Agent::with_tasks(&bed, 1).await;
     let caller = call(&bed, "web");
-    let summons = next_connect_back_request(&agent).await;
-    assert_eq!(summons.manager, bed.address.to_string());
-    let mut heard = connect_back(&bed, &own, &summons.id, &[Said::Output(b"hello".as_slice().into())]).await.unwrap();
+    let connect_request = next_connect_back_request(&agent).await;
+    assert_eq!(connect_request.manager, bed.address.to_string());
+    let mut heard = connect_back(&bed, &own, &connect_request.id, &[Said::Output(b"hello".as_slice().into())]).await.unwrap();
     let mut answer = caller.answer.await.unwrap().unwrap();
     let first = answer.message().await.unwrap().unwrap();
     let Some(Said::Reached(reached)) = first.item else { panic!("the first message does not identify the target") };
@@ -76,8 +76,8 @@ async fn only_the_requested_node_may_connect_back() {
     let ((own, agent), other) = (Agent::with_tasks(&bed, 1).await, bed.join("w2").await);
     assert_eq!(connect_back(&bed, &own, "guessed", &[]).await.unwrap_err().code(), Code::NotFound);
     let caller = call(&bed, "web.1");
-    let summons = next_connect_back_request(&agent).await;
-    drop(connect_back(&bed, &other, &summons.id, &[Said::Output(b"trust me".as_slice().into())]).await);
+    let connect_request = next_connect_back_request(&agent).await;
+    drop(connect_back(&bed, &other, &connect_request.id, &[Said::Output(b"trust me".as_slice().into())]).await);
     assert_eq!(caller.answer.await.unwrap().unwrap_err().code(), Code::PermissionDenied);
 }
 

@@ -82,7 +82,7 @@ impl TestBed {
             address,
             certificate_lifetime,
             network,
-            sealing: None,
+            encryption: None,
             ipv6: false,
             overlay_encryption: false,
         };
@@ -101,9 +101,9 @@ impl TestBed {
         let address = listener.local_addr().unwrap();
         let (gate, port) = open(listener, &credentials);
         let request = pb::SeatRequest { address: address.to_string() };
-        let seat = RaftClient::new(self.channel(&credentials)).seat(request).await.unwrap().into_inner();
+        let raft_member = RaftClient::new(self.channel(&credentials)).seat(request).await.unwrap().into_inner();
         let dir = tempfile::tempdir().unwrap();
-        let raft = Raft::start(raft_config(dir.path(), seat.raft_id, address, &credentials)).await.unwrap();
+        let raft = Raft::start(raft_config(dir.path(), raft_member.raft_id, address, &credentials)).await.unwrap();
         Self::serve(dir, address, (gate, port), ManagerConfig::default(), raft, credentials)
     }
 

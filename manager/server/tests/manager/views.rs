@@ -73,7 +73,7 @@ async fn every_node_receives_all_endpoints_and_its_networks_before_its_tasks() {
     for agent in &agents {
         bed.until("the others are gone", async || endpoints(agent, "web") == wanted).await;
     }
-    assert_eq!(agents.each_ref().map(|agent| agent.told.lock().unwrap().turnovers > 0), [true, false]);
+    assert_eq!(agents.each_ref().map(|agent| agent.told.lock().unwrap().endpoint_deltas > 0), [true, false]);
     let stopped = async || agents.iter().map(told_to_stop).sum::<usize>() == 3;
     bed.until("they are told to stop", stopped).await;
 }

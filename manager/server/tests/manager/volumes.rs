@@ -31,9 +31,9 @@ async fn a_volume_cannot_be_moved_while_it_is_being_removed() {
 
     let request = pb::RemoveVolumeRequest { reference: "db".into(), ..Default::default() };
     let removal = tokio::spawn(async move { remover.remove_volume(request).await });
-    let summons = next_connect_back_request(&from).await;
-    assert_eq!(summons.errand.unwrap().what, Some(What::RemoveVolume("db".into())));
-    let _deletes = connect_back(&bed, &own, &summons.id, &[]).await.unwrap();
+    let connect_request = next_connect_back_request(&from).await;
+    assert_eq!(connect_request.errand.unwrap().what, Some(What::RemoveVolume("db".into())));
+    let _deletes = connect_back(&bed, &own, &connect_request.id, &[]).await.unwrap();
 
     let request = pb::MoveVolumesRequest { references: vec!["db".into()], node: "w2".into() };
     let mut moving = control.move_volumes(request).await.unwrap().into_inner();
@@ -79,9 +79,9 @@ async fn report_volumes(agent: &Agent, volumes: &[&str]) {
 async fn next_request_id(agent: &Agent, is_it: fn(&What) -> bool) -> String {
     let found = async {
         loop {
-            let summons = next_connect_back_request(agent).await;
-            if summons.errand.and_then(|errand| errand.what).is_some_and(|what| is_it(&what)) {
-                return summons.id;
+            let connect_request = next_connect_back_request(agent).await;
+            if connect_request.errand.and_then(|relay_request| relay_request.what).is_some_and(|what| is_it(&what)) {
+                return connect_request.id;
             }
         }
     };
@@ -112,7 +112,7 @@ async fn a_volume_cannot_move_to_a_node_with_untracked_data_of_the_same_name() {
     report_volumes(&hosts[1].1, &["db"]).await;
     let refused = moving.message().await.unwrap_err();
     assert_eq!(refused.message(), "w2 still has data from an earlier volume named db");
-    assert!(hosts[1].1.told.lock().unwrap().summons.is_empty(), "it is left alone");
+    assert!(hosts[1].1.told.lock().unwrap().connect_request.is_empty(), "it is left alone");
 }
 
 /// The second move waits for its target to delete a stale copy. Meanwhile the first move finishes

@@ -468,26 +468,26 @@ fn a_rollback_uses_the_config_of_the_spec_that_it_replaces() {
     assert_eq!(update.message, "rolling back to revision 1: web.1 failed");
 }
 
-fn update_status_change(state: UpdateState, steered: Version) -> Change {
-    let status = UpdateStatus { state, target: Version(2), steered, failed: 3, ..UpdateStatus::default() };
+fn update_status_change(state: UpdateState, last_action: Version) -> Change {
+    let status = UpdateStatus { state, target: Version(2), last_action, failed: 3, ..UpdateStatus::default() };
     Change::Service(SERVICE, ServiceStep::Update(status))
 }
 
 #[test]
 fn rollout_actions_are_accepted_only_in_a_matching_update_state() {
     let mut state = web();
-    let steer = |steer| Change::Service(SERVICE, ServiceStep::Steer(Version(2), steer));
-    assert!(apply(&mut state, steer(RolloutAction::Pause)).is_err(), "there is no update");
+    let control_update = |rollout_action| Change::Service(SERVICE, ServiceStep::Control(Version(2), rollout_action));
+    assert!(apply(&mut state, control_update(RolloutAction::Pause)).is_err(), "there is no update");
     apply(&mut state, update_status_change(UpdateState::Updating, Version(0))).unwrap();
-    assert!(apply(&mut state, steer(RolloutAction::Promote)).is_err(), "no canary is waiting");
-    apply(&mut state, steer(RolloutAction::Pause)).unwrap();
+    assert!(apply(&mut state, control_update(RolloutAction::Promote)).is_err(), "no canary is waiting");
+    apply(&mut state, control_update(RolloutAction::Pause)).unwrap();
     let update = |state: &State| state.view().service(SERVICE).unwrap().update.clone().unwrap();
     assert_eq!(update(&state).failed, 3);
-    apply(&mut state, steer(RolloutAction::Resume)).unwrap();
+    apply(&mut state, control_update(RolloutAction::Resume)).unwrap();
     let resumed = update(&state);
     assert_eq!((resumed.failed, resumed.forgiven, resumed.counted), (0, state.index(), state.index()));
-    apply(&mut state, update_status_change(UpdateState::Canary, resumed.steered)).unwrap();
-    apply(&mut state, steer(RolloutAction::Promote)).unwrap();
+    apply(&mut state, update_status_change(UpdateState::Canary, resumed.last_action)).unwrap();
+    apply(&mut state, control_update(RolloutAction::Promote)).unwrap();
     assert_eq!((update(&state).state, update(&state).promoted), (UpdateState::Updating, true));
 }
 
@@ -495,7 +495,7 @@ fn rollout_actions_are_accepted_only_in_a_matching_update_state() {
 fn a_stale_rollout_status_does_not_undo_a_pause() {
     let mut state = web();
     apply(&mut state, update_status_change(UpdateState::Updating, Version(0))).unwrap();
-    apply(&mut state, Change::Service(SERVICE, ServiceStep::Steer(Version(2), RolloutAction::Pause))).unwrap();
+    apply(&mut state, Change::Service(SERVICE, ServiceStep::Control(Version(2), RolloutAction::Pause))).unwrap();
     assert!(is_refused(&apply(&mut state, update_status_change(UpdateState::Updating, Version(0)))));
     assert_eq!(state.view().service(SERVICE).unwrap().update.as_ref().unwrap().state, UpdateState::Paused);
 }

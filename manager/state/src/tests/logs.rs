@@ -121,12 +121,12 @@ fn any_endpoint() -> impl Strategy<Value = Endpoint> {
 
 fn any_network_step() -> impl Strategy<Value = NetworkStep> {
     let owner = prop_oneof![(0..3_u128).prop_map(|node| BlockOwner::Node(NodeId::from_bits(node))), Just(BlockOwner::Services)];
-    let loan = || ((0..3_u128).prop_map(NodeId::from_bits), 1..3_u64);
+    let lease_id = || ((0..3_u128).prop_map(NodeId::from_bits), 1..3_u64);
     prop_oneof![
-        1 => (0..5_u32, loan()).prop_map(|(number, (node, loan))| NetworkStep::Claim(number, BlockOwner::Lent { node, loan })),
-        1 => loan().prop_map(|(node, loan)| NetworkStep::TakeBack(node, loan)),
-        1 => loan().prop_map(|(node, loan)| {
-            let all = (0..4).filter_map(|number| network(number, 28).block(0)?.address(loan));
+        1 => (0..5_u32, lease_id()).prop_map(|(number, (node, lease_id))| NetworkStep::Claim(number, BlockOwner::Leased { node, lease_id })),
+        1 => lease_id().prop_map(|(node, lease_id)| NetworkStep::TakeBack(node, lease_id)),
+        1 => lease_id().prop_map(|(node, lease_id)| {
+            let all = (0..4).filter_map(|number| network(number, 28).block(0)?.address(lease_id));
             NetworkStep::Names(node, all.map(|address| (address, vec!["db".to_owned()])).collect())
         }),
         2 => (0..5_u32, owner).prop_map(|(number, owner)| NetworkStep::Claim(number, owner)),

@@ -105,7 +105,7 @@ pub(super) fn cluster(number: u128) -> Arc<Cluster> {
         join: JoinSecrets { worker: secret.clone(), manager: secret },
         network: NetworkPool::large(),
         given_up: Vec::new(),
-        sealing: None,
+        encryption: None,
         overlay: None,
         ipv6: false,
         manager_policy: None,

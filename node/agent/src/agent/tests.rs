@@ -35,7 +35,7 @@ fn wanted(number: u128, desired: DesiredState, image: &str) -> Arc<TaskAssignmen
         ports: Vec::new(),
         addresses: Vec::new(),
         generic: Default::default(),
-        beside: None,
+        network_parent: None,
         generations: [].into(),
         is_autoscaled: false,
     })
@@ -253,14 +253,14 @@ async fn a_follower_redirects_the_agent_to_the_leader() {
 #[tokio::test]
 async fn a_manager_added_during_a_session_is_tried_on_reconnect() {
     let mut lab = Lab::new().await;
-    let mut newcomer = FakeManager::start().await;
+    let mut added_endpoint = FakeManager::start().await;
     let _agent = lab.agent().await;
     let session = lab.manager.welcome(1).await;
-    let managers = vec![newcomer.address.clone()];
+    let managers = vec![added_endpoint.address.clone()];
     session.send(Item::Welcome(pb::Welcome { heartbeat_period_ms: 60_000, manager_addresses: managers, ..Default::default() })).await;
     drop(session);
     lab.manager.refuse((0..1000).map(|_| Status::unavailable("gone")));
-    drop(newcomer.welcome(2).await);
+    drop(added_endpoint.welcome(2).await);
 }
 
 #[tokio::test]
@@ -313,10 +313,10 @@ async fn a_rejection_other_than_removal_stops_no_tasks() {
 async fn a_corrupt_task_store_restarts_no_container() {
     let mut lab = Lab::new().await;
     lab.settled(1).await.shutdown().await;
-    let ledger = lab.directory.path().join("agent/ledger");
-    let mut bytes = std::fs::read(&ledger).unwrap();
+    let task_store = lab.directory.path().join("agent/ledger");
+    let mut bytes = std::fs::read(&task_store).unwrap();
     bytes[12] ^= 1;
-    std::fs::write(&ledger, bytes).unwrap();
+    std::fs::write(&task_store, bytes).unwrap();
     let agent = lab.agent().await;
     let mut session = lab.manager.welcome(1).await;
     // A delta alone does not show that a container is orphaned.
@@ -374,9 +374,9 @@ async fn logs_are_published_on_request() {
 /// Starts a command in the container of task 1 through the fake manager.
 async fn start_exec(lab: &mut Lab, session: &manager::FakeSession, command: &[&str]) -> manager::RelayStream {
     let exec = pb::Exec { command: command.iter().map(ToString::to_string).collect(), ..pb::Exec::default() };
-    let errand = pb::Errand { reference: "web".to_owned(), what: Some(pb::errand::What::Exec(exec)) };
+    let relay_request = pb::Errand { reference: "web".to_owned(), what: Some(pb::errand::What::Exec(exec)) };
     let (id, manager) = (command.join(" "), lab.manager.address.clone());
-    session.send(Item::Summons(pb::Summons { id: id.clone(), manager, task: task(1).to_string(), errand: Some(errand) })).await;
+    session.send(Item::Summons(pb::Summons { id: id.clone(), manager, task: task(1).to_string(), errand: Some(relay_request) })).await;
     let mut visit = lab.manager.accept_relay().await;
     assert_eq!(visit.next().await, Some(From::Errand(id)));
     visit

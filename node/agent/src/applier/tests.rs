@@ -48,7 +48,7 @@ impl Lab {
             name: format!("net-{version}"),
             subnet: "10.200.0.0/20".parse().unwrap(),
             internal: false,
-            lent: Vec::new(),
+            leased: Vec::new(),
             names: Default::default(),
         };
         let put = vec![Arc::new(ViewItem::Network(network))];

@@ -128,7 +128,7 @@ impl<'a> SessionConnection<'a> {
         let sequence = SessionSequence::begin(&mut agent.fence, stamp).map_err(|refused| SessionEnd::Lost(refused.to_string()))?;
         agent.reports.restart();
         let logs = LogPublisher::new(channel, Arc::clone(&agent.runtime), Arc::clone(&agent.data_path));
-        let readings = UsageSampler::new(Arc::clone(&agent.runtime), Arc::clone(&agent.data_path), &agent.errands);
+        let readings = UsageSampler::new(Arc::clone(&agent.runtime), Arc::clone(&agent.data_path), &agent.relay_handler);
         let mut link = SessionConnection {
             agent,
             inbound,
@@ -240,7 +240,7 @@ impl<'a> SessionConnection<'a> {
             Some(Hear::Ahead(piece)) => self.handle_prefetch(piece)?,
             Some(Hear::LogsWanted(wanted)) => self.logs.open(wanted),
             Some(Hear::UsageWanted(wanted)) => self.readings.start_sample(wanted),
-            Some(Hear::Summons(summons)) => self.agent.errands.spawn(summons),
+            Some(Hear::Summons(connect_request)) => self.agent.relay_handler.spawn(connect_request),
             Some(Hear::LogsDone(subscription)) => self.logs.close(&subscription),
             Some(Hear::ReportsCommitted(count)) => self.agent.reports.committed(count),
             Some(Hear::HeartbeatPeriodMs(period)) => self.set_period(period),
@@ -288,7 +288,7 @@ impl<'a> SessionConnection<'a> {
         let piece = decode(piece)?;
         if let Some(whole) = self.view.accumulate(piece, more) {
             // A mismatch ends the session, and the next one starts with a full view.
-            self.agent.views.update(self.number, version, whole).map_err(|misfit| SessionEnd::Lost(misfit.to_string()))?;
+            self.agent.views.update(self.number, version, whole).map_err(|mismatch| SessionEnd::Lost(mismatch.to_string()))?;
         }
         Ok(())
     }

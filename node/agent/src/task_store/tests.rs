@@ -20,7 +20,7 @@ fn assigned(number: u128) -> Record {
         ports: Vec::new(),
         addresses: Vec::new(),
         generic: Default::default(),
-        beside: None,
+        network_parent: None,
         generations: [].into(),
         is_autoscaled: false,
     }))
@@ -47,7 +47,7 @@ fn record() -> impl Strategy<Value = Record> {
 
 fn reopened(directory: &Path) -> (StoreContents, bool) {
     let opened = TaskStore::open(directory).unwrap();
-    (opened.ledger.contents().clone(), opened.damaged.is_some())
+    (opened.task_store.contents().clone(), opened.damaged.is_some())
 }
 
 proptest! {
@@ -55,11 +55,11 @@ proptest! {
     #[test]
     fn written_records_are_restored_on_reopen(batches in prop::collection::vec(prop::collection::vec(record(), 0..4), 0..6)) {
         let directory = tempfile::tempdir().unwrap();
-        let mut ledger = TaskStore::open(directory.path()).unwrap().ledger;
+        let mut task_store = TaskStore::open(directory.path()).unwrap().task_store;
         for batch in &batches {
-            ledger.append(batch, false).unwrap();
+            task_store.append(batch, false).unwrap();
         }
-        prop_assert_eq!(reopened(directory.path()), (ledger.contents().clone(), false));
+        prop_assert_eq!(reopened(directory.path()), (task_store.contents().clone(), false));
     }
 }
 
@@ -75,12 +75,12 @@ fn the_task_store_of_each_earlier_version_is_read() {
 #[test]
 fn a_write_torn_at_any_byte_drops_only_the_last_record() {
     let directory = tempfile::tempdir().unwrap();
-    let mut ledger = TaskStore::open(directory.path()).unwrap().ledger;
-    ledger.append(&[assigned(1)], true).unwrap();
-    let before = ledger.contents().clone();
+    let mut task_store = TaskStore::open(directory.path()).unwrap().task_store;
+    task_store.append(&[assigned(1)], true).unwrap();
+    let before = task_store.contents().clone();
     let path = directory.path().join("ledger");
     let intact = usize::try_from(fs::metadata(&path).unwrap().len()).unwrap();
-    ledger.append(&[assigned(2)], true).unwrap();
+    task_store.append(&[assigned(2)], true).unwrap();
     let bytes = fs::read(&path).unwrap();
     let (whole, _) = file::parse(&bytes[..intact]).unwrap();
     for length in intact..bytes.len() {
@@ -97,8 +97,8 @@ fn a_write_torn_at_any_byte_drops_only_the_last_record() {
 #[test]
 fn a_file_corrupted_before_intact_records_is_quarantined() {
     let directory = tempfile::tempdir().unwrap();
-    let mut ledger = TaskStore::open(directory.path()).unwrap().ledger;
-    ledger.append(&[assigned(1), assigned(2), Record::Fence(1, 1)], true).unwrap();
+    let mut task_store = TaskStore::open(directory.path()).unwrap().task_store;
+    task_store.append(&[assigned(1), assigned(2), Record::Fence(1, 1)], true).unwrap();
     let path = directory.path().join("ledger");
     let intact = fs::read(&path).unwrap();
     for position in [0, 20, intact.len() / 2] {
@@ -114,10 +114,10 @@ fn a_file_corrupted_before_intact_records_is_quarantined() {
 #[test]
 fn the_file_size_stays_bounded_over_many_appends() {
     let directory = tempfile::tempdir().unwrap();
-    let mut ledger = TaskStore::open(directory.path()).unwrap().ledger;
+    let mut task_store = TaskStore::open(directory.path()).unwrap().task_store;
     let batch: Vec<Record> = (0..50).map(assigned).collect();
     for _ in 0..200 {
-        ledger.append(&batch, false).unwrap();
+        task_store.append(&batch, false).unwrap();
     }
     assert!(fs::metadata(directory.path().join("ledger")).unwrap().len() < 2 * CHECKPOINT_MIN_BYTES);
     assert_eq!(reopened(directory.path()).0.tasks.len(), 50);
@@ -126,13 +126,13 @@ fn the_file_size_stays_bounded_over_many_appends() {
 #[test]
 fn a_write_that_fails_leaves_an_intact_task_store() {
     let directory = tempfile::tempdir().unwrap();
-    let mut ledger = TaskStore::open(directory.path()).unwrap().ledger;
-    ledger.append(&[assigned(1)], true).unwrap();
-    let writable = ledger.swap_file(fs::File::open(directory.path().join("ledger")).unwrap()).unwrap();
-    assert!(ledger.append(&[assigned(2)], true).is_err());
-    assert_eq!(ledger.contents().tasks.len(), 1, "a failed write must not change the contents");
-    ledger.swap_file(writable);
-    ledger.append(&[assigned(3)], true).unwrap();
+    let mut task_store = TaskStore::open(directory.path()).unwrap().task_store;
+    task_store.append(&[assigned(1)], true).unwrap();
+    let writable = task_store.swap_file(fs::File::open(directory.path().join("ledger")).unwrap()).unwrap();
+    assert!(task_store.append(&[assigned(2)], true).is_err());
+    assert_eq!(task_store.contents().tasks.len(), 1, "a failed write must not change the contents");
+    task_store.swap_file(writable);
+    task_store.append(&[assigned(3)], true).unwrap();
     let (contents, damaged) = reopened(directory.path());
     assert_eq!((contents.tasks.keys().map(|task| task.bits()).collect::<Vec<_>>(), damaged), (vec![1, 3], false));
 }

@@ -70,11 +70,11 @@ impl Worker {
     /// the records are kept for a later round.
     async fn commit(&mut self, round: &Round) -> bool {
         let records = Arc::new(std::mem::take(&mut self.unsaved));
-        let Some(ledger) = self.ledger.clone().filter(|_| !records.is_empty()) else { return true };
+        let Some(task_store) = self.task_store.clone().filter(|_| !records.is_empty()) else { return true };
         let durable = self.unsaved_matters || round.actions.iter().any(|(_, action)| action.needs_memory_saved());
         let written = Arc::clone(&records);
         let write = cluster_async::spawn_blocking(move || {
-            ledger.lock().unwrap_or_else(PoisonError::into_inner).append(&written, durable).map_err(|error| error.to_string())
+            task_store.lock().unwrap_or_else(PoisonError::into_inner).append(&written, durable).map_err(|error| error.to_string())
         });
         let Err(error) = write.await.unwrap_or_else(|panic| Err(panic.to_string())) else {
             self.unsaved_matters = false;

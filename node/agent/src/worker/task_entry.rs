@@ -44,7 +44,7 @@ pub(super) fn container_config(held: &TrackedTask, node: NodeId) -> Option<Conta
         ports: assignment.ports.clone(),
         addresses: assignment.addresses.clone(),
         generic: assignment.generic.clone(),
-        beside: assignment.beside,
+        network_parent: assignment.network_parent,
         counts_ports: assignment.is_autoscaled,
         standalone: None,
     })

@@ -26,7 +26,7 @@ fn wanted(number: u128, desired: DesiredState) -> Arc<TaskAssignment> {
         ports: Vec::new(),
         addresses: Vec::new(),
         generic: Default::default(),
-        beside: None,
+        network_parent: None,
         generations: [].into(),
         is_autoscaled: false,
     })
@@ -38,7 +38,7 @@ fn full(tasks: impl IntoIterator<Item = Arc<TaskAssignment>>) -> WorkerCommand {
 
 struct Running {
     commands: mpsc::Sender<WorkerCommand>,
-    ledger: Arc<Mutex<TaskStore>>,
+    task_store: Arc<Mutex<TaskStore>>,
     reports: Arc<ReportQueue>,
     stop: CancellationToken,
     worker: AbortOnDropHandle<()>,
@@ -52,15 +52,15 @@ impl Running {
             runtime: Arc::clone(runtime) as Arc<dyn Runtime>,
             clock: Arc::new(SystemClock::default()),
             reports: Arc::clone(&reports),
-            ledger: TaskStore::open(directory).unwrap().ledger,
+            task_store: TaskStore::open(directory).unwrap().task_store,
             boot_id: "boot".to_owned(),
         })
         .await;
-        let ledger = Arc::clone(worker.ledger.as_ref().unwrap());
+        let task_store = Arc::clone(worker.task_store.as_ref().unwrap());
         let (commands, heard) = mpsc::channel(8);
         let stop = CancellationToken::new();
         let worker = AbortOnDropHandle::new(tokio::spawn(worker.run(heard, stop.clone())));
-        Self { commands, ledger, reports, stop, worker }
+        Self { commands, task_store, reports, stop, worker }
     }
 
     async fn send(&self, command: WorkerCommand) {
@@ -68,7 +68,7 @@ impl Running {
     }
 
     fn write_counters(&self) -> crate::task_store::WriteCounters {
-        self.ledger.lock().unwrap().asked
+        self.task_store.lock().unwrap().asked
     }
 
     async fn end(self) {
@@ -94,16 +94,16 @@ async fn a_full_disk_blocks_task_starts_but_not_stops() {
     worker.send(full([wanted(1, DesiredState::Running)])).await;
     eventually("the first runs", || runtime.running().len() == 1).await;
     let full_disk = OpenOptions::new().read(true).write(true).open("/dev/full").unwrap();
-    let disk = worker.ledger.lock().unwrap().swap_file(full_disk).unwrap();
+    let disk = worker.task_store.lock().unwrap().swap_file(full_disk).unwrap();
     worker.send(full([wanted(1, DesiredState::Shutdown), wanted(2, DesiredState::Running)])).await;
     eventually("the first is stopped", || runtime.running().is_empty()).await;
     let before = worker.write_counters().failed;
     eventually("the write is retried", || worker.write_counters().failed > before + 1).await;
     assert!(!runtime.has(TaskId::from_bits(2)), "a container was created for an unsaved assignment");
-    worker.ledger.lock().unwrap().swap_file(disk);
+    worker.task_store.lock().unwrap().swap_file(disk);
     eventually("the second runs once there is space", || runtime.running() == [TaskId::from_bits(2)]).await;
     worker.end().await;
-    let known = TaskStore::open(directory.path()).unwrap().ledger.contents().tasks.clone();
+    let known = TaskStore::open(directory.path()).unwrap().task_store.contents().tasks.clone();
     assert_eq!(known[&TaskId::from_bits(1)].memory.status.state, TaskState::Shutdown);
 }
 
@@ -147,9 +147,10 @@ async fn settle(worker: &mut Worker) {
     }
 }
 
-async fn new_worker(ledger: TaskStore, runtime: &Arc<FakeRuntime>) -> Worker {
+async fn new_worker(task_store: TaskStore, runtime: &Arc<FakeRuntime>) -> Worker {
     let (runtime, clock) = (Arc::clone(runtime) as Arc<dyn Runtime>, Arc::new(SystemClock::default()));
-    Worker::new(WorkerConfig { node: NodeId::from_bits(1), runtime, clock, reports: Arc::default(), ledger, boot_id: String::new() }).await
+    Worker::new(WorkerConfig { node: NodeId::from_bits(1), runtime, clock, reports: Arc::default(), task_store, boot_id: String::new() })
+        .await
 }
 
 #[tokio::test]
@@ -171,28 +172,28 @@ async fn a_resync_recovers_from_a_lost_runtime_event() {
 async fn an_assignment_is_synced_before_its_container_is_created() {
     let directory = tempfile::tempdir().unwrap();
     let runtime = Arc::new(FakeRuntime::new());
-    let mut worker = new_worker(TaskStore::open(directory.path()).unwrap().ledger, &runtime).await;
+    let mut worker = new_worker(TaskStore::open(directory.path()).unwrap().task_store, &runtime).await;
     worker.handle_command(full([wanted(1, DesiredState::Ready)]));
     worker.round().await;
-    assert_eq!(worker.ledger.as_ref().unwrap().lock().unwrap().asked.durable, 1);
+    assert_eq!(worker.task_store.as_ref().unwrap().lock().unwrap().asked.durable, 1);
     assert!(!runtime.has(TaskId::from_bits(1)));
-    assert_eq!(TaskStore::open(directory.path()).unwrap().ledger.contents().tasks.len(), 1);
+    assert_eq!(TaskStore::open(directory.path()).unwrap().task_store.contents().tasks.len(), 1);
 }
 
 #[tokio::test]
 async fn a_write_that_panicked_is_retried_before_any_action() {
     let directory = tempfile::tempdir().unwrap();
     let runtime = Arc::new(FakeRuntime::new());
-    let mut worker = new_worker(TaskStore::open(directory.path()).unwrap().ledger, &runtime).await;
+    let mut worker = new_worker(TaskStore::open(directory.path()).unwrap().task_store, &runtime).await;
     worker.round().await;
-    worker.ledger.as_ref().unwrap().lock().unwrap().asked.panics = 1;
+    worker.task_store.as_ref().unwrap().lock().unwrap().asked.panics = 1;
     worker.handle_command(full([wanted(1, DesiredState::Running)]));
     worker.round().await;
     assert!(!runtime.has(TaskId::from_bits(1)) && worker.jobs.is_empty(), "no container may be created for an unsaved assignment");
     // The next round retries the write and the task.
     worker.ready.insert(TaskId::from_bits(1));
     worker.round().await;
-    let known = TaskStore::open(directory.path()).unwrap().ledger.contents().tasks.clone();
+    let known = TaskStore::open(directory.path()).unwrap().task_store.contents().tasks.clone();
     assert!(known.contains_key(&TaskId::from_bits(1)), "the worker acted on an unsaved assignment");
     settle(&mut worker).await;
     assert!(runtime.has(TaskId::from_bits(1)));
@@ -202,7 +203,7 @@ async fn a_write_that_panicked_is_retried_before_any_action() {
 async fn an_interrupted_removal_resumes_without_managers() {
     let directory = tempfile::tempdir().unwrap();
     let runtime = Arc::new(FakeRuntime::new());
-    let mut worker = new_worker(TaskStore::open(directory.path()).unwrap().ledger, &runtime).await;
+    let mut worker = new_worker(TaskStore::open(directory.path()).unwrap().task_store, &runtime).await;
     worker.handle_command(full([wanted(1, DesiredState::Running)]));
     settle(&mut worker).await;
     worker.handle_command(full([]));
@@ -210,7 +211,7 @@ async fn an_interrupted_removal_resumes_without_managers() {
     worker.round().await;
     drop(worker);
     assert_eq!(runtime.running(), [TaskId::from_bits(1)]);
-    let mut worker = new_worker(TaskStore::open(directory.path()).unwrap().ledger, &runtime).await;
+    let mut worker = new_worker(TaskStore::open(directory.path()).unwrap().task_store, &runtime).await;
     settle(&mut worker).await;
     assert!(!runtime.has(TaskId::from_bits(1)) && worker.held.is_empty());
 }

@@ -29,7 +29,7 @@ async fn start(runtime: &EmbeddedRuntime, task: TaskId, image: &str, script: &st
         ports: Vec::new(),
         addresses: Vec::new(),
         generic: Default::default(),
-        beside: None,
+        network_parent: None,
         counts_ports: false,
         standalone: None,
     };

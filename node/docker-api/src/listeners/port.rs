@@ -107,13 +107,13 @@ impl ClientListCache {
 
 impl Port {
     async fn handle_connection(self: Arc<Self>, acceptor: TlsAcceptor, stream: TcpStream, from: SocketAddr, mut admission: Admission) {
-        let (stream, digest, seat) = match admission.handshake(self.authenticate(acceptor, stream)).await {
+        let (stream, digest, permit) = match admission.handshake(self.authenticate(acceptor, stream)).await {
             Ok(greeted) => greeted,
             Err(error) => return tracing::debug!(%from, %error, "rejected a Docker API client"),
         };
         let (Ok((line, watch)), mut welcome) = (connection::with_watcher(stream), self.welcome.subscribe()) else { return };
         tokio::select! {
-            () = serve_connection(Arc::clone(&self.engine), line, seat, watch.hung_up()) => {}
+            () = serve_connection(Arc::clone(&self.engine), line, permit, watch.hung_up()) => {}
             _ = welcome.wait_for(|all| !all.contains_key(&digest)) => {}
         }
     }
@@ -125,7 +125,7 @@ impl Port {
         let digest = stream.get_ref().1.peer_certificates().and_then(<[_]>::first).map(authority::digest).unwrap_or_default();
         let access = self.welcome.borrow().get(&digest).map(|client| if client.read_only { Access::Read } else { Access::Full });
         let (status, message) = match access.map(|access| self.readers.try_acquire(access, || digest.clone())) {
-            Some(Some(seat)) => return Ok((stream, digest, seat)),
+            Some(Some(permit)) => return Ok((stream, digest, permit)),
             Some(None) => (StatusCode::TOO_MANY_REQUESTS, TOO_MANY_CONNECTIONS_MESSAGE),
             None => (StatusCode::FORBIDDEN, REVOKED_MESSAGE),
         };

@@ -123,7 +123,7 @@ pub(super) async fn cluster_networks(engine: &Engine) -> Vec<Value> {
         let network =
             Network { key: view.id, created_ns: 0, subnet: Some(view.subnet), is_internal: view.internal, ..Network::named(&view.name) };
         let other =
-            json!({ "Id": view.id.to_string(), "Scope": NETWORK_SCOPE, "Driver": NETWORK_DRIVER, "Attachable": !view.lent.is_empty() });
+            json!({ "Id": view.id.to_string(), "Scope": NETWORK_SCOPE, "Driver": NETWORK_DRIVER, "Attachable": !view.leased.is_empty() });
         go::overlaid(to_json(&network, &containers), &other)
     };
     ids.into_iter().filter_map(|id| plain.cluster_network(id)).map(one).collect()

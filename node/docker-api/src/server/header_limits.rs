@@ -58,7 +58,7 @@ struct HeaderSleep(HeaderTimer);
 pub(super) struct HeaderLimitedStream<S> {
     /// The stream, and the channel through which `drop` hands the stream back to the caller of
     /// `HeaderTimer::wrap`. `None` only during the drop.
-    lent: Option<(S, oneshot::Sender<S>)>,
+    borrowed: Option<(S, oneshot::Sender<S>)>,
     heads: HeaderTimer,
 }
 
@@ -67,7 +67,7 @@ impl HeaderTimer {
     /// dropped, even after an upgrade.
     pub(super) fn wrap<S>(&self, stream: S) -> (HeaderLimitedStream<S>, oneshot::Receiver<S>) {
         let (back, comes) = oneshot::channel();
-        (HeaderLimitedStream { lent: Some((stream, back)), heads: self.clone() }, comes)
+        (HeaderLimitedStream { borrowed: Some((stream, back)), heads: self.clone() }, comes)
     }
 
     fn head(&self) -> MutexGuard<'_, Option<HeaderState>> {
@@ -145,20 +145,20 @@ impl RequestLine {
     }
 }
 
-fn stream<S: Unpin>(lent: &mut Option<(S, oneshot::Sender<S>)>) -> io::Result<Pin<&mut S>> {
-    lent.as_mut().map(|(stream, _)| Pin::new(stream)).ok_or_else(|| io::ErrorKind::NotConnected.into())
+fn stream<S: Unpin>(borrowed: &mut Option<(S, oneshot::Sender<S>)>) -> io::Result<Pin<&mut S>> {
+    borrowed.as_mut().map(|(stream, _)| Pin::new(stream)).ok_or_else(|| io::ErrorKind::NotConnected.into())
 }
 
 impl<S> Drop for HeaderLimitedStream<S> {
     fn drop(&mut self) {
-        drop(self.lent.take().map(|(stream, back)| back.send(stream)));
+        drop(self.borrowed.take().map(|(stream, back)| back.send(stream)));
     }
 }
 
 impl<S: AsyncRead + Unpin> AsyncRead for HeaderLimitedStream<S> {
     fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let Self { lent, heads } = self.get_mut();
-        let (stream, mut head) = (stream(lent)?, heads.head());
+        let Self { borrowed, heads } = self.get_mut();
+        let (stream, mut head) = (stream(borrowed)?, heads.head());
         let Some(head) = head.as_mut() else { return stream.poll_read(context, buffer) };
         head.read(stream, context, buffer.initialize_unfilled()).map_ok(|came| match came {
             Some(count) => buffer.advance(count),
@@ -169,14 +169,14 @@ impl<S: AsyncRead + Unpin> AsyncRead for HeaderLimitedStream<S> {
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for HeaderLimitedStream<S> {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        stream(&mut self.lent)?.poll_write(context, bytes)
+        stream(&mut self.borrowed)?.poll_write(context, bytes)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        stream(&mut self.lent)?.poll_flush(context)
+        stream(&mut self.borrowed)?.poll_flush(context)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        stream(&mut self.lent)?.poll_shutdown(context)
+        stream(&mut self.borrowed)?.poll_shutdown(context)
     }
 }

@@ -91,20 +91,20 @@ mod tests {
         let room = ClientLimits::default();
         let fill =
             |who: usize| std::iter::from_fn(|| room.try_acquire(Access::Read, || who.to_string())).collect::<Vec<ConnectionPermit>>();
-        let mut seats: Vec<Vec<ConnectionPermit>> = (0..=MAX_READER_CONNECTIONS / MAX_CONNECTIONS_PER_READER).map(fill).collect();
+        let mut permits: Vec<Vec<ConnectionPermit>> = (0..=MAX_READER_CONNECTIONS / MAX_CONNECTIONS_PER_READER).map(fill).collect();
         assert_eq!(
-            seats.iter().map(Vec::len).collect::<Vec<_>>(),
+            permits.iter().map(Vec::len).collect::<Vec<_>>(),
             [MAX_CONNECTIONS_PER_READER, MAX_CONNECTIONS_PER_READER, MAX_CONNECTIONS_PER_READER, MAX_CONNECTIONS_PER_READER, 0]
         );
         assert!(room.try_acquire(Access::Full, String::new).is_some());
-        seats[0].pop();
+        permits[0].pop();
         assert_eq!((fill(1).len(), fill(0).len()), (0, 1));
     }
 
     #[tokio::test]
     async fn a_reader_that_sends_requests_continuously_is_throttled() {
-        let seat = ClientLimits::default().try_acquire(Access::Read, String::new).unwrap();
-        assert_eq!(std::iter::from_fn(|| seat.throttle(async {}).now_or_never()).take(100).count(), MAX_CONCURRENT_REQUESTS);
-        seat.throttle(async {}).await;
+        let permit = ClientLimits::default().try_acquire(Access::Read, String::new).unwrap();
+        assert_eq!(std::iter::from_fn(|| permit.throttle(async {}).now_or_never()).take(100).count(), MAX_CONCURRENT_REQUESTS);
+        permit.throttle(async {}).await;
     }
 }

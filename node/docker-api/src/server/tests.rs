@@ -158,9 +158,9 @@ async fn a_half_close_is_not_a_disconnect_but_a_close_is() {
 
 #[tokio::test]
 async fn a_waiting_request_does_not_block_the_readers_other_requests() {
-    let (seat, begun) = (ClientLimits::default().try_acquire(Access::Read, String::new).unwrap(), Mutex::new(0));
+    let (permit, begun) = (ClientLimits::default().try_acquire(Access::Read, String::new).unwrap(), Mutex::new(0));
     let waits = || {
-        seat.throttle(async {
+        permit.throttle(async {
             *begun.lock().unwrap() += 1;
             std::future::pending::<()>().await;
         })
@@ -170,6 +170,6 @@ async fn a_waiting_request_does_not_block_the_readers_other_requests() {
     assert_eq!(*begun.lock().unwrap(), 2);
     tokio::select! {
         _ = waiting => unreachable!(),
-        answered = timeout(TEST_TIMEOUT, seat.throttle(async {})) => answered.unwrap(),
+        answered = timeout(TEST_TIMEOUT, permit.throttle(async {})) => answered.unwrap(),
     }
 }

@@ -59,22 +59,22 @@ pub(crate) async fn state(engine: &Engine) -> &'static str {
 
 /// Returns the `Swarm` section of `/info`.
 pub(crate) async fn info(engine: &Engine) -> Value {
-    let standing = LocalNodeState::query(engine).await;
+    let node_state = LocalNodeState::query(engine).await;
     let mut info = json!({
         "NodeID": "",
         "NodeAddr": "",
-        "LocalNodeState": standing.as_str().split('/').next(),
-        "ControlAvailable": matches!(standing, LocalNodeState::Manager(_)),
+        "LocalNodeState": node_state.as_str().split('/').next(),
+        "ControlAvailable": matches!(node_state, LocalNodeState::Manager(_)),
         "Error": "",
         "RemoteManagers": null,
     });
-    if let LocalNodeState::Worker(host) | LocalNodeState::Manager(host) = &standing {
+    if let LocalNodeState::Worker(host) | LocalNodeState::Manager(host) = &node_state {
         info["NodeID"] = json!(host.node_id);
         info["NodeAddr"] = json!(without_port(&host.advertise_address));
         // A worker only has the addresses of its managers, so `NodeID` is left empty.
         info["RemoteManagers"] = host.manager_addresses.iter().map(|address| json!({ "NodeID": "", "Addr": address })).collect();
     }
-    let more = match standing {
+    let more = match node_state {
         LocalNodeState::Manager(_) => match timeout(MANAGER_TIMEOUT, cluster_info(engine)).await {
             Ok(told) => told.unwrap_or_else(|fault| json!({ "Error": fault.message })),
             Err(_) => json!({ "Error": "The swarm does not have a leader. Make sure more than half of the managers are online." }),

@@ -110,14 +110,14 @@ impl OverlayCheck<'_> {
             Ok(exchange) => exchange,
             Err(error) => return Ok(Err(error.to_string())),
         };
-        let (answer, (here, trouble)) = tokio::join!(self.request_probe(nonce.to_vec()), exchange.run(LISTEN_DURATION, ()));
+        let (answer, (here, last_error)) = tokio::join!(self.request_probe(nonce.to_vec()), exchange.run(LISTEN_DURATION, ()));
         let answer = answer?.unwrap_or_default();
         if !answer.not_checked.is_empty() {
             return Ok(Err(answer.not_checked));
         }
         let there = ReceivedProbes { small: answer.small_arrived, full: answer.full_arrived };
-        let there_trouble = Some(answer.trouble).filter(|trouble| !trouble.is_empty());
-        Ok(Ok(ProbeOutcome { ends, here, there, here_trouble: trouble, there_trouble }))
+        let there_error = Some(answer.trouble).filter(|last_error| !last_error.is_empty());
+        Ok(Ok(ProbeOutcome { ends, here, there, here_error: last_error, there_error }))
     }
 
     /// Returns the two endpoints of the probes and this host's source address. Behind NAT, the

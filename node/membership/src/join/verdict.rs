@@ -34,9 +34,9 @@ pub(super) struct ProbeOutcome {
     /// The probes that the manager received from this host.
     pub(super) there: ReceivedProbes,
     /// The error that this host got while sending, if any.
-    pub(super) here_trouble: Option<String>,
+    pub(super) here_error: Option<String>,
     /// The error that the manager got while sending, if any.
-    pub(super) there_trouble: Option<String>,
+    pub(super) there_error: Option<String>,
 }
 
 impl ProbeEndpoints {
@@ -91,10 +91,10 @@ fn port_blocked(outcome: &ProbeOutcome, arrives_here: bool, arrives_there: bool)
         (true, _) => format!("no packet from {this} arrives at UDP port {port} of {manager}; the opposite direction works"),
         (false, false) => format!("UDP port {port} is blocked in both directions between {this} and {manager}"),
     };
-    let refused = [(arrives_there, &outcome.here_trouble, &this), (arrives_here, &outcome.there_trouble, &manager)];
+    let refused = [(arrives_there, &outcome.here_error, &this), (arrives_here, &outcome.there_error, &manager)];
     let refused = refused.into_iter().filter(|(arrives, ..)| !arrives);
     let causes: String =
-        refused.filter_map(|(_, trouble, host)| Some(format!(" ({host} could not send: {})", trouble.as_ref()?))).collect();
+        refused.filter_map(|(_, last_error, host)| Some(format!(" ({host} could not send: {})", last_error.as_ref()?))).collect();
     let open = match (arrives_here, arrives_there) {
         (false, true) => format!("allow UDP {port} from {there} in the firewall of this host and in any firewall between the hosts"),
         (true, _) => {
@@ -151,7 +151,7 @@ mod tests {
             interface: "eth0".to_owned(),
             port: 4789,
         };
-        ProbeOutcome { ends, here, there, here_trouble: None, there_trouble: None }
+        ProbeOutcome { ends, here, there, here_error: None, there_error: None }
     }
 
     fn message_and_hint(outcome: &ProbeOutcome) -> (String, String) {
@@ -184,14 +184,14 @@ mod tests {
 
     #[test]
     fn send_errors_are_reported_for_the_blocked_direction() {
-        let troubled = |here, there| ProbeOutcome {
-            here_trouble: Some("not permitted".to_owned()),
-            there_trouble: Some("too long".to_owned()),
+        let failed_probe = |here, there| ProbeOutcome {
+            here_error: Some("not permitted".to_owned()),
+            there_error: Some("too long".to_owned()),
             ..outcome(here, there)
         };
-        let (what, _) = message_and_hint(&troubled(ALL, NONE));
+        let (what, _) = message_and_hint(&failed_probe(ALL, NONE));
         assert!(what.ends_with("(this host (10.0.0.2) could not send: not permitted)"), "{what}");
-        let (what, _) = message_and_hint(&troubled(NONE, SMALL));
+        let (what, _) = message_and_hint(&failed_probe(NONE, SMALL));
         assert!(what.ends_with("(the manager's host (10.0.0.1) could not send: too long)"), "{what}");
     }
 

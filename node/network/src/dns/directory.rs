@@ -132,7 +132,7 @@ impl Directory {
     /// the host has more current information about them than the managers do.
     fn add_standalone(&mut self, network: &NetworkView) {
         let known = self.names.entry(network.id).or_default();
-        for (address, names) in network.names.iter().filter(|(address, _)| !network.lent.iter().any(|(_, own)| own.contains(**address))) {
+        for (address, names) in network.names.iter().filter(|(address, _)| !network.leased.iter().any(|(_, own)| own.contains(**address))) {
             self.owners.extend(names.first().map(|name| (*address, (network.id, name.clone()))));
             let distinct: BTreeSet<String> = names.iter().map(|name| name.to_ascii_lowercase()).collect();
             distinct.iter().for_each(|name| put(known, name, NameEntry::new(NamePriority::Standalone, vec![*address])));

@@ -28,7 +28,7 @@ fn network(id: NetworkId, name: &str, subnet: &str, internal: bool) -> ViewItem 
         name: name.to_owned(),
         subnet: subnet.parse().unwrap(),
         internal,
-        lent: Vec::new(),
+        leased: Vec::new(),
         names: Default::default(),
     })
 }

@@ -36,7 +36,7 @@ fn view() -> ViewItems {
             name: "outer".to_owned(),
             subnet: subnet([10, 1, 0, 0], 24),
             internal: false,
-            lent: Vec::new(),
+            leased: Vec::new(),
             names: Default::default(),
         }),
     ];

@@ -89,7 +89,7 @@ impl HostNetwork {
         let mut state = self.shared.state.lock().await;
         let old = state.attached.get(&task).cloned().ok_or(NetworkError::NotAttached)?;
         let record = AttachmentRecord { attachment: Attachment { addresses: addresses.to_vec(), ..old.attachment.clone() }, ..old.clone() };
-        self.shared.ledger.save(task, &record)?;
+        self.shared.task_store.save(task, &record)?;
         veth::delete(&self.shared.handle, &self.veth_name(old.index)).await;
         self.routes(&old).iter().for_each(|route| _ = state.fabric.entries.remove(route));
         self.shared.askers.write().unwrap_or_else(PoisonError::into_inner).retain(|_, requester| requester.task != task);
@@ -196,7 +196,7 @@ impl HostNetwork {
         if has_ports && result.is_ok() {
             result = self.write_rules(state).await;
         }
-        if let Err(error) = result.and_then(|()| self.shared.ledger.save(task, &record)) {
+        if let Err(error) = result.and_then(|()| self.shared.task_store.save(task, &record)) {
             self.remove_attachment(state, task).await;
             return Err(error);
         }
@@ -241,7 +241,7 @@ impl HostNetwork {
     /// Removes a task's attachment. Returns whether any ports were released.
     pub(super) async fn remove_attachment(&self, state: &mut State, task: TaskId) -> bool {
         if let Some(record) = state.attached.remove(&task) {
-            self.shared.ledger.remove(task);
+            self.shared.task_store.remove(task);
             self.resolved_replicas().remove(&task);
             // The kernel removes the routes together with the interface.
             for route in self.routes(&record) {

@@ -64,7 +64,7 @@ fn with_network(old: &ViewItems) -> ViewItems {
         name: "builds".to_owned(),
         subnet,
         internal: false,
-        lent: Vec::new(),
+        leased: Vec::new(),
         names: Default::default(),
     });
     let mut items = old.clone();

@@ -72,7 +72,7 @@ impl HostNetwork {
         let mut state = self.shared.state.lock().await;
         let Some(record) = state.attached.get_mut(&task) else { return drop(self.resolved_replicas().remove(&task)) };
         record.resolved = self.resolved_replicas().get(&task).cloned().unwrap_or_default();
-        let saved = self.shared.ledger.save(task, record);
+        let saved = self.shared.task_store.save(task, record);
         if let Err(error) = self.write_rules(&mut state).await.and(saved) {
             tracing::warn!(%error, %task, "failed to record the addresses that a container has looked up");
         }

@@ -82,14 +82,14 @@ impl HostNetwork {
         let mut repaired = Vec::new();
         let result = self.repair(state, lookout, &mut repaired).await;
         let was_settled = std::mem::replace(&mut state.settled, result.is_ok());
-        let trouble =
+        let last_error =
             result.err().map(|error| error.to_string()).or_else(|| self.underlay_error(state)).or_else(|| state.tunnels.error.clone());
         let words = repaired.join(", ");
         if !words.is_empty() && was_settled {
             tracing::warn!(repaired = words, "repaired network configuration that another program had changed");
         }
         self.update_report(state, |report| {
-            report.trouble = trouble;
+            report.last_error = last_error;
             if !words.is_empty() && was_settled {
                 report.repairs += 1;
                 report.repaired = Some(words);

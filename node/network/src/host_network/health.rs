@@ -103,7 +103,7 @@ impl HostNetwork {
     async fn check_configuration(&self) -> Check {
         let state = self.shared.state.lock().await;
         let check = |outcome, detail: String| Check::new("network", outcome, detail);
-        match (self.underlay_error(&state), self.shared.report.borrow().trouble.clone(), &state.underlay) {
+        match (self.underlay_error(&state), self.shared.report.borrow().last_error.clone(), &state.underlay) {
             (Some(missing), ..) => check(Outcome::Failed, missing).fix(
                 "restore the host's IPv4 address, or run `cluster leave` and join again \
                  with `--advertise-addr` set to its current address",

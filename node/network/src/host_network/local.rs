@@ -107,7 +107,7 @@ mod tests {
             name: String::new(),
             subnet: subnet.parse().unwrap(),
             internal: false,
-            lent: Vec::new(),
+            leased: Vec::new(),
             names: Default::default(),
         })
     }

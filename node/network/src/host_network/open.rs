@@ -18,7 +18,7 @@ impl HostNetwork {
     /// Fails if the kernel, `nft` or the state directory cannot be used.
     #[compile_once]
     pub async fn open(config: NetworkConfig) -> Result<Self, NetworkError> {
-        let ledger = AttachmentStore::open(config.dir.join("attachments"))?;
+        let task_store = AttachmentStore::open(config.dir.join("attachments"))?;
         std::fs::create_dir_all(config.dir.join("netns")).map_err(NetworkError::file("creating the network namespaces directory"))?;
         // Errors are ignored, because a full disk must not prevent the daemon from adopting its
         // running containers.
@@ -32,7 +32,7 @@ impl HostNetwork {
         let local = saved_local.load().view();
         let shared = HostNetworkInner {
             places: KernelNames::of(&config.tag),
-            ledger,
+            task_store,
             saved,
             saved_local,
             host: File::open("/proc/thread-self/ns/net").map_err(NetworkError::file("opening the host's network namespace"))?,
@@ -85,10 +85,10 @@ impl HostNetwork {
     /// Restores the recorded attachments whose namespace still exists, and removes all other
     /// namespace files and veth interfaces of this daemon.
     async fn adopt(&self, state: &mut State) -> Result<(), NetworkError> {
-        for (task, record) in self.shared.ledger.load()? {
+        for (task, record) in self.shared.task_store.load()? {
             if !namespace::is_alive(&record.attachment.netns) {
                 namespace::remove(&record.attachment.netns);
-                self.shared.ledger.remove(task);
+                self.shared.task_store.remove(task);
                 continue;
             }
             state.used.insert(record.index);

@@ -19,9 +19,9 @@ impl HostNetwork {
             state.tunnels.applied_stage =
                 crate::rules::desired::own_view(&state.told).and_then(|own| own.overlay).map_or(0, |stage| stage.number);
         }
-        let trouble = result.as_ref().err().map(ToString::to_string);
+        let last_error = result.as_ref().err().map(ToString::to_string);
         self.update_report(state, |report| {
-            report.trouble = trouble.or_else(|| self.underlay_error(state)).or_else(|| state.tunnels.error.clone())
+            report.last_error = last_error.or_else(|| self.underlay_error(state)).or_else(|| state.tunnels.error.clone())
         });
         result
     }

@@ -36,13 +36,13 @@ impl Sender {
 
     /// Sends one probe of each size and returns the first error.
     pub(super) async fn send(&self) -> Option<String> {
-        let mut trouble = None;
+        let mut last_error = None;
         for probe in &self.probes {
             if let Err(error) = self.socket.send_to(probe, self.peer).await {
-                trouble.get_or_insert(error.to_string());
+                last_error.get_or_insert(error.to_string());
             }
         }
-        trouble
+        last_error
     }
 
     /// Resends both probes on the schedule.

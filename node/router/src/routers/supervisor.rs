@@ -69,24 +69,24 @@ impl RouterSupervisor {
     pub(super) async fn reconcile(&mut self, certificates: Option<&Arc<SyncSet<CertificateBundle>>>) -> Vec<String> {
         let knows_better = !self.is_current && self.members.last().is_some_and(RouterHandle::serves_inherited_view);
         let Some(view) = self.view.clone().filter(|_| !knows_better) else { return Vec::new() };
-        let mut troubles = Vec::new();
+        let mut problems = Vec::new();
         for mut member in std::mem::take(&mut self.members) {
             match member.sync(&view, certificates).await {
                 Ok(()) => self.members.push(member),
                 // Running out of file descriptors in the daemon does not mean that the router has
                 // failed.
                 Err(error) if matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE)) => {
-                    troubles.push(format!("the router could not be updated: {error}"));
+                    problems.push(format!("the router could not be updated: {error}"));
                     self.members.push(member.reset_sync_state());
                 }
                 Err(error) => member.kill(&error),
             }
         }
-        troubles.extend(self.open_ports(certificates.is_some()));
+        problems.extend(self.open_ports(certificates.is_some()));
         if let Err(error) = self.ensure_active_router(&view, certificates).await {
-            troubles.push(format!("the router for ports 80 and 443 failed to start: {error}"));
+            problems.push(format!("the router for ports 80 and 443 failed to start: {error}"));
         }
-        troubles
+        problems
     }
 
     /// Opens the required ports. Port 443 is not opened until the certificates have arrived: a
@@ -94,16 +94,16 @@ impl RouterSupervisor {
     /// TLS handshake fails.
     fn open_ports(&mut self, has_keys: bool) -> Vec<String> {
         self.ports.retain(|_, _| !self.wanted.is_empty());
-        let mut troubles = Vec::new();
+        let mut problems = Vec::new();
         for scheme in self.wanted.iter().filter(|scheme| has_keys || **scheme == Scheme::Http) {
             if !self.ports.contains_key(scheme) {
                 match listen(scheme.port()) {
                     Ok(socket) => drop(self.ports.insert(*scheme, socket)),
-                    Err(error) => troubles.push(format!("port {} cannot be opened for routes: {error}", scheme.port())),
+                    Err(error) => problems.push(format!("port {} cannot be opened for routes: {error}", scheme.port())),
                 }
             }
         }
-        troubles
+        problems
     }
 
     /// Starts a new router if needed and retires the others. The new router accepts connections

@@ -106,7 +106,7 @@ async fn recover_container(shared: &Arc<Shared>, task: TaskId) -> Option<Arc<Con
 }
 
 fn has_network(record: &Record) -> bool {
-    record.config.beside.is_none() && record.netns.as_deref().is_none_or(namespace::is_alive)
+    record.config.network_parent.is_none() && record.netns.as_deref().is_none_or(namespace::is_alive)
 }
 
 /// Kills and removes the cgroups below this node's parent cgroup that belong to no container.

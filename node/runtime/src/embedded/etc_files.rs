@@ -162,7 +162,7 @@ mod tests {
             ports: Vec::new(),
             addresses: (1..).zip(addresses).map(has).collect(),
             generic: Default::default(),
-            beside: None,
+            network_parent: None,
             counts_ports: false,
             standalone: None,
         }

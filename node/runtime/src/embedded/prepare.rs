@@ -57,7 +57,7 @@ pub(super) async fn acquire_resources(shared: &Shared, config: &ContainerConfig)
 /// Returns the main process of the container whose PID or IPC namespace this one joins.
 fn parent_process(shared: &Shared, config: &ContainerConfig) -> Result<Option<ProcessId>, RuntimeError> {
     let Some(joins) = config.spec.joins() else { return Ok(None) };
-    let started = config.beside.and_then(|task| super::exec::running(shared, task).ok());
+    let started = config.network_parent.and_then(|task| super::exec::running(shared, task).ok());
     let reason = || format!("cannot share a namespace of {}: its container is no longer running on this node", joins.service);
     started.map(|started| Some(started.init)).ok_or_else(|| RuntimeError::Failed(reason()))
 }
@@ -65,7 +65,7 @@ fn parent_process(shared: &Shared, config: &ContainerConfig) -> Result<Option<Pr
 /// Returns the network parent of a sidecar that also shares its host name, hosts file and
 /// resolv.conf.
 fn name_parent(shared: &Shared, config: &ContainerConfig) -> Option<Arc<Container>> {
-    shared.map().get(&config.beside.filter(|_| config.follows_docker() && config.spec.sidecar_of().is_some())?).cloned()
+    shared.map().get(&config.network_parent.filter(|_| config.follows_docker() && config.spec.sidecar_of().is_some())?).cloned()
 }
 
 /// Gives a sidecar its parent's host name and domain, unless it has its own.
@@ -145,7 +145,7 @@ async fn attach(shared: &Shared, config: &ContainerConfig) -> Result<Option<Atta
 /// Returns the network namespace and addresses of the network parent, which is the container whose
 /// network this one shares. The parent's ports are not included.
 fn share_network(shared: &Shared, config: &ContainerConfig, name: &str) -> Result<Attachment, RuntimeError> {
-    let other = config.beside.and_then(|task| shared.map().get(&task).cloned());
+    let other = config.network_parent.and_then(|task| shared.map().get(&task).cloned());
     let other = other.filter(|other| other.phase() == ContainerPhase::Running);
     let record = other.as_ref().map(|other| &other.record);
     let (record, netns) = record.and_then(|record| Some((record, record.netns.clone()?))).ok_or_else(|| {

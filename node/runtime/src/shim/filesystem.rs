@@ -64,8 +64,8 @@ fn link_controllers(root: BorrowedFd<'_>, links: &[(String, String)]) -> Result<
     links.iter().try_for_each(|(name, target)| symlinkat(target, resolve_path::open(root, Path::new("sys/fs/cgroup"))?, name))
 }
 
-fn create_mounts(wishes: &[Mount]) -> Result<Vec<OwnedFd>, LaunchError> {
-    wishes.iter().map(create_mount).collect()
+fn create_mounts(mounts: &[Mount]) -> Result<Vec<OwnedFd>, LaunchError> {
+    mounts.iter().map(create_mount).collect()
 }
 
 fn create_mount(desired: &Mount) -> Result<OwnedFd, LaunchError> {

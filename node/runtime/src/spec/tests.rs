@@ -22,7 +22,7 @@ fn record(spec: TaskSpec, image: ImageSettings) -> Record {
             ports: Vec::new(),
             addresses: Vec::new(),
             generic: Default::default(),
-            beside: None,
+            network_parent: None,
             counts_ports: false,
             standalone: None,
         },

@@ -120,7 +120,7 @@ impl Host {
             ports: vec![],
             addresses: self.addresses.clone(),
             generic: Default::default(),
-            beside: None,
+            network_parent: None,
             counts_ports: false,
             standalone: None,
         }

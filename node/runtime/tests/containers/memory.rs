@@ -27,15 +27,15 @@ async fn shim_processes_share_memory_across_containers() {
         while tasks.len() < count {
             tasks.push(host.start("exec sleep 1000", |_| {}).await);
         }
-        let (mut keepers, mut inits) = (0, 0);
+        let (mut monitors, mut inits) = (0, 0);
         for task in &tasks {
             let observed = host.runtime().observe(*task).await.unwrap();
-            keepers += pss(host.monitor_pid(*task));
+            monitors += pss(host.monitor_pid(*task));
             inits += pss(i32::try_from(observed.container.pid.unwrap()).unwrap());
         }
         let of = count as u64;
-        eprintln!("{count} containers: monitor {} KiB, init {} KiB each", keepers / of, inits / of);
-        figures.push((keepers + inits) / of);
+        eprintln!("{count} containers: monitor {} KiB, init {} KiB each", monitors / of, inits / of);
+        figures.push((monitors + inits) / of);
     }
     assert!(figures[1] < figures[0], "the shim processes share no memory: {figures:?} KiB");
     for task in tasks {

@@ -172,8 +172,8 @@ async fn a_monitor_killed_at_any_moment_of_a_start_leaves_no_orphans() {
         let task = host.prepare("echo once; exec sleep 1000", |_| {}).await;
         let is_started = AtomicBool::new(false);
         let killer = || {
-            let mut keepers = std::iter::repeat_with(|| children(spawner).into_iter().find(is_new));
-            let monitor = keepers.find(|monitor| monitor.is_some() || is_started.load(Ordering::Relaxed)).flatten();
+            let mut monitors = std::iter::repeat_with(|| children(spawner).into_iter().find(is_new));
+            let monitor = monitors.find(|monitor| monitor.is_some() || is_started.load(Ordering::Relaxed)).flatten();
             #[expect(
                 clippy::disallowed_methods,
                 reason = "runs on its own thread, and the delay is below the resolution of tokio's timers"

@@ -29,19 +29,19 @@ impl StandaloneEngine {
         borrowed(&self.config.network.view()).cloned().collect()
     }
 
-    /// Maintains leases and DNS names through `lender` until the future is dropped.
+    /// Maintains leases and DNS names through `lease_client` until the future is dropped.
     #[compile_once]
-    pub async fn maintain_leases(self: Arc<Self>, lender: Arc<dyn BlockLeaseClient>) {
-        self.lender.send_replace(Some(Arc::clone(&lender)));
-        tokio::join!(self.maintain_blocks(&*lender), self.sync_names(&*lender));
+    pub async fn maintain_leases(self: Arc<Self>, lease_client: Arc<dyn BlockLeaseClient>) {
+        self.lease_client.send_replace(Some(Arc::clone(&lease_client)));
+        tokio::join!(self.maintain_blocks(&*lease_client), self.sync_names(&*lease_client));
     }
 
-    async fn maintain_blocks(&self, lender: &dyn BlockLeaseClient) {
+    async fn maintain_blocks(&self, lease_client: &dyn BlockLeaseClient) {
         let mut views = self.config.network.views();
         loop {
             views.mark_unchanged();
             self.reconcile_addresses().await;
-            if let Err(error) = self.release_unused(lender).await {
+            if let Err(error) = self.release_unused(lease_client).await {
                 tracing::debug!(%error, "failed to release unused address blocks; will retry");
                 tokio::time::sleep(POLL_INTERVAL).await;
             } else if self.leased_networks().is_empty() {
@@ -54,18 +54,18 @@ impl StandaloneEngine {
 
     /// Publishes the DNS names in this host's blocks whenever the managers' copy differs. Container
     /// starts do not wait for this.
-    async fn sync_names(&self, lender: &dyn BlockLeaseClient) {
-        let (mut views, mut trouble) = (self.config.network.views(), None);
+    async fn sync_names(&self, lease_client: &dyn BlockLeaseClient) {
+        let (mut views, mut last_error) = (self.config.network.views(), None);
         loop {
             let (view, mut failed) = (Arc::clone(&views.borrow_and_update()), None);
             for (network, names) in borrowed(&view).filter_map(|network| Some((network.id, view::unpublished_names(&view, network)?))) {
-                failed = lender.publish_names(network, &names).await.err().map(|error| error.to_string()).or(failed);
+                failed = lease_client.publish_names(network, &names).await.err().map(|error| error.to_string()).or(failed);
             }
-            if let Some(error) = failed.as_ref().filter(|_| failed != trouble) {
+            if let Some(error) = failed.as_ref().filter(|_| failed != last_error) {
                 tracing::warn!(%error, "failed to publish the DNS names of standalone containers to other hosts; will retry");
             }
-            trouble = failed;
-            if trouble.is_some() { tokio::time::sleep(POLL_INTERVAL).await } else { drop(views.changed().await) }
+            last_error = failed;
+            if last_error.is_some() { tokio::time::sleep(POLL_INTERVAL).await } else { drop(views.changed().await) }
         }
     }
 
@@ -80,15 +80,16 @@ impl StandaloneEngine {
             return Ok(());
         }
         let late = |what: &str| StandaloneError::Failed(format!("Could not attach to network {}: {what}: try again", endpoint.name));
-        let mut lenders = self.lender.subscribe();
-        let lender = timeout(LEASE_TIMEOUT, lenders.wait_for(Option::is_some)).await.ok().and_then(|lender| lender.ok()?.clone());
-        let lender = lender.ok_or_else(|| late("the daemon is locked or has not connected to its cluster yet"))?;
+        let mut lease_clients = self.lease_client.subscribe();
+        let lease_client =
+            timeout(LEASE_TIMEOUT, lease_clients.wait_for(Option::is_some)).await.ok().and_then(|lease_client| lease_client.ok()?.clone());
+        let lease_client = lease_client.ok_or_else(|| late("the daemon is locked or has not connected to its cluster yet"))?;
         // Finish pending releases first, because they count against the host's lease limit.
-        self.send_releases(&*lender).await?;
-        let loan = rand::random::<u64>().max(1);
-        BlockLeaseClient::acquire(&*lender, &endpoint.name, loan).await?;
+        self.send_releases(&*lease_client).await?;
+        let lease_id = rand::random::<u64>().max(1);
+        BlockLeaseClient::acquire(&*lease_client, &endpoint.name, lease_id).await?;
         let mut views = self.config.network.views();
-        let has_come = views.wait_for(|view| borrowed(view).any(|network| network.lent.iter().any(|(has, _)| *has == loan)));
+        let has_come = views.wait_for(|view| borrowed(view).any(|network| network.leased.iter().any(|(has, _)| *has == lease_id)));
         timeout(LEASE_TIMEOUT, has_come)
             .await
             .map(drop)
@@ -97,29 +98,30 @@ impl StandaloneEngine {
 
     /// Releases the leases that no container uses. While no manager is reachable, no new release is
     /// started, so the blocks remain usable.
-    async fn release_unused(&self, lender: &dyn BlockLeaseClient) -> Result<(), StandaloneError> {
+    async fn release_unused(&self, lease_client: &dyn BlockLeaseClient) -> Result<(), StandaloneError> {
         self.prune_released()?;
         if !self.unused_leases().is_empty() {
-            lender.release(&[]).await?;
+            lease_client.release(&[]).await?;
             let _one = self.lending.lock().await;
-            for loan in self.unused_leases() {
-                self.endings.save(&loan.to_string(), &loan, true).await?;
-                self.index().ending.insert(loan);
+            for lease_id in self.unused_leases() {
+                self.endings.save(&lease_id.to_string(), &lease_id, true).await?;
+                self.index().ending.insert(lease_id);
             }
         }
-        self.send_releases(lender).await
+        self.send_releases(lease_client).await
     }
 
-    async fn send_releases(&self, lender: &dyn BlockLeaseClient) -> Result<(), StandaloneError> {
+    async fn send_releases(&self, lease_client: &dyn BlockLeaseClient) -> Result<(), StandaloneError> {
         let ending: Vec<u64> = self.index().ending.iter().copied().collect();
-        if ending.is_empty() { Ok(()) } else { lender.release(&ending).await }
+        if ending.is_empty() { Ok(()) } else { lease_client.release(&ending).await }
     }
 
     fn prune_released(&self) -> Result<(), StandaloneError> {
-        let lent: BTreeSet<u64> = self.leased_networks().iter().flat_map(|network| &network.lent).map(|(loan, _)| *loan).collect();
+        let leased: BTreeSet<u64> =
+            self.leased_networks().iter().flat_map(|network| &network.leased).map(|(lease_id, _)| *lease_id).collect();
         let mut index = self.index();
-        index.ending.difference(&lent).try_for_each(|loan| self.endings.remove(&loan.to_string()))?;
-        index.ending.retain(|loan| lent.contains(loan));
+        index.ending.difference(&leased).try_for_each(|lease_id| self.endings.remove(&lease_id.to_string()))?;
+        index.ending.retain(|lease_id| leased.contains(lease_id));
         Ok(())
     }
 
@@ -132,9 +134,9 @@ impl StandaloneEngine {
                 container.state.phase == Phase::Restarting && container.desired.endpoints.iter().any(|its| its.network == network.id);
             is_due || container.address(network.id).is_some_and(|address| block.contains(address))
         };
-        let all = networks.iter().flat_map(|network| index.usable_blocks(network).map(move |(loan, block)| (network, loan, block)));
+        let all = networks.iter().flat_map(|network| index.usable_blocks(network).map(move |(lease_id, block)| (network, lease_id, block)));
         all.filter(|(network, _, block)| !index.all().any(|container| needs(&container, network, *block)))
-            .map(|(_, loan, _)| loan)
+            .map(|(_, lease_id, _)| lease_id)
             .collect()
     }
 
@@ -168,10 +170,10 @@ impl StandaloneEngine {
 
     fn unleased_addresses(&self, container: &Container) -> Vec<TaskAddress> {
         let foreign: Vec<_> = container.state.addresses.iter().filter(|has| !self.index().networks.contains_key(&has.network)).collect();
-        let is_lent = |has: &TaskAddress| {
-            self.cluster_network(has.network).is_some_and(|network| network.lent.iter().any(|(_, block)| block.contains(has.address)))
+        let is_leased = |has: &TaskAddress| {
+            self.cluster_network(has.network).is_some_and(|network| network.leased.iter().any(|(_, block)| block.contains(has.address)))
         };
-        foreign.into_iter().filter(|has| !is_lent(has)).copied().collect()
+        foreign.into_iter().filter(|has| !is_leased(has)).copied().collect()
     }
 }
 
@@ -197,7 +199,7 @@ impl Index {
     }
 
     fn usable_blocks<'a>(&'a self, network: &'a NetworkView) -> impl Iterator<Item = (u64, Subnet)> + 'a {
-        network.lent.iter().copied().filter(|(loan, _)| !self.ending.contains(loan))
+        network.leased.iter().copied().filter(|(lease_id, _)| !self.ending.contains(lease_id))
     }
 }
 
@@ -210,5 +212,5 @@ pub fn find_network<'a>(networks: &'a [NetworkView], reference: &str) -> Option<
 
 fn borrowed(view: &ViewItems) -> impl Iterator<Item = &NetworkView> {
     let networks = view.values().filter_map(|item| if let ViewItem::Network(network) = &**item { Some(network) } else { None });
-    networks.filter(|network| !network.lent.is_empty())
+    networks.filter(|network| !network.leased.is_empty())
 }

@@ -35,7 +35,7 @@ impl StandaloneEngine {
             volumes,
             endings,
             index,
-            lender: Default::default(),
+            lease_client: Default::default(),
             lending: Default::default(),
             journal: Default::default(),
             networking: Default::default(),

@@ -55,10 +55,10 @@ impl StandaloneEngine {
     }
 
     async fn run(&self, entry: &Entry) -> Result<(), StandaloneError> {
-        let beside = self.network_parent(&entry.current()).await?;
+        let network_parent = self.network_parent(&entry.current()).await?;
         let now = self.allocate_addresses(entry).await?;
         now.desired.spec.container.mounts.iter().try_for_each(|mount| self.check_volume(mount))?;
-        let mut config = now.config(beside);
+        let mut config = now.config(network_parent);
         // The container's own variables come last, so that they take precedence.
         Arc::make_mut(&mut config.spec).container.env.splice(..0, self.link_variables(&now));
         self.runtime().prepare_again(&config).await?;
@@ -138,7 +138,7 @@ impl State {
 
 impl Container {
     /// Returns the runtime configuration for starting the container.
-    fn config(&self, beside: Option<TaskId>) -> ContainerConfig {
+    fn config(&self, network_parent: Option<TaskId>) -> ContainerConfig {
         let is_cut_off = self.desired.spec.network == NetworkMode::Default && self.state.addresses.is_empty();
         let network = if is_cut_off { NetworkMode::None } else { self.desired.spec.network.clone() };
         let spec = Arc::new(TaskSpec { network, ..self.desired.spec.clone() });
@@ -146,7 +146,7 @@ impl Container {
             spec,
             ports: self.desired.ports.clone(),
             addresses: self.state.addresses.clone(),
-            beside,
+            network_parent,
             counts_ports: false,
             ..self.stopped_config()
         }
@@ -164,7 +164,7 @@ impl Container {
             ports: Vec::new(),
             addresses: Vec::new(),
             generic: Default::default(),
-            beside: None,
+            network_parent: None,
             counts_ports: false,
             standalone: Some(self.desired.standalone.clone()),
         }

@@ -122,9 +122,9 @@ fn encode_item(before: Option<&ViewItem>, item: &ViewItem, packs_endpoints: bool
     let encode = |item: pb::ViewItem| Bytes::from(item.encode_to_vec());
     let ViewItem::Service(service) = item else { return vec![encode(item.into())] };
     if let Some(ViewItem::Service(before)) = before
-        && let Some(turnovers) = EndpointDelta::between(before, service)
+        && let Some(endpoint_deltas) = EndpointDelta::between(before, service)
     {
-        let parts = turnovers.iter().flat_map(|turnover| turnover.split(MAX_ENDPOINTS_PER_ITEM));
+        let parts = endpoint_deltas.iter().flat_map(|endpoint_delta| endpoint_delta.split(MAX_ENDPOINTS_PER_ITEM));
         return parts.map(|part| encode(if packs_endpoints { pack_delta(part) } else { part.into() })).collect();
     }
     let parts = service.split(MAX_ENDPOINTS_PER_ITEM).into_iter();

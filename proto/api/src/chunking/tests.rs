@@ -21,7 +21,7 @@ fn assignment(number: u128, padding: usize) -> Arc<TaskAssignment> {
         ports: Vec::new(),
         addresses: Vec::new(),
         generic: std::collections::BTreeMap::new(),
-        beside: None,
+        network_parent: None,
         generations: [].into(),
         is_autoscaled: false,
     })

@@ -36,7 +36,7 @@ impl From<&TaskAssignment> for pb::TaskAssignment {
             ports: assignment.ports.iter().map(Into::into).collect(),
             addresses: assignment.addresses.iter().map(Into::into).collect(),
             generic: placement::grant(&assignment.generic),
-            beside: network_parent(assignment.beside),
+            beside: network_parent(assignment.network_parent),
             generations: assignment
                 .generations
                 .iter()
@@ -62,7 +62,7 @@ impl TryFrom<pb::TaskAssignment> for TaskAssignment {
             ports: list("ports", assignment.ports)?,
             addresses: list("addresses", assignment.addresses)?,
             generic: placement::read_grant(assignment.generic),
-            beside: read_network_parent(&assignment.beside)?,
+            network_parent: read_network_parent(&assignment.beside)?,
             generations: assignment.generations.into_iter().map(generation).collect::<Result<_, FieldError>>()?,
             is_autoscaled: assignment.is_autoscaled,
         })

@@ -15,11 +15,11 @@ impl From<&Certificate> for pb::Certificate {
             until_ms: issued.until.0,
             renew_ms: issued.renewal.as_ref().map(|renewal| renewal.at.0),
         };
-        let setback = |setback: &OrderBackoff| pb::certificate::Setback { why: setback.why.clone(), retry_ms: setback.retry_at.0 };
+        let backoff = |backoff: &OrderBackoff| pb::certificate::Setback { why: backoff.why.clone(), retry_ms: backoff.retry_at.0 };
         Self {
             issued: certificate.issued.as_ref().map(issued),
             is_ordered: certificate.order.is_some(),
-            setback: certificate.setback.as_ref().map(setback),
+            setback: certificate.backoff.as_ref().map(backoff),
         }
     }
 }
@@ -34,9 +34,9 @@ impl From<pb::Certificate> for Certificate {
             until: Timestamp(issued.until_ms),
             renewal: issued.renew_ms.map(|at| Renewal { at: Timestamp(at), ..Renewal::default() }),
         });
-        let setback =
+        let backoff =
             certificate.setback.map(|said| OrderBackoff { why: said.why, retry_at: Timestamp(said.retry_ms), ..OrderBackoff::default() });
-        Self { issued, order: certificate.is_ordered.then(AcmeOrder::default), setback, ..Self::default() }
+        Self { issued, order: certificate.is_ordered.then(AcmeOrder::default), backoff, ..Self::default() }
     }
 }
 

@@ -43,7 +43,7 @@ impl From<&Network> for pb::Network {
             number: *number,
             subnet: network.block(*number).map(|block| block.to_string()).unwrap_or_default(),
             node: owner.node().map(|node| node.to_string()).unwrap_or_default(),
-            loan: if let BlockOwner::Lent { loan, .. } = owner { *loan } else { 0 },
+            loan: if let BlockOwner::Leased { lease_id, .. } = owner { *lease_id } else { 0 },
             ..pb::Block::default()
         };
         Self {
@@ -62,7 +62,7 @@ impl TryFrom<pb::Network> for Network {
 
     fn try_from(network: pb::Network) -> Result<Self, FieldError> {
         let blocks = network.blocks.iter().enumerate().map(|(place, block)| {
-            let owner = |node| if block.loan == 0 { BlockOwner::Node(node) } else { BlockOwner::Lent { node, loan: block.loan } };
+            let owner = |node| if block.loan == 0 { BlockOwner::Node(node) } else { BlockOwner::Leased { node, lease_id: block.loan } };
             let node = || parsed(&format!("blocks[{place}].node"), &block.node).map(owner);
             Ok((block.number, if block.node.is_empty() { BlockOwner::Services } else { node()? }))
         });
@@ -241,7 +241,7 @@ impl From<&NodeNetwork> for pb::NodeNetwork {
         };
         Self {
             conflicts: network.conflicts.iter().map(conflict).collect(),
-            trouble: network.trouble.clone(),
+            trouble: network.last_error.clone(),
             repairs: network.repairs,
             repaired: network.repaired.clone(),
             tunnel: network.tunnel.as_ref().map(Into::into),
@@ -256,7 +256,7 @@ impl TryFrom<pb::NodeNetwork> for NodeNetwork {
         let conflicts: Vec<PublishedPort> = list("conflicts", network.conflicts)?;
         Ok(Self {
             conflicts: conflicts.into_iter().map(|port| (port.published, port.protocol)).collect(),
-            trouble: network.trouble,
+            last_error: network.trouble,
             repairs: network.repairs,
             repaired: network.repaired,
             tunnel: super::optional("tunnel", network.tunnel)?,

@@ -105,13 +105,13 @@ impl TryFrom<pb::PeerView> for PeerView {
 
 impl From<&NetworkView> for pb::NetworkView {
     fn from(network: &NetworkView) -> Self {
-        let lent = network.lent.iter().map(|(loan, block)| pb::LentBlock { loan: *loan, subnet: block.to_string() }).collect();
+        let leased = network.leased.iter().map(|(lease_id, block)| pb::LentBlock { loan: *lease_id, subnet: block.to_string() }).collect();
         Self {
             id: network.id.to_string(),
             name: network.name.clone(),
             subnet: network.subnet.to_string(),
             internal: network.internal,
-            lent,
+            lent: leased,
             names: network.names.iter().map(Into::into).collect(),
         }
     }
@@ -121,9 +121,9 @@ impl TryFrom<pb::NetworkView> for NetworkView {
     type Error = FieldError;
 
     fn try_from(network: pb::NetworkView) -> Result<Self, FieldError> {
-        let lent = network.lent.iter().map(|lent| Ok((lent.loan, block("network.lent", &lent.subnet)?)));
+        let leased = network.lent.iter().map(|leased| Ok((leased.loan, block("network.lent", &leased.subnet)?)));
         Ok(Self {
-            lent: lent.collect::<Result<_, FieldError>>()?,
+            leased: leased.collect::<Result<_, FieldError>>()?,
             names: network.names.into_iter().map(pb::LentAddress::read).collect::<Result<_, _>>()?,
             id: parsed("network.id", &network.id)?,
             name: network.name,
@@ -227,12 +227,12 @@ impl From<EndpointDelta> for pb::ViewItem {
 
 impl From<EndpointDelta> for pb::Turnover {
     fn from(EndpointDelta { service, network, gone, come }: EndpointDelta) -> Self {
-        let newcomer = |it: EndpointView| Newcomer {
+        let added_endpoint = |it: EndpointView| Newcomer {
             address: it.address.into(),
             hostname: it.hostname.into(),
             replica: it.replica.map(|replica| (*replica).into()),
         };
-        let (gone, come) = (gone.into_iter().map(Into::into).collect(), Vec::from(come).into_iter().map(newcomer).collect());
+        let (gone, come) = (gone.into_iter().map(Into::into).collect(), Vec::from(come).into_iter().map(added_endpoint).collect());
         Self { service: service.to_string(), network: network.to_string(), gone, come, packed: None }
     }
 }
@@ -240,7 +240,7 @@ impl From<EndpointDelta> for pb::Turnover {
 impl TryFrom<pb::Turnover> for EndpointDelta {
     type Error = FieldError;
 
-    fn try_from(turnover: pb::Turnover) -> Result<Self, FieldError> {
+    fn try_from(endpoint_delta: pb::Turnover) -> Result<Self, FieldError> {
         let endpoint = |Newcomer { address, hostname, replica }| {
             Ok(EndpointView {
                 address: address.into(),
@@ -249,10 +249,12 @@ impl TryFrom<pb::Turnover> for EndpointDelta {
             })
         };
         Ok(Self {
-            service: parsed("turnover.service", &turnover.service)?,
-            network: parsed("turnover.network", &turnover.network)?,
-            gone: turnover.gone.into_iter().map(Into::into).collect(),
-            come: turnover.packed.map_or_else(|| turnover.come.into_iter().map(endpoint).collect(), pb::PackedEndpoints::unpack)?,
+            service: parsed("turnover.service", &endpoint_delta.service)?,
+            network: parsed("turnover.network", &endpoint_delta.network)?,
+            gone: endpoint_delta.gone.into_iter().map(Into::into).collect(),
+            come: endpoint_delta
+                .packed
+                .map_or_else(|| endpoint_delta.come.into_iter().map(endpoint).collect(), pb::PackedEndpoints::unpack)?,
         })
     }
 }
@@ -280,7 +282,9 @@ fn decode_item(delivery: &mut ViewUpdate, encoded: &[u8]) -> Result<(), FieldErr
         Item::Network(network) => ViewItem::Network(network.try_into()?),
         Item::Service(service) => ViewItem::Service(service.try_into()?),
         Item::AddedBlocks(blocks) => return blocks.unpack().map(|blocks| delivery.blocks.extend(blocks)),
-        Item::Turnover(turnover) => return turnover.try_into().map(|turnover| delivery.turnovers.push(turnover)),
+        Item::Turnover(endpoint_delta) => {
+            return endpoint_delta.try_into().map(|endpoint_delta| delivery.endpoint_deltas.push(endpoint_delta));
+        }
     };
     delivery.items.put.push(Arc::new(item));
     Ok(())

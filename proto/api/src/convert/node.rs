@@ -158,16 +158,16 @@ impl TryFrom<pb::NodeStatus> for NodeStatus {
 }
 
 impl From<&RaftMember> for pb::ManagerSeat {
-    fn from(seat: &RaftMember) -> Self {
-        Self { raft_id: seat.raft_id, address: seat.address.to_string() }
+    fn from(raft_member: &RaftMember) -> Self {
+        Self { raft_id: raft_member.raft_id, address: raft_member.address.to_string() }
     }
 }
 
 impl TryFrom<pb::ManagerSeat> for RaftMember {
     type Error = FieldError;
 
-    fn try_from(seat: pb::ManagerSeat) -> Result<Self, FieldError> {
-        Ok(Self { raft_id: seat.raft_id, address: parsed("address", &seat.address)? })
+    fn try_from(raft_member: pb::ManagerSeat) -> Result<Self, FieldError> {
+        Ok(Self { raft_id: raft_member.raft_id, address: parsed("address", &raft_member.address)? })
     }
 }
 

@@ -137,7 +137,7 @@ impl From<&Task> for pb::Task {
             generic: placement::grant(&task.generic),
             relocate: task.relocate,
             volumes: task.volumes.iter().map(ToString::to_string).collect(),
-            beside: network_parent(task.beside),
+            beside: network_parent(task.network_parent),
             ..Self::default()
         }
     }
@@ -163,7 +163,7 @@ impl TryFrom<pb::Task> for Task {
             generic: placement::read_grant(task.generic),
             relocate: task.relocate,
             volumes: task.volumes.iter().map(|id| parsed("volumes", id)).collect::<Result<_, _>>()?,
-            beside: read_network_parent(&task.beside)?,
+            network_parent: read_network_parent(&task.beside)?,
             life: Lifetime::default(),
         })
     }

@@ -236,7 +236,7 @@ prop_compose! {
         availability in select(vec![Availability::Active, Availability::Pause, Availability::Drain]),
         state in select(vec![NodeState::Unknown, NodeState::Ready, NodeState::Disconnected, NodeState::Down]),
         (message, address, since, restarting) in (text(), text(), stamp(), any::<bool>()),
-        seat in option::of(any::<(u64, SocketAddr)>()),
+        raft_member in option::of(any::<(u64, SocketAddr)>()),
         (number, network, drain) in (option::of(1_u16..), data_path(), drain()),
     ) -> Node {
         Node {
@@ -246,7 +246,7 @@ prop_compose! {
             spec: NodeSpec { role, availability, labels, drain },
             description,
             status: NodeStatus { state, message, address, since, restarting, ..NodeStatus::default() },
-            manager: seat.map(|(raft_id, address)| RaftMember { raft_id, address: plain(address) }),
+            manager: raft_member.map(|(raft_id, address)| RaftMember { raft_id, address: plain(address) }),
             number,
             network,
         }
@@ -304,9 +304,9 @@ prop_compose! {
     fn assignment()(
         (task, service, service_name, slot) in (id(), id(), text(), any::<u64>()),
         (desired, spec, ports, addresses) in (desired(), task_spec().boxed(), vec(port(), 0..2), vec(task_address(), 0..3)),
-        (generic, beside) in (grant(), option::of(id())),
+        (generic, network_parent) in (grant(), option::of(id())),
     ) -> TaskAssignment {
-        TaskAssignment { task, service, service_name, slot, desired, spec: Arc::new(spec), ports, addresses, generic, beside, generations: [("data".to_owned(), (slot % 3 > 0).then(|| cluster_types::Generation::from_bits(slot.into())))].into(), is_autoscaled: slot % 2 == 0 }
+        TaskAssignment { task, service, service_name, slot, desired, spec: Arc::new(spec), ports, addresses, generic, network_parent, generations: [("data".to_owned(), (slot % 3 > 0).then(|| cluster_types::Generation::from_bits(slot.into())))].into(), is_autoscaled: slot % 2 == 0 }
     }
 }
 
@@ -388,8 +388,8 @@ fn errors_name_the_field_path() {
 
 #[test]
 fn ids_and_addresses_are_checked() {
-    let seat = RaftMember::try_from(pb::ManagerSeat { raft_id: 1, address: "nowhere".into() });
-    assert_eq!(seat.map_err(|error| error.field), Err("address".to_owned()));
+    let raft_member = RaftMember::try_from(pb::ManagerSeat { raft_id: 1, address: "nowhere".into() });
+    assert_eq!(raft_member.map_err(|error| error.field), Err("address".to_owned()));
     let delivery = SyncUpdate::<TaskAssignment>::try_from(pb::Assignments { remove: vec!["x".into()], ..Default::default() });
     assert!(matches!(delivery, Err(FieldError { field, .. }) if field == "remove[0]"));
 }

@@ -50,8 +50,8 @@ mod tests {
     fn a_plan_that_removes_an_inactive_service_is_refused() {
         let stack = Stack { inactive_services: vec!["shop-debug".to_owned()], ..Stack::default() };
         let removing = |name: &str| {
-            let deed = pb::stack_step::Deed::Remove.into();
-            let step = pb::StackStep { deed, noun: "service".to_owned(), name: name.to_owned(), fields: Vec::new() };
+            let action = pb::stack_step::Deed::Remove.into();
+            let step = pb::StackStep { deed: action, noun: "service".to_owned(), name: name.to_owned(), fields: Vec::new() };
             pb::DeployStackResponse { steps: vec![step], ..Default::default() }
         };
         assert!(check_inactive_services(&stack, &removing("shop-debug")).is_err());

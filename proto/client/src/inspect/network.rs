@@ -49,7 +49,7 @@ impl NetworkView {
 }
 
 /// Renders an address block, which belongs either to a node or to the service VIPs.
-fn block(block: &BlockView, is_lent: bool) -> Value {
+fn block(block: &BlockView, is_leased: bool) -> Value {
     let mut object = Map::new();
     insert_nonempty(&mut object, "Subnet", json!(block.subnet));
     let node = if block.node_hostname.is_empty() { &block.node } else { &block.node_hostname };
@@ -60,7 +60,7 @@ fn block(block: &BlockView, is_lent: bool) -> Value {
     }
     // Show no usage count for a leased block, because only the node that leases it tracks which
     // addresses are in use.
-    let (key, value) = if is_lent { ("Lent", json!(true)) } else { ("Used", json!(block.used)) };
+    let (key, value) = if is_leased { ("Lent", json!(true)) } else { ("Used", json!(block.used)) };
     object.insert(key.to_owned(), value);
     Value::Object(object)
 }

@@ -40,11 +40,11 @@ impl NodeView {
         insert_nonempty(&mut status, "Addr", json!(node.address()));
         insert_nonempty(&mut status, "Since", json!(rfc3339(node.status.since)));
         object.insert("Status".to_owned(), Value::Object(status));
-        if let Some(seat) = &node.manager {
+        if let Some(raft_member) = &node.manager {
             let reachability = if self.leader || self.reachable { "reachable" } else { "unreachable" };
             object.insert(
                 "ManagerStatus".to_owned(),
-                json!({ "Leader": self.leader, "Reachability": reachability, "Addr": seat.address, "RaftID": seat.raft_id }),
+                json!({ "Leader": self.leader, "Reachability": reachability, "Addr": raft_member.address, "RaftID": raft_member.raft_id }),
             );
         }
         object.insert("Overlay".to_owned(), self.overlay());
@@ -65,8 +65,8 @@ impl NodeView {
         }
         object.insert("Repairs".to_owned(), json!(network.repairs));
         insert_nonempty(&mut object, "Repaired", json!(network.repaired));
-        insert_nonempty(&mut object, "Error", json!(network.trouble));
-        insert_nonempty(&mut object, "Trouble", json!(network.trouble));
+        insert_nonempty(&mut object, "Error", json!(network.last_error));
+        insert_nonempty(&mut object, "Trouble", json!(network.last_error));
         insert_nonempty(&mut object, "Conflicts", network.conflicts.iter().map(conflict).collect());
         Value::Object(object)
     }

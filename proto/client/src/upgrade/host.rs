@@ -67,9 +67,9 @@ impl<'a> HostUpgrade<'a> {
     /// the node that is being upgraded.
     async fn is_done(&self, build: &Binary, before: &BTreeSet<TaskId>) -> Result<bool, Failure> {
         let Ok(running) = self.running_binary().await else { return Ok(false) };
-        if running.digest != build.digest && !running.trouble.is_empty() {
+        if running.digest != build.digest && !running.last_error.is_empty() {
             let failure =
-                Failure::new("E0214", "the new version did not become healthy, so the host was rolled back").cause(running.trouble);
+                Failure::new("E0214", "the new version did not become healthy, so the host was rolled back").cause(running.last_error);
             return Err(failure.fix(format!("check the daemon's log on {}: journalctl -u cluster", self.name())));
         }
         let id = self.node.node.id.to_string();

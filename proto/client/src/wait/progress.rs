@@ -70,7 +70,7 @@ pub struct Progress {
     /// The last reported update state.
     update: Option<UpdateState>,
     /// The warnings seen in the last poll, and those already reported.
-    troubles: BTreeSet<String>,
+    problems: BTreeSet<String>,
     warned: BTreeSet<String>,
 }
 
@@ -160,7 +160,7 @@ impl Progress {
             unhealthy: BTreeMap::new(),
             blind: false,
             update: None,
-            troubles: BTreeSet::new(),
+            problems: BTreeSet::new(),
             warned: BTreeSet::new(),
         }
     }
@@ -316,10 +316,10 @@ impl Progress {
     /// previous spec.
     fn warnings(&mut self, service: &ServiceView) -> Vec<String> {
         let now: BTreeSet<String> = service.warnings().map(str::to_owned).collect();
-        let before = std::mem::replace(&mut self.troubles, now);
-        let lasting: Vec<String> = self.troubles.intersection(&before).filter(|trouble| !self.warned.contains(*trouble)).cloned().collect();
+        let before = std::mem::replace(&mut self.problems, now);
+        let lasting: Vec<String> = self.problems.intersection(&before).filter(|problem| !self.warned.contains(*problem)).cloned().collect();
         self.warned.extend(lasting.iter().cloned());
-        lasting.iter().map(|trouble| warning(&self.goal.name, trouble)).collect()
+        lasting.iter().map(|problem| warning(&self.goal.name, problem)).collect()
     }
 
     /// Records the changes since the last poll and returns the lines to report.

@@ -136,11 +136,11 @@ pub(super) fn random_operation(view: &View, chance: &mut SeededRng) -> Operation
     let name = format!("{}-{}", kind.noun(), chance.below(MAX_FILES_PER_KIND));
     // Some contents are templates that are rendered for each task.
     let data = if chance.percent(20) { "{{.Task.Slot}}".to_owned() } else { chance.below(1_000).to_string() };
-    let deed = match chance.below(10) {
+    let action = match chance.below(10) {
         _ if view.named_by_name(kind.into(), &name).is_none() => FileAction::Create(data),
         0 => FileAction::Remove,
         1..=3 => FileAction::Write(data, false),
         _ => FileAction::Write(data, true),
     };
-    Operation::File(kind, name, deed)
+    Operation::File(kind, name, action)
 }

@@ -263,8 +263,8 @@ pub(crate) fn random_operation(view: &View, chance: &mut SeededRng) -> Option<Op
         97 => Operation::LeaseBlock(chance.pick(&nodes)?, network, chance.within(1..=2)),
         98 => Operation::RemoveNode(chance.pick(nodes.get(5..)?)?),
         _ => {
-            let (network, (block, node, loan)) = view.networks().find_map(|network| Some((network, network.leases().next()?)))?;
-            if network.names.is_empty() { Operation::PublishName(node, network.id, block) } else { Operation::ReleaseBlock(node, loan) }
+            let (network, (block, node, lease_id)) = view.networks().find_map(|network| Some((network, network.leases().next()?)))?;
+            if network.names.is_empty() { Operation::PublishName(node, network.id, block) } else { Operation::ReleaseBlock(node, lease_id) }
         }
     })
 }

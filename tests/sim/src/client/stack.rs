@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use cluster_decide::planning::stack::{StackService, StackSpec as StackWish};
+use cluster_decide::planning::stack::{StackService, StackSpec as DesiredStack};
 use cluster_seeds::SeededRng;
 use cluster_state::View;
 use cluster_types::{Dependency, DependencyCondition, FailureAction, NamedAttachment, NetworkSpec, STACK_LABEL, ServiceMode, ServiceSpec};
@@ -37,13 +37,13 @@ pub(super) fn random_deploy(view: &View, chance: &mut SeededRng) -> Operation {
     let services = services.into_iter().map(|service| random(service, view, chance)).collect();
     let keeps_others = chance.percent(20);
     let prune_except = (!keeps_others).then(Vec::new);
-    Operation::Deploy(Box::new(StackWish {
+    Operation::Deploy(Box::new(DesiredStack {
         name: STACK.to_owned(),
         networks,
         services,
         keeps_others,
         prune_except,
-        ..StackWish::default()
+        ..DesiredStack::default()
     }))
 }
 
@@ -82,7 +82,7 @@ fn random(service: &str, view: &View, chance: &mut SeededRng) -> StackService {
 }
 
 /// Formats the services with their releases.
-pub(super) fn describe(desired: &StackWish) -> String {
+pub(super) fn describe(desired: &DesiredStack) -> String {
     let release = |service: &StackService| service.spec.labels.get(RELEASE_LABEL).cloned().unwrap_or_default();
     let services: Vec<String> = desired.services.iter().map(|service| format!("{}:{}", service.spec.name, release(service))).collect();
     format!("{}{}", services.join(" "), if desired.keeps_others { " and others" } else { "" })

@@ -21,28 +21,29 @@ pub(super) enum Transfer {
 
 impl Host {
     /// Handles a connect-back request by connecting to the leader.
-    pub(super) fn connect_back(&mut self, errand: RelayId, context: &mut Context) {
-        context.errands.connected(errand, self.life);
-        context.send_relay(errand, false, RelayMessage::Connected);
+    pub(super) fn connect_back(&mut self, relay_id: RelayId, context: &mut Context) {
+        context.open_relays.connected(relay_id, self.life);
+        context.send_relay(relay_id, false, RelayMessage::Connected);
     }
 
     /// Handles a message from the manager.
-    pub(crate) fn on_relay_message(&mut self, errand: RelayId, word: RelayMessage, context: &mut Context) {
+    pub(crate) fn on_relay_message(&mut self, relay_id: RelayId, word: RelayMessage, context: &mut Context) {
         match word {
             RelayMessage::Start => {
-                let begun = context.errands.ends(errand).map(|ends| ends.deed.clone()).map(|deed| self.begin(errand, deed, context));
+                let begun =
+                    context.open_relays.ends(relay_id).map(|ends| ends.action.clone()).map(|action| self.begin(relay_id, action, context));
                 if let Some(Err(reason)) = begun {
-                    context.send_relay(errand, false, RelayMessage::Failed(reason));
+                    context.send_relay(relay_id, false, RelayMessage::Failed(reason));
                 }
             }
             RelayMessage::Data(data) => {
-                let Some(job) = self.agent.as_mut().and_then(|agent| agent.jobs.get_mut(&errand)) else { return };
+                let Some(job) = self.agent.as_mut().and_then(|agent| agent.jobs.get_mut(&relay_id)) else { return };
                 if let Transfer::AwaitingData(name) = job {
                     *job = Transfer::Importing(std::mem::take(name), data);
-                    self.schedule_copy(errand, 1..=4_000, context);
+                    self.schedule_copy(relay_id, 1..=4_000, context);
                 }
             }
-            RelayMessage::Disconnected => self.close_relay(errand, context),
+            RelayMessage::Disconnected => self.close_relay(relay_id, context),
             RelayMessage::Connected
             | RelayMessage::Done
             | RelayMessage::Failed(_)
@@ -52,40 +53,40 @@ impl Host {
     }
 
     /// Closes a relay connection whose caller has gone.
-    pub(crate) fn close_relay(&mut self, errand: RelayId, context: &mut Context) {
-        context.errands.close(errand);
+    pub(crate) fn close_relay(&mut self, relay_id: RelayId, context: &mut Context) {
+        context.open_relays.close(relay_id);
         if let Some(agent) = &mut self.agent {
-            agent.jobs.remove(&errand);
+            agent.jobs.remove(&relay_id);
         }
     }
 
-    fn begin(&mut self, errand: RelayId, deed: VolumeAction, context: &mut Context) -> Result<(), String> {
-        let job = match deed {
+    fn begin(&mut self, relay_id: RelayId, action: VolumeAction, context: &mut Context) -> Result<(), String> {
+        let job = match action {
             VolumeAction::CheckAbsent(name) => {
                 self.volumes.get(&name).map_or(Ok(()), |_| Err("it has data of an earlier volume"))?;
-                context.send_relay(errand, false, RelayMessage::Done);
+                context.send_relay(relay_id, false, RelayMessage::Done);
                 return Ok(());
             }
             VolumeAction::Delete(name, deletion) => {
                 if deletion.covers(self.volumes.generation(&name)) {
-                    self.delete_volume(&name, errand, context)?;
+                    self.delete_volume(&name, relay_id, context)?;
                 }
                 self.cancel_imports(&name, context);
-                context.send_relay(errand, false, RelayMessage::Done);
+                context.send_relay(relay_id, false, RelayMessage::Done);
                 return Ok(());
             }
             VolumeAction::Rename(pending, name) => {
                 self.rename_volume(&pending, &name, context)?;
-                context.send_relay(errand, false, RelayMessage::Done);
+                context.send_relay(relay_id, false, RelayMessage::Done);
                 return Ok(());
             }
             VolumeAction::Export(expected) => {
                 let data = self.volumes.read(&expected).ok_or("it has no data of the volume")?.clone();
-                self.schedule_copy(errand, 5..=4_000, context);
+                self.schedule_copy(relay_id, 5..=4_000, context);
                 Transfer::Exporting(expected.0, data)
             }
             VolumeAction::List => {
-                context.send_relay(errand, false, RelayMessage::Listed(self.volumes.inventory()));
+                context.send_relay(relay_id, false, RelayMessage::Listed(self.volumes.inventory()));
                 return Ok(());
             }
             VolumeAction::Capture(..) | VolumeAction::Download(..) if context.is_bucket_down => {
@@ -94,12 +95,12 @@ impl Host {
             VolumeAction::Capture(names, may_be_unused) => {
                 let read = |expected| self.volumes.read(expected).map(|it| it.records.clone()).or(may_be_unused.then(Records::new));
                 let contents = names.iter().map(read).collect::<Option<_>>().ok_or("it has no data of the volume")?;
-                self.schedule_copy(errand, 5..=4_000, context);
+                self.schedule_copy(relay_id, 5..=4_000, context);
                 Transfer::Capturing(contents)
             }
             VolumeAction::Download(name, backup) => {
                 let records = context.bucket.get(&backup).ok_or("the backup was pruned")?.clone();
-                self.schedule_copy(errand, 1..=4_000, context);
+                self.schedule_copy(relay_id, 1..=4_000, context);
                 Transfer::Importing(name, Content::new(records, context))
             }
             VolumeAction::Import(name) => {
@@ -108,7 +109,7 @@ impl Host {
             }
         };
         if let Some(agent) = &mut self.agent {
-            agent.jobs.insert(errand, job);
+            agent.jobs.insert(relay_id, job);
         }
         Ok(())
     }
@@ -117,20 +118,20 @@ impl Host {
     fn cancel_imports(&mut self, name: &str, context: &mut Context) {
         let Some(agent) = &mut self.agent else { return };
         let comes = |job: &mut Transfer| matches!(job, Transfer::AwaitingData(of) | Transfer::Importing(of, _) if of == name);
-        for (errand, _) in agent.jobs.extract_if(.., |_, job| comes(job)) {
-            context.send_relay(errand, false, RelayMessage::Failed("the volume was removed meanwhile".to_owned()));
+        for (relay_id, _) in agent.jobs.extract_if(.., |_, job| comes(job)) {
+            context.send_relay(relay_id, false, RelayMessage::Failed("the volume was removed meanwhile".to_owned()));
         }
     }
 
-    fn schedule_copy(&mut self, errand: RelayId, usual: std::ops::RangeInclusive<u64>, context: &mut Context) {
+    fn schedule_copy(&mut self, relay_id: RelayId, usual: std::ops::RangeInclusive<u64>, context: &mut Context) {
         let much = if context.chance.percent(15) { context.chance.within(2_000..=15_000) } else { 0 };
         let millis = self.operation_delay(usual, context) + much;
-        context.after(millis, Event::Copied { host: self.index, life: self.life, errand });
+        context.after(millis, Event::Copied { host: self.index, life: self.life, relay_id });
     }
 
     /// Completes an export or import. An imported directory is renamed into place.
-    pub(crate) fn copied(&mut self, errand: RelayId, context: &mut Context) {
-        let Some(job) = self.agent.as_mut().and_then(|agent| agent.jobs.remove(&errand)) else { return };
+    pub(crate) fn copied(&mut self, relay_id: RelayId, context: &mut Context) {
+        let Some(job) = self.agent.as_mut().and_then(|agent| agent.jobs.remove(&relay_id)) else { return };
         let word = match job {
             Transfer::Exporting(name, data) if self.volumes.is_same_directory(&name, data.number) => RelayMessage::Data(data),
             Transfer::Exporting(..) => RelayMessage::Failed("its data was removed or replaced meanwhile".to_owned()),
@@ -141,7 +142,7 @@ impl Host {
                 Err(reason) => RelayMessage::Failed(reason),
             },
         };
-        context.send_relay(errand, false, word);
+        context.send_relay(relay_id, false, word);
     }
 
     fn finish_import(&mut self, name: &str, data: Content, context: &mut Context) -> Result<(), String> {

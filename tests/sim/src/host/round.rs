@@ -57,8 +57,8 @@ impl Host {
     pub(crate) fn saved(&mut self, context: &mut Context) {
         let Some(agent) = &mut self.agent else { return };
         let Some(round) = &mut agent.round else { return };
-        self.ledger.append(std::mem::take(&mut round.records), round.is_durable);
-        context.watch.saved_fence(self.index, self.ledger.saved_fence());
+        self.task_store.append(std::mem::take(&mut round.records), round.is_durable);
+        context.watch.saved_fence(self.index, self.task_store.saved_fence());
         self.act(context);
         let Some(agent) = &mut self.agent else { return };
         agent.round = None;
@@ -176,7 +176,7 @@ impl Host {
             && let Some(container) = self.runtime.get(task)
         {
             context.watch.started(self.index, self.node, &container.assignment, started);
-            context.watch.found_saved(self.index, task, self.ledger.saved(task));
+            context.watch.found_saved(self.index, task, self.task_store.saved(task));
             self.open_volumes(task, context);
             let ill_until = context.now + context.chance.within(0..=3_000);
             self.runtime.make_unhealthy(task, ill_until);

@@ -84,7 +84,7 @@ impl Runtime {
 
     /// Returns whether the container's network parent is running, or `true` if it has none.
     fn is_network_parent_running(&self, assignment: &TaskAssignment) -> bool {
-        assignment.beside.is_none_or(|other| self.observe(other).phase == ContainerPhase::Running)
+        assignment.network_parent.is_none_or(|other| self.observe(other).phase == ContainerPhase::Running)
     }
 
     /// Starts a prepared container. Also returns its behavior if this call started it.

@@ -104,7 +104,7 @@ impl Host {
             }
             ManagerItem::Files(delivery) => delivery.apply(&mut agent.values),
             ManagerItem::Prefetch(delivery) => delivery.apply(&mut agent.ahead),
-            ManagerItem::ConnectBack(errand) => self.connect_back(*errand, context),
+            ManagerItem::ConnectBack(relay_id) => self.connect_back(*relay_id, context),
             ManagerItem::Assignments(delivery) => self.assign(delivery, message.stamp, context),
             ManagerItem::Network(version, delivery) => {
                 agent.views.push((*version, delivery.clone()));

@@ -156,13 +156,13 @@ impl Host {
     }
 
     /// Deletes a volume's directory. Fails if a container uses it.
-    pub(super) fn delete_volume(&mut self, name: &str, errand: RelayId, context: &mut Context) -> Result<(), String> {
+    pub(super) fn delete_volume(&mut self, name: &str, relay_id: RelayId, context: &mut Context) -> Result<(), String> {
         if self.uses(name) {
             return Err("a container uses it".to_owned());
         }
         if let Some(Directory { content, .. }) = self.volumes.0.remove(name) {
             context.log(&format!("host {} deletes volume {name}", self.index));
-            context.watch.deleted(self.index, (name, &content), Some(errand));
+            context.watch.deleted(self.index, (name, &content), Some(relay_id));
         }
         Ok(())
     }

@@ -14,7 +14,7 @@ pub(super) fn follow(applied: &Applied, view: &View) -> CheckResult {
     let tasks = applied.events.iter().filter_map(|event| event.after()?.task());
     tasks.filter(|task| task.holds_resources()).try_for_each(|task| {
         let Some(name) = view.spec_of(task).and_then(|spec| spec.task.sidecar_of().map(str::to_owned)) else { return Ok(()) };
-        let id = task.beside.ok_or_else(|| format!("sidecar task {} is assigned but has no network parent", task.id.short()))?;
+        let id = task.network_parent.ok_or_else(|| format!("sidecar task {} is assigned but has no network parent", task.id.short()))?;
         // The parent may have been removed since.
         let Some(other) = view.task(id) else { return Ok(()) };
         let is_its = view.service(other.service).is_none_or(|service| service.spec.name == name);
@@ -31,7 +31,7 @@ pub(super) fn follow(applied: &Applied, view: &View) -> CheckResult {
 /// Checks that no sidecar is running without its network parent.
 pub(super) fn check_settled(view: &View) -> CheckResult {
     let runs = |task: &Arc<Task>| task.status.state == TaskState::Running;
-    let is_left = |task: &&Arc<Task>| runs(task) && !task.beside.and_then(|other| view.task(other)).is_some_and(runs);
+    let is_left = |task: &&Arc<Task>| runs(task) && !task.network_parent.and_then(|other| view.task(other)).is_some_and(runs);
     let left = view.sidecars().find(is_left);
     left.map_or(Ok(()), |task| Err(format!("task {} is running but its network parent is not", task.id.short())))
 }

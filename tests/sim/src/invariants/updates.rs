@@ -171,7 +171,7 @@ fn is_of_update(service: &Service, view: &View) -> impl Fn(&Task) -> bool {
 /// may have been down when the plan was made.
 fn is_stopped_by_update(view: &View, task: &Task, seen: u64) -> bool {
     let has_ended = |other: &Arc<Task>| !other.should_run() || other.status.state.is_terminal();
-    if view.has_moving_volume(task) || task.beside.is_some_and(|other| view.task(other).is_none_or(has_ended)) {
+    if view.has_moving_volume(task) || task.network_parent.is_some_and(|other| view.task(other).is_none_or(has_ended)) {
         return false;
     }
     let node = task.node.and_then(|node| view.node(node));

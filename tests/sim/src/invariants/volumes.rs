@@ -90,13 +90,13 @@ impl Volumes {
     }
 
     /// Records that a client asked to delete a volume.
-    pub(super) fn asked(&mut self, errand: RelayId, volume: NamedId) {
-        self.asked.insert(errand, volume);
+    pub(super) fn asked(&mut self, relay_id: RelayId, volume: NamedId) {
+        self.asked.insert(relay_id, volume);
     }
 
     /// Returns the volume that a client has asked to delete with this request.
-    pub(super) fn asked_for(&self, errand: Option<RelayId>) -> Option<NamedId> {
-        self.asked.get(&errand?).copied()
+    pub(super) fn asked_for(&self, relay_id: Option<RelayId>) -> Option<NamedId> {
+        self.asked.get(&relay_id?).copied()
     }
 
     /// Records that a client removed only the record of a volume.
@@ -117,11 +117,11 @@ impl Volumes {
     }
 
     /// Checks that a host was allowed to delete a volume's directory.
-    pub(super) fn deleted(&mut self, host: usize, name: &str, errand: Option<RelayId>) -> CheckResult {
-        let asked = self.asked_for(errand);
+    pub(super) fn deleted(&mut self, host: usize, name: &str, relay_id: Option<RelayId>) -> CheckResult {
+        let asked = self.asked_for(relay_id);
         let is_here = |data: &Data| data.host == host && data.name == name;
         let lost = self.data.iter().find(|(id, data)| is_here(data) && asked != Some(**id));
-        if lost.is_some() || errand.is_none() {
+        if lost.is_some() || relay_id.is_none() {
             return Err(format!("host {host} deleted the data of volume {name} without a request"));
         }
         if self.left.remove(&(host, name.to_owned())) && asked.is_none() {

@@ -32,7 +32,7 @@ const RETRY_DELAY_MS: u64 = 2_000;
 #[derive(Default)]
 pub(super) struct Cleanup {
     /// The remaining actions of this round.
-    chores: VecDeque<CleanupAction>,
+    actions: VecDeque<CleanupAction>,
     /// Whether all actions of this round have succeeded so far.
     is_tidy: bool,
     /// Whether a volume has changed since the round started.
@@ -92,27 +92,27 @@ impl Manager {
     pub(crate) fn run_cleanup(&mut self, lead: u64, context: &mut Context) {
         let view = self.state.view();
         let Some(leader) = self.leader.as_mut().filter(|leader| leader.number == lead) else { return };
-        let mut chores = VecDeque::new();
+        let mut actions = VecDeque::new();
         for named in view.named_of(NamedKind::Volume, "") {
             let Some(volume) = volume(named) else { continue };
             match &volume.moving {
-                Some(moving) => chores.push_back(CleanupAction::AbortMove(named.id, moving.id)),
-                None => chores.extend(volume.remains.iter().map(|node| CleanupAction::CheckHome(Arc::clone(named), *node))),
+                Some(moving) => actions.push_back(CleanupAction::AbortMove(named.id, moving.id)),
+                None => actions.extend(volume.remains.iter().map(|node| CleanupAction::CheckHome(Arc::clone(named), *node))),
             }
         }
         let rename = |(named, node, pending): (&Arc<Named>, _, &PendingRename)| {
             CleanupAction::Rename(named.id, named.name.clone(), node, pending.clone())
         };
-        chores.extend(next_renames(&view).into_iter().map(rename));
+        actions.extend(next_renames(&view).into_iter().map(rename));
         let mut is_tidy = true;
         for named in view.named_of(NamedKind::Volume, "") {
             let owner = named.labels.get(SCRATCH_LABEL).and_then(|owner| owner.parse().ok());
             is_tidy &= owner.is_none() && !awaits_rename(&view, named);
             if owner.is_some_and(|owner| !leader.restores.contains_key(&owner)) {
-                chores.extend([CleanupAction::Barrier, CleanupAction::DeleteScratch(named.id)]);
+                actions.extend([CleanupAction::Barrier, CleanupAction::DeleteScratch(named.id)]);
             }
         }
-        leader.tidy = Cleanup { chores, is_tidy, is_stale: false, state: State::Running };
+        leader.tidy = Cleanup { actions, is_tidy, is_stale: false, state: State::Running };
         self.next_cleanup_action(context);
     }
 
@@ -120,7 +120,7 @@ impl Manager {
         let view = self.state.view();
         let Some(leader) = &mut self.leader else { return };
         let tidy = &mut leader.tidy;
-        let Some(chore) = tidy.chores.front() else {
+        let Some(action) = tidy.actions.front() else {
             tidy.state = State::Idle;
             return match (tidy.is_tidy, tidy.is_stale) {
                 (false, _) => self.schedule_cleanup(RETRY_DELAY_MS..=RETRY_DELAY_MS, context),
@@ -128,7 +128,7 @@ impl Manager {
                 (true, false) => {}
             };
         };
-        match chore {
+        match action {
             CleanupAction::AbortMove(_, id) => {
                 tidy.is_tidy = false;
                 if leader.moves.contains_key(id) || leader.restores.contains_key(id) || bug!(MoveNeverTakenBack) {
@@ -175,7 +175,7 @@ impl Manager {
     /// Decides the next step for a stale copy from a node's inventory.
     fn on_cleanup_inventory(&mut self, inventory: &VolumeInventory, context: &mut Context) {
         let presence = |is_there| if is_there { Presence::Present } else { Presence::Absent };
-        let next = match self.leader.as_ref().and_then(|leader| leader.tidy.chores.front()) {
+        let next = match self.leader.as_ref().and_then(|leader| leader.tidy.actions.front()) {
             Some(CleanupAction::CheckHome(named, node)) => {
                 let (expected, actual) = (volume(named).and_then(|volume| volume.generation), inventory.generation(&named.name));
                 CleanupAction::CheckCopy(Arc::clone(named), *node, presence(actual.is_some() && expected.or(actual) == actual))
@@ -193,7 +193,7 @@ impl Manager {
 
     /// Replaces the current action with its next step.
     fn continue_with(&mut self, next: CleanupAction, context: &mut Context) {
-        if let Some(current) = self.leader.as_mut().and_then(|leader| leader.tidy.chores.front_mut()) {
+        if let Some(current) = self.leader.as_mut().and_then(|leader| leader.tidy.actions.front_mut()) {
             *current = next;
             self.next_cleanup_action(context);
         }
@@ -212,7 +212,7 @@ impl Manager {
     fn record_cleanup(&mut self, context: &mut Context) {
         let step = |volume: &NamedId, step| vec![Change::Named(*volume, NamedStep::Move(step))];
         let (view, at) = (self.state.view(), self.now(context));
-        let changes = match self.leader.as_ref().and_then(|leader| leader.tidy.chores.front()) {
+        let changes = match self.leader.as_ref().and_then(|leader| leader.tidy.actions.front()) {
             Some(CleanupAction::AbortMove(volume, id)) => step(volume, VolumeStep::Stay(*id)),
             Some(CleanupAction::Delete(named, node) | CleanupAction::CheckHome(named, node) | CleanupAction::CheckCopy(named, node, _)) => {
                 step(&named.id, VolumeStep::Clear(*node))
@@ -242,8 +242,8 @@ impl Manager {
     /// Records the result of the current action and starts the next.
     pub(super) fn end_cleanup_action(&mut self, is_done: bool, context: &mut Context) {
         let Some(leader) = &mut self.leader else { return };
-        if matches!(leader.tidy.chores.pop_front(), Some(CleanupAction::Barrier)) && !is_done {
-            leader.tidy.chores.pop_front();
+        if matches!(leader.tidy.actions.pop_front(), Some(CleanupAction::Barrier)) && !is_done {
+            leader.tidy.actions.pop_front();
         }
         leader.tidy.is_tidy &= is_done;
         self.next_cleanup_action(context);

@@ -98,18 +98,18 @@ fn changes(view: &View, request: &Request, now: Timestamp) -> Result<Vec<Change>
             let step = ServiceStep::RollBack { from: service.spec_version, to, author: author() };
             Ok(vec![Change::Service(service.id, step)])
         }
-        Operation::ControlUpdate(name, steer) => {
-            Ok(rollout_action_changes(view.service_by_name(name).ok_or("there is no such service")?, *steer))
+        Operation::ControlUpdate(name, rollout_action) => {
+            Ok(rollout_action_changes(view.service_by_name(name).ok_or("there is no such service")?, *rollout_action))
         }
-        Operation::File(kind, name, deed) => versioned_file::changes(view, (*kind, name), deed, request.key),
-        Operation::Image(deed) => image::changes(view, deed, now, request.key),
+        Operation::File(kind, name, action) => versioned_file::changes(view, (*kind, name), action, request.key),
+        Operation::Image(action) => image::changes(view, action, now, request.key),
         Operation::Deploy(_) | Operation::RemoveVolume(..) | Operation::MoveVolumes(..) | Operation::Backups(..) => {
             Err("it takes more than one look at the state".to_owned())
         }
         Operation::CreateNetwork(spec) => create_network(view, made.clone().next_id(), spec),
-        Operation::LeaseBlock(node, name, loan) => leases::grant(view, *node, name, *loan).map_err(|refusal| refusal.to_string()),
+        Operation::LeaseBlock(node, name, lease_id) => leases::grant(view, *node, name, *lease_id).map_err(|refusal| refusal.to_string()),
         Operation::PublishName(node, network, block) => publish_name(view, *node, *network, *block),
-        Operation::ReleaseBlock(node, loan) => Ok(leases::release(view, *node, &[*loan])),
+        Operation::ReleaseBlock(node, lease_id) => Ok(leases::release(view, *node, &[*lease_id])),
         Operation::RemoveNetwork(name) => {
             let network = view.network_by_name(name).ok_or("there is no such network")?;
             Ok(vec![Change::Remove { key: ObjectKey::Network(network.id), expect: None }])
@@ -197,12 +197,12 @@ fn create_network(view: &View, id: NetworkId, spec: &NetworkSpec) -> Result<Vec<
 
 /// Returns the changes for a rollout action. HTTP requests are not simulated, so canaries under
 /// analysis get statistics that match the action: good, bad or insufficient.
-fn rollout_action_changes(service: &Service, steer: RolloutAction) -> Vec<Change> {
+fn rollout_action_changes(service: &Service, rollout_action: RolloutAction) -> Vec<Change> {
     if !service.awaits_canary_analysis() {
-        return vec![Change::Service(service.id, ServiceStep::Steer(service.spec_version, steer))];
+        return vec![Change::Service(service.id, ServiceStep::Control(service.spec_version, rollout_action))];
     }
     let answers = |errors| ResponseStats { statuses: [0, 5_000, 0, 0, errors], ..ResponseStats::default() };
-    let new = match steer {
+    let new = match rollout_action {
         RolloutAction::Promote => answers(0),
         RolloutAction::Pause => answers(500),
         RolloutAction::Resume => ResponseStats::default(),

@@ -109,8 +109,8 @@ impl Manager {
         let Some(job) = self.leader.as_mut().and_then(|leader| leader.moves.get_mut(&id)) else { return };
         let Some(named) = job.volumes.get(place) else { return self.mark_moving(id, context) };
         job.stage = Stage::CheckingDestination(place);
-        let (to, deed) = (job.to, VolumeAction::CheckAbsent(named.name.clone()));
-        if let Err(reason) = self.open_relay(to, deed, RelayOwner::CheckAbsent(id), context) {
+        let (to, action) = (job.to, VolumeAction::CheckAbsent(named.name.clone()));
+        if let Err(reason) = self.open_relay(to, action, RelayOwner::CheckAbsent(id), context) {
             self.abort_move(id, &reason, context);
         }
     }
@@ -185,12 +185,12 @@ impl Manager {
             }
             return;
         };
-        let (to, deed) = (job.to, VolumeAction::Import(named.name.clone()));
-        match self.open_relay(to, deed, RelayOwner::Import(id), context) {
+        let (to, action) = (job.to, VolumeAction::Import(named.name.clone()));
+        match self.open_relay(to, action, RelayOwner::Import(id), context) {
             Err(reason) => self.abort_move(id, &reason, context),
-            Ok(errand) => {
+            Ok(relay_id) => {
                 if let Some(job) = self.leader.as_mut().and_then(|leader| leader.moves.get_mut(&id)) {
-                    job.stage = Stage::Copying(place, errand);
+                    job.stage = Stage::Copying(place, relay_id);
                 }
                 if place == 0 {
                     self.schedule_move_poll(id, 0..=POLL_INTERVAL_MS, context);
@@ -215,7 +215,7 @@ impl Manager {
     }
 
     /// Handles a message from the destination node.
-    pub(super) fn on_import_message(&mut self, id: RequestId, errand: RelayId, word: RelayMessage, context: &mut Context) {
+    pub(super) fn on_import_message(&mut self, id: RequestId, relay_id: RelayId, word: RelayMessage, context: &mut Context) {
         let view = self.state.view();
         let Some(job) = self.leader.as_ref().and_then(|leader| leader.moves.get(&id)) else { return };
         let Stage::Copying(place, _) = job.stage else { return };
@@ -223,14 +223,14 @@ impl Manager {
         match word {
             RelayMessage::Connected => {
                 let generation = view.named(named.id).and_then(|named| volume(named)?.generation);
-                let deed = VolumeAction::Export((named.name.clone(), generation.filter(|_| !bug!(MoveSourceUnchecked))));
-                if let Err(reason) = self.open_relay(from, deed, RelayOwner::Export(id), context) {
+                let action = VolumeAction::Export((named.name.clone(), generation.filter(|_| !bug!(MoveSourceUnchecked))));
+                if let Err(reason) = self.open_relay(from, action, RelayOwner::Export(id), context) {
                     self.abort_move(id, &reason, context);
                 }
             }
             RelayMessage::Done => self.copy_volume(id, place + 1, context),
             RelayMessage::Failed(reason) => self.abort_move(id, &reason, context),
-            RelayMessage::Disconnected => self.abort_move(id, &format!("the node of errand {errand} is gone"), context),
+            RelayMessage::Disconnected => self.abort_move(id, &format!("the node of errand {relay_id} is gone"), context),
             _ => {}
         }
     }
@@ -238,11 +238,11 @@ impl Manager {
     /// Handles a message from the source node, and forwards its data to the destination.
     pub(super) fn on_export_message(&mut self, id: RequestId, word: RelayMessage, context: &mut Context) {
         let Some(job) = self.leader.as_ref().and_then(|leader| leader.moves.get(&id)) else { return };
-        let Stage::Copying(_, errand) = job.stage else { return };
+        let Stage::Copying(_, relay_id) = job.stage else { return };
         match word {
             RelayMessage::Data(_) => {
                 self.close_relays(|by| by == RelayOwner::Export(id), context);
-                context.send_relay(errand, true, word);
+                context.send_relay(relay_id, true, word);
             }
             RelayMessage::Failed(reason) => self.abort_move(id, &reason, context),
             RelayMessage::Disconnected => self.abort_move(id, "the node that has the data is gone", context),

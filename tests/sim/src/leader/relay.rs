@@ -43,7 +43,7 @@ impl Manager {
     pub(super) fn open_relay(
         &mut self,
         node: NodeId,
-        deed: VolumeAction,
+        action: VolumeAction,
         by: RelayOwner,
         context: &mut Context,
     ) -> Result<RelayId, String> {
@@ -53,31 +53,31 @@ impl Manager {
         let session = stream.and_then(|stream| leader.sessions.get(&stream));
         let ends = stream.and_then(|stream| context.links.ends(stream));
         let (Some(stream), Some(session), Some(ends)) = (stream, session, ends) else { return Err("its node is not connected".to_owned()) };
-        let errand = context.errands.open(RelayEnds { host: (ends.host, 0), manager, deed });
-        context.send_to_agent(stream, session.stamp, ManagerItem::ConnectBack(errand));
-        leader.called.insert(errand, PendingRelay { since: context.now, has_come: false, by });
-        Ok(errand)
+        let relay_id = context.open_relays.open(RelayEnds { host: (ends.host, 0), manager, action });
+        context.send_to_agent(stream, session.stamp, ManagerItem::ConnectBack(relay_id));
+        leader.called.insert(relay_id, PendingRelay { since: context.now, has_come: false, by });
+        Ok(relay_id)
     }
 
     /// Handles a node's message on a relay connection. If the request has been abandoned,
     /// disconnects the node.
-    pub(crate) fn on_relay_message(&mut self, errand: RelayId, word: RelayMessage, context: &mut Context) {
-        let Some(called) = self.leader.as_mut().and_then(|leader| leader.called.get_mut(&errand)) else {
-            return context.send_relay(errand, true, RelayMessage::Disconnected);
+    pub(crate) fn on_relay_message(&mut self, relay_id: RelayId, word: RelayMessage, context: &mut Context) {
+        let Some(called) = self.leader.as_mut().and_then(|leader| leader.called.get_mut(&relay_id)) else {
+            return context.send_relay(relay_id, true, RelayMessage::Disconnected);
         };
         let by = called.by;
         if let RelayMessage::Connected = word {
             called.has_come = true;
-            context.send_relay(errand, true, RelayMessage::Start);
+            context.send_relay(relay_id, true, RelayMessage::Start);
         }
         if word.is_last() {
-            self.close_relay(errand, context);
+            self.close_relay(relay_id, context);
         }
         match by {
             RelayOwner::Removal(client) => self.deleted(client, word, context),
             RelayOwner::Cleanup => self.on_cleanup_message(word, context),
             RelayOwner::CheckAbsent(id) => self.on_destination_checked(id, word, context),
-            RelayOwner::Import(id) => self.on_import_message(id, errand, word, context),
+            RelayOwner::Import(id) => self.on_import_message(id, relay_id, word, context),
             RelayOwner::Export(id) => self.on_export_message(id, word, context),
             RelayOwner::Confirm(id) => self.on_copies_listed(id, word, context),
             RelayOwner::Survey(node) => self.on_survey_message(node, word, context),
@@ -87,25 +87,25 @@ impl Manager {
     }
 
     /// Abandons a relay request.
-    pub(super) fn close_relay(&mut self, errand: RelayId, context: &mut Context) {
-        if self.leader.as_mut().is_some_and(|leader| leader.called.remove(&errand).is_some()) {
-            context.send_relay(errand, true, RelayMessage::Disconnected);
+    pub(super) fn close_relay(&mut self, relay_id: RelayId, context: &mut Context) {
+        if self.leader.as_mut().is_some_and(|leader| leader.called.remove(&relay_id).is_some()) {
+            context.send_relay(relay_id, true, RelayMessage::Disconnected);
         }
     }
 
     /// Abandons all relay requests whose owner matches a predicate.
     pub(super) fn close_relays(&mut self, is_his: impl Fn(RelayOwner) -> bool, context: &mut Context) {
         let called = self.leader.iter().flat_map(|leader| &leader.called);
-        let his: Vec<RelayId> = called.filter(|(_, called)| is_his(called.by)).map(|(errand, _)| *errand).collect();
-        his.into_iter().for_each(|errand| self.close_relay(errand, context));
+        let his: Vec<RelayId> = called.filter(|(_, called)| is_his(called.by)).map(|(relay_id, _)| *relay_id).collect();
+        his.into_iter().for_each(|relay_id| self.close_relay(relay_id, context));
     }
 
     /// Fails the requests whose nodes did not connect back in time.
     pub(super) fn time_out_relays(&mut self, context: &mut Context) {
         let called = self.leader.iter().flat_map(|leader| &leader.called);
         let is_late = |called: &PendingRelay| !called.has_come && context.now > called.since + CONNECT_TIMEOUT_MS;
-        let late: Vec<RelayId> = called.filter(|(_, called)| is_late(called)).map(|(errand, _)| *errand).collect();
+        let late: Vec<RelayId> = called.filter(|(_, called)| is_late(called)).map(|(relay_id, _)| *relay_id).collect();
         late.into_iter()
-            .for_each(|errand| self.on_relay_message(errand, RelayMessage::Failed("its node did not come".to_owned()), context));
+            .for_each(|relay_id| self.on_relay_message(relay_id, RelayMessage::Failed("its node did not come".to_owned()), context));
     }
 }

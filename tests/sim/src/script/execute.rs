@@ -45,10 +45,10 @@ fn refused(reason: String) -> Result<Vec<String>, String> {
 /// Creates a secret or config, or adds a version and updates the services that use it.
 fn write(stage: &mut ScriptedCluster, value: (FileKind, &str), text: String) -> Result<(), String> {
     let is_new = stage.view().named_by_name(value.0.into(), value.1).is_none();
-    let deeds = if is_new { vec![FileAction::Create(text)] } else { vec![FileAction::Write(text, true), FileAction::Renew] };
-    deeds.iter().try_for_each(|deed| {
+    let actions = if is_new { vec![FileAction::Create(text)] } else { vec![FileAction::Write(text, true), FileAction::Renew] };
+    actions.iter().try_for_each(|action| {
         let view = stage.view();
-        stage.propose(value_changes(&view, value, deed, RequestId::from_bits(u128::from(view.index().0) << 64))?, EntryMode::Atomic)
+        stage.propose(value_changes(&view, value, action, RequestId::from_bits(u128::from(view.index().0) << 64))?, EntryMode::Atomic)
     })
 }
 
@@ -74,9 +74,9 @@ fn change(stage: &ScriptedCluster, command: Command) -> Result<Change, String> {
         }),
         Command::Scale(name, count) => update_spec(&*stage.service(&name)?, |spec| scale(spec, count)),
         Command::Rollback(name) => roll_back(&stage.view(), &*stage.service(&name)?),
-        Command::ControlUpdate(name, steer) => {
+        Command::ControlUpdate(name, rollout_action) => {
             let service = stage.service(&name)?;
-            Ok(Change::Service(service.id, ServiceStep::Steer(service.spec_version, steer)))
+            Ok(Change::Service(service.id, ServiceStep::Control(service.spec_version, rollout_action)))
         }
         Command::Availability(name, availability) => {
             let mut node = Node::clone(&*stage.node(&name)?);

@@ -36,12 +36,12 @@ pub(super) fn plan(stage: &mut ScriptedCluster, name: &str, images: &Options) ->
     let (desired, seen) = (desired_stack(name, images), Baseline::of(&stage.view(), name));
     let plan = decide(stage, &desired)?;
     stage.planned = Some(Planned { desired, seen });
-    let word = |deed: &StepAction| match deed {
+    let word = |action: &StepAction| match action {
         StepAction::Create => "create",
         StepAction::Update(_) => "update",
         StepAction::Remove => "remove",
     };
-    Ok(plan.steps.iter().map(|step| format!("{} {} {}", word(&step.deed), step.noun, step.name)).collect())
+    Ok(plan.steps.iter().map(|step| format!("{} {} {}", word(&step.action), step.noun, step.name)).collect())
 }
 
 pub(super) fn deploy(stage: &mut ScriptedCluster, name: &str, images: &Options) -> Result<(), String> {

@@ -32,7 +32,7 @@ const ROUND_MS: u64 = 2_000;
 /// The time within which the advice must bring the cluster back.
 const RECOVERY_TIMEOUT_MS: u64 = 600_000;
 /// The number of rounds that the operator waits after the last host has returned.
-const PATIENCE: u64 = 4;
+const MAX_CALM_ROUNDS: u64 = 4;
 
 /// What the data simulator adds to a world.
 #[derive(Default)]
@@ -103,13 +103,13 @@ impl World {
             let recovered = check_recovered(&self.stopped_services(), &storage::status(&view));
             let verdict = recovered.and_then(|()| convergence::check(self).map_err(|text| ("convergence", text)));
             match verdict {
-                Ok(()) if calm_rounds > PATIENCE => {
+                Ok(()) if calm_rounds > MAX_CALM_ROUNDS => {
                     self.healed_in = self.context.now - begun;
                     self.check_all_records();
                     return self.check_all(true);
                 }
                 Err((invariant, text)) if self.context.now > begun + RECOVERY_TIMEOUT_MS => self.context.watch.fail(invariant, text),
-                Err(_) if calm_rounds > PATIENCE && !self.clients.iter().any(Client::is_waiting) => self.repair_once(),
+                Err(_) if calm_rounds > MAX_CALM_ROUNDS && !self.clients.iter().any(Client::is_waiting) => self.repair_once(),
                 Ok(()) | Err(_) => {}
             }
         }

@@ -79,7 +79,7 @@ impl World {
         if self.scenario.is_none() {
             machine.volumes.clear();
         }
-        machine.ledger.clear();
+        machine.task_store.clear();
         machine.view.clear();
         machine.node = self.context.chance.id();
         machine.boot += 1;

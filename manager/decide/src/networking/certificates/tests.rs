@@ -32,33 +32,33 @@ fn issued(name: &str, directory: Option<&str>) -> Certificate {
     }
 }
 
-fn chores(bed: &Testbed) -> Vec<String> {
-    scheduled_actions(&bed.view(), day(1)).iter().map(|(at, name, chore)| format!("{chore:?} {name} on {}", at.0 / day(1).0)).collect()
+fn actions(bed: &Testbed) -> Vec<String> {
+    scheduled_actions(&bed.view(), day(1)).iter().map(|(at, name, action)| format!("{action:?} {name} on {}", at.0 / day(1).0)).collect()
 }
 
 #[test]
 fn each_certificate_is_ordered_once_and_outlives_its_route() {
     let mut bed = bed(&["https://a.x", "https://a.x/api", "http://b.x", "https://c.x,internal", "https://d.y"]);
-    assert_eq!(chores(&bed), ["Order a.x on 0", "Order d.y on 0"]);
+    assert_eq!(actions(&bed), ["Order a.x on 0", "Order d.y on 0"]);
     keep(&mut bed, "a.x", NamedContent::Certificate(issued("a.x", Some(Issuer::DEFAULT_DIRECTORY)).into()));
     keep(&mut bed, "*.y", NamedContent::Certificate(issued("*.y", None).into()));
-    assert_eq!(chores(&bed), ["Order a.x on 60", "Order d.y on 89"]);
+    assert_eq!(actions(&bed), ["Order a.x on 60", "Order d.y on 89"]);
     keep(&mut bed, "first", NamedContent::Issuer(Box::default()));
-    assert_eq!(chores(&bed)[0], "Order a.x on 0");
+    assert_eq!(actions(&bed)[0], "Order a.x on 0");
     bed.remove(ObjectKey::Service(service_id(1)));
-    assert_eq!(chores(&bed), ["Forget a.x on 90"]);
+    assert_eq!(actions(&bed), ["Forget a.x on 90"]);
 }
 
 #[test]
 fn a_wildcard_replaces_host_certificates_when_a_dns_hook_is_configured() {
     let mut bed = bed(&["https://a.x,certificate=*.x"]);
-    assert_eq!(chores(&bed).len(), 2);
+    assert_eq!(actions(&bed).len(), 2);
     keep(&mut bed, "first", NamedContent::Issuer(Issuer { dns_program: Some("/hook".to_owned()), ..Issuer::default() }.into()));
-    assert_eq!(chores(&bed), ["Order *.x on 0"]);
+    assert_eq!(actions(&bed), ["Order *.x on 0"]);
     keep(&mut bed, "a.x", NamedContent::Certificate(issued("a.x", Some("")).into()));
-    assert_eq!(chores(&bed), ["Order *.x on 0", "Order a.x on 60"]);
+    assert_eq!(actions(&bed), ["Order *.x on 0", "Order a.x on 60"]);
     keep(&mut bed, "*.x", NamedContent::Certificate(issued("*.x", Some("")).into()));
-    assert_eq!(chores(&bed), ["Order *.x on 60", "Forget a.x on 90"]);
+    assert_eq!(actions(&bed), ["Order *.x on 60", "Forget a.x on 90"]);
 }
 
 #[test]
@@ -77,8 +77,8 @@ fn an_order_survives_brief_transient_failures_but_not_prolonged_ones() {
 fn a_rate_limited_order_backs_off_and_keeps_its_challenge_type() {
     let mut certificate = Certificate::default();
     record_failure(&mut certificate, &Issuer::default(), (OrderFailure::RateLimited, ""), day(1));
-    let setback = certificate.setback.unwrap();
-    assert_eq!((certificate.proof, setback.refusals, setback.retry_at), (ChallengeType::Http, 0, day(1).plus(HOUR)));
+    let backoff = certificate.backoff.unwrap();
+    assert_eq!((certificate.proof, backoff.refusals, backoff.retry_at), (ChallengeType::Http, 0, day(1).plus(HOUR)));
 }
 
 #[test]
@@ -86,9 +86,9 @@ fn a_long_failing_wildcard_does_not_block_host_certificates() {
     for (lasted, orders) in [(HOUR / 2, 1), (2 * HOUR, 2)] {
         let mut bed = bed(&["https://a.x,certificate=*.x"]);
         keep(&mut bed, "first", NamedContent::Issuer(Issuer { dns_program: Some("/hook".to_owned()), ..Issuer::default() }.into()));
-        let setback = Some(OrderBackoff { retry_at: day(0).plus(lasted), ..OrderBackoff::default() });
-        keep(&mut bed, "*.x", NamedContent::Certificate(Certificate { setback, ..Certificate::default() }.into()));
-        assert_eq!(chores(&bed).len(), orders);
+        let backoff = Some(OrderBackoff { retry_at: day(0).plus(lasted), ..OrderBackoff::default() });
+        keep(&mut bed, "*.x", NamedContent::Certificate(Certificate { backoff, ..Certificate::default() }.into()));
+        assert_eq!(actions(&bed).len(), orders);
     }
 }
 
@@ -98,7 +98,7 @@ fn each_routed_name_of_an_imported_certificate_is_ordered_before_it_expires() {
     let (mut both, mut own) = (issued("a.x", None), issued("b.x", Some(Issuer::DEFAULT_DIRECTORY)));
     both.issued.as_mut().unwrap().names.extend(["b.x", "unused.x"].map(Into::into));
     keep(&mut bed, "a.x", NamedContent::Certificate(both.into()));
-    assert_eq!(chores(&bed), ["Order b.x on 89", "Order a.x on 89"]);
+    assert_eq!(actions(&bed), ["Order b.x on 89", "Order a.x on 89"]);
     own.issued.as_mut().unwrap().until = day(179);
     keep(&mut bed, "b.x", NamedContent::Certificate(own.into()));
     assert_eq!(scheduled_actions(&bed.view(), day(1))[0], (day(89), "a.x".to_owned(), CertificateAction::Order));
@@ -136,7 +136,7 @@ proptest! {
         for is_refused in faults {
             refused.extend(is_refused.then_some(now));
             record_failure(&mut certificate, &Issuer::default(), (if is_refused { OrderFailure::Refused } else { OrderFailure::Transient }, ""), now);
-            now = certificate.setback.as_ref().unwrap().retry_at;
+            now = certificate.backoff.as_ref().unwrap().retry_at;
         }
         prop_assert!(refused.windows(5).all(|five| five[4].since(five[0]) > DAY / 24));
     }

@@ -32,12 +32,12 @@ fn web(replicas: u64) -> ServiceSpec {
     web
 }
 
-fn borrow(bed: &mut Testbed, node: u128, loan: u64) -> Result<(), LeaseError> {
-    grant(&bed.view(), node_id(node), "open", loan).map(|changes| bed.apply(changes))
+fn borrow(bed: &mut Testbed, node: u128, lease_id: u64) -> Result<(), LeaseError> {
+    grant(&bed.view(), node_id(node), "open", lease_id).map(|changes| bed.apply(changes))
 }
 
-fn loans(bed: &Testbed) -> Vec<u64> {
-    bed.view().network(net()).unwrap().leases().map(|(.., loan)| loan).collect()
+fn lease_ids(bed: &Testbed) -> Vec<u64> {
+    bed.view().network(net()).unwrap().leases().map(|(.., lease_id)| lease_id).collect()
 }
 
 /// Applies a change and returns the reason why it was rejected.
@@ -54,17 +54,17 @@ fn a_node_leases_a_limited_number_of_attachable_network_blocks_idempotently() {
     assert!(matches!(grant(&bed.view(), node_id(1), "", 1), Err(LeaseError::Unknown(_))));
     let by_id = grant(&bed.view(), node_id(1), &net().to_string(), 1).unwrap();
     assert_eq!(by_id.iter().map(Change::format).max(), Some(FormatVersion::BLOCK_LEASES));
-    [1, 1, 2, 3, 4, 4].into_iter().for_each(|loan| borrow(&mut bed, 1, loan).unwrap());
-    assert_eq!((loans(&bed), bed.view().format()), (vec![1, 2, 3, 4], FormatVersion::BLOCK_LEASES));
+    [1, 1, 2, 3, 4, 4].into_iter().for_each(|lease_id| borrow(&mut bed, 1, lease_id).unwrap());
+    assert_eq!((lease_ids(&bed), bed.view().format()), (vec![1, 2, 3, 4], FormatVersion::BLOCK_LEASES));
     assert!(borrow(&mut bed, 1, 5).unwrap_err().to_string().contains("at most 64"));
-    let fifth = NetworkStep::Claim(9, BlockOwner::Lent { node: node_id(1), loan: 5 });
+    let fifth = NetworkStep::Claim(9, BlockOwner::Leased { node: node_id(1), lease_id: 5 });
     assert!(refusal(&mut bed, Change::Network(net(), fifth)).contains("at most 4"), "concurrent requests cannot exceed the limit");
     assert_eq!(release(&bed.view(), node_id(2), &[1, 2]), [], "the leases belong to another node");
     let late = release(&bed.view(), node_id(1), &[1]);
     bed.apply(late.clone());
     borrow(&mut bed, 1, 6).unwrap();
     bed.apply(late);
-    assert_eq!(loans(&bed), [6, 2, 3, 4], "the same block now belongs to another lease");
+    assert_eq!(lease_ids(&bed), [6, 2, 3, 4], "the same block now belongs to another lease");
 }
 
 #[test]
@@ -99,7 +99,7 @@ fn a_lease_holder_sees_the_network_and_its_services_and_peers_route_to_it() {
     fabric.apply_events(&view, &bed.events[from..]);
     let (own, other, block) = (fabric.node_view(&view, node_id(2)), build(&view, node_id(1)), "10.1.0.0/28".parse().unwrap());
     assert_eq!(own, build(&view, node_id(2)));
-    assert!(matches!(&*own[&ViewKey::Network(net())], ViewItem::Network(network) if network.lent == [(9, block)]));
+    assert!(matches!(&*own[&ViewKey::Network(net())], ViewItem::Network(network) if network.leased == [(9, block)]));
     assert!(own.contains_key(&ViewKey::Service(service_id(1))) && !other.contains_key(&ViewKey::Network(net())));
     assert!(matches!(&*other[&ViewKey::Peer(node_id(2))], ViewItem::Peer(peer) if peer.blocks == [block]));
 }

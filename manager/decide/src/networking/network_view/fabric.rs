@@ -187,15 +187,15 @@ fn own_view(view: &View, node: NodeId) -> Option<LocalNodeView> {
 /// Returns a network as seen by a node that has no leases in it.
 fn base_network_view(network: &Network) -> NetworkView {
     let (name, internal) = (network.spec.name.clone(), network.spec.internal);
-    NetworkView { id: network.id, name, subnet: network.subnet, internal, lent: Vec::new(), names: network.names.clone() }
+    NetworkView { id: network.id, name, subnet: network.subnet, internal, leased: Vec::new(), names: network.names.clone() }
 }
 
 fn leased_networks(view: &View) -> LeasedNetworks {
     let mut borrowed = LeasedNetworks::new();
     for network in view.networks().filter(|network| network.spec.attachable) {
-        for (number, node, loan) in network.leases() {
+        for (number, node, lease_id) in network.leases() {
             let seen = borrowed.entry(node).or_default().entry(network.id).or_insert_with(|| base_network_view(network));
-            seen.lent.extend(network.block(number).map(|block| (loan, block)));
+            seen.leased.extend(network.block(number).map(|block| (lease_id, block)));
         }
     }
     borrowed

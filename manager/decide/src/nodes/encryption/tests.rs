@@ -14,7 +14,7 @@ fn upgrade(bed: &mut Testbed, number: u128, format: FormatVersion) {
 
 fn is_encrypted_after_pass(bed: &mut Testbed) -> bool {
     bed.pass();
-    bed.view().cluster().unwrap().sealing.is_some()
+    bed.view().cluster().unwrap().encryption.is_some()
 }
 
 #[test]

@@ -37,12 +37,12 @@ fn deploy(state: &mut State, desired: &StackSpec) -> Plan {
 }
 
 fn summary(plan: &Plan) -> Vec<String> {
-    let sign = |deed: &StepAction| match deed {
+    let sign = |action: &StepAction| match action {
         StepAction::Create => '+',
         StepAction::Update(_) => '~',
         StepAction::Remove => '-',
     };
-    plan.steps.iter().map(|step| format!("{}{} {}", sign(&step.deed), step.noun, step.name)).collect()
+    plan.steps.iter().map(|step| format!("{}{} {}", sign(&step.action), step.noun, step.name)).collect()
 }
 
 fn cluster() -> State {
@@ -57,7 +57,7 @@ fn cluster() -> State {
         join: JoinSecrets { worker: JoinSecret { words: [0; 2], expires: None }, manager: JoinSecret { words: [0; 2], expires: None } },
         network: NetworkPool { pool: "10.192.0.0/10".parse().unwrap(), network_prefix: 18, data_port: 4789 },
         given_up: Vec::new(),
-        sealing: None,
+        encryption: None,
         node_timeout: None,
         docker_settings: None,
         overlay: None,
@@ -191,7 +191,7 @@ fn an_invalid_stack_reports_each_problem_by_name_and_produces_no_plan() {
 fn a_plan_can_reference_secrets_that_are_not_yet_written() {
     let state = cluster();
     let (view, steps) = with_versioned_files(&state.view(), &[(FileKind::Secret, "db".to_owned())], 7).unwrap();
-    assert_eq!(steps.iter().map(|step| (step.noun, step.deed.clone())).collect::<Vec<_>>(), [("secret", StepAction::Create)]);
+    assert_eq!(steps.iter().map(|step| (step.noun, step.action.clone())).collect::<Vec<_>>(), [("secret", StepAction::Create)]);
     assert_eq!(view.named_by_name(FileKind::Secret.into(), "db").map(|named| named.latest_version()), Some(1));
     assert!(state.view().named_by_name(FileKind::Secret.into(), "db").is_none());
     let wrong = with_versioned_files(&state.view(), &[(FileKind::Secret, "db".to_owned()), (FileKind::Config, "x".repeat(64))], 7);

@@ -63,9 +63,9 @@ fn down(view: &View, node: &Node) -> Option<Condition> {
 }
 
 fn network(node: &Node) -> Option<Condition> {
-    let (name, trouble) = (&node.description.hostname, node.network.trouble.as_ref()?);
+    let (name, last_error) = (&node.description.hostname, node.network.last_error.as_ref()?);
     let part = if node.network_fault().is_some() { "network" } else { "router" };
-    let condition = about(node, Rule::NodeNetwork, format!("the {part} of node {name} is failing")).details([trouble.clone()]);
+    let condition = about(node, Rule::NodeNetwork, format!("the {part} of node {name} is failing")).details([last_error.clone()]);
     Some(condition.topic("network").after(minutes(2)).next(format!("cluster node inspect --pretty {name}")))
 }
 

@@ -46,10 +46,10 @@ fn missing_authenticator(view: &View, name: &str, route: &Route) -> Option<Findi
 
 pub(super) fn certificate_conditions(view: &View, now: Timestamp) -> impl Iterator<Item = Condition> {
     certificates::all(view).filter_map(move |(named, certificate)| {
-        let (name, setback) = (&named.name, certificate.setback.as_ref());
+        let (name, backoff) = (&named.name, certificate.backoff.as_ref());
         let about = |summary| Condition::new(Rule::Certificate, ("certificate", name), summary).after(minutes(60));
         let condition = match &certificate.issued {
-            None => Condition { since: Some(setback?.since), ..about(format!("no certificate can be obtained for {name}")) },
+            None => Condition { since: Some(backoff?.since), ..about(format!("no certificate can be obtained for {name}")) },
             Some(issued) if issued.until <= now => about(format!("the certificate for {name} has expired")).critical().after(minutes(1)),
             Some(issued) if issued.until.since(now) < issued.until.since(issued.since) / 6 => {
                 about(format!("the certificate for {name} expires in {}", age(now, issued.until)))
@@ -57,7 +57,7 @@ pub(super) fn certificate_conditions(view: &View, now: Timestamp) -> impl Iterat
             Some(_) => return None,
         };
         is_needed(view, name, certificate)
-            .then(|| condition.details(setback.map(|setback| setback.why.clone())).next("cluster certificate ls"))
+            .then(|| condition.details(backoff.map(|backoff| backoff.why.clone())).next("cluster certificate ls"))
     })
 }
 

@@ -65,8 +65,8 @@ fn changed_version(node: &Node, before: &Node) -> Option<EventDetails> {
 }
 
 fn changed_network(node: &Node, before: &Node) -> Option<EventDetails> {
-    match (&node.network.trouble, &before.network.trouble) {
-        (Some(trouble), None) => Some(EventDetails::new("update", format!("has a network error: {trouble}"))),
+    match (&node.network.last_error, &before.network.last_error) {
+        (Some(last_error), None) => Some(EventDetails::new("update", format!("has a network error: {last_error}"))),
         (None, Some(_)) => Some(EventDetails::new("update", "recovered from its network error")),
         (Some(_), Some(_)) | (None, None) => None,
     }

@@ -342,12 +342,12 @@ proptest! {
 
     /// For any sequence of actions, a volume stays on its node, and so does its replica.
     #[test]
-    fn scheduling_never_moves_a_volume_to_another_node(deeds in proptest::collection::vec(any_action(), 1..60)) {
+    fn scheduling_never_moves_a_volume_to_another_node(actions in proptest::collection::vec(any_action(), 1..60)) {
         let mut bed = Testbed::new(3);
         let db = bed.create(1, with("data-{{.Task.Slot}}", 2));
         let mut known = BTreeMap::new();
-        for deed in deeds {
-            match deed {
+        for action in actions {
+            match action {
                 Action::Scale(replicas) => bed.update(db, |spec| spec.mode = ServiceMode::Replicated { replicas }),
                 Action::Image(image) => bed.update(db, |spec| spec.task.container.image = format!("web:{image}")),
                 Action::Node(node, state) => bed.set_node(node, state),

@@ -22,7 +22,7 @@ pub(super) struct Spread {
     demand: TaskRequirements,
     levels: usize,
     /// The eligible nodes, by their index in the node set.
-    seats: BTreeMap<usize, NodeReplicas>,
+    candidates: BTreeMap<usize, NodeReplicas>,
 }
 
 /// The service's replicas on one node.
@@ -50,16 +50,18 @@ impl Spread {
         }
         let demand = TaskRequirements::of(&service.spec);
         fleet.prepare(draft, &demand);
-        let mut seats = eligible_nodes(fleet, &demand, settled);
+        let mut candidates = eligible_nodes(fleet, &demand, settled);
         let mut tasks: Vec<&Arc<Task>> = slots.tasks().iter().filter(|task| task.should_run() && task.holds_resources()).collect();
         tasks.sort_by_key(|task| (task.meta.created, task.id));
         for task in tasks {
-            let Some(seat) = task.node.and_then(|node| fleet.index_of(node)).and_then(|index| seats.get_mut(&index)) else { continue };
-            seat.count += 1;
-            seat.movable.extend(task.status.is_serving().then_some(task.id));
+            let Some(candidate) = task.node.and_then(|node| fleet.index_of(node)).and_then(|index| candidates.get_mut(&index)) else {
+                continue;
+            };
+            candidate.count += 1;
+            candidate.movable.extend(task.status.is_serving().then_some(task.id));
         }
         let levels = service.spec.task.placement.preferences.len();
-        Some(Self { service: service.id, demand, levels, seats })
+        Some(Self { service: service.id, demand, levels, candidates })
     }
 
     /// Returns the moves in order, and reserves their capacity.
@@ -69,18 +71,18 @@ impl Spread {
 
     /// Returns whether more capacity would allow another move.
     pub(super) fn needs_capacity(&self) -> bool {
-        let all: Vec<usize> = self.seats.keys().copied().collect();
+        let all: Vec<usize> = self.candidates.keys().copied().collect();
         self.find(&all, 0, &|_| true).is_some()
     }
 
     fn next(&mut self, fleet: &mut NodeSet) -> Option<Move> {
-        let all: Vec<usize> = self.seats.keys().copied().collect();
-        let takes = |index: usize| fleet.has_capacity(index, &self.demand, self.seats[&index].count);
+        let all: Vec<usize> = self.candidates.keys().copied().collect();
+        let takes = |index: usize| fleet.has_capacity(index, &self.demand, self.candidates[&index].count);
         let (from, to) = self.find(&all, 0, &takes)?;
-        let giver = self.seats.get_mut(&from)?;
+        let giver = self.candidates.get_mut(&from)?;
         giver.count -= 1;
         let task = giver.movable.pop()?;
-        self.seats.get_mut(&to)?.count += 1;
+        self.candidates.get_mut(&to)?.count += 1;
         fleet.reserve(to, &self.demand);
         Some(Move { service: self.service, task, from: fleet.node_at(from), to: fleet.node_at(to) })
     }
@@ -107,19 +109,19 @@ impl Spread {
         }
         let mut branches: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
         for node in nodes {
-            branches.entry(&self.seats[node].labels[level]).or_default().push(*node);
+            branches.entry(&self.candidates[node].labels[level]).or_default().push(*node);
         }
         branches.into_values().collect()
     }
 
     fn count(&self, nodes: &[usize]) -> u32 {
-        nodes.iter().map(|node| self.seats[node].count).sum()
+        nodes.iter().map(|node| self.candidates[node].count).sum()
     }
 
     /// Returns the node in a branch to move a task from.
     fn source_node(&self, nodes: &[usize], level: usize) -> Option<usize> {
         if let [node] = nodes {
-            return (!self.seats[node].movable.is_empty()).then_some(*node);
+            return (!self.candidates[node].movable.is_empty()).then_some(*node);
         }
         let branches = self.branches(nodes, level);
         let givers = branches.iter().filter_map(|branch| Some((self.count(branch), Reverse(self.source_node(branch, level + 1)?))));

@@ -231,7 +231,7 @@ fn a_task_that_crashes_during_a_paused_update_restarts_with_its_old_spec() {
     bed.update(web, |spec| spec.task.container.image = "web:2".to_owned());
     bed.pass();
     let target = bed.view().service(web).unwrap().spec_version;
-    bed.apply(vec![Change::Service(web, ServiceStep::Steer(target, RolloutAction::Pause))]);
+    bed.apply(vec![Change::Service(web, ServiceStep::Control(target, RolloutAction::Pause))]);
     bed.pass();
     let old = bed.wanted(web).into_iter().find(|task| task.status.state == TaskState::Running).unwrap();
     bed.end(old.id, TaskState::Failed);

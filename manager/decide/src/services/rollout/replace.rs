@@ -94,8 +94,8 @@ pub(super) fn hand_over(draft: &mut Draft<'_>, service: &Service, status: &Updat
     ready.append(&mut schedule::fits_instead(draft, slots.tasks(), crowded));
     if !ready.is_empty() {
         let down = slots.iter().filter(|slot| is_down(draft, status, *slot)).count();
-        let seats = super::parallelism(super::config(service, status)).saturating_sub(down);
-        ready.into_iter().take(seats).for_each(|(_, old)| draft.stop(old));
+        let room = super::parallelism(super::config(service, status)).saturating_sub(down);
+        ready.into_iter().take(room).for_each(|(_, old)| draft.stop(old));
     }
 }
 

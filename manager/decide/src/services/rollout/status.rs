@@ -71,7 +71,7 @@ fn new_status(draft: &Draft<'_>, service: &Service) -> UpdateStatus {
         base: base(draft, service),
         counted: index,
         forgiven: index,
-        steered: service.update.as_ref().map_or(Version::default(), |update| update.steered),
+        last_action: service.update.as_ref().map_or(Version::default(), |update| update.last_action),
         ..UpdateStatus::default()
     }
 }

@@ -73,9 +73,9 @@ fn running(bed: &Testbed, service: ServiceId, image: &str) -> Vec<Arc<Task>> {
 }
 
 /// Pauses, resumes or promotes the update, as a user would.
-fn steer(bed: &mut Testbed, service: ServiceId, steer: RolloutAction) {
+fn control_update(bed: &mut Testbed, service: ServiceId, rollout_action: RolloutAction) {
     let target = bed.view().service(service).unwrap().spec_version;
-    bed.apply(vec![Change::Service(service, ServiceStep::Steer(target, steer))]);
+    bed.apply(vec![Change::Service(service, ServiceStep::Control(target, rollout_action))]);
 }
 
 fn image_of(bed: &Testbed, task: &Task) -> String {

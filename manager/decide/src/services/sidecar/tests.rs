@@ -16,7 +16,7 @@ fn sidecar(name: &str, replicas: u64, of: &str) -> ServiceSpec {
 fn pairs(bed: &Testbed, sidecar: ServiceId) -> Vec<(Arc<Task>, Arc<Task>)> {
     let view = bed.view();
     let runs = bed.wanted(sidecar).into_iter().filter(|task| task.status.state == TaskState::Running);
-    runs.map(|task| (Arc::clone(&task), Arc::clone(view.task(task.beside.unwrap()).unwrap()))).collect()
+    runs.map(|task| (Arc::clone(&task), Arc::clone(view.task(task.network_parent.unwrap()).unwrap()))).collect()
 }
 
 fn all_together(bed: &Testbed, sidecar: ServiceId, count: usize) {
@@ -66,8 +66,8 @@ fn an_updated_sidecar_keeps_its_parent_and_never_overlaps_its_replacement() {
     let before: Vec<TaskId> = pairs(&bed, app).iter().map(|(_, other)| other.id).collect();
     bed.update(app, |spec| (spec.task.container.image, spec.update.order) = ("web:2".to_owned(), UpdateOrder::StartFirst));
     bed.settle_checked(|bed| {
-        let beside: Vec<TaskId> = pairs(bed, app).iter().map(|(_, other)| other.id).collect();
-        assert!(beside.len() <= 1 || beside[0] != beside[1], "two tasks would bind the same ports");
+        let network_parent: Vec<TaskId> = pairs(bed, app).iter().map(|(_, other)| other.id).collect();
+        assert!(network_parent.len() <= 1 || network_parent[0] != network_parent[1], "two tasks would bind the same ports");
     });
     assert_eq!(pairs(&bed, app).iter().map(|(_, other)| other.id).collect::<Vec<_>>(), before);
     let message = bed.view().service(app).unwrap().update.clone().unwrap().message;

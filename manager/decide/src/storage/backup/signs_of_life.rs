@@ -42,7 +42,8 @@ pub fn life_probe(view: &View, named: &Named) -> Option<LifeProbe> {
             format!("{host} is still running, and has newer data; run `cluster join` on it with this cluster's token, or {otherwise}");
         return Some(LifeProbe { address: daemon_address(view, node)?, counts_refusal: false, reason });
     }
-    let seat = node.manager.as_ref().filter(|_| view.cluster().and_then(|it| it.sealing.as_ref()).is_some_and(|it| it.unlock.is_some()))?;
+    let raft_member =
+        node.manager.as_ref().filter(|_| view.cluster().and_then(|it| it.encryption.as_ref()).is_some_and(|it| it.unlock.is_some()))?;
     let reason = format!("{host} is up, and may only be locked; run `cluster unlock` on it, or {otherwise}");
-    Some(LifeProbe { address: seat.address, counts_refusal: true, reason })
+    Some(LifeProbe { address: raft_member.address, counts_refusal: true, reason })
 }

@@ -23,7 +23,7 @@ pub struct TagOverview<'v> {
 
 /// Returns all tags, sorted by name.
 pub fn overview(view: &View) -> impl Iterator<Item = TagOverview<'_>> {
-    let keepers: Vec<NodeId> = blob_holders(view).map(|(node, _)| node).collect();
+    let holders: Vec<NodeId> = blob_holders(view).map(|(node, _)| node).collect();
     let mut users: BTreeMap<&str, Vec<&Service>> = BTreeMap::new();
     for service in view.services() {
         for digest in unused::pinned_digests(&service.spec).collect::<std::collections::BTreeSet<_>>() {
@@ -34,7 +34,7 @@ pub fn overview(view: &View) -> impl Iterator<Item = TagOverview<'_>> {
         let (repository, _) = tag.name.rsplit_once(':')?;
         let digest = &tag.content.tag()?.digest;
         let manifest = find(view, repository, &ManifestRef::Digest(digest.clone()))?;
-        let order = rank_blob_holders(digest, keepers.iter().copied()).into_iter().take(replication_factor(keepers.len()));
+        let order = rank_blob_holders(digest, holders.iter().copied()).into_iter().take(replication_factor(holders.len()));
         let nodes = order.filter_map(|node| view.node(node).map(|node| &**node)).collect();
         Some(TagOverview { tag, manifest, nodes, services: users.get(digest.as_str()).cloned().unwrap_or_default() })
     })

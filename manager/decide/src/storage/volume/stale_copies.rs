@@ -144,8 +144,8 @@ mod tests {
         ] {
             let mut bed = recovered(&[]);
             let view = bed.view();
-            let mut keeper = Keeper::new(&view, bed.now, 2);
-            bed.apply(keeper.end_recovered_move(view.named(DATA).unwrap(), (node_id(1), source), (node_id(2), target)));
+            let mut holder = Keeper::new(&view, bed.now, 2);
+            bed.apply(holder.end_recovered_move(view.named(DATA).unwrap(), (node_id(1), source), (node_id(2), target)));
             assert_eq!(nodes(&bed), expected, "{source:?} to {target:?}");
         }
     }

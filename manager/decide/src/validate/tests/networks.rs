@@ -45,8 +45,8 @@ fn each_network_spec_field_is_validated() {
 /// Network 1 is internal.
 fn cluster_with_ports() -> Testbed {
     let mut bed = Testbed::new(1);
-    let seat = RaftMember { raft_id: 1, address: "192.0.2.1:4740".parse().unwrap() };
-    bed.apply(vec![Change::Node(testbed::node_id(1), NodeStep::Seat(Some(seat)))]);
+    let raft_member = RaftMember { raft_id: 1, address: "192.0.2.1:4740".parse().unwrap() };
+    bed.apply(vec![Change::Node(testbed::node_id(1), NodeStep::Seat(Some(raft_member)))]);
     let spec = NetworkSpec { name: "inside".to_owned(), internal: true, ..NetworkSpec::default() };
     let (meta, id, subnet) = (Meta::default(), testbed::network_id(1), "10.1.0.0/24".parse().unwrap());
     bed.apply(vec![Change::Create(Object::Network(

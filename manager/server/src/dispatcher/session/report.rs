@@ -46,7 +46,7 @@ impl Session {
             Err(error) => return tracing::warn!(%node, %error, "ignoring an invalid network status report"),
         };
         network.conflicts.truncate(MAX_REPORTED_PORTS);
-        for text in network.trouble.iter_mut().chain(&mut network.repaired) {
+        for text in network.last_error.iter_mut().chain(&mut network.repaired) {
             truncate_text(text, MAX_ERROR_BYTES);
         }
         // Compare with this session's previous report if there is one, because that report may not

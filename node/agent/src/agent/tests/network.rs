@@ -56,7 +56,7 @@ fn network(number: u128) -> Arc<ViewItem> {
         name: format!("net-{number}"),
         subnet,
         internal: false,
-        lent: Vec::new(),
+        leased: Vec::new(),
         names: Default::default(),
     }))
 }
@@ -129,9 +129,9 @@ async fn an_endpoint_delta_of_an_unknown_service_ends_the_session_and_applies_no
     let mut session = lab.manager.welcome(1).await;
     session.view(5, false, &view(true, &[1])).await;
     assert_eq!(session.applied().await, 5);
-    let turnover =
+    let endpoint_delta =
         EndpointDelta { service: ServiceId::from_bits(9), network: NetworkId::from_bits(1), gone: Vec::new(), come: Default::default() };
-    let put = [pb::ViewItem::from(&*network(2)), turnover.into()].map(|item| prost::Message::encode_to_vec(&item).into());
+    let put = [pb::ViewItem::from(&*network(2)), endpoint_delta.into()].map(|item| prost::Message::encode_to_vec(&item).into());
     session.send(Item::Network(pb::NetworkPiece { version: 6, put: put.into(), ..Default::default() })).await;
     session.ended().await;
     assert_eq!(path.carries(), ["net-1"]);
@@ -146,10 +146,10 @@ async fn reports_of_the_data_path_reach_every_session() {
         let mut session = lab.manager.welcome(1).await;
         let Said::Network(first) = session.next().await else { panic!("no report of the data path") };
         assert_eq!((first.repairs, first.trouble), (repairs, None));
-        path.report.send_modify(|report| (report.repairs, report.trouble) = (repairs + 1, Some("a link is gone".to_owned())));
+        path.report.send_modify(|report| (report.repairs, report.last_error) = (repairs + 1, Some("a link is gone".to_owned())));
         let Said::Network(second) = session.next().await else { panic!("no report of the data path") };
         assert_eq!((second.repairs, second.trouble.as_deref()), (repairs + 1, Some("a link is gone")));
-        path.report.send_modify(|report| report.trouble = None);
+        path.report.send_modify(|report| report.last_error = None);
         let Said::Network(third) = session.next().await else { panic!("no report of the data path") };
         assert_eq!(third.trouble, None);
     }

@@ -191,7 +191,7 @@ impl HostConfig {
             let upper = name.to_ascii_uppercase();
             upper == "ALL" || CAPABILITIES.contains(&upper.trim_start_matches("CAP_"))
         };
-        let troubles = [
+        let problems = [
             self.cap_add.iter().chain(&self.cap_drop).find(|name| !is_known(name)).map(|name| format!("unknown capability: {name:?}")),
             self.ulimits
                 .iter()
@@ -205,7 +205,7 @@ impl HostConfig {
             (!(-1000..=1000).contains(&self.oom_score_adj))
                 .then(|| format!("Invalid value {}, range for oom score adj is [-1000, 1000]", self.oom_score_adj)),
         ];
-        troubles.into_iter().flatten().next().map_or(Ok(()), |trouble| Err(ApiError::bad_request(trouble)))
+        problems.into_iter().flatten().next().map_or(Ok(()), |problem| Err(ApiError::bad_request(problem)))
     }
 
     fn isolation(&self) -> Result<Isolation, ApiError> {

@@ -116,13 +116,13 @@ fn validate(desired: &StandaloneSpec) -> Result<(), ApiError> {
         return Err(ApiError::bad_request(format!("invalid value: {key} {rule}")));
     }
     let (memory, both) = (desired.spec.limits.memory, u64::try_from(desired.standalone.memory_and_swap).unwrap_or_default());
-    let troubles = [
+    let problems = [
         (memory > 0 && memory < MIN_MEMORY_BYTES, "Minimum memory limit allowed is 6MB"),
         (both > 0 && both < memory, "Minimum memoryswap limit should be larger than memory limit, see usage"),
         (both > 0 && memory == 0, "You should always set the Memory limit when using Memoryswap limit, see usage"),
         (desired.auto_remove && desired.restart != RestartPolicy::No, "can't create 'AutoRemove' container with restart policy"),
     ];
-    troubles.into_iter().find(|(is_so, _)| *is_so).map_or(Ok(()), |(_, trouble)| Err(ApiError::bad_request(trouble)))
+    problems.into_iter().find(|(is_so, _)| *is_so).map_or(Ok(()), |(_, problem)| Err(ApiError::bad_request(problem)))
 }
 
 impl RestartPolicyRequest {

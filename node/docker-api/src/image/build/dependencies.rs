@@ -127,9 +127,10 @@ impl BuildDependencies {
                 copy.sources.iter().filter(|source| !is_elsewhere(source)).map(|source| (from, source)).collect()
             }
             Step::Run(run) => {
-                let secret = |loan: &RunMount| if let RunMountKind::Secret(secret) = &loan.what { Some(secret.id.clone()) } else { None };
-                self.secrets.extend(run.loans.iter().filter_map(secret));
-                run.loans.iter().filter_map(RunMount::files).map(|files| (files.from.as_ref(), &files.source)).collect()
+                let secret =
+                    |run_mount: &RunMount| if let RunMountKind::Secret(secret) = &run_mount.what { Some(secret.id.clone()) } else { None };
+                self.secrets.extend(run.run_mounts.iter().filter_map(secret));
+                run.run_mounts.iter().filter_map(RunMount::files).map(|files| (files.from.as_ref(), &files.source)).collect()
             }
             Step::ConfigOnly | Step::Workdir(_) => Vec::new(),
         };

@@ -50,7 +50,7 @@ fn view(networks: &[u128], services: Vec<ViewItem>) -> Arc<ViewItems> {
             name: format!("n{number}"),
             subnet,
             internal: false,
-            lent: Vec::new(),
+            leased: Vec::new(),
             names: Default::default(),
         }));
     }
@@ -120,7 +120,7 @@ fn attachments_are_restored_and_orphans_are_removed() {
         let first = open(&path).await;
         let given = first.attach(kept, &[address(1)], &[port(0, PublishMode::Host)], &Default::default()).await.unwrap();
         let stray = first.attach(lost, &[address(2)], &[], &Default::default()).await.unwrap();
-        first.shared.ledger.remove(lost);
+        first.shared.task_store.remove(lost);
         let mut state = first.shared.state.lock().await;
         state.held.clear();
         state.closed = true;

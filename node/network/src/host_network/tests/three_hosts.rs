@@ -57,7 +57,7 @@ fn view(host: u8, services: &[ServiceView]) -> Arc<ViewItems> {
             name,
             subnet: subnet.parse().unwrap(),
             internal,
-            lent: Vec::new(),
+            leased: Vec::new(),
             names: Default::default(),
         }));
     }

@@ -100,7 +100,7 @@ fn networks(subnets: &[Subnet]) -> RuleInputs {
             name: String::new(),
             subnet: *subnet,
             internal: true,
-            lent: Vec::new(),
+            leased: Vec::new(),
             names: Default::default(),
         })
     };

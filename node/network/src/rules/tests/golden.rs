@@ -45,7 +45,7 @@ fn view() -> ViewItems {
             name: String::new(),
             subnet: subnet.parse().unwrap(),
             internal,
-            lent: Vec::new(),
+            leased: Vec::new(),
             names: Default::default(),
         })
     };

@@ -69,7 +69,7 @@ fn hosts() -> impl Strategy<Value = ViewItems> {
                 name: String::new(),
                 subnet: SUBNETS[number].parse().unwrap(),
                 internal,
-                lent: Vec::new(),
+                leased: Vec::new(),
                 names: Default::default(),
             })
         }));

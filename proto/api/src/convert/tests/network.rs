@@ -63,7 +63,7 @@ pub(super) fn task_address() -> impl Strategy<Value = TaskAddress> {
 pub(super) fn data_path() -> impl Strategy<Value = NodeNetwork> {
     let conflict = (any::<u16>(), select(vec![Protocol::Tcp, Protocol::Udp]));
     (vec(conflict, 0..3), option::of(text()), any::<u64>(), option::of(text()))
-        .prop_map(|(conflicts, trouble, repairs, repaired)| NodeNetwork { conflicts, trouble, repairs, repaired, tunnel: None })
+        .prop_map(|(conflicts, last_error, repairs, repaired)| NodeNetwork { conflicts, last_error, repairs, repaired, tunnel: None })
 }
 
 prop_compose! {
@@ -72,7 +72,7 @@ prop_compose! {
         (name, labels, asked, attachable, internal) in (text(), labels(), option::of(subnet()), any::<bool>(), any::<bool>()),
         blocks in btree_map(any::<u32>(), option::of((id(), 0..3_u64)), 0..4),
     ) -> Network {
-        let of_node = |(node, loan)| if loan == 0 { BlockOwner::Node(node) } else { BlockOwner::Lent { node, loan } };
+        let of_node = |(node, lease_id)| if lease_id == 0 { BlockOwner::Node(node) } else { BlockOwner::Leased { node, lease_id } };
         let owner = |node: Option<_>| node.map_or(BlockOwner::Services, of_node);
         Network {
             meta, id, subnet, names: Default::default(),
@@ -111,7 +111,9 @@ fn view_item() -> impl Strategy<Value = ViewItem> {
         ViewItem::Peer(PeerView { node, number, underlay: Some(underlay), blocks, tunnel: None })
     });
     let network = (id(), text(), block(), any::<bool>(), vec((any::<u64>(), block()), 0..3), btree_map(ipv4(), vec(text(), 0..3), 0..3))
-        .prop_map(|(id, name, subnet, internal, lent, names)| ViewItem::Network(NetworkView { id, name, subnet, internal, lent, names }));
+        .prop_map(|(id, name, subnet, internal, leased, names)| {
+            ViewItem::Network(NetworkView { id, name, subnet, internal, leased, names })
+        });
     prop_oneof![own, peer, network, service_view().prop_map(ViewItem::Service)]
 }
 
@@ -159,9 +161,9 @@ proptest! {
     #[test]
     fn endpoint_deltas_round_trip(service in service_view(), gone in vec(any::<std::net::Ipv4Addr>(), 0..3)) {
         for part in service.networks {
-            let turnover = EndpointDelta { service: service.id, network: part.network, gone: gone.clone(), come: part.endpoints };
-            let piece = pb::NetworkPiece { put: vec![pb::ViewItem::from(turnover.clone()).encode_to_vec().into()], ..Default::default() };
-            prop_assert_eq!(ViewUpdate::try_from(piece).map(|read| read.turnovers), Ok(vec![turnover]));
+            let endpoint_delta = EndpointDelta { service: service.id, network: part.network, gone: gone.clone(), come: part.endpoints };
+            let piece = pb::NetworkPiece { put: vec![pb::ViewItem::from(endpoint_delta.clone()).encode_to_vec().into()], ..Default::default() };
+            prop_assert_eq!(ViewUpdate::try_from(piece).map(|read| read.endpoint_deltas), Ok(vec![endpoint_delta]));
         }
     }
 }

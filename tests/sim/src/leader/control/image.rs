@@ -14,9 +14,9 @@ const REPOSITORY: &str = "app";
 /// had passed.
 const PRUNE_TIME_OFFSET: Duration = Duration::from_secs(2 * 60 * 60);
 
-pub(super) fn changes(view: &View, deed: &ImageAction, now: Timestamp, key: RequestId) -> Result<Vec<Change>, String> {
+pub(super) fn changes(view: &View, action: &ImageAction, now: Timestamp, key: RequestId) -> Result<Vec<Change>, String> {
     let mut ids = IdStream::new(0, key.bits());
-    let decided = match deed {
+    let decided = match action {
         ImageAction::Push { tag, content } => {
             images::publish(view, &publication(tag, *content, true_blobs(&digest(*content))), ImageActor::User, &author(), || ids.next_id())
         }

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use cluster_decide::planning::stack::{self, StackService, StackSpec as StackWish};
+use cluster_decide::planning::stack::{self, StackService, StackSpec as DesiredStack};
 use cluster_state::View;
 use cluster_types::{Change, Entry, EntryMode, RequestId};
 
@@ -56,13 +56,13 @@ impl Manager {
     }
 }
 
-fn changes(view: &View, desired: &StackWish, key: RequestId) -> Result<Vec<Change>, String> {
+fn changes(view: &View, desired: &DesiredStack, key: RequestId) -> Result<Vec<Change>, String> {
     if view.request(key).is_some() {
         return Ok(Vec::new());
     }
     let service = |service: &StackService| Ok(StackService { spec: versioned_file::resolved(view, &service.spec)?, ..service.clone() });
     let services = desired.services.iter().map(service).collect::<Result<_, String>>()?;
-    let mut desired = StackWish { services, ..desired.clone() };
+    let mut desired = DesiredStack { services, ..desired.clone() };
     desired.name_volumes(view);
     let plan = stack::plan(view, &desired, &super::author(), key.bits());
     plan.map(|plan| plan.changes).map_err(|problems| problems.first().map_or_else(String::new, ToString::to_string))

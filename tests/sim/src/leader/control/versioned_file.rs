@@ -25,9 +25,9 @@ pub(crate) fn resolved(view: &View, spec: &ServiceSpec) -> Result<ServiceSpec, S
     Ok(spec)
 }
 
-pub(crate) fn changes(view: &View, (kind, name): (FileKind, &str), deed: &FileAction, key: RequestId) -> Result<Vec<Change>, String> {
+pub(crate) fn changes(view: &View, (kind, name): (FileKind, &str), action: &FileAction, key: RequestId) -> Result<Vec<Change>, String> {
     let write = |number, data: &str| NamedStep::Write { number, author: author(), data: data.as_bytes().to_vec().into() };
-    if let FileAction::Create(data) = deed {
+    if let FileAction::Create(data) = action {
         let id = IdStream::new(0, key.bits()).next_id();
         let content = NamedContent::Value(VersionedFile { kind, is_template: data.contains("{{"), versions: Vec::new() });
         let named = Named { meta: Meta::default(), id, name: name.to_owned(), labels: BTreeMap::new(), author: author(), content };
@@ -35,7 +35,7 @@ pub(crate) fn changes(view: &View, (kind, name): (FileKind, &str), deed: &FileAc
     }
     let missing = view.request(key).map(|_| Vec::new());
     let Some(named) = view.named_by_name(kind.into(), name) else { return missing.ok_or_else(|| format!("there is no {name}")) };
-    Ok(match deed {
+    Ok(match action {
         FileAction::Create(_) => Vec::new(),
         FileAction::Write(data, _) => vec![Change::Named(named.id, write(named.latest_version() + 1, data))],
         FileAction::Renew => renewals(view, named),

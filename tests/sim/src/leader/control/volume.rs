@@ -78,9 +78,9 @@ impl Manager {
             let _index = self.submit(origin, key, vec![remove], context);
             return;
         };
-        let deed = VolumeAction::Delete(removal.volume.name.clone(), deletion(&self.state.view(), &removal.volume, node));
-        match self.open_relay(node, deed, RelayOwner::Removal(client), context) {
-            Ok(errand) => context.watch.asked_to_delete(errand, volume),
+        let action = VolumeAction::Delete(removal.volume.name.clone(), deletion(&self.state.view(), &removal.volume, node));
+        match self.open_relay(node, action, RelayOwner::Removal(client), context) {
+            Ok(relay_id) => context.watch.asked_to_delete(relay_id, volume),
             Err(reason) => self.reply(origin, Reply::Refused(reason), context),
         }
     }

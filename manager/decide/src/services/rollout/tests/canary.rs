@@ -17,7 +17,7 @@ fn canaries_run_beside_the_rest_until_they_are_promoted() {
     assert_eq!((status.state, status.message.as_str()), (UpdateState::Canary, "2 of 5 tasks updated: waiting to be promoted"));
     let watched = running(&bed, web, "web:2").iter().filter_map(|task| task.life.ran).max().unwrap();
     assert!(bed.now >= watched.plus(Duration::from_secs(5)), "the monitor period has passed");
-    steer(&mut bed, web, RolloutAction::Promote);
+    control_update(&mut bed, web, RolloutAction::Promote);
     bed.settle_checked(|bed| assert!(in_flight(bed, web, "web:2") <= 1));
     assert!(all_run(&bed, web, "web:2", 5));
     assert_eq!(state(&bed, web), Some(UpdateState::Completed));
@@ -63,7 +63,7 @@ fn scaling_does_not_promote() {
     bed.update(web, |spec| spec.mode = ServiceMode::Replicated { replicas: 5 });
     bed.settle();
     assert_eq!((state(&bed, web), running(&bed, web, "web:1").len()), (Some(UpdateState::Canary), 2));
-    steer(&mut bed, web, RolloutAction::Promote);
+    control_update(&mut bed, web, RolloutAction::Promote);
     bed.settle();
     assert!(all_run(&bed, web, "web:2", 5));
 }
@@ -71,10 +71,10 @@ fn scaling_does_not_promote() {
 #[test]
 fn a_paused_canary_update_resumes_in_the_canary_state() {
     let (mut bed, web) = with_canaries(3, 1);
-    steer(&mut bed, web, RolloutAction::Pause);
+    control_update(&mut bed, web, RolloutAction::Pause);
     bed.settle();
     assert_eq!(state(&bed, web), Some(UpdateState::Paused));
-    steer(&mut bed, web, RolloutAction::Resume);
+    control_update(&mut bed, web, RolloutAction::Resume);
     bed.settle();
     assert_eq!((state(&bed, web), running(&bed, web, "web:2").len()), (Some(UpdateState::Canary), 1));
 }

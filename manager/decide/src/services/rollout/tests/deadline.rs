@@ -105,7 +105,7 @@ fn resuming_an_update_resets_the_progress_deadline() {
     assert_eq!(state(&bed, web), Some(UpdateState::Paused));
     let mut big = bed.view().node(crate::testbed::node_id(1)).unwrap().description.clone();
     big.capacity.nano_cpus = 640_000_000_000;
-    steer(&mut bed, web, RolloutAction::Resume);
+    control_update(&mut bed, web, RolloutAction::Resume);
     bed.pass();
     assert_eq!(state(&bed, web), Some(UpdateState::Updating));
     bed.apply(vec![Change::Node(crate::testbed::node_id(1), NodeStep::Describe(big))]);

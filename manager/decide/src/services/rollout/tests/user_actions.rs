@@ -7,13 +7,13 @@ fn a_pause_persists_across_leader_changes_until_resumed() {
     let (mut bed, web) = settled(3, 4, |_| ());
     image(&mut bed, web, "web:2");
     bed.pass();
-    steer(&mut bed, web, RolloutAction::Pause);
+    control_update(&mut bed, web, RolloutAction::Pause);
     bed.settle();
     assert_eq!((running(&bed, web, "web:2").len(), running(&bed, web, "web:1").len()), (0, 4), "no old task has stopped yet, so none does");
     bed.dirty = Dirty::all();
     assert!(bed.pass().changes.is_empty());
     assert_eq!(status(&bed, web).message, "paused by a user");
-    steer(&mut bed, web, RolloutAction::Resume);
+    control_update(&mut bed, web, RolloutAction::Resume);
     bed.settle();
     assert!(all_run(&bed, web, "web:2", 4));
     assert_eq!(state(&bed, web), Some(UpdateState::Completed));
@@ -24,7 +24,7 @@ fn a_slot_whose_old_task_has_stopped_finishes_updating_despite_a_pause() {
     let (mut bed, web) = settled(3, 4, |_| ());
     image(&mut bed, web, "web:2");
     pass_until_one_stops(&mut bed, web);
-    steer(&mut bed, web, RolloutAction::Pause);
+    control_update(&mut bed, web, RolloutAction::Pause);
     bed.settle();
     assert_eq!((running(&bed, web, "web:2").len(), running(&bed, web, "web:1").len()), (1, 3));
 }
@@ -36,11 +36,11 @@ fn resuming_clears_failures_and_pauses_again_if_the_same_slot_fails() {
     image(&mut bed, web, "web:2");
     bed.advance(Duration::from_secs(1));
     run_until(&mut bed, |bed| state(bed, web) == Some(UpdateState::Paused));
-    steer(&mut bed, web, RolloutAction::Resume);
+    control_update(&mut bed, web, RolloutAction::Resume);
     run_until(&mut bed, |bed| state(bed, web) == Some(UpdateState::Paused));
     assert_eq!((status(&bed, web).failed, running(&bed, web, "web:1").len()), (1, 3));
     bed.missing.clear();
-    steer(&mut bed, web, RolloutAction::Resume);
+    control_update(&mut bed, web, RolloutAction::Resume);
     bed.settle();
     assert!(all_run(&bed, web, "web:2", 3));
     assert_eq!((status(&bed, web).failed, state(&bed, web)), (0, Some(UpdateState::Completed)));
@@ -51,7 +51,7 @@ fn a_new_spec_supersedes_a_paused_update_or_a_rollback() {
     let (mut bed, web) = settled(2, 3, |_| ());
     image(&mut bed, web, "web:2");
     bed.pass();
-    steer(&mut bed, web, RolloutAction::Pause);
+    control_update(&mut bed, web, RolloutAction::Pause);
     image(&mut bed, web, "web:3");
     bed.settle();
     assert!(all_run(&bed, web, "web:3", 3));
@@ -90,7 +90,7 @@ fn reapplying_the_old_spec_completes_a_paused_update() {
     let (mut bed, web) = settled(2, 3, |_| ());
     image(&mut bed, web, "web:2");
     bed.pass();
-    steer(&mut bed, web, RolloutAction::Pause);
+    control_update(&mut bed, web, RolloutAction::Pause);
     bed.settle();
     image(&mut bed, web, "web:1");
     bed.settle();
@@ -105,7 +105,7 @@ fn scaling_neither_resumes_nor_restarts_a_paused_update() {
     run_until(&mut bed, |bed| !running(bed, web, "web:2").is_empty());
     bed.end(running(&bed, web, "web:2")[0].id, TaskState::Failed);
     bed.pass();
-    steer(&mut bed, web, RolloutAction::Pause);
+    control_update(&mut bed, web, RolloutAction::Pause);
     let before = status(&bed, web);
     bed.update(web, |spec| spec.mode = ServiceMode::Replicated { replicas: 6 });
     bed.settle();
@@ -113,7 +113,7 @@ fn scaling_neither_resumes_nor_restarts_a_paused_update() {
     assert_eq!((after.state, after.failed, after.places, after.started), (UpdateState::Paused, 1, 4, before.started));
     assert_eq!(after.target, bed.view().service(web).unwrap().spec_version);
     assert_eq!(bed.wanted(web).len(), 6);
-    steer(&mut bed, web, RolloutAction::Resume);
+    control_update(&mut bed, web, RolloutAction::Resume);
     bed.settle();
     assert!(all_run(&bed, web, "web:2", 6));
 }
