@@ -295,16 +295,26 @@ impl Lab {
     }
 
     /// Polls `check` until it returns a value. On timeout, panics with the description `what`.
-    pub fn until<T>(&self, what: &str, mut check: impl FnMut() -> Option<T>) -> T {
+    pub fn until<T>(&self, what: &str, check: impl FnMut() -> Option<T>) -> T {
+        self.until_after(Duration::ZERO, what, check)
+    }
+
+    /// Like [`Self::until`], for something that the product deliberately delays.
+    pub fn until_after<T>(&self, delay: Duration, what: &str, mut check: impl FnMut() -> Option<T>) -> T {
         let start = Instant::now();
         loop {
             if let Some(found) = check() {
                 report_if_slow(start, what);
                 return found;
             }
-            assert!(start.elapsed() < WAIT_TIMEOUT, "timed out after {} s waiting until: {what}\n{}", WAIT_TIMEOUT.as_secs(), self.logs());
+            assert!(
+                start.elapsed() < delay + WAIT_TIMEOUT,
+                "timed out after {} s waiting until: {what}\n{}",
+                start.elapsed().as_secs(),
+                self.logs()
+            );
             // Most checks start a process, so a long wait polls less often to leave the CPU to the daemons.
-            let pause = (start.elapsed() / 10).clamp(Duration::from_millis(20), Duration::from_millis(250));
+            let pause = (start.elapsed() / 10).clamp(Duration::from_millis(20), Duration::from_millis(250).max(delay / 100));
             #[expect(clippy::disallowed_methods, reason = "no async runtime here")]
             std::thread::sleep(pause);
         }

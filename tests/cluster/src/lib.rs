@@ -8,6 +8,7 @@
 
 pub mod bucket;
 pub mod container;
+pub mod dashboard;
 pub mod following;
 pub mod kernel;
 pub mod lab;

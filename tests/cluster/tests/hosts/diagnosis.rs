@@ -1,14 +1,22 @@
-//! For each kind of fault, `status`, `why`, `service ls` and `ps` name the same cause, and the problem ends when
-//! the user does what they advise. With `--no-capture`, the tests print what the views say.
+//! For each kind of fault, `status`, `why`, `service ls`, `ps`, the dashboard and the alert name the same cause, and the
+//! problem ends when the user does what they advise. With `--no-capture`, the tests print what the views say.
+
+use std::time::Duration;
 
 use cluster_lab::Lab;
+use cluster_lab::dashboard::Dashboard;
 use serde_json::Value;
+
+/// The longest delay of an alert for a service.
+const ALERT_DELAY: Duration = Duration::from_secs(300);
+/// The services whose problems are only listed, because they may well end by themselves or affect no client.
+const WITHOUT_ALERT: [&str; 4] = ["cold", "late", "shadowed", "spare"];
 
 /// A service with a fault: its name, the expected cause, the rest of `service create`, a part of the advice,
 /// and the command line that follows that advice.
 type Fault = [&'static str; 5];
 
-const OF_CONTAINERS: [Fault; 11] = [
+const OF_CONTAINERS: [Fault; 14] = [
     ["crash", "crashing", "--restart-delay 1s web false", "service logs", "service update -d --args serve crash"],
     ["once", "exited", "--restart-condition none web false", "service restart", "service update -d --args serve once"],
     [
@@ -42,6 +50,27 @@ const OF_CONTAINERS: [Fault; 11] = [
         "--health-cmd 'test -e /up' --health-start-period 1h --health-start-interval 1s web",
         "service logs",
         "service update -d --health-cmd true late",
+    ],
+    [
+        "moved",
+        "port-closed",
+        "--env PORT=8000 --publish 8081:80 web",
+        "target=8000",
+        "service update -d --publish-rm 80/tcp --publish-add 8081:8000 moved",
+    ],
+    [
+        "deaf",
+        "port-closed",
+        "--publish 5140:514/udp web",
+        "service logs",
+        "service update -d --publish-rm 514/udp --publish-add 5140:80 deaf",
+    ],
+    [
+        "spare",
+        "port-closed",
+        "--publish 8082:80 --publish 8443:443 web",
+        "--publish-rm 443/tcp",
+        "service update -d --publish-rm 443/tcp spare",
     ],
     ["large", "unschedulable", "--reserve-memory 900g web", "memory", "service update -d --reserve-memory 0 large"],
 ];
@@ -89,22 +118,58 @@ fn problems(lab: &Lab) -> Vec<Value> {
     lab.list("m1", &["status"])[0]["Cluster"]["Problems"].as_array().cloned().unwrap_or_default()
 }
 
-/// Waits until all views name a cause for a service, and returns the problem.
-#[expect(clippy::print_stderr, reason = "the rows form a table of what the views say")]
-fn expect(lab: &Lab, name: &str, cause: &str, advice: &str) -> Value {
-    lab.until(&format!("all views say that {name} is {cause}, and advise {advice}"), || {
-        let problem = problems(lab).into_iter().find(|problem| problem["Affected"][name] == cause)?;
-        let listed = lab.list("m1", &["service", "ls"]).into_iter().find(|row| row["Name"] == name && row["Cause"] == cause)?;
-        let (why, ps) = (cluster(lab, &format!("why {name}")), cluster(lab, &format!("service ps {name}")));
-        // Durations and shares change between two commands.
-        let words = |text: &str| text.replace(|c: char| c.is_ascii_digit() || c == '.', "");
-        let sentence = words(listed["Problem"].as_str()?);
-        let agrees = words(&why).starts_with(&sentence) && words(&ps).contains(&sentence) && listed["State"] != "ok";
-        (agrees && why.contains(advice)).then(|| {
-            eprintln!("| {name} | {cause} | {} | {} | {} | {} |", listed["Health"], problem["Summary"], listed["Problem"], problem["Next"]);
-            problem
-        })
-    })
+/// Removes the durations and shares, which change between two commands.
+fn words(text: &str) -> String {
+    text.replace(|c: char| c.is_ascii_digit() || c == '.', "")
+}
+
+/// Returns whether two views describe the same problem.
+fn is_same(one: &Value, other: &Value) -> bool {
+    ["Name", "Severity", "Summary", "Next"].iter().all(|key| one[key].as_str().map(words) == other[key].as_str().map(words))
+}
+
+/// The views that need to be set up.
+struct Views {
+    dashboard: Dashboard,
+    has_channel: bool,
+}
+
+impl Views {
+    fn new(lab: &Lab) -> Self {
+        cluster(lab, "service create --name receiver --constraint node.hostname==m1 --publish 9100:80 web");
+        cluster(lab, &format!("notify add http://{}:9100/cgi-bin/index.cgi", lab.ip("m1")));
+        Self { has_channel: true, ..Self::without_alerts(lab) }
+    }
+
+    fn without_alerts(lab: &Lab) -> Self {
+        Self { dashboard: Dashboard::start(lab, "m1"), has_channel: false }
+    }
+
+    /// Waits until all views name a cause for a service, and returns the problem.
+    #[expect(clippy::print_stderr, reason = "the rows form a table of what the views say")]
+    fn expect(&self, lab: &Lab, name: &str, cause: &str, advice: &str) -> Value {
+        let find_problem = || problems(lab).into_iter().find(|problem| problem["Affected"][name] == cause);
+        let (problem, listed, badge) = lab.until(&format!("all views say that {name} is {cause}, and advise {advice}"), || {
+            let problem = find_problem()?;
+            let listed = lab.list("m1", &["service", "ls"]).into_iter().find(|row| row["Name"] == name && row["Cause"] == cause)?;
+            let (why, ps) = (cluster(lab, &format!("why {name}")), cluster(lab, &format!("service ps {name}")));
+            let (sentence, page) = (words(listed["Problem"].as_str()?), self.dashboard.state(lab));
+            let shown = page["Services"].as_array()?.iter().find(|row| row["Name"] == name && row["Cause"] == cause)?;
+            let is_shown = page["Problems"].as_array()?.iter().any(|other| is_same(other, &problem)) && shown["State"] != "ok";
+            let agrees = words(&why).starts_with(&sentence) && words(&ps).contains(&sentence) && listed["State"] != "ok";
+            (agrees && is_shown && why.contains(advice)).then(|| (problem, listed.clone(), shown["State"].clone()))
+        });
+        let alert = (self.has_channel && !WITHOUT_ALERT.contains(&name)).then(|| {
+            lab.until_after(ALERT_DELAY, &format!("an alert says {problem}"), || {
+                let problem = find_problem()?;
+                lab.list("m1", &["alerts"]).into_iter().find(|alert| is_same(alert, &problem) && alert["State"] == "open")
+            })
+        });
+        let alert = alert.map_or("none".to_owned(), |alert| format!("{} {}", alert["Severity"], alert["Rule"]));
+        let (health, sentence) = (&listed["Health"], &listed["Problem"]);
+        eprintln!("| {name} | {cause} | {health} | {} | {sentence} | {badge} | {alert} | {} |", problem["Summary"], problem["Next"]);
+        problem
+    }
 }
 
 fn expect_no_problem(lab: &Lab, name: &str) {
@@ -117,9 +182,10 @@ fn expect_no_problem(lab: &Lab, name: &str) {
 #[test]
 fn the_views_agree_on_the_faults_of_containers_and_jobs() {
     let (lab, faults) = (Lab::cluster(&["m1"], &[]), [&OF_CONTAINERS[..], &OF_JOBS].concat());
+    let views = Views::new(&lab);
     faults.iter().for_each(|[name, _, flags, ..]| drop(cluster(&lab, &format!("service create -d --name {name} {flags}"))));
     for [name, cause, _, advice, fix] in &faults {
-        expect(&lab, name, cause, advice);
+        views.expect(&lab, name, cause, advice);
         cluster(&lab, fix);
     }
     faults.iter().for_each(|[name, ..]| expect_no_problem(&lab, name));
@@ -128,9 +194,9 @@ fn the_views_agree_on_the_faults_of_containers_and_jobs() {
 #[test]
 fn the_views_agree_on_the_faults_of_releases() {
     let (lab, file) = (Lab::cluster(&["m1"], &[]), |command: &str| {
-        format!("services:\n  site: {{image: web, command: {command}, x-route: 'http://shop.test'}}")
+        format!("services:\n  site: {{image: web, command: {command}, x-route: 'http://shop.test', x-alerts: {{for: 30s}}}}")
     });
-    let project = cluster_lab::project::Project::new(&lab, "app");
+    let (project, views) = (cluster_lab::project::Project::new(&lab, "app"), Views::new(&lab));
     // This server responds with 500 to the path /cgi-bin/pay.
     let faulty =
         r#"[sh, -c, "printf '#!/bin/sh\\necho Status: 500 Broken; echo' >/www/cgi-bin/pay; chmod +x /www/cgi-bin/pay; exec serve"]"#;
@@ -146,19 +212,29 @@ fn the_views_agree_on_the_faults_of_releases() {
     for (name, cause, advice, flags) in
         [("worker", "update-paused", "rollback", ""), ("app-site", "requests-failing", "/cgi-bin/pay (", "--yes")]
     {
-        let problem = expect(&lab, name, cause, advice);
+        let problem = views.expect(&lab, name, cause, advice);
         cluster(&lab, &format!("{} {flags}", problem["Next"].as_str().unwrap().trim_start_matches("cluster ")));
         expect_no_problem(&lab, name);
     }
     project.write("compose.yaml", &file("'false'"));
     assert!(project.try_run(&lab, "m1", "deploy").err.contains("now: The last update of app-site was rolled back"));
-    expect(&lab, "app-site", "rolled-back", "service history");
+    views.expect(&lab, "app-site", "rolled-back", "service history");
     visitor.kill().and_then(|()| visitor.wait()).unwrap();
 }
 
 #[test]
 fn the_views_agree_on_the_faults_of_hosts() {
+    check_faults_of_hosts(Views::without_alerts);
+}
+
+#[test]
+fn the_alerts_agree_on_the_faults_of_hosts() {
+    check_faults_of_hosts(Views::new);
+}
+
+fn check_faults_of_hosts(set_up: fn(&Lab) -> Views) {
     let mut lab = Lab::cluster(&["m1"], &["w1"]);
+    let views = set_up(&lab);
     lab.create_hosts_target("m1", "");
     cluster(&lab, "volume create --node w1 data");
     cluster(&lab, "service create --name db --health-cmd true --health-interval 1s --mount src=data,dst=/data web");
@@ -167,12 +243,12 @@ fn the_views_agree_on_the_faults_of_hosts() {
     cluster_lab::traffic::serve(&lab, "m1", 8080);
     cluster(&lab, "service create --name shadowed --constraint node.hostname==m1 --publish 8080:80 web");
     lab.power_off("w1");
-    let problem = expect(&lab, "db", "volume-unavailable", "The newest backup of volume data is");
+    let problem = views.expect(&lab, "db", "volume-unavailable", "The newest backup of volume data is");
     assert_eq!([&problem["Summary"], &problem["Next"]], ["node w1 is down", "cluster volume restore data"]);
     assert_eq!(lab.list("m1", &["service", "ps", "db"])[0]["CurrentState"], "Unknown (node is down)");
-    assert_eq!(expect(&lab, "pinned", "node-unavailable", "start w1")["Summary"], problem["Summary"]);
+    assert_eq!(views.expect(&lab, "pinned", "node-unavailable", "start w1")["Summary"], problem["Summary"]);
     assert!(lab.try_run("m1", &["service", "scale", "pinned=1"]).err.contains("now: pinned.1 is on w1, which is down"));
-    expect(&lab, "shadowed", "port-conflict", "ss -lnp");
+    views.expect(&lab, "shadowed", "port-conflict", "ss -lnp");
     cluster(&lab, "volume restore --yes data");
     expect_no_problem(&lab, "db");
     lab.power_on("w1");
@@ -182,17 +258,29 @@ fn the_views_agree_on_the_faults_of_hosts() {
 #[test]
 fn the_views_agree_on_replicas_that_hang() {
     let (lab, faults) = (Lab::cluster(&["m1"], &[]), [("silent", ""), ("stalled", "echo Content-Length: 100; echo; echo half;")]);
+    let views = Views::new(&lab);
     for (name, start) in faults {
         cluster(&lab, &format!("service create --name {name} --replicas 2 --route http://{name}.test web"));
+        cluster(&lab, &format!("alerts set --for 30s {name}"));
         let script = format!(r##"printf "#!/bin/sh\n{start} sleep 100" >/www/cgi-bin/page; chmod +x /www/cgi-bin/page"##);
         cluster(&lab, &format!("exec {name}.1 sh -c '{script}'"));
     }
     let visit = "while sleep 0.3; do for name in silent stalled; do curl -sm 0.3 -H \"Host: $name.test\" 127.0.0.1/cgi-bin/page; done; done >/dev/null";
     let mut visitor = lab.spawn_program("m1", "sh", &["-c", visit]);
     for (name, _) in faults {
-        expect(&lab, name, "requests-failing", "/cgi-bin/page (");
+        views.expect(&lab, name, "requests-failing", "/cgi-bin/page (");
         let replicas = lab.list("m1", &["requests", name, "--status", "504", "--group-by", "replica"]);
         assert_eq!(replicas.len(), 1, "{replicas:?}");
     }
     visitor.kill().and_then(|()| visitor.wait()).unwrap();
+}
+
+#[test]
+fn a_frozen_service_is_shown_as_sleeping() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    cluster(&lab, "service create --name idle --sleep-after 2s --publish 8080:80 web");
+    lab.until("the service sleeps", || (lab.list("m1", &["service", "ls"])[0]["Health"] == "sleeping").then_some(()));
+    let why = cluster(&lab, "why idle");
+    assert!(why.contains("It is asleep") && why.contains("port 80, which is open") && problems(&lab).is_empty(), "{why}");
+    assert!(cluster(&lab, "why idle").contains("It is asleep"), "a diagnosis must not wake it");
 }
