@@ -129,6 +129,8 @@ bugs! {
     ErrorsKept,
     /// The list of problems names a service's least important finding.
     CausesDiffer,
+    /// An update that has replaced all tasks never completes.
+    CompletionForgotten,
     ;
     /// A directory that the state does not expect is neither listed nor set aside.
     FoundDataIgnored,

@@ -25,7 +25,7 @@ impl Simulator {
         known_misses.iter().for_each(|(bug, reason)| println!("{bug:?}: known miss: {reason}"));
         let expected = bugs.iter().filter(|bug| known_misses.iter().all(|(known, _)| known != *bug));
         let missed = Mutex::new(Vec::new());
-        for_each_parallel(expected, |bug| match self.find(*bug, seeds, Config { seconds, aloud: false }) {
+        for_each_parallel(expected, |bug| match self.find(*bug, None, seeds, Config { seconds, aloud: false }) {
             Some(found) => println!("{bug:?}: {found}"),
             None => missed.lock().unwrap_or_else(PoisonError::into_inner).push(bug),
         });
@@ -37,13 +37,22 @@ impl Simulator {
         );
     }
 
+    /// Panics unless each bug violates the invariant that is listed with it, within `seeds` seeds.
+    pub fn assert_bugs_violate(&self, cases: &[(Bug, &str)], seeds: u64) {
+        for_each_parallel(cases.iter(), |(bug, invariant)| {
+            let found = self.find(*bug, Some(invariant), seeds, Config { seconds: self.seconds, aloud: false });
+            assert!(found.is_some(), "{bug:?} does not violate {invariant} within {seeds} seeds");
+            println!("{bug:?}: {}", found.unwrap_or_default());
+        });
+    }
+
     /// Describes the first seed that has a violation with `bug` planted and none without it.
-    fn find(&self, bug: Bug, seeds: u64, config: Config) -> Option<String> {
+    fn find(&self, bug: Bug, invariant: Option<&str>, seeds: u64, config: Config) -> Option<String> {
         (1..=seeds).find_map(|seed| {
             plant(Some(bug));
             let report = (self.run)(seed, config);
             plant(None);
-            let violation = report.violation?;
+            let violation = report.violation.filter(|violation| invariant.is_none_or(|name| name == violation.invariant))?;
             (self.run)(seed, config).violation.is_none().then(|| format!("seed {seed}, {}, {violation}", report.end))
         })
     }

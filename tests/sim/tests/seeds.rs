@@ -66,5 +66,13 @@ fn the_diagnosis_agrees_with_the_clients() {
 
 #[test]
 fn planted_errors_of_the_diagnosis_are_found() {
-    OUTAGE_SIMULATOR.assert_finds_bugs(Bug::OUTAGE, 60, OUTAGE_SIMULATOR.seconds, &[]);
+    let cases = [
+        (Bug::LostNodeIgnored, "agreement"),
+        (Bug::WaitUnlimited, "reporting"),
+        (Bug::ErrorsKept, "reporting"),
+        (Bug::CausesDiffer, "agreement"),
+        (Bug::CompletionForgotten, "convergence"),
+    ];
+    assert_eq!(cases.map(|(bug, _)| bug), Bug::OUTAGE);
+    OUTAGE_SIMULATOR.assert_bugs_violate(&cases, 60);
 }

@@ -1,9 +1,9 @@
 //! Checks the diagnosis against what clients experience. An application is updated, drained and broken at
 //! random while hosts fail. Three invariants must hold:
 //!
-//! 1. If the clients of a service fail for a minute, a problem names it. If all is well, there is none.
-//! 2. All views name the same cause.
-//! 3. Once the faults stop, each service converges or has a problem, and no wait for it goes on in silence.
+//! 1. `reporting`: if the clients of a service fail for a minute, a problem names it. If all is well, there is none.
+//! 2. `agreement`: all views name the same cause.
+//! 3. `convergence`: once the faults stop, each service converges or has a problem, and no wait for it goes on in silence.
 
 mod application;
 mod clients;
@@ -34,6 +34,9 @@ const EXPECTED_CAUSES: [&str; 10] = [
     "rolled-back",
 ];
 
+/// The result of a check. The error has the name of the invariant, and what was observed.
+type Verdict = Result<(), (&'static str, String)>;
+
 struct Run {
     world: World,
     clients: Clients,
@@ -47,15 +50,15 @@ pub(crate) fn run(seed: u64, config: Config) -> Report {
     let mut world = World::with_size(seed, config, (MANAGERS, HOSTS), SeededRng::new(seed, 1));
     world.clients.push_mut(Client::new(0, MANAGERS)).is_idle = true;
     let mut run = Run { world, clients: Clients::default(), lost_host: None, drained_host: None, releases: 1 };
-    if let Err(violation) = run.play() {
-        run.world.context.watch.fail("diagnosis", violation);
+    if let Err((invariant, text)) = run.play() {
+        run.world.context.watch.fail(invariant, text);
     }
     let faults = EXPECTED_CAUSES.map(|cause| Row::sum(cause, run.clients.causes.contains(cause).into())).into();
     Report { simulator: crate::OUTAGE_SIMULATOR.name, faults, ..run.world.report() }
 }
 
 impl Run {
-    fn play(&mut self) -> Result<(), String> {
+    fn play(&mut self) -> Verdict {
         self.world.pass_time(5_000);
         let specs = application::specs(&mut self.world.context.chance);
         specs.iter().for_each(|spec| self.world.request(Operation::Create(Box::new(spec.clone()))));
@@ -126,18 +129,18 @@ impl Run {
     }
 
     /// Lets the clients work for some time, and checks the first two invariants.
-    fn watch(&mut self, seconds: u64) -> Result<(), String> {
+    fn watch(&mut self, seconds: u64) -> Verdict {
         (0..seconds).try_for_each(|_| {
             self.world.pass_time(1_000);
-            self.world.context.watch.violation.is_none().then_some(()).ok_or("another invariant has failed")?;
+            self.world.context.watch.violation.is_none().then_some(()).ok_or(("other", String::new()))?;
             self.clients.send_requests(&mut self.world, self.lost_host);
             self.clients.check(&self.world)
         })
     }
 
     /// Fails unless a check passes within some time. Schedules and the autoscaler never let the cluster rest.
-    fn eventually(&mut self, seconds: u64, check: fn(&views::Views<'_>) -> Result<(), String>) -> Result<(), String> {
-        let mut outcome = Err("there is no leader".to_owned());
+    fn eventually(&mut self, seconds: u64, check: fn(&views::Views<'_>) -> Verdict) -> Verdict {
+        let mut outcome = Err(("convergence", "there is no leader".to_owned()));
         for _ in 0..seconds / 5 {
             self.watch(5)?;
             outcome = self.clients.views(&self.world).map_or(outcome, |views| check(&views));

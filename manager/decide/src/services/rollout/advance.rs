@@ -109,6 +109,7 @@ fn finish_stage(draft: &mut Draft<'_>, service: &Service, config: UpdateConfig, 
     }
     match survey.watched_until {
         Some(at) => draft.wake(at, service.id),
+        None if bug!(CompletionForgotten) => {}
         None if survey.stale.is_empty() => complete(draft.now, draft, service, config, status, survey),
         None => {
             status.state = UpdateState::Canary;

@@ -8,6 +8,7 @@ use cluster_decide::reports::alerts::Readings;
 use cluster_types::route::ResponseStats;
 use cluster_types::{ServiceSpec, ViewItem};
 
+use super::Verdict;
 use super::views::Views;
 use crate::world::World;
 
@@ -87,10 +88,10 @@ impl Clients {
     }
 
     /// Compares the problems with the experience of the clients, and the views with each other.
-    pub(super) fn check(&mut self, world: &World) -> Result<(), String> {
+    pub(super) fn check(&mut self, world: &World) -> Verdict {
         let now = world.context.now;
         let Some(views) = (now >= self.next_check).then(|| self.views(world)).flatten() else { return Ok(()) };
-        views.check_agreement()?;
+        views.check_agreement().map_err(|text| ("agreement", text))?;
         let named = views.named();
         self.next_check = now + CHECK_INTERVAL_MS;
         self.causes.extend(named.iter().map(|(_, cause)| cause.as_str()));
@@ -99,13 +100,14 @@ impl Clients {
                 experience.last_reported = now;
             }
             if now - experience.last_success >= MINUTE_MS && now - experience.last_reported >= MAX_GAP_MS {
-                return Err(format!("the clients of {name} have failed since {} ms, and no problem names it", experience.last_success));
+                return Err((
+                    "reporting",
+                    format!("the clients of {name} have failed since {} ms, and no problem names it", experience.last_success),
+                ));
             }
             if now - experience.last_failure >= MINUTE_MS + MAX_GAP_MS && named.contains(&(name.clone(), FindingKind::RequestsFailing)) {
-                return Err(format!(
-                    "no client of {name} has failed since {} ms, and a problem says that they do",
-                    experience.last_failure
-                ));
+                let since = experience.last_failure;
+                return Err(("reporting", format!("no client of {name} has failed since {since} ms, and a problem says that they do")));
             }
         }
         Ok(())

@@ -10,6 +10,8 @@ use cluster_state::View;
 use cluster_types::alert::Problem;
 use cluster_types::{RolloutOutcome, RolloutReport, RolloutScope, Service, Timestamp};
 
+use super::Verdict;
+
 /// The leader's answers, and the services whose clients are failing.
 pub(super) struct Views<'a> {
     view: View,
@@ -69,24 +71,24 @@ impl<'a> Views<'a> {
 }
 
 /// Checks that each service has converged or has a problem with a next step. A job without a time limit may run on.
-pub(super) fn check_settled(views: &Views<'_>) -> Result<(), String> {
+pub(super) fn check_settled(views: &Views<'_>) -> Verdict {
     for service in views.view.services() {
-        let (name, diagnosis) = (&service.spec.name, diagnosis(&views.all, service)?);
+        let (name, diagnosis) = (&service.spec.name, diagnosis(&views.all, service).map_err(|text| ("agreement", text))?);
         let is_explained = views.problems.iter().any(|(problem, affected)| affected.contains_key(name) && !problem.next.is_empty());
         let is_in_progress = service.update.as_ref().is_some_and(|update| update.state.is_running());
         let is_waiting = views.outcome(service) == RolloutOutcome::InProgress && !service.spec.mode.is_job();
         if !is_explained && (is_in_progress || is_waiting || diagnosis.health == Health::Starting) {
-            return Err(format!("{name} has not converged, and has no problem: {diagnosis:?}"));
+            return Err(("convergence", format!("{name} has not converged, and has no problem: {diagnosis:?}")));
         }
     }
     Ok(())
 }
 
 /// Checks that no client fails and that there is no problem.
-pub(super) fn check_healthy(views: &Views<'_>) -> Result<(), String> {
+pub(super) fn check_healthy(views: &Views<'_>) -> Verdict {
     match (views.problems.first(), views.failing.first()) {
-        (Some((problem, _)), _) => Err(format!("everything was repaired, but this problem remains: {problem:?}")),
-        (None, Some(name)) => Err(format!("everything was repaired, but the clients of {name} fail")),
+        (Some((problem, _)), _) => Err(("reporting", format!("everything was repaired, but this problem remains: {problem:?}"))),
+        (None, Some(name)) => Err(("convergence", format!("everything was repaired, but the clients of {name} fail"))),
         (None, None) => check_settled(views),
     }
 }
