@@ -103,7 +103,9 @@ fn has_neighbor_returned(view: &View, service: &Service, now: Timestamp) -> bool
     let mut others = view.services().filter(|other| other.id != service.id && !other.spec.mode.is_job() && is_related(other));
     others.any(|other| {
         let settled = other.history.last().map(|last| last.at.plus(minutes(1)));
-        serving_since(view, other).is_some_and(|since| now.since(since) < minutes(2) && Some(since) > settled)
+        // A container keeps running while its node is cut off.
+        let reconnected = running_tasks(view, other).filter_map(|task| Some(view.node(task.node?)?.status.since)).min();
+        serving_since(view, other).max(reconnected).is_some_and(|since| now.since(since) < minutes(2) && Some(since) > settled)
     })
 }
 
