@@ -8,9 +8,9 @@ use cluster_lab::bucket::S3;
 use cluster_lab::{CommandOutput, Lab, binary};
 use serde_json::Value;
 
-use crate::client::Entry;
-use crate::database::{self, PORT};
-use crate::model::Records;
+use crate::data::client::Entry;
+use crate::data::database::{self, PORT};
+use crate::data::model::Records;
 
 pub(crate) type Host = &'static str;
 

@@ -3,19 +3,9 @@
 
 #![expect(clippy::expect_used, clippy::print_stdout, reason = "a test program prints its results, and panics if it cannot run")]
 
-mod advice;
-mod client;
-mod commands;
-mod database;
-mod disasters;
-mod faults;
+mod data;
 mod hosts;
-mod model;
-mod observe;
-mod plan;
-mod run;
 mod shrink;
-mod views;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitCode;
@@ -24,9 +14,9 @@ use std::time::SystemTime;
 
 use clap::Parser;
 
-use crate::model::{Invariant, Violation};
-use crate::plan::Plan;
-use crate::run::Run;
+use crate::data::model::{Invariant, Violation};
+use crate::data::plan::Plan;
+use crate::data::run::Run;
 
 /// Runs random commands and faults against real daemons, and checks that no data is lost
 #[derive(Parser)]

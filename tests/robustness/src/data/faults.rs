@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use cluster_lab::bucket::S3;
 
-use crate::client::pause;
+use crate::data::client::pause;
+use crate::data::observe::text;
+use crate::data::plan::{Fault, Role};
+use crate::data::run::Run;
 use crate::hosts::{Host, VOLUME_DIRECTORIES};
-use crate::observe::text;
-use crate::plan::{Fault, Role};
-use crate::run::Run;
 
 /// Long enough for the leader to mark a node as down.
 const DETECTION_TIME: Duration = Duration::from_secs(9);

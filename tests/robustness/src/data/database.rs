@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 
-use crate::model::Records;
-use crate::plan::{Edit, Setup, Storage};
+use crate::data::model::Records;
+use crate::data::plan::{Edit, Setup, Storage};
 
 pub(crate) const PORT: u16 = 8080;
 /// The file that has the records.

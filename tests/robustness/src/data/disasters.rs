@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use serde_json::Value;
 
+use crate::data::observe::text;
+use crate::data::plan::{Disaster, Role};
+use crate::data::run::Run;
 use crate::hosts::{ALL, Host};
-use crate::observe::text;
-use crate::plan::{Disaster, Role};
-use crate::run::Run;
 
 /// The recovery waits for the old hosts before it restores their volumes.
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(60);

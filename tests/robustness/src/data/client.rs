@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use nix::sched::{CloneFlags, setns};
 
-use crate::database::{decode, encode};
-use crate::model::Response;
+use crate::data::database::{decode, encode};
+use crate::data::model::Response;
 
 const TIMEOUT: Duration = Duration::from_millis(1500);
 const WRITE_INTERVAL: Duration = Duration::from_millis(200);

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use crate::data::plan::{Fault, Role};
+use crate::data::run::Run;
 use crate::hosts::ALL;
-use crate::plan::{Fault, Role};
-use crate::run::Run;
 
 /// Returns the arguments of the `cluster` command in a piece of advice.
 fn command(advice: &str) -> Option<&str> {

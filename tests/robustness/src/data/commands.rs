@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use crate::client::pause;
-use crate::database::{self, NEIGHBOR, OPEN};
+use crate::data::client::pause;
+use crate::data::database::{self, NEIGHBOR, OPEN};
+use crate::data::model::{BACKUP_INTERVAL, Records};
+use crate::data::observe::{Volume, text};
+use crate::data::plan::{Edit, Role, Step, Storage};
+use crate::data::run::Run;
 use crate::hosts::ALL;
-use crate::model::{BACKUP_INTERVAL, Records};
-use crate::observe::{Volume, text};
-use crate::plan::{Edit, Role, Step, Storage};
-use crate::run::Run;
 
 /// How long the database gets to respond after a command that may have restarted it.
 const START_TIMEOUT: Duration = Duration::from_secs(5);

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use crate::database::{self, ROWS, TABLE, UPLOADED_FILE};
+use crate::data::database::{self, ROWS, TABLE, UPLOADED_FILE};
+use crate::data::model::{Observation, Records};
+use crate::data::plan::{Fault, Role, Storage};
+use crate::data::run::Run;
 use crate::hosts::{ALL, Host, VOLUME_DIRECTORIES};
-use crate::model::{Observation, Records};
-use crate::plan::{Fault, Role, Storage};
-use crate::run::Run;
 
 pub(crate) struct Volume {
     pub(crate) name: String,

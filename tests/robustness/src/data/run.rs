@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use crate::client::{Client, pause};
-use crate::database::{Checkout, TABLE};
+use crate::data::client::{Client, pause};
+use crate::data::database::{Checkout, TABLE};
+use crate::data::model::{BACKUP_INTERVAL, Invariant, Model, Records, Violation};
+use crate::data::plan::{Edit, Fault, Plan, Setup, Step, Storage};
 use crate::hosts::{Host, Hosts};
-use crate::model::{BACKUP_INTERVAL, Invariant, Model, Records, Violation};
-use crate::plan::{Edit, Fault, Plan, Setup, Step, Storage};
 
 /// How long a violation must last. The commands of an observation do not see the same instant.
 const PERSISTENCE: Duration = Duration::from_secs(15);

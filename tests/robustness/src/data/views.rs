@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::model::{Invariant, Violation};
-use crate::observe::text;
-use crate::run::Run;
+use crate::data::model::{Invariant, Violation};
+use crate::data::observe::text;
+use crate::data::run::Run;
 
 const SERVICE: &str = "app-db";
 /// For how long the client may fail before a problem must name the service.
