@@ -425,7 +425,8 @@ pub fn binary() -> PathBuf {
 /// Returns the path of a binary from the same build as the running test.
 pub(crate) fn built_binary(program: &str) -> PathBuf {
     let test = std::env::current_exe().expect("the test's own path");
-    test.ancestors().nth(2).expect("target/PROFILE").join(program)
+    // A test is in `deps`, whereas a program such as `robustness` is beside the others.
+    test.ancestors().skip(1).find(|directory| !directory.ends_with("deps")).expect("target/PROFILE").join(program)
 }
 
 /// Prints a slow step, to show where the tests spend their time.
