@@ -1,13 +1,16 @@
 //! The scenario of data safety: a client writes numbered records to a database, and none may be lost.
 
 mod advice;
-pub(crate) mod client;
+mod client;
 mod commands;
-pub(crate) mod database;
+mod database;
 mod disasters;
+mod disks;
 mod faults;
-pub(crate) mod model;
+mod model;
 mod observe;
-pub(crate) mod plan;
-pub(crate) mod run;
+mod plan;
+mod run;
 mod views;
+
+pub(crate) use self::run::Run;

@@ -1,16 +1,16 @@
 //! The hosts of one run: their disks, and the commands that the operator types on them.
 
 use std::fs::{self, File};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use cluster_lab::bucket::S3;
 use cluster_lab::{CommandOutput, Lab, binary};
+use nix::sched::{CloneFlags, setns};
 use serde_json::Value;
 
-use crate::data::client::Entry;
-use crate::data::database::{self, PORT};
-use crate::data::model::Records;
+use crate::faults::Fault;
 
 pub(crate) type Host = &'static str;
 
@@ -18,8 +18,6 @@ pub(crate) type Host = &'static str;
 pub(crate) const ALL: [Host; 6] = ["h1", "h2", "h3", "h4", "h5", "h6"];
 /// The size of each disk, which is a sparse file.
 const DISK_BYTES: u64 = 8 << 30;
-/// The directory of the volumes, and its name while the disk that has it is missing.
-pub(crate) const VOLUME_DIRECTORIES: [&str; 2] = ["volumes", "unmounted-volumes"];
 
 pub(crate) struct Hosts {
     pub(crate) lab: Lab,
@@ -29,6 +27,8 @@ pub(crate) struct Hosts {
     pub(crate) managers: Vec<Host>,
     /// The hosts that have power.
     powered: Vec<Host>,
+    /// The current fault, and the host that it affects.
+    pub(crate) fault: Option<(Fault, Host)>,
     /// The commands and their results, for the report of a failure.
     pub(crate) transcript: Vec<String>,
     /// The command lines that did not end by themselves.
@@ -44,6 +44,7 @@ impl Hosts {
             members: ALL[..3].into(),
             managers: ALL[..managers].into(),
             powered: ALL.into(),
+            fault: None,
             transcript: Vec::new(),
             killed: Vec::new(),
         };
@@ -58,7 +59,54 @@ impl Hosts {
         hosts
     }
 
-    pub(crate) fn is_powered(&self, host: Host) -> bool {
+    /// Boots the members, and forms a cluster that has the image `web`.
+    pub(crate) fn form(&mut self) {
+        let (members, managers) = (self.members.clone(), self.managers.clone());
+        members.iter().for_each(|host| self.power_on(host));
+        self.lab.form(&managers, &members[managers.len()..]);
+        self.lab.import(managers[0]);
+        assert!(self.run(managers[0], "cluster update --node-timeout 6s"), "the node timeout cannot be set");
+    }
+
+    /// Returns a manager that the operator can use.
+    pub(crate) fn manager(&self) -> Host {
+        self.managers.iter().find(|host| self.is_powered(host) && !self.is_faulty(host)).unwrap_or(&self.managers[0])
+    }
+
+    pub(crate) fn member(&self, name: &str) -> Option<Host> {
+        self.members.iter().copied().find(|host| *host == name)
+    }
+
+    pub(crate) fn nodes(&self) -> Vec<Value> {
+        self.list(self.manager(), "node ls").unwrap_or_default()
+    }
+
+    pub(crate) fn leader(&self) -> Option<Host> {
+        self.member(&text(self.nodes().iter().find(|node| node["ManagerStatus"] == "Leader")?, "Hostname"))
+    }
+
+    /// Returns whether all members without a fault are listed as ready.
+    pub(crate) fn are_ready(&self) -> bool {
+        let nodes = self.nodes();
+        let is_ready = |host: &Host| nodes.iter().any(|node| node["Hostname"] == *host && node["Status"] == "Ready");
+        self.members.iter().all(|host| is_ready(host) || self.is_faulty(host))
+    }
+
+    /// Ends all drains, and returns whether there was one.
+    pub(crate) fn activate_nodes(&mut self) -> bool {
+        let drained = Vec::from_iter(self.nodes().into_iter().filter(|node| node["Availability"] != "Active"));
+        for node in &drained {
+            self.run(self.manager(), &format!("cluster node update --availability active {}", text(node, "ID")));
+        }
+        !drained.is_empty()
+    }
+
+    /// Returns the file with the ID of a host's first process.
+    pub(crate) fn pid_file(&self, host: Host) -> PathBuf {
+        self.lab.directory().join(host).join("pid")
+    }
+
+    fn is_powered(&self, host: Host) -> bool {
         self.powered.contains(&host)
     }
 
@@ -82,35 +130,6 @@ impl Hosts {
         self.lab.disk(host).join("filler")
     }
 
-    /// Reads a volume directly from a host's disk, which also works while the host is down.
-    pub(crate) fn read_volume(&self, host: &str, name: &str) -> Records {
-        let read = |parent: &&str| {
-            let directory = self.lab.disk(host).join(parent).join(name);
-            // A host that is down renames a replaced directory only when it returns.
-            // The original is read first, because the rename can happen at any moment.
-            let original = name.split_once("-replaced-").map(|(original, _)| database::read_volume(&directory.with_file_name(original)));
-            original.filter(|_| !directory.exists()).unwrap_or_else(|| database::read_volume(&directory))
-        };
-        VOLUME_DIRECTORIES.iter().flat_map(read).collect()
-    }
-
-    pub(crate) fn read_disk(&self, host: Host) -> Records {
-        self.read_directory(host, VOLUME_DIRECTORIES[0])
-    }
-
-    pub(crate) fn read_directory(&self, host: Host, name: &str) -> Records {
-        let volumes = fs::read_dir(self.lab.disk(host).join(name)).into_iter().flatten().flatten();
-        volumes.flat_map(|volume| database::read_volume(&volume.path())).collect()
-    }
-
-    pub(crate) fn entries(&self) -> Vec<Entry> {
-        let entry = |host: &Host| Entry {
-            pid_file: self.lab.directory().join(host).join("pid"),
-            address: format!("{}:{PORT}", self.lab.ip(host)).parse().expect("the host's address"),
-        };
-        self.members.iter().map(entry).collect()
-    }
-
     /// Runs a command line in the project's directory, without noting it in the transcript.
     pub(crate) fn query(&self, host: Host, seconds: u32, line: &str) -> CommandOutput {
         let functions =
@@ -129,12 +148,17 @@ impl Hosts {
     /// Runs a command line and notes it in the transcript. Returns whether it succeeded.
     pub(crate) fn run(&mut self, host: Host, line: &str) -> bool {
         let output = self.query(host, 60, line);
+        self.note(host, line, &output);
+        self.killed.extend((output.code == 124).then(|| line.to_owned()));
+        output.code == 0
+    }
+
+    /// Adds a command line to the transcript, with its warnings and its last lines.
+    pub(crate) fn note(&mut self, host: Host, line: &str, output: &CommandOutput) {
         let lines: Vec<&str> = output.err.lines().collect();
         let is_notable = |(index, line): &(usize, &&str)| line.starts_with("warning") || index + 2 >= lines.len();
         self.transcript.push(format!("{host}$ {line}    # exit code {}", output.code));
         self.transcript.extend(lines.iter().enumerate().filter(is_notable).map(|(_, line)| format!("    {line}")));
-        self.killed.extend((output.code == 124).then(|| line.to_owned()));
-        output.code == 0
     }
 }
 
@@ -144,6 +168,21 @@ impl Drop for Hosts {
             let _ = Command::new("umount").arg("--lazy").arg(self.lab.disk(host)).status();
         }
     }
+}
+
+/// Moves the calling thread into the network namespace of a host.
+pub(crate) fn enter_network(pid_file: &Path) -> Option<()> {
+    let pid = fs::read_to_string(pid_file).ok()?;
+    setns(File::open(format!("/proc/{}/ns/net", pid.trim())).ok()?, CloneFlags::CLONE_NEWNET).ok()
+}
+
+pub(crate) fn text(object: &Value, key: &str) -> String {
+    object[key].as_str().unwrap_or_default().to_owned()
+}
+
+#[expect(clippy::disallowed_methods, reason = "this program has no async runtime")]
+pub(crate) fn pause(duration: Duration) {
+    std::thread::sleep(duration);
 }
 
 fn must(command: &mut Command) {

@@ -1,35 +1,52 @@
-//! Drives real daemons with seeded sequences of commands and faults while a client writes numbered
-//! records, and checks after each step that none is lost. See docs/testing.md.
+//! Drives real daemons with seeded sequences of commands and faults while clients use an application,
+//! and checks the invariants of a scenario. See docs/testing.md.
 
 #![expect(clippy::expect_used, clippy::print_stdout, reason = "a test program prints its results, and panics if it cannot run")]
 
+mod causes;
 mod data;
+mod faults;
 mod hosts;
+mod invariant;
+mod outages;
+mod scenario;
 mod shrink;
+mod tally;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitCode;
 use std::sync::Mutex;
-use std::time::SystemTime;
+use std::time::{Instant, SystemTime};
 
-use clap::Parser;
+use clap::{Parser, ValueEnum};
 
-use crate::data::model::{Invariant, Violation};
-use crate::data::plan::Plan;
-use crate::data::run::Run;
+use crate::invariant::Invariant;
+use crate::scenario::{Outcome, Plan, Scenario};
+use crate::tally::Tally;
 
-/// Runs random commands and faults against real daemons, and checks that no data is lost
+#[derive(Clone, Copy, ValueEnum)]
+enum ScenarioName {
+    /// Check that a database loses no data
+    Data,
+    /// Check that the reported problems match what the clients of a stack experience
+    Outages,
+}
+
+/// Runs random commands and faults against real daemons, and checks invariants
 #[derive(Parser)]
 struct Options {
+    /// Application, steps and invariants to use
+    #[arg(long, default_value = "data")]
+    scenario: ScenarioName,
     /// First seed [default: the current time]
     #[arg(long)]
     seed: Option<u64>,
     /// Number of consecutive seeds
     #[arg(long, default_value_t = 8)]
     seeds: u64,
-    /// Number of steps for each seed
-    #[arg(long, default_value_t = 30)]
-    steps: usize,
+    /// Number of steps for each seed [default: 30 for data, 10 for outages]
+    #[arg(long)]
+    steps: Option<usize>,
     /// Perform only the steps with these numbers
     #[arg(long, value_delimiter = ',')]
     only: Vec<usize>,
@@ -39,51 +56,53 @@ struct Options {
     /// Maximum number of runs for shortening a failure
     #[arg(long, default_value_t = 12)]
     shrink: usize,
+    /// Also print the commands of seeds that pass
+    #[arg(long)]
+    verbose: bool,
 }
 
-struct Outcome {
-    violations: Vec<(usize, Violation)>,
-    transcript: Vec<String>,
-    /// Whether the run ended without a panic, such as for a daemon that does not start.
-    is_complete: bool,
-}
-
-fn execute(plan: &Plan, sought: Option<Invariant>) -> Outcome {
-    let mut run = Run::new(plan.setup);
+/// Returns the outcome, and whether the run ended without a panic, such as for a daemon that does not start.
+fn execute<S: Scenario>(plan: &Plan<S::Setup, S::Step>, sought: Option<Invariant>) -> (Outcome, bool) {
+    let mut run = S::new(plan.setup);
     let is_complete = catch_unwind(AssertUnwindSafe(|| run.perform_all(plan, sought))).is_ok();
-    Outcome { violations: std::mem::take(&mut run.violations), transcript: std::mem::take(&mut run.hosts.transcript), is_complete }
+    (run.finish(), is_complete)
 }
 
-/// Runs one seed, prints its result, and returns whether it passed.
-fn test_seed(seed: u64, options: &Options) -> bool {
-    let mut plan = Plan::generate(seed, options.steps);
+/// Runs one seed and prints its result. Returns whether it passed, and what it has exercised.
+fn test_seed<S: Scenario>(seed: u64, options: &Options) -> (bool, Tally) {
+    let (mut plan, began) = (S::plan(seed, options.steps.unwrap_or(S::STEPS)), Instant::now());
     plan.steps.retain(|(number, _)| options.only.is_empty() || options.only.contains(number));
-    let outcome = execute(&plan, None);
-    if outcome.is_complete && outcome.violations.is_empty() {
-        println!("Seed {seed} passed.");
-        return true;
+    let (outcome, is_complete) = execute::<S>(&plan, None);
+    let has_passed = is_complete && outcome.violations.is_empty();
+    let mut lines = Vec::new();
+    if !has_passed || options.verbose {
+        lines.push(format!("# Seed {seed}: {:?}", plan.setup));
+        lines.extend(outcome.transcript);
     }
-    let summary =
-        outcome.violations.iter().map(|(step, it)| format!("Seed {seed} violated {:?} at step {step}: {}", it.invariant, it.details));
-    let summary: Vec<String> = summary.chain((!outcome.is_complete).then(|| format!("Seed {seed} was aborted."))).collect();
-    println!("# Seed {seed}: {:?}\n{}\n{}\n", plan.setup, outcome.transcript.join("\n"), summary.join("\n"));
+    lines.extend(
+        outcome.violations.iter().map(|(step, it)| format!("Seed {seed} violated {:?} at step {step}: {}", it.invariant, it.details)),
+    );
+    lines.extend((!is_complete).then(|| format!("Seed {seed} was aborted.")));
+    lines.push(format!("Seed {seed} {} in {} s.", if has_passed { "passed" } else { "failed" }, began.elapsed().as_secs()));
+    println!("{}", lines.join("\n"));
     if let Some((step, violation)) = outcome.violations.iter().min_by_key(|(_, violation)| violation.invariant) {
         plan.steps.retain(|(number, _)| number <= step);
-        print_shortest(seed, &plan, violation.invariant, options);
+        print_shortest::<S>(seed, &plan, violation.invariant, options);
     }
-    false
+    (has_passed, outcome.tally)
 }
 
-fn print_shortest(seed: u64, plan: &Plan, invariant: Invariant, options: &Options) {
+fn print_shortest<S: Scenario>(seed: u64, plan: &Plan<S::Setup, S::Step>, invariant: Invariant, options: &Options) {
     let fails = |steps: &[_]| {
-        let outcome = execute(&Plan { setup: plan.setup, steps: steps.into() }, Some(invariant));
+        let (outcome, _) = execute::<S>(&Plan { setup: plan.setup, steps: steps.into() }, Some(invariant));
         outcome.violations.iter().any(|(_, violation)| violation.invariant == invariant)
     };
     let (numbers, steps): (Vec<_>, Vec<_>) = shrink::shrink(plan.steps.clone(), options.shrink, fails).into_iter().unzip();
     // No step has the number 0.
     let only = if numbers.is_empty() { "0".to_owned() } else { Vec::from_iter(numbers.iter().map(usize::to_string)).join(",") };
-    let command = format!("tests/run long robustness --seed {seed} --seeds 1 --steps {} --only {only} --shrink 0", options.steps);
-    println!("Seed {seed} violates {invariant:?} with {steps:?}. To repeat that: {command}\n");
+    let (scenario, length) = (options.scenario.to_possible_value().expect("no name is hidden"), options.steps.unwrap_or(S::STEPS));
+    let flags = format!("--scenario {} --seed {seed} --seeds 1 --steps {length} --only {only} --shrink 0", scenario.get_name());
+    println!("Seed {seed} violates {invariant:?} with {steps:?}. To repeat that: tests/run long robustness {flags}\n");
 }
 
 fn main() -> ExitCode {
@@ -91,11 +110,16 @@ fn main() -> ExitCode {
     let first = options.seed.unwrap_or_else(|| SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs());
     let seeds = Mutex::new(first..first.saturating_add(options.seeds));
     let next = || seeds.lock().expect("no job has panicked").next();
-    let failures: usize = std::thread::scope(|scope| {
-        let job = || std::iter::from_fn(next).filter(|seed| !test_seed(*seed, &options)).count();
+    let test = match options.scenario {
+        ScenarioName::Data => test_seed::<data::Run>,
+        ScenarioName::Outages => test_seed::<outages::Run>,
+    };
+    let (results, tallies): (Vec<bool>, Vec<Tally>) = std::thread::scope(|scope| {
+        let job = || Vec::from_iter(std::iter::from_fn(next).map(|seed| test(seed, &options)));
         let jobs: Vec<_> = (0..options.jobs).map(|_| scope.spawn(job)).collect();
-        jobs.into_iter().map(|job| job.join().expect("the lab starts")).sum()
+        jobs.into_iter().flat_map(|job| job.join().expect("the lab starts")).unzip()
     });
-    println!("{failures} of {} seeds failed.", options.seeds);
+    let failures = results.iter().filter(|has_passed| !**has_passed).count();
+    println!("{}{failures} of {} seeds failed.", tally::summary(&tallies), options.seeds);
     ExitCode::from(u8::from(failures > 0))
 }

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use crate::data::plan::{Fault, Role};
 use crate::data::run::Run;
+use crate::faults::{Fault, Role};
 use crate::hosts::ALL;
 
 /// Returns the arguments of the `cluster` command in a piece of advice.
@@ -21,7 +21,7 @@ fn decision(advice: &str) -> &str {
 impl Run {
     pub(crate) fn follow_advice(&mut self) {
         // The operator knows whether a host or the old cluster will return.
-        let may_return = self.fault.is_some_and(|(fault, _)| !matches!(fault, Fault::DestroyedDisk(_)));
+        let may_return = self.hosts.fault.is_some_and(|(fault, _)| !matches!(fault, Fault::DestroyedDisk(_)));
         let problems = self.problems().unwrap_or_default();
         self.collect();
         // Following the advice can end a problem before the next check sees it.

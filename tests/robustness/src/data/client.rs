@@ -1,16 +1,14 @@
 //! The client that writes numbered records through each host's published port.
 
-use std::fs::{self, File};
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use nix::sched::{CloneFlags, setns};
-
-use crate::data::database::{decode, encode};
+use crate::data::database::{PORT, decode, encode};
 use crate::data::model::Response;
+use crate::hosts::{Host, Hosts, enter_network, pause};
 
 const TIMEOUT: Duration = Duration::from_millis(1500);
 const WRITE_INTERVAL: Duration = Duration::from_millis(200);
@@ -22,6 +20,16 @@ pub(crate) struct Entry {
     /// The file with the ID of the host's first process.
     pub(crate) pid_file: PathBuf,
     pub(crate) address: SocketAddr,
+}
+
+impl Hosts {
+    pub(crate) fn entries(&self) -> Vec<Entry> {
+        let entry = |host: &Host| Entry {
+            pid_file: self.pid_file(host),
+            address: format!("{}:{PORT}", self.lab.ip(host)).parse().expect("the host's address"),
+        };
+        self.members.iter().map(entry).collect()
+    }
 }
 
 #[derive(Default)]
@@ -101,16 +109,10 @@ impl State {
 }
 
 fn request(entry: &Entry, record: u64) -> Option<String> {
-    let pid = fs::read_to_string(&entry.pid_file).ok()?;
-    setns(File::open(format!("/proc/{}/ns/net", pid.trim())).ok()?, CloneFlags::CLONE_NEWNET).ok()?;
+    enter_network(&entry.pid_file)?;
     let mut stream = TcpStream::connect_timeout(&entry.address, TIMEOUT).ok()?;
     stream.set_read_timeout(Some(TIMEOUT)).ok()?;
     stream.write_all(format!("{}\n", encode(record)).as_bytes()).ok()?;
     let mut text = String::new();
     stream.read_to_string(&mut text).ok().map(|_| text)
-}
-
-#[expect(clippy::disallowed_methods, reason = "this program has no async runtime")]
-pub(crate) fn pause(duration: Duration) {
-    std::thread::sleep(duration);
 }

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use crate::data::client::pause;
 use crate::data::database::{self, NEIGHBOR, OPEN};
 use crate::data::model::{BACKUP_INTERVAL, Records};
-use crate::data::observe::{Volume, text};
-use crate::data::plan::{Edit, Role, Step, Storage};
+use crate::data::observe::Volume;
+use crate::data::plan::{Edit, Step, Storage};
 use crate::data::run::Run;
-use crate::hosts::ALL;
+use crate::faults::Role;
+use crate::hosts::{ALL, pause};
 
 /// How long the database gets to respond after a command that may have restarted it.
 const START_TIMEOUT: Duration = Duration::from_secs(5);
@@ -35,7 +35,7 @@ impl Run {
             Step::Work => pause(BACKUP_INTERVAL),
             Step::Drain(role) => drop(self.cluster(&format!("node drain --timeout 8s {}", self.host(role)))),
             Step::DrainWithVolumes(role) => drop(self.cluster(&format!("node drain --move-volumes {}", self.host(role)))),
-            Step::ActivateNodes => self.activate_nodes(),
+            Step::ActivateNodes => drop(self.hosts.activate_nodes()),
             Step::Move => self.on_volume(&format!("move --to {}", self.host(Role::Other))),
             Step::Backup => self.on_volume("backup"),
             Step::Verify => self.on_volume("verify"),
@@ -58,7 +58,7 @@ impl Run {
 
     /// Runs a command on a manager, and returns whether it succeeded.
     pub(crate) fn cluster(&mut self, words: &str) -> bool {
-        self.hosts.run(self.manager(), &format!("cluster {words}"))
+        self.hosts.run(self.hosts.manager(), &format!("cluster {words}"))
     }
 
     /// Returns the name of the database's volume, or of its last one if the stack is down.
@@ -70,12 +70,6 @@ impl Run {
         if let Some(name) = self.volume_name() {
             self.cluster(&format!("volume {words} {name}"));
             self.wait_for_database(START_TIMEOUT);
-        }
-    }
-
-    fn activate_nodes(&mut self) {
-        for node in self.nodes().iter().filter(|node| node["Availability"] != "Active") {
-            self.cluster(&format!("node update --availability active {}", text(node, "ID")));
         }
     }
 
@@ -118,8 +112,8 @@ impl Run {
             Storage::Named | Storage::Anonymous => return,
         };
         // The loss would come at an unknown later time if the new task could not start now.
-        let is_drained = self.nodes().iter().any(|node| node["Availability"] != "Active");
-        if self.fault.is_some() || is_drained || self.write_once().is_empty() {
+        let is_drained = self.hosts.nodes().iter().any(|node| node["Availability"] != "Active");
+        if self.hosts.fault.is_some() || is_drained || self.write_once().is_empty() {
             return;
         }
         self.remove_importer();
@@ -183,7 +177,7 @@ impl Run {
     fn run_one_off(&mut self) {
         // As in Compose, a one-off container does not share anonymous volumes.
         if self.setup.storage != Storage::Anonymous {
-            self.append_with(self.manager(), "cluster run --rm db");
+            self.append_with(self.hosts.manager(), "cluster run --rm db");
         }
     }
 

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::data::observe::text;
-use crate::data::plan::{Disaster, Role};
+use crate::data::plan::Disaster;
 use crate::data::run::Run;
-use crate::hosts::{ALL, Host};
+use crate::faults::Role;
+use crate::hosts::{ALL, Host, text};
 
 /// The recovery waits for the old hosts before it restores their volumes.
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -56,7 +56,7 @@ impl Run {
     }
 
     fn replace_manager(&mut self, old: Host, new: Host) {
-        let before = self.nodes();
+        let before = self.hosts.nodes();
         self.destroy(old);
         self.hosts.members.retain(|host| *host != old);
         self.hosts.members.insert(0, new);
@@ -64,7 +64,7 @@ impl Run {
         self.recover_from_bucket(new);
         // At the old address, only the hosts that are newer than the recovered state must join. It may
         // list one that has left and joined again under its former ID.
-        let nodes = self.nodes();
+        let nodes = self.hosts.nodes();
         let is_current = |node: &&Value| before.iter().any(|other| other["ID"] == node["ID"] && other["Status"] != "Down");
         let must_join = |host: &Host| new != old || nodes.iter().filter(is_current).all(|node| node["Hostname"] != *host);
         self.hosts.members.clone().into_iter().skip(1).filter(must_join).for_each(|host| self.join(host));
@@ -72,7 +72,7 @@ impl Run {
 
     fn restore_quorum(&mut self, lost: &[Host]) {
         let old: Vec<String> =
-            self.nodes().iter().filter(|node| lost.contains(&&*text(node, "Hostname"))).map(|it| text(it, "ID")).collect();
+            self.hosts.nodes().iter().filter(|node| lost.contains(&&*text(node, "Hostname"))).map(|it| text(it, "ID")).collect();
         lost.iter().for_each(|host| self.destroy(host));
         if !self.setup.has_bucket {
             // The two hosts may have had the only copies of the backups.

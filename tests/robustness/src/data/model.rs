@@ -4,6 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use crate::invariant::{Invariant, Violation};
+
 /// The schedule of the backups.
 pub(crate) const BACKUP_INTERVAL: Duration = Duration::from_secs(20);
 /// The age at which a record must be in a backup. `status` reports a schedule that was missed twice.
@@ -22,27 +24,6 @@ pub(crate) struct Response {
     pub(crate) host: String,
     /// All records that this instance has.
     pub(crate) records: Records,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Invariant {
-    NoRecordIsLost,
-    NoStartOnOlderData,
-    RollbackIsReported,
-    SecondWriterIsReported,
-    BackupRestores,
-    MissingBackupIsReported,
-    AdviceBringsDatabaseBack,
-    AdviceEndsProblems,
-    OutageIsReported,
-    ViewsAgree,
-    CommandsEnd,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Violation {
-    pub(crate) invariant: Invariant,
-    pub(crate) details: String,
 }
 
 /// What the commands show at one moment.

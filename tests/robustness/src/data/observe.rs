@@ -5,10 +5,12 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use crate::data::database::{self, ROWS, TABLE, UPLOADED_FILE};
+use crate::data::disks::VOLUME_DIRECTORIES;
 use crate::data::model::{Observation, Records};
-use crate::data::plan::{Fault, Role, Storage};
+use crate::data::plan::Storage;
 use crate::data::run::Run;
-use crate::hosts::{ALL, Host, VOLUME_DIRECTORIES};
+use crate::faults::{Fault, Role};
+use crate::hosts::{ALL, Host, text};
 
 pub(crate) struct Volume {
     pub(crate) name: String,
@@ -29,30 +31,14 @@ pub(crate) struct Problem {
     pub(crate) advice: String,
 }
 
-pub(crate) fn text(object: &Value, key: &str) -> String {
-    object[key].as_str().unwrap_or_default().to_owned()
-}
-
 impl Run {
-    /// Returns a manager that the operator can use.
-    pub(crate) fn manager(&self) -> Host {
-        let is_usable = |host: &&Host| self.hosts.is_powered(host) && self.fault.is_none_or(|(_, faulty)| faulty != **host);
-        self.hosts.managers.iter().find(is_usable).unwrap_or(&self.hosts.managers[0])
-    }
-
-    pub(crate) fn nodes(&self) -> Vec<Value> {
-        self.hosts.list(self.manager(), "node ls").unwrap_or_default()
-    }
-
     pub(crate) fn host(&self, role: Role) -> Host {
-        let named = |name: String| self.hosts.members.iter().copied().find(|host| *host == name);
+        let named = |name: String| self.hosts.member(&name);
         let found = match role {
             Role::Database => {
                 self.live_volume().map(|volume| volume.host).or_else(|| Some(self.model.latest()?.host.clone())).and_then(named)
             }
-            Role::Leader => {
-                self.nodes().iter().find(|node| node["ManagerStatus"] == "Leader").and_then(|node| named(text(node, "Hostname")))
-            }
+            Role::Leader => self.hosts.leader(),
             Role::Other => {
                 let database = self.host(Role::Database);
                 self.hosts.members.iter().copied().rfind(|host| *host != database)
@@ -72,7 +58,12 @@ impl Run {
             Volume { name, host, is_live, records }
         };
         Some(
-            self.hosts.list(self.manager(), "volume ls")?.iter().filter(|it| database::is_related(&text(it, "Name"))).map(volume).collect(),
+            self.hosts
+                .list(self.hosts.manager(), "volume ls")?
+                .iter()
+                .filter(|it| database::is_related(&text(it, "Name")))
+                .map(volume)
+                .collect(),
         )
     }
 
@@ -82,7 +73,8 @@ impl Run {
 
     /// Returns the listed backups of all volumes that the database has had, the newest first.
     pub(crate) fn backups(&self) -> Vec<Backup> {
-        let listed = self.volume_names.iter().flat_map(|name| self.hosts.list(self.manager(), &format!("volume backups {name}"))).flatten();
+        let listed =
+            self.volume_names.iter().flat_map(|name| self.hosts.list(self.hosts.manager(), &format!("volume backups {name}"))).flatten();
         let mut backups: Vec<Backup> =
             listed.map(|it| Backup { volume: text(&it, "Volume"), id: text(&it, "ID"), created_at: text(&it, "CreatedAt") }).collect();
         backups.sort_by(|one, other| other.created_at.cmp(&one.created_at));
@@ -97,7 +89,7 @@ impl Run {
         let mut records = Records::new();
         let rows = if self.setup.storage == Storage::UploadedFile { UPLOADED_FILE } else { ROWS };
         for file in [rows].into_iter().chain((self.setup.storage == Storage::UploadedDirectory).then_some(TABLE.0)) {
-            let output = self.hosts.query(self.manager(), 10, &format!("cluster volume restore --at {id} --file {file} {volume}"));
+            let output = self.hosts.query(self.hosts.manager(), 10, &format!("cluster volume restore --at {id} --file {file} {volume}"));
             if output.code != 0 && !output.err.contains("has no file") {
                 return Err(format!("backup {id} of {volume}: exit code {}: {}", output.code, output.err.trim()));
             }
@@ -108,7 +100,7 @@ impl Run {
     }
 
     pub(crate) fn problems(&self) -> Option<Vec<Problem>> {
-        let status = self.hosts.list(self.manager(), "status")?.pop()?;
+        let status = self.hosts.list(self.hosts.manager(), "status")?.pop()?;
         let problems = |key: &str, summary: &'static str, advice: &'static str| {
             let problem = move |it: &Value| Problem { text: format!("{} {}", text(it, summary), it["Details"]), advice: text(it, advice) };
             status["Cluster"][key].as_array().into_iter().flatten().map(problem).collect::<Vec<_>>()
@@ -130,10 +122,10 @@ impl Run {
             stored: volumes.iter().flat_map(|volume| &volume.records).copied().collect(),
             problems: problems.into_iter().map(|problem| problem.text).collect(),
             writers,
-            has_fault: self.fault.is_some(),
+            has_fault: self.hosts.fault.is_some(),
             ..Observation::default()
         };
-        if let Some((Fault::MissingDisk(_), host)) = self.fault {
+        if let Some((Fault::MissingDisk(_), host)) = self.hosts.fault {
             // No command can list a disk that is not mounted. Its records must be listed when it is back.
             seen.stored.extend(self.hosts.read_directory(host, VOLUME_DIRECTORIES[1]));
         }

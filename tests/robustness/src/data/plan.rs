@@ -3,6 +3,9 @@
 
 use cluster_lab::SeededRng;
 
+use crate::faults::{Fault, Role};
+use crate::scenario::{self, pick, pick_weighted};
+
 /// How the database's files are mounted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Storage {
@@ -24,15 +27,6 @@ pub(crate) struct Setup {
     pub(crate) sleeps: bool,
 }
 
-/// Selects a host by its role, because the scheduler's choices differ between runs.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Role {
-    Database,
-    Leader,
-    /// A host without the database, and preferably a worker.
-    Other,
-}
-
 /// A change to the project's files before a deploy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Edit {
@@ -45,20 +39,6 @@ pub(crate) enum Edit {
     ToggleExternal,
     /// Adds or removes a second volume, which has no backups.
     ToggleCache,
-}
-
-/// A fault that lasts until [`Step::Repair`], or until the next fault.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Fault {
-    PowerCut(Role),
-    Partition(Role),
-    StoppedDaemon(Role),
-    /// The host boots without the directory of its volumes.
-    MissingDisk(Role),
-    FullDisk(Role),
-    /// The repair replaces the host.
-    DestroyedDisk(Role),
-    UnreachableBucket,
 }
 
 /// A loss, and the recovery that the manual gives for it.
@@ -112,12 +92,7 @@ pub(crate) enum Step {
     OldClusterReturns,
 }
 
-#[derive(Debug, Clone)]
-pub(crate) struct Plan {
-    pub(crate) setup: Setup,
-    /// The steps, with their numbers in the plan that the seed gives.
-    pub(crate) steps: Vec<(usize, Step)>,
-}
+pub(crate) type Plan = scenario::Plan<Setup, Step>;
 
 impl Plan {
     /// Generates a plan. A shorter one from the same seed is a prefix of it.
@@ -189,11 +164,7 @@ fn random_step(rng: &mut SeededRng) -> Step {
         (3, Step::Recover(pick(rng, &[Disaster::Managers, Disaster::ManagerAndAddress, Disaster::Site]))),
         (1, Step::OldClusterReturns),
     ];
-    pick(rng, &weighted.into_iter().flat_map(|(weight, step)| std::iter::repeat_n(step, weight)).collect::<Vec<_>>())
-}
-
-fn pick<T: Copy>(rng: &mut SeededRng, choices: &[T]) -> T {
-    choices[rng.below(choices.len())]
+    pick_weighted(rng, &weighted)
 }
 
 #[cfg(test)]

@@ -3,11 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use crate::data::client::{Client, pause};
+use crate::data::client::Client;
 use crate::data::database::{Checkout, TABLE};
-use crate::data::model::{BACKUP_INTERVAL, Invariant, Model, Records, Violation};
-use crate::data::plan::{Edit, Fault, Plan, Setup, Step, Storage};
-use crate::hosts::{Host, Hosts};
+use crate::data::model::{BACKUP_INTERVAL, Model, Records};
+use crate::data::plan::{Edit, Plan, Setup, Step, Storage};
+use crate::hosts::{Host, Hosts, pause};
+use crate::invariant::{Invariant, Violation};
+use crate::scenario::{Outcome, Scenario};
+use crate::tally::Tally;
 
 /// How long a violation must last. The commands of an observation do not see the same instant.
 const PERSISTENCE: Duration = Duration::from_secs(15);
@@ -20,8 +23,6 @@ pub(crate) struct Run {
     pub(crate) hosts: Hosts,
     pub(crate) checkout: Checkout,
     pub(crate) model: Model,
-    /// The current fault, and the host that it affects.
-    pub(crate) fault: Option<(Fault, Host)>,
     /// The hosts that a recovery has replaced, with their data.
     pub(crate) old_cluster: Vec<Host>,
     /// The host of the `docker run` container.
@@ -38,8 +39,17 @@ pub(crate) struct Run {
     pub(crate) violations: Vec<(usize, Violation)>,
 }
 
-impl Run {
-    pub(crate) fn new(setup: Setup) -> Self {
+impl Scenario for Run {
+    type Setup = Setup;
+    type Step = Step;
+
+    const STEPS: usize = 30;
+
+    fn plan(seed: u64, length: usize) -> Plan {
+        Plan::generate(seed, length)
+    }
+
+    fn new(setup: Setup) -> Self {
         let hosts = Hosts::new(setup.managers);
         Self {
             setup,
@@ -47,7 +57,6 @@ impl Run {
             checkout: Checkout::create(hosts.lab.directory().join("app"), setup),
             hosts,
             model: Model::default(),
-            fault: None,
             old_cluster: Vec::new(),
             importer: None,
             volume_names: BTreeSet::new(),
@@ -59,8 +68,7 @@ impl Run {
         }
     }
 
-    /// Performs the plan. If `sought` is given, the run ends at the first violation of that invariant.
-    pub(crate) fn perform_all(&mut self, plan: &Plan, sought: Option<Invariant>) {
+    fn perform_all(&mut self, plan: &Plan, sought: Option<Invariant>) {
         self.form_cluster();
         for (number, step) in &plan.steps {
             self.step = *number;
@@ -85,19 +93,23 @@ impl Run {
         }
     }
 
+    fn finish(self) -> Outcome {
+        let Self { violations, mut hosts, .. } = self;
+        Outcome { violations, transcript: std::mem::take(&mut hosts.transcript), tally: Tally::default() }
+    }
+}
+
+impl Run {
     fn form_cluster(&mut self) {
-        let (members, managers) = (self.hosts.members.clone(), self.hosts.managers.clone());
-        members.iter().for_each(|host| self.hosts.power_on(host));
-        self.hosts.lab.form(&managers, &members[managers.len()..]);
-        self.hosts.lab.import(managers[0]);
+        self.hosts.form();
         if self.setup.has_bucket {
             self.hosts.lab.start_s3("garage");
         }
         let (location, passphrase) = (self.location(), self.hosts.lab.passphrase_file());
         let settings = format!("--schedule {}s --retention last=4", BACKUP_INTERVAL.as_secs());
         let target = format!("cluster backup-target create target {location} --passphrase-file {passphrase} {settings}");
-        for line in ["cluster update --node-timeout 6s", &target, "cluster deploy --yes"] {
-            assert!(self.hosts.run(managers[0], line), "`{line}` failed");
+        for line in [&target, "cluster deploy --yes"] {
+            assert!(self.hosts.run(self.hosts.manager(), line), "`{line}` failed");
         }
         if self.setup.storage == Storage::UploadedDirectory {
             self.model.promise(TABLE.1, self.client.now());
@@ -158,7 +170,7 @@ impl Run {
         let mut last = None;
         let mut holds = |run: &mut Self| {
             last = run.observe();
-            last.as_ref().map_or(run.fault.is_some(), |seen| run.model.check(seen).iter().all(|violation| run.is_repeated(violation)))
+            last.as_ref().map_or(run.hosts.fault.is_some(), |seen| run.model.check(seen).iter().all(|violation| run.is_repeated(violation)))
         };
         // One observation can take longer than a violation must last.
         if !holds(self) {
@@ -173,7 +185,10 @@ impl Run {
         }
         self.model.conclude(&seen);
         // Once the database responds in a cluster that has all of its nodes, no restore is pending.
-        if !seen.writers.is_empty() && self.fault.is_none() && self.nodes().iter().filter(|node| node["Status"] == "Ready").count() == 3 {
+        if !seen.writers.is_empty()
+            && self.hosts.fault.is_none()
+            && self.hosts.nodes().iter().filter(|node| node["Status"] == "Ready").count() == 3
+        {
             self.model.end_permission();
         }
     }
