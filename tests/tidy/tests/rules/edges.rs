@@ -13,6 +13,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("cluster-listener", &[]),
     ("cluster-msgpack", &[]),
     ("cluster-oci", &[]),
+    ("cluster-paths", &[]),
     ("cluster-trust", &[]),
     ("cluster-api", &["cluster-types", "cluster-listener"]),
     ("cluster-state", &["cluster-types"]),
