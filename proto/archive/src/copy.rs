@@ -10,9 +10,9 @@ use serde::{Deserialize, Serialize};
 use tar::EntryType;
 
 use crate::pack::{PackMode, write};
-use crate::reader::{FileMetadata, Reader};
+use crate::reader::Reader;
 use crate::unpack::{Unpacker, strip_privileges, unpack_into};
-use crate::{error_at, pack};
+use crate::{FileMetadata, error_at, pack};
 
 /// A copy operation, as performed on the container's side.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

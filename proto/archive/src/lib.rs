@@ -2,10 +2,9 @@
 //! attributes. Used to transfer volumes, to populate new volumes, and to copy files into and out of
 //! containers. Sockets and devices are skipped because they are meaningless on another host.
 //!
-//! Neither the archive nor the directory is trusted. All paths are resolved relative to an open
-//! directory, and the kernel rejects any path that escapes that directory, even if the tree is
-//! modified concurrently. The caller must decide which files may be overwritten, and must check
-//! that they are not in use.
+//! Neither the archive nor the directory is trusted. `cluster_paths` resolves all paths, so none
+//! escapes the directory, even if the tree is modified concurrently. The caller must decide which
+//! files may be overwritten, and must check that they are not in use.
 
 pub mod attributes;
 mod copy;
@@ -13,6 +12,7 @@ pub mod inventory;
 #[cfg(target_os = "linux")]
 mod linux;
 mod listing;
+mod metadata;
 mod pack;
 #[cfg(any(test, not(target_os = "linux")))]
 mod portable;
@@ -29,6 +29,7 @@ use portable as system;
 
 pub use copy::{CopyOperation, CopySource, PathStat, unpack};
 pub use listing::Listing;
+pub use metadata::FileMetadata;
 pub use pack::pack_volume;
 pub use pack::{data_extents, pack, pack_directory};
 pub use unpack::{is_archive, unpack_into, unpack_volume, unpack_whole};

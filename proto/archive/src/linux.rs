@@ -1,5 +1,5 @@
-//! File access on Linux. The kernel confines every path to its root directory with `openat2`, even
-//! while a container changes the files.
+//! File access on Linux, which stays below its root directory even while a container changes the
+//! files.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::{File, Metadata};
@@ -8,8 +8,8 @@ use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::os::unix::ffi::OsStringExt as _;
 use std::path::Path;
 
-use rustix::fs::{CWD, FileType, Mode, OFlags, ResolveFlags, mknodat, openat, openat2, readlinkat};
-use rustix::io::Errno;
+use cluster_paths::{Policy, descriptor_path};
+use rustix::fs::{CWD, FileType, Mode, OFlags, mknodat, openat, readlinkat};
 
 /// An `O_PATH` handle to a file that has not been opened for I/O yet. The handle keeps referring to
 /// the same file even if another file takes over its name.
@@ -27,12 +27,8 @@ impl Handle {
         if path.as_os_str().is_empty() {
             return Ok(Some(Self(self.0.try_clone()?)));
         }
-        let mounts = if same_mount { ResolveFlags::NO_XDEV } else { ResolveFlags::empty() };
-        let within = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS | mounts;
-        match openat2(&self.0, path, OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty(), within) {
-            Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP | Errno::XDEV) => Ok(None),
-            found => Ok(Some(Self(found?.into()))),
-        }
+        let policy = if same_mount { Policy::NoMounts } else { Policy::NoSymlinks };
+        Ok(cluster_paths::find(&self.0, path, OFlags::PATH | OFlags::NOFOLLOW, policy)?.map(Self))
     }
 
     pub(crate) fn metadata(&self) -> io::Result<Metadata> {
@@ -40,7 +36,7 @@ impl Handle {
     }
 
     pub(crate) fn open_directory(&self) -> io::Result<File> {
-        Ok(openat(&self.0, ".", OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?.into())
+        Ok(cluster_paths::open_directory(&self.0, "", Policy::NoSymlinks)?.into())
     }
 
     /// Opens a regular file for reading, through `/proc/self/fd`. A caller that has entered a
@@ -49,21 +45,13 @@ impl Handle {
         let number = self.0.as_raw_fd().to_string();
         match descriptors {
             Some(descriptors) => Ok(openat(descriptors, number, OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty())?.into()),
-            None => File::open(Path::new("/proc/self/fd").join(number)),
+            None => File::open(descriptor_path(&self.0)),
         }
     }
 
     pub(crate) fn read_link(&self) -> io::Result<OsString> {
         Ok(OsString::from_vec(readlinkat(&self.0, "", Vec::new())?.into_bytes()))
     }
-}
-
-/// Opens the directory at `path` below `root`. Symlinks are followed as long as they stay below it.
-/// With `is_chroot`, absolute symlinks start at `root`; otherwise they fail with `EXDEV`.
-pub(crate) fn open_below(root: &File, path: &Path, is_chroot: bool) -> rustix::io::Result<OwnedFd> {
-    let path = if path.as_os_str().is_empty() { Path::new(".") } else { path };
-    let within = if is_chroot { ResolveFlags::IN_ROOT } else { ResolveFlags::BENEATH };
-    openat2(root, path, OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty(), within | ResolveFlags::NO_MAGICLINKS)
 }
 
 pub(crate) fn create_fifo(directory: &OwnedFd, name: &OsStr, mode: Mode) -> rustix::io::Result<()> {

@@ -6,11 +6,11 @@ use std::collections::HashMap;
 use std::ffi::OsString;
 use std::fs::{File, Metadata};
 use std::io::{self, Write};
-use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
+use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::{FileExt as _, FileTypeExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{Dir, SeekFrom, seek};
+use rustix::fs::{SeekFrom, seek};
 use rustix::io::Errno;
 use tar::{Builder, EntryType, GnuExtSparseHeader, Header, HeaderMode};
 
@@ -68,8 +68,7 @@ pub(crate) fn write(top: Handle, name: &Path, manner: PackMode, descriptors: Opt
     let mut packer = Packer { top, name, manner, descriptors, tar: Builder::new(out), names: HashMap::new(), chunk: vec![0; CHUNK_BYTES] };
     let mut paths = vec![PathBuf::new()];
     while let Some(path) = paths.pop() {
-        let mut inside = packer.add(&path).map_err(|error| error_at(&name.join(&path), error))?;
-        inside.sort_unstable();
+        let inside = packer.add(&path).map_err(|error| error_at(&name.join(&path), error))?;
         paths.extend(inside.iter().rev().map(|name| path.join(name)));
     }
     packer.tar.into_inner()?.flush()
@@ -98,7 +97,7 @@ impl<W: Write> Packer<'_, W> {
             let directory = found.open_directory()?;
             let mut header = self.header(&what, Some(&directory), &shown.join(""))?;
             self.tar.append_data(&mut header, shown.join(""), io::empty())?;
-            return names(&directory);
+            return Ok(cluster_paths::names(&directory)?);
         }
         if !kind.is_symlink() && !kind.is_fifo() && !kind.is_file() {
             return Ok(Vec::new());
@@ -187,12 +186,6 @@ impl<W: Write> Packer<'_, W> {
         }
         Ok(header)
     }
-}
-
-/// Returns the names of a directory's entries.
-fn names(directory: &File) -> io::Result<Vec<OsString>> {
-    let names = Dir::read_from(directory)?.map(|entry| Ok(OsString::from_vec(entry?.file_name().to_bytes().to_vec())));
-    names.filter(|name| !name.as_ref().is_ok_and(|name| name == "." || name == "..")).collect()
 }
 
 /// Returns the offset and length of each data extent of a file. The last extent ends at the end of

@@ -1,7 +1,5 @@
-//! File access on systems without `openat2`, where only the client runs.
-//!
-//! The client packs its user's own files, so it can read them by path. An archive that it unpacks
-//! comes from a container and is not trusted, so no symlink is followed below the destination.
+//! File access on systems without `O_PATH`, where only the client runs. The client packs its user's
+//! own files, so it can read them by path.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File, Metadata};
@@ -9,7 +7,7 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{AtFlags, FileType, Mode, OFlags, openat, statat};
+use rustix::fs::Mode;
 use rustix::io::Errno;
 
 /// The path of a file that is not open yet.
@@ -47,19 +45,6 @@ impl Handle {
     }
 }
 
-/// Opens the directory at `path` below `root`, one component at a time. A symlink fails with `EXDEV`.
-/// The caller has rejected paths that contain `..`.
-pub(crate) fn open_below(root: &File, path: &Path, _is_chroot: bool) -> rustix::io::Result<OwnedFd> {
-    let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-    path.iter().try_fold(openat(root, ".", flags, Mode::empty())?, |parent, name| {
-        openat(&parent, name, flags, Mode::empty()).map_err(|error| if is_symlink(&parent, name) { Errno::XDEV } else { error })
-    })
-}
-
-fn is_symlink(parent: &OwnedFd, name: &OsStr) -> bool {
-    statat(parent, name, AtFlags::SYMLINK_NOFOLLOW).is_ok_and(|stat| FileType::from_raw_mode(stat.st_mode) == FileType::Symlink)
-}
-
 /// Fails, because older versions of macOS cannot create a FIFO relative to an open directory.
 pub(crate) fn create_fifo(_directory: &OwnedFd, _name: &OsStr, _mode: Mode) -> rustix::io::Result<()> {
     Err(Errno::NOTSUP)
@@ -80,13 +65,9 @@ mod tests {
     }
 
     #[test]
-    fn no_symlink_is_followed_below_the_destination() {
+    fn a_fifo_is_refused() {
         let directory = tree();
         let root = File::open(directory.path()).unwrap();
-        let open = |path: &str| open_below(&root, Path::new(path), false).err();
-        assert_eq!([open(""), open("a/b")], [None, None]);
-        assert_eq!([open("a/out"), open("a/out/etc")], [Some(Errno::XDEV); 2]);
-        assert_eq!([open("a/file/x"), open("a/none")], [Some(Errno::NOTDIR), Some(Errno::NOENT)]);
         assert_eq!(create_fifo(&root.into(), OsStr::new("fifo"), Mode::RUSR), Err(Errno::NOTSUP));
     }
 

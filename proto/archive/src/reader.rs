@@ -12,8 +12,8 @@ use std::path::PathBuf;
 use rustix::fs::Timespec;
 use tar::{EntryType, GnuExtSparseHeader, GnuSparseHeader, Header};
 
-use crate::XATTR_PREFIX;
-use crate::attributes::{Attributes, is_preserved};
+use crate::attributes::is_preserved;
+use crate::{FileMetadata, XATTR_PREFIX};
 
 /// The tar block size.
 const BLOCK_BYTES: usize = 512;
@@ -45,16 +45,6 @@ pub(crate) struct Entry {
     parts: Vec<(u64, u64)>,
     /// The size of the file, including holes.
     pub(crate) size: u64,
-}
-
-/// The metadata of a file. If `owner` or `time` is `None`, the file keeps the owner or time that it
-/// gets when it is created during extraction.
-#[derive(Clone)]
-pub(crate) struct FileMetadata {
-    pub(crate) owner: Option<(u32, u32)>,
-    pub(crate) mode: u32,
-    pub(crate) time: Option<Timespec>,
-    pub(crate) attributes: Attributes,
 }
 
 /// Values from extension headers. These headers precede an entry, and hold values that do not fit

@@ -1,23 +1,21 @@
 //! Extracts tar archives. Nothing is written outside the destination, even if the archive is
-//! malicious or the directory is modified concurrently: the kernel rejects every path that escapes
+//! malicious or the directory is modified concurrently: every path is resolved below
 //! it, and created files are modified only through their descriptors.
 
 use std::ffi::OsStr;
-use std::fs::File;
 use std::io::{self, Read};
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::OwnedFd;
 use std::os::unix::ffi::OsStrExt as _;
-use std::path::{Component, Path, PathBuf};
-use std::rc::Rc;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
-use rustix::fs::{
-    AtFlags, Gid, Mode, OFlags, Timestamps, Uid, chownat, fchmod, fchown, futimens, linkat, mkdirat, openat, symlinkat, unlinkat, utimensat,
-};
+use cluster_paths::{DirectoryCache, InvalidPath, Policy};
+use rustix::fs::{AtFlags, FileType, Mode, OFlags, linkat, mkdirat, symlinkat, unlinkat};
 use rustix::io::Errno;
 use tar::EntryType;
 
-use crate::reader::{Entry, FileMetadata, Reader};
-use crate::{attributes, error_at, system};
+use crate::reader::{Entry, Reader};
+use crate::{FileMetadata, error_at, system};
 
 /// Extracts volume data or a build context into a directory that is not in use yet. Existing files
 /// are replaced.
@@ -55,7 +53,7 @@ pub fn is_archive(what: impl Read) -> bool {
 /// than `room` bytes.
 pub fn unpack_into(tar: impl Read, directory: &Path, owner: Option<(u32, u32)>, mut room: u64) -> io::Result<()> {
     let mut tar = Reader::new(tar);
-    let mut unpacker = Unpacker { is_chroot: true, ..Unpacker::new(directory, false, |_| ())? };
+    let mut unpacker = Unpacker::with_policy(directory, Policy::InRoot, false, |_| ())?;
     let mut next = Some(tar.first()?);
     while let Some(mut entry) = next {
         // Holes count toward the limit: they use no disk space, but still take time to read.
@@ -96,15 +94,11 @@ pub(crate) fn strip_privileges(file_metadata: &mut FileMetadata) {
 }
 
 pub(crate) struct Unpacker {
-    root: File,
-    /// Whether absolute symlinks start at `root`. Otherwise they are rejected.
-    is_chroot: bool,
+    root: DirectoryCache,
     /// Whether the archive's metadata is applied to the destination directory itself.
     is_new: bool,
     /// Removes the metadata that must not be applied.
     limit: fn(&mut FileMetadata),
-    /// The most recently opened directory, cached because its files are consecutive in an archive.
-    last: Option<(PathBuf, Rc<OwnedFd>)>,
     /// The parent directories of the current entry. Their metadata is applied only after their last
     /// entry, because adding files changes the mtime, the mode may deny writing, and new files
     /// would inherit the default ACL.
@@ -117,11 +111,13 @@ fn invalid_data(why: &str) -> io::Error {
 
 impl Unpacker {
     pub(crate) fn new(directory: &Path, is_new: bool, limit: fn(&mut FileMetadata)) -> io::Result<Self> {
-        let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
-        let root = rustix::fs::open(directory, flags, Mode::empty()).map_err(|error| error_at(directory, error))?.into();
         // If the destination is `/`, no path can escape it, so absolute symlinks are allowed.
-        let is_chroot = directory == Path::new("/");
-        Ok(Self { root, is_chroot, is_new, limit, last: None, directories: Vec::new() })
+        Self::with_policy(directory, if directory == Path::new("/") { Policy::InRoot } else { Policy::Beneath }, is_new, limit)
+    }
+
+    fn with_policy(directory: &Path, policy: Policy, is_new: bool, limit: fn(&mut FileMetadata)) -> io::Result<Self> {
+        let root = DirectoryCache::new(directory, policy).map_err(|error| error_at(directory, error))?;
+        Ok(Self { root, is_new, limit, directories: Vec::new() })
     }
 
     /// Extracts the whole archive.
@@ -149,27 +145,21 @@ impl Unpacker {
         }
         let name = path.file_name().ok_or_else(|| invalid_data("cannot replace the destination directory with a file"))?;
         let directory = &*self.ensure_directory(path.parent().unwrap_or(Path::new("")))?;
-        let read_write = Mode::RUSR | Mode::WUSR;
         match entry.kind {
             // Skip device nodes, because they would give access to the host.
             EntryType::Char | EntryType::Block => Ok(()),
             EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
-                let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-                let file = File::from(create_replacing(directory, name, || openat(directory, name, flags, read_write))?);
+                let file = create_replacing(directory, name, || cluster_paths::create_file(directory, name))?;
                 tar.content(entry, &file)?;
-                apply_metadata(&file, &file_metadata)
+                file_metadata.apply(&file)
             }
             EntryType::Symlink => {
                 create_replacing(directory, name, || symlinkat(&entry.link, directory, name))?;
-                if let Some((uid, gid)) = file_metadata.owner {
-                    chownat(directory, name, Some(Uid::from_raw(uid)), Some(Gid::from_raw(gid)), AtFlags::SYMLINK_NOFOLLOW)?;
-                }
-                times(&file_metadata).map_or(Ok(()), |times| Ok(utimensat(directory, name, &times, AtFlags::SYMLINK_NOFOLLOW)?))
+                file_metadata.apply_at(directory, name, FileType::Symlink)
             }
             EntryType::Fifo => {
-                create_replacing(directory, name, || system::create_fifo(directory, name, read_write))?;
-                let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-                apply_metadata(openat(directory, name, flags, Mode::empty())?, &file_metadata)
+                create_replacing(directory, name, || system::create_fifo(directory, name, Mode::RUSR | Mode::WUSR))?;
+                file_metadata.apply(cluster_paths::open(directory, name, OFlags::RDONLY | OFlags::NONBLOCK, Policy::NoSymlinks)?)
             }
             // A hard link to an earlier file in the archive.
             EntryType::Link => {
@@ -184,38 +174,26 @@ impl Unpacker {
     }
 
     /// Opens a directory, creating it with mode 0755 if it does not exist.
-    fn ensure_directory(&mut self, path: &Path) -> io::Result<Rc<OwnedFd>> {
-        if let Some((known, directory)) = &self.last
-            && known == path
-        {
-            return Ok(Rc::clone(directory));
-        }
-        let opened = match self.open_directory(path) {
+    fn ensure_directory(&mut self, path: &Path) -> io::Result<Arc<OwnedFd>> {
+        let opened = match self.root.open(path) {
             Err(Errno::NOENT) => {
                 let above = self.ensure_directory(path.parent().unwrap_or(Path::new("")))?;
                 mkdirat(&*above, path.file_name().unwrap_or_default(), Mode::from_raw_mode(0o755))?;
-                self.open_directory(path)
+                self.root.open(path)
             }
             opened => opened,
         };
-        let directory = Rc::new(opened.map_err(|error| match error {
+        opened.map_err(|error| match error {
             Errno::XDEV => invalid_data("the path contains a symlink that points outside the destination directory"),
             Errno::NOTDIR => invalid_data("a path component is not a directory"),
             _ => error.into(),
-        })?);
-        self.last = Some((path.to_owned(), Rc::clone(&directory)));
-        Ok(directory)
-    }
-
-    /// Opens an existing directory. Symlinks are followed, but cannot escape the root.
-    fn open_directory(&self, path: &Path) -> rustix::io::Result<OwnedFd> {
-        system::open_below(&self.root, path, self.is_chroot)
+        })
     }
 
     /// Applies the metadata of pending directories, innermost first, while `is_over` returns true.
     fn finish_directories(&mut self, is_over: impl Fn(&Path) -> bool) -> io::Result<()> {
         while let Some((path, file_metadata)) = self.directories.pop_if(|(path, _)| is_over(path)) {
-            apply_metadata(&*self.ensure_directory(&path)?, &file_metadata).map_err(|error| error_at(&path, error))?;
+            file_metadata.apply(self.ensure_directory(&path)?).map_err(|error| error_at(&path, error))?;
         }
         Ok(())
     }
@@ -234,31 +212,9 @@ fn create_replacing<T>(directory: &OwnedFd, name: &OsStr, make: impl Fn() -> rus
     }
 }
 
-/// Applies metadata to an open file. The owner is set first, because `chown` clears setuid bits and
-/// capabilities.
-fn apply_metadata(file: impl AsFd, file_metadata: &FileMetadata) -> io::Result<()> {
-    if let Some((uid, gid)) = file_metadata.owner {
-        fchown(&file, Some(Uid::from_raw(uid)), Some(Gid::from_raw(gid)))?;
-    }
-    fchmod(&file, Mode::from_raw_mode(file_metadata.mode as _))?;
-    attributes::write(&file, &file_metadata.attributes)?;
-    times(file_metadata).map_or(Ok(()), |times| Ok(futimens(&file, &times)?))
-}
-
-fn times(file_metadata: &FileMetadata) -> Option<Timestamps> {
-    file_metadata.time.map(|time| Timestamps { last_access: time, last_modification: time })
-}
-
-/// Converts an entry's path to a relative one. A leading `/` is stripped, as in other tar tools,
-/// and `..` is rejected.
 fn sanitize_path(path: &Path) -> io::Result<PathBuf> {
-    let mut inside = PathBuf::new();
-    for part in path.components() {
-        match part {
-            Component::Normal(name) => inside.push(name),
-            Component::CurDir | Component::RootDir | Component::Prefix(_) => {}
-            Component::ParentDir => return Err(invalid_data("the path points outside the destination directory")),
-        }
-    }
-    Ok(inside)
+    cluster_paths::normalize(path).map_err(|error| match error {
+        InvalidPath::ParentDirectory => invalid_data("the path points outside the destination directory"),
+        other => invalid_data(&format!("the path {}", other.reason())),
+    })
 }

@@ -153,7 +153,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("cluster-dockerfile", &["cluster-types"]),
     // The client must not depend on the daemon, which serves front ends itself.
     ("cluster-client", &["cluster-types", "cluster-diagnosis", "cluster-api", "cluster-archive", "cluster-compose", "cluster-dockerfile"]),
-    ("cluster-archive", &[]),
+    ("cluster-archive", &["cluster-paths"]),
     ("cluster-fake-runtime", &["cluster-types", "cluster-archive", "cluster-runtime"]),
     (
         "cluster-bench",
