@@ -14,11 +14,13 @@ use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
 use cluster_oci::Digest;
-use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, lgetxattr, utimensat};
+use cluster_paths::{Policy, descriptor_path};
+use rustix::fs::{AtFlags, CWD, OFlags, Timespec, Timestamps, lgetxattr, utimensat};
 use sha2::{Digest as _, Sha256};
 use tar::{Builder, EntryType, Header};
 
 use crate::limits::MAX_LAYER_BYTES;
+use crate::unpack::LowerLayers;
 
 /// The name of the file capabilities attribute, on disk and in a tar.
 const CAPABILITY_XATTR: &str = "security.capability";
@@ -50,8 +52,8 @@ pub(crate) fn write_tar(directory: &Path, below: &[PathBuf], into: impl Write) -
 }
 
 fn walk<W: Write>(directory: &Path, below: &[PathBuf], latest: Option<i64>, into: W) -> io::Result<(W, u64, bool)> {
-    let (tar, latest) = (Builder::new(into), latest.unwrap_or(i64::MAX));
-    let mut packer = TarWriter { directory, below, latest, tar, names: HashMap::new(), size: 0, uses_lower: false };
+    let (tar, latest, lowers) = (Builder::new(into), latest.unwrap_or(i64::MAX), LowerLayers::open(below)?);
+    let mut packer = TarWriter { directory, below, lowers, latest, tar, names: HashMap::new(), size: 0, uses_lower: false };
     packer.add_directory(Path::new(""))?;
     let (size, uses_lower) = (packer.size, packer.uses_lower);
     Ok((packer.tar.into_inner()?, size, uses_lower))
@@ -77,6 +79,7 @@ impl Write for Hasher {
 struct TarWriter<'a, W: Write> {
     directory: &'a Path,
     below: &'a [PathBuf],
+    lowers: LowerLayers,
     latest: i64,
     tar: Builder<W>,
     /// The first path of each hard-linked file, by inode.
@@ -93,7 +96,7 @@ impl<W: Write> TarWriter<'_, W> {
             self.uses_lower = true;
             let gone = lower_names(self.below, path)?;
             for name in gone.difference(&names.clone()) {
-                names.insert([WHITEOUT_PREFIX.as_ref(), name.as_os_str()].concat_os());
+                names.insert(OsString::from_iter([WHITEOUT_PREFIX.as_ref(), name.as_os_str()]));
             }
         }
         for name in names {
@@ -112,7 +115,7 @@ impl<W: Write> TarWriter<'_, W> {
         };
         let kind = what.file_type();
         if kind.is_char_device() && what.rdev() == 0 {
-            let name = [WHITEOUT_PREFIX.as_ref(), path.file_name().unwrap_or_default()].concat_os();
+            let name = OsString::from_iter([WHITEOUT_PREFIX.as_ref(), path.file_name().unwrap_or_default()]);
             return self.add_whiteout(path.with_file_name(name));
         }
         if kind.is_socket() {
@@ -161,16 +164,15 @@ impl<W: Write> TarWriter<'_, W> {
 
     /// Returns whether the lower layers have an identical file at the same path.
     fn exists_in_lower(&self, path: &Path, what: &Metadata) -> io::Result<bool> {
-        let Some(other) = self.below.iter().rev().map(|layer| layer.join(path)).find(|path| path.symlink_metadata().is_ok()) else {
-            return Ok(false);
-        };
-        let known = |what: &Metadata| (what.mode(), what.uid(), what.gid(), what.len(), what.mtime());
+        let Some(other) = self.lowers.find(path)? else { return Ok(false) };
+        let known = (other.stat.st_mode, other.stat.st_uid, other.stat.st_gid, other.size(), other.stat.st_mtime);
         // The files can be of any size, so they are never read into memory.
-        let hash = |path: &Path| {
+        let hash = |mut file: File| {
             let mut hash = Sha256::new();
-            io::copy(&mut fs::File::open(path)?, &mut hash).map(|_| hash.finalize())
+            io::copy(&mut file, &mut hash).map(|_| hash.finalize())
         };
-        Ok(known(&fs::symlink_metadata(&other)?) == known(what) && hash(&other)? == hash(&self.directory.join(path))?)
+        Ok(known == (what.mode(), what.uid(), what.gid(), what.len(), what.mtime())
+            && hash(other.open()?)? == hash(File::open(self.directory.join(path))?)?)
     }
 
     fn add_whiteout(&mut self, path: PathBuf) -> io::Result<()> {
@@ -247,39 +249,23 @@ fn is_opaque(directory: &Path) -> bool {
 fn lower_names(layers: &[PathBuf], path: &Path) -> io::Result<BTreeSet<OsString>> {
     let (mut seen, mut gone) = (BTreeSet::new(), BTreeSet::new());
     for layer in layers.iter().rev() {
-        let directory = layer.join(path);
         let is_hidden = path.ancestors().any(|above| fs::symlink_metadata(layer.join(above)).is_ok_and(|what| !what.is_dir()));
-        match fs::read_dir(&directory) {
-            Ok(entries) => {
-                for entry in entries {
-                    let (name, kind) = entry.and_then(|entry| Ok((entry.file_name(), entry.metadata()?)))?;
-                    let is_gone = kind.file_type().is_char_device() && kind.rdev() == 0;
-                    if !seen.contains(&name) && !gone.contains(&name) {
-                        let _ = if is_gone { gone.insert(name) } else { seen.insert(name) };
-                    }
+        // A symlink within the layer is followed, because the digests of stored layers include the
+        // names behind it.
+        if let Some(directory) = cluster_paths::find(File::open(layer)?, path, OFlags::PATH | OFlags::DIRECTORY, Policy::Beneath)? {
+            for entry in fs::read_dir(descriptor_path(&directory))? {
+                let (name, kind) = entry.and_then(|entry| Ok((entry.file_name(), entry.metadata()?)))?;
+                let is_gone = kind.file_type().is_char_device() && kind.rdev() == 0;
+                if !seen.contains(&name) && !gone.contains(&name) {
+                    let _ = if is_gone { gone.insert(name) } else { seen.insert(name) };
                 }
             }
-            Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {}
-            Err(error) => return Err(error),
         }
         if is_hidden || path.ancestors().any(|above| is_opaque(&layer.join(above))) {
             break;
         }
     }
     Ok(seen)
-}
-
-/// Concatenates file names, which are not necessarily valid UTF-8.
-trait ConcatOs {
-    fn concat_os(&self) -> OsString;
-}
-
-impl ConcatOs for [&std::ffi::OsStr; 2] {
-    fn concat_os(&self) -> OsString {
-        let mut joined = self[0].to_owned();
-        joined.push(self[1]);
-        joined
-    }
 }
 
 #[cfg(test)]

@@ -2,9 +2,9 @@
 //! digest, unpacked once and shared between containers.
 //!
 //! This crate owns the image directory and treats image content as untrusted: it verifies every
-//! digest and resolves every path of a layer inside a jail. It does not mount or run anything; the
-//! runtime mounts the directories in [`Image::layers`]. It is used by the runtime (`resolve`,
-//! `ensure`, `lease`) and by the agent for `cluster image …`.
+//! digest and resolves every path of a layer inside its directory. It does not mount or run
+//! anything; the runtime mounts the directories in [`Image::layers`]. It is used by the runtime
+//! (`resolve`, `ensure`, `lease`) and by the agent for `cluster image …`.
 
 mod archive;
 mod compression;

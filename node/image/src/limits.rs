@@ -30,7 +30,5 @@ pub(crate) const MAX_ENTRY_HEADER_BYTES: u64 = 1 << 20;
 /// The maximum length of a path in a layer. The kernel allows 4096 bytes including the terminating
 /// NUL.
 pub(crate) const MAX_PATH_BYTES: usize = 4000;
-/// The maximum length of a path component, as on Linux file systems.
-pub(crate) const MAX_NAME_BYTES: usize = 255;
 /// The maximum number of links that are followed between members of an image archive.
 pub(crate) const MAX_ARCHIVE_LINKS: usize = 8;

@@ -1,16 +1,16 @@
 //! Unpacks one layer into a directory in overlayfs format.
 //!
-//! Layers are untrusted. Every entry goes through the [`Jail`](jail::Jail), which works relative to
-//! the layer's directory and never follows symlinks. Device nodes are skipped, because a container
+//! Layers are untrusted. `cluster_paths` resolves every entry below the layer's directory and never
+//! follows a symlink. Device nodes are skipped, because a container
 //! only gets the devices in its own `/dev`. The store unpacks into a temporary directory, which
 //! only becomes visible once the layer is complete and its digest is verified.
 
 mod directories;
 mod entry;
 mod header;
-mod jail;
 mod lower;
 mod name;
+mod overlay;
 mod pax;
 
 use std::collections::BTreeMap;
@@ -23,6 +23,7 @@ use crate::limited_reader::LimitedReader;
 use crate::limits::{MAX_COMPRESSION_RATIO, MAX_LAYER_BYTES, MAX_LAYER_ENTRIES, RATIO_EXEMPT_BYTES};
 use cluster_oci::Digest;
 use entry::{UnpackBudget, Unpacker};
+pub(crate) use lower::LowerLayers;
 use pax::Extensions;
 
 /// An error from unpacking a layer.

@@ -44,3 +44,24 @@ fn a_file_copied_up_for_a_hard_link_is_removed_without_changing_its_directory() 
     write_tar(directory.path(), &below, &mut packed).unwrap();
     assert_eq!(Digest::sha256(&packed), measure.digest);
 }
+
+#[test]
+fn a_symlink_in_a_lower_layer_does_not_expose_the_files_of_the_host() {
+    let [below, directory, host] = [(); 3].map(|()| tempfile::tempdir().unwrap());
+    std::os::unix::fs::symlink(host.path(), below.path().join("a")).unwrap();
+    fs::write(host.path().join("secret"), "").unwrap();
+    // A step has replaced the symlink with a directory, and has guessed one file of the host.
+    let replaced = directory.path().join("a");
+    fs::create_dir(&replaced).unwrap();
+    lsetxattr(&replaced, "trusted.overlay.opaque", b"y", XattrFlags::empty()).unwrap();
+    for guess in [host.path().join("guess"), replaced.join("guess")] {
+        fs::write(&guess, "the same").unwrap();
+        set_time(&guess, 7).unwrap();
+    }
+    fs::hard_link(replaced.join("guess"), directory.path().join("b")).unwrap();
+    let mut packed = Vec::new();
+    write_tar(directory.path(), &[below.path().to_owned()], &mut packed).unwrap();
+    let mut archive = tar::Archive::new(packed.as_slice());
+    let names: Vec<_> = archive.entries().unwrap().map(|entry| entry.unwrap().path().unwrap().into_owned()).collect();
+    assert_eq!(names, ["a", "a/guess", "b"].map(PathBuf::from));
+}

@@ -8,15 +8,18 @@ use std::os::fd::OwnedFd;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
-use std::rc::Rc;
+use std::sync::Arc;
 
-use rustix::fs::{AtFlags, FileType, Mode, Stat};
+use cluster_archive::FileMetadata;
+use cluster_paths::{DirectoryCache, create_file, lstat, open_directory};
+use rustix::fs::{AtFlags, FileType, Mode, Stat, Timestamps};
 use tar::EntryType;
 
+use super::directories::place_dir;
 use super::header::{check_consistency, global_header, link_target, metadata};
-use super::jail::{self, FileMetadata, Jail};
 use super::lower::{LowerEntry, LowerLayers};
 use super::name::{self, EntryKind, EntryPath, sanitize};
+use super::overlay::{self, POLICY};
 use super::pax::Extensions;
 use super::{UnpackError, read_error};
 use crate::limits::MAX_COMPRESSION_RATIO;
@@ -31,10 +34,10 @@ const ENTRY_OVERHEAD_BYTES: u64 = 512;
 
 /// The state of a layer that is being unpacked.
 pub(super) struct Unpacker {
-    pub(super) jail: Jail,
+    pub(super) root: DirectoryCache,
     pub(super) lowers: LowerLayers,
     /// Directory timestamps, which are set at the end because creating entries changes them.
-    pub(super) directory_times: Vec<(PathBuf, i64)>,
+    pub(super) directory_times: Vec<(PathBuf, Timestamps)>,
     room: UnpackBudget,
     pub(super) done: UnpackStats,
 }
@@ -97,9 +100,11 @@ struct EntryContext<'a> {
 impl Unpacker {
     pub(super) fn new(into: &Path, lowers: &[PathBuf], room: UnpackBudget) -> Result<Self, UnpackError> {
         let disk = |error| UnpackError::Disk(format!("failed to open layer directory {}", into.display()), error);
-        let jail = Jail::open(into).map_err(disk)?;
+        // This mode applies unless the layer has a root entry.
+        let root = rustix::fs::chmod(into, Mode::from_raw_mode(0o755)).and_then(|()| DirectoryCache::new(into, POLICY));
+        let root = root.map_err(io::Error::from).map_err(disk)?;
         let lowers = LowerLayers::open(lowers).map_err(disk)?;
-        Ok(Self { jail, lowers, directory_times: Vec::new(), room, done: UnpackStats::default() })
+        Ok(Self { root, lowers, directory_times: Vec::new(), room, done: UnpackStats::default() })
     }
 
     /// Extracts one entry.
@@ -112,7 +117,7 @@ impl Unpacker {
             EntryKind::AufsMetadata => Ok(()),
             EntryKind::Opaque(path) => {
                 let directory = self.ensure_dir(&path, &raw)?;
-                jail::make_opaque(&*directory).map_err(|error| disk_error(&raw, error))
+                overlay::make_opaque(&*directory).map_err(|error| disk_error(&raw, error))
             }
             EntryKind::Whiteout(name) => self.whiteout(&EntryContext { raw: &raw, name: &name, extensions }),
             EntryKind::Entry(name) => self.entry(entry, &EntryContext { raw: &raw, name: &name, extensions }),
@@ -121,9 +126,9 @@ impl Unpacker {
 
     /// Sets the directory timestamps, in reverse order of creation, and returns the statistics.
     pub(super) fn finish(mut self) -> Result<UnpackStats, UnpackError> {
-        for (path, mtime) in std::mem::take(&mut self.directory_times).iter().rev() {
-            let set = |jail: &mut Jail| Ok(rustix::fs::futimens(&*jail.open_dir(path)?, &jail::times(*mtime))?);
-            set(&mut self.jail).map_err(|error| disk_error(path.as_os_str().as_bytes(), error))?;
+        for (path, times) in self.directory_times.iter().rev() {
+            let set = self.root.open(path).and_then(|directory| rustix::fs::futimens(directory, times));
+            set.map_err(|error| disk_error(path.as_os_str().as_bytes(), error))?;
         }
         Ok(self.done)
     }
@@ -136,9 +141,9 @@ impl Unpacker {
             return Err(UnpackError::Invalid(format!("the root entry {} is not a directory", sanitize(raw))));
         }
         let file_metadata = metadata(entry.header(), extensions, raw)?;
-        let root = self.jail.open_dir(Path::new("")).map_err(|error| disk_error(raw, error))?;
-        self.directory_times.push((PathBuf::new(), file_metadata.mtime));
-        jail::set_metadata(&*root, &file_metadata).map_err(|error| disk_error(raw, error))
+        let root = self.root.open(Path::new("")).map_err(|error| disk_error(raw, error))?;
+        self.directory_times.extend(file_metadata.times().map(|times| (PathBuf::new(), times)));
+        file_metadata.apply(root).map_err(|error| disk_error(raw, error))
     }
 
     fn entry<R: Read>(&mut self, entry: &mut tar::Entry<'_, R>, at: &EntryContext<'_>) -> Result<(), UnpackError> {
@@ -169,22 +174,10 @@ impl Unpacker {
     fn create_dir<R: Read>(&mut self, entry: &mut tar::Entry<'_, R>, at: &EntryContext<'_>) -> Result<(), UnpackError> {
         let file_metadata = metadata(entry.header(), at.extensions, at.raw)?;
         let parent = self.ensure_dir(&at.name.parent, at.raw)?;
-        let place = || -> io::Result<()> {
-            let existing = jail::lstat(&*parent, &at.name.last)?;
-            let is_directory = existing.as_ref().is_some_and(|stat| jail::file_type(stat) == FileType::Directory);
-            if !is_directory {
-                let hides = existing.as_ref().is_some_and(jail::is_whiteout);
-                remove(&parent, &at.name.last, existing.as_ref())?;
-                let made = jail::create_dir(&*parent, &at.name.last)?;
-                if hides {
-                    jail::make_opaque(&made)?;
-                }
-            }
-            let directory = jail::open_below(rustix::fd::AsFd::as_fd(&*parent), Path::new(&at.name.last))?;
-            jail::set_metadata(&directory, &file_metadata)
-        };
-        place().map_err(|error| disk_error(at.raw, error))?;
-        self.directory_times.push((at.name.parent.join(&at.name.last), file_metadata.mtime));
+        let placed =
+            lstat(&*parent, &at.name.last).and_then(|existing| place_dir(&parent, &at.name.last, existing.as_ref(), &file_metadata));
+        placed.map_err(|error| disk_error(at.raw, error))?;
+        self.directory_times.extend(file_metadata.times().map(|times| (at.name.parent.join(&at.name.last), times)));
         Ok(())
     }
 
@@ -193,10 +186,10 @@ impl Unpacker {
         let size = entry.size();
         self.room.charge_apparent(size, at.raw)?;
         let parent = self.clear(at)?;
-        let file = jail::create_file(&*parent, &at.name.last).map_err(|error| disk_error(at.raw, error))?;
+        let file = create_file(&*parent, &at.name.last).map_err(|error| disk_error(at.raw, error))?;
         let written = copy(entry, &file, size, &mut self.room, at.raw)?;
         self.done.size = self.done.size.saturating_add(written);
-        jail::set_metadata(&file, &file_metadata).map_err(|error| disk_error(at.raw, error))
+        file_metadata.apply(&file).map_err(|error| disk_error(at.raw, error))
     }
 
     /// Creates a symlink. The target is stored unchanged, because it is only ever followed inside a
@@ -213,7 +206,7 @@ impl Unpacker {
         let parent = self.clear(at)?;
         let place = || -> io::Result<()> {
             rustix::fs::mknodat(&*parent, &at.name.last, FileType::Fifo, Mode::RUSR | Mode::WUSR, 0)?;
-            jail::set_metadata_at(&*parent, &at.name.last, &file_metadata, true)
+            file_metadata.apply_at(&*parent, &at.name.last, FileType::Fifo)
         };
         place().map_err(|error| disk_error(at.raw, error))
     }
@@ -230,21 +223,20 @@ impl Unpacker {
         }
         let parent = self.clear(at)?;
         if let Some(directory) = self.existing_dir(&source.parent, &target)?
-            && let Some(stat) = jail::lstat(&*directory, &source.last).map_err(|error| disk_error(&target, error))?
+            && let Some(stat) = lstat(&*directory, &source.last).map_err(|error| disk_error(&target, error))?
         {
-            if !matches!(jail::file_type(&stat), FileType::RegularFile | FileType::Symlink | FileType::Fifo) {
+            if !matches!(overlay::file_type(&stat), FileType::RegularFile | FileType::Symlink | FileType::Fifo) {
                 return Err(hostile(format!("its target {} is not a file", sanitize(&target))));
             }
             let link = rustix::fs::linkat(&*directory, &source.last, &*parent, &at.name.last, AtFlags::empty());
-            return link.map_err(|error| disk_error(at.raw, error.into()));
+            return link.map_err(|error| disk_error(at.raw, error));
         }
         let below = self.lowers.find(&path).map_err(|error| disk_error(&target, error))?;
         let found = below.ok_or_else(|| hostile(format!("its target {} is not in the image", sanitize(&target))))?;
         self.done.uses_lower = true;
         self.copy_up(&found, &source, &target)?;
         let directory = self.ensure_dir(&source.parent, &target)?;
-        rustix::fs::linkat(&*directory, &source.last, &*parent, &at.name.last, AtFlags::empty())
-            .map_err(|error| disk_error(at.raw, error.into()))
+        rustix::fs::linkat(&*directory, &source.last, &*parent, &at.name.last, AtFlags::empty()).map_err(|error| disk_error(at.raw, error))
     }
 
     /// Copies the target of a hard link up from a lower layer, as overlayfs does, so that both
@@ -256,9 +248,9 @@ impl Unpacker {
             match found.kind() {
                 FileType::RegularFile => {
                     let mut from = found.open()?;
-                    let mut to = jail::create_file(&*parent, &name.last)?;
+                    let mut to = create_file(&*parent, &name.last)?;
                     let size = io::copy(&mut from, &mut to)?;
-                    jail::set_metadata(&to, &found.metadata(Some(&from))?)?;
+                    found.metadata(Some(&from))?.apply(&to)?;
                     Ok(size)
                 }
                 FileType::Symlink => symlink(&parent, &name.last, &found.read_link()?, &found.metadata(None)?).map(|()| 0),
@@ -276,10 +268,10 @@ impl Unpacker {
     fn whiteout(&mut self, at: &EntryContext<'_>) -> Result<(), UnpackError> {
         let parent = self.ensure_dir(&at.name.parent, at.raw)?;
         let place = || -> io::Result<()> {
-            match jail::lstat(&*parent, &at.name.last)? {
-                None => jail::make_whiteout(&*parent, &at.name.last),
-                Some(stat) if jail::file_type(&stat) == FileType::Directory => {
-                    jail::make_opaque(jail::open_below(rustix::fd::AsFd::as_fd(&*parent), Path::new(&at.name.last))?)
+            match lstat(&*parent, &at.name.last)? {
+                None => overlay::make_whiteout(&*parent, &at.name.last),
+                Some(stat) if overlay::file_type(&stat) == FileType::Directory => {
+                    overlay::make_opaque(open_directory(&*parent, &at.name.last, POLICY)?)
                 }
                 Some(_) => Ok(()),
             }
@@ -289,10 +281,10 @@ impl Unpacker {
 
     /// Opens an entry's parent directory and removes any earlier entry of this layer with the same
     /// name.
-    fn clear(&mut self, at: &EntryContext<'_>) -> Result<Rc<OwnedFd>, UnpackError> {
+    fn clear(&mut self, at: &EntryContext<'_>) -> Result<Arc<OwnedFd>, UnpackError> {
         let parent = self.ensure_dir(&at.name.parent, at.raw)?;
-        let existing = jail::lstat(&*parent, &at.name.last).map_err(|error| disk_error(at.raw, error))?;
-        if existing.as_ref().is_some_and(|stat| jail::file_type(stat) == FileType::Directory) {
+        let existing = lstat(&*parent, &at.name.last).map_err(|error| disk_error(at.raw, error))?;
+        if existing.as_ref().is_some_and(|stat| overlay::file_type(stat) == FileType::Directory) {
             return Err(UnpackError::Invalid(format!("{} appears twice, once as a directory", sanitize(at.raw))));
         }
         remove(&parent, &at.name.last, existing.as_ref()).map_err(|error| disk_error(at.raw, error))?;
@@ -302,7 +294,7 @@ impl Unpacker {
 
 fn symlink(parent: &OwnedFd, name: &OsStr, target: &[u8], file_metadata: &FileMetadata) -> io::Result<()> {
     rustix::fs::symlinkat(target, parent, name)?;
-    jail::set_metadata_at(parent, name, file_metadata, false)
+    file_metadata.apply_at(parent, name, FileType::Symlink)
 }
 
 /// Removes a file, symlink or whiteout, if it exists.
@@ -313,8 +305,8 @@ pub(super) fn remove(parent: &OwnedFd, name: &OsStr, existing: Option<&Stat>) ->
     Ok(())
 }
 
-pub(super) fn disk_error(raw: &[u8], error: io::Error) -> UnpackError {
-    UnpackError::Disk(format!("failed to unpack {}", sanitize(raw)), error)
+pub(super) fn disk_error(raw: &[u8], error: impl Into<io::Error>) -> UnpackError {
+    UnpackError::Disk(format!("failed to unpack {}", sanitize(raw)), error.into())
 }
 
 /// Copies the `size` bytes of an entry. Returns the number of bytes written, excluding holes.

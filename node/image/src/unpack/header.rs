@@ -5,10 +5,10 @@ use std::ffi::OsString;
 use std::io::{self, Read};
 use std::os::unix::ffi::OsStringExt;
 
+use cluster_archive::{FileMetadata, attributes::is_preserved};
+use rustix::fs::Timespec;
 use tar::EntryType;
 
-use super::jail::FileMetadata;
-use super::lower;
 use super::name::sanitize;
 use super::pax::{self, Extensions};
 use super::{UnpackError, read_error};
@@ -64,12 +64,17 @@ pub(super) fn metadata(header: &tar::Header, extensions: &Extensions, raw: &[u8]
     let (uid, gid) = (id(b"uid", header.uid())?, id(b"gid", header.gid())?);
     let mode = header.mode().map_err(read_error)? & 0o7777;
     let mtime = header.mtime().ok().and_then(|seconds| i64::try_from(seconds).ok()).unwrap_or(0);
-    Ok(FileMetadata { uid, gid, mode, mtime, xattrs: attributes(extensions) })
+    Ok(FileMetadata {
+        owner: Some((uid, gid)),
+        mode,
+        time: Some(Timespec { tv_sec: mtime, tv_nsec: 0 }),
+        attributes: attributes(extensions),
+    })
 }
 
 fn attributes(extensions: &Extensions) -> Vec<(OsString, Vec<u8>)> {
     let all = extensions.records.iter().filter_map(|(key, value)| Some((key.strip_prefix(b"SCHILY.xattr.")?, value)));
-    all.filter(|(name, _)| lower::is_allowed_xattr(name)).map(|(name, value)| (OsString::from_vec(name.to_vec()), value.clone())).collect()
+    all.filter(|(name, _)| is_preserved(name)).map(|(name, value)| (OsString::from_vec(name.to_vec()), value.clone())).collect()
 }
 
 pub(super) fn link_target(header: &tar::Header, extensions: &Extensions, raw: &[u8]) -> Result<Vec<u8>, UnpackError> {

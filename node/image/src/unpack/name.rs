@@ -5,7 +5,7 @@ use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-use crate::limits::{MAX_NAME_BYTES, MAX_PATH_BYTES};
+use crate::limits::MAX_PATH_BYTES;
 
 /// The file name prefix that marks a deleted entry.
 const WHITEOUT_PREFIX: &[u8] = b".wh.";
@@ -59,20 +59,8 @@ pub(super) fn split(bytes: &[u8]) -> Result<Option<EntryPath>, String> {
     if bytes.len() > MAX_PATH_BYTES {
         return Err(format!("the path {} is longer than {MAX_PATH_BYTES} bytes", sanitize(bytes)));
     }
-    if bytes.contains(&0) {
-        return Err(format!("the path {} contains a NUL byte", sanitize(bytes)));
-    }
-    let mut path = PathBuf::new();
-    for part in bytes.split(|byte| *byte == b'/') {
-        match part {
-            b"" | b"." => {}
-            b".." => return Err(format!("the path {} must not contain `..`", sanitize(bytes))),
-            part if part.len() > MAX_NAME_BYTES => {
-                return Err(format!("a component of the path {} is longer than {MAX_NAME_BYTES} bytes", sanitize(bytes)));
-            }
-            part => path.push(OsStr::from_bytes(part)),
-        }
-    }
+    let path = cluster_paths::normalize(OsStr::from_bytes(bytes).as_ref());
+    let path = path.map_err(|error| format!("the path {} {}", sanitize(bytes), error.reason()))?;
     let Some(last) = path.file_name().map(OsStr::to_owned) else { return Ok(None) };
     let parent = path.parent().unwrap_or(Path::new("")).to_owned();
     Ok(Some(EntryPath { parent, last }))
@@ -87,6 +75,7 @@ pub(super) fn sanitize(bytes: &[u8]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use cluster_paths::MAX_NAME_BYTES;
     use proptest::prelude::*;
     use std::path::Component;
 

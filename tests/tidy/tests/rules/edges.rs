@@ -45,7 +45,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     ("cluster-history", &["cluster-api", "cluster-types"]),
     ("cluster-notify", &["cluster-trust", "cluster-types"]),
-    ("cluster-image", &["cluster-types", "cluster-oci", "cluster-trust"]),
+    ("cluster-image", &["cluster-types", "cluster-oci", "cluster-trust", "cluster-archive", "cluster-paths"]),
     // The registry reaches the cluster's state through a trait.
     ("cluster-registry", &["cluster-types", "cluster-listener", "cluster-oci"]),
     ("cluster-wireguard", &[]),
