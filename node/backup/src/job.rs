@@ -13,7 +13,7 @@ use std::fs::{self, File};
 use std::io;
 use std::os::fd::AsFd as _;
 use std::os::unix::net::UnixStream;
-use std::path::{Component, Path};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
@@ -80,7 +80,7 @@ fn run(leader: &Arc<Leader>, host: Arc<Host>) -> io::Result<pb::JobResult> {
 
 /// Serves this host's copy of a repository to the leader.
 fn serve(job: &Job, path: &Path, runtime: &Runtime) -> io::Result<()> {
-    if path.as_os_str().is_empty() || !path.components().all(|part| matches!(part, Component::Normal(_))) {
+    if !cluster_paths::is_plain(path) {
         return Err(io::Error::other("the path of the repository is not valid"));
     }
     let store = DirectoryStore::new(job.host.setup.repositories.join(path));

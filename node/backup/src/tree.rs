@@ -1,20 +1,21 @@
 //! Reads and writes directory trees with all of their metadata.
 
 mod content;
-mod long_path;
 mod scan;
 mod writer;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use cluster_archive::attributes::Attributes;
 use rustix::fs::FileType;
 
 pub(crate) use content::{BLOCK_BYTES, next_data, patch, read_block, write_sparse};
-pub(crate) use long_path::reach;
 pub(crate) use scan::{SETTLE_TIME, Source};
 pub(crate) use writer::TreeWriter;
+
+/// The number of characters that a message shows of each end of a path.
+const SHOWN_CHARS: usize = 100;
 
 /// A time as seconds and nanoseconds since the epoch.
 pub(crate) type FileTime = (i64, u32);
@@ -68,6 +69,16 @@ impl Entry {
     pub(crate) fn private(path: impl Into<PathBuf>, kind: FileType) -> Self {
         let permissions = if kind == FileType::Directory { 0o700 } else { 0o600 };
         Self { path: path.into(), mode: kind.as_raw_mode() | permissions, links: 1, ..Self::default() }
+    }
+}
+
+/// Returns a path for a message. A long one is shortened, so that the reason after it is not cut
+/// off.
+fn quote(path: &Path) -> String {
+    let text: Vec<char> = format!("{path:?}").chars().collect();
+    match text.len().checked_sub(SHOWN_CHARS).filter(|tail| *tail > SHOWN_CHARS) {
+        Some(tail) => format!("{}...{}", String::from_iter(&text[..SHOWN_CHARS]), String::from_iter(&text[tail..])),
+        None => String::from_iter(text),
     }
 }
 

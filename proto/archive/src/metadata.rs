@@ -17,7 +17,8 @@ pub struct FileMetadata {
     pub owner: Option<(u32, u32)>,
     /// The permission bits, including setuid, setgid and sticky.
     pub mode: u32,
-    /// The time of both the last modification and the last access. With `None`, the file keeps its own.
+    /// The time of both the last modification and the last access. With `None`, the file keeps its
+    /// own.
     pub time: Option<Timespec>,
     /// The extended attributes.
     pub attributes: Attributes,
@@ -27,7 +28,7 @@ impl FileMetadata {
     /// Applies the metadata to an open file or directory.
     pub fn apply(&self, file: impl AsFd) -> io::Result<()> {
         if let Some((uid, gid)) = self.owner {
-            fchown(&file, Some(Uid::from_raw(uid)), Some(Gid::from_raw(gid)))?;
+            fchown(&file, Some(Uid::from_raw_unchecked(uid)), Some(Gid::from_raw_unchecked(gid)))?;
         }
         fchmod(&file, Mode::from_raw_mode((self.mode & 0o7777) as _))?;
         attributes::write(&file, &self.attributes)?;
@@ -38,7 +39,7 @@ impl FileMetadata {
     /// may be able to replace the entry, because `chmod` follows symlinks.
     pub fn apply_at(&self, directory: impl AsFd, name: &OsStr, kind: FileType) -> io::Result<()> {
         if let Some((uid, gid)) = self.owner {
-            chownat(&directory, name, Some(Uid::from_raw(uid)), Some(Gid::from_raw(gid)), AtFlags::SYMLINK_NOFOLLOW)?;
+            chownat(&directory, name, Some(Uid::from_raw_unchecked(uid)), Some(Gid::from_raw_unchecked(gid)), AtFlags::SYMLINK_NOFOLLOW)?;
         }
         if kind != FileType::Symlink {
             chmodat(&directory, name, Mode::from_raw_mode((self.mode & 0o7777) as _), AtFlags::empty())?;

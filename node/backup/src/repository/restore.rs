@@ -10,14 +10,15 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use cluster_backup_store::sha256;
+use cluster_paths::{Policy, lstat, open, open_parent};
 use rustic_core::repofile::{BlobType, Node};
 use rustic_core::{DataId, Id, IndexedFullStatus, TreeId};
-use rustix::fs::{Advice, CWD, RenameFlags, fadvise, renameat_with};
+use rustix::fs::{Advice, CWD, FileType, OFlags, RenameFlags, fadvise, renameat_with};
 
 use super::Repository;
 use super::node::to_entry;
 use crate::limits::{check_space, in_parallel};
-use crate::tree::{TreeWriter, patch, reach, read_block, write_sparse};
+use crate::tree::{TreeWriter, patch, read_block, write_sparse};
 
 /// The deepest tree that is restored. The kernel's limit for paths allows no deeper one.
 const MAX_DEPTH: usize = 2_048;
@@ -47,6 +48,7 @@ struct Plan {
 
 /// A file whose content must be written.
 struct PlannedFile {
+    /// The path within the tree.
     path: PathBuf,
     size: u64,
     /// Whether the file is created together with its only blob, so that the download does not wait for
@@ -94,8 +96,9 @@ impl<'a> Snapshot<'a> {
         let (root, mut plan, mut writer) = (self.root()?, Plan::default(), TreeWriter::new(destination.to_owned()));
         let mut pending = vec![(if root.is_dir() { PathBuf::new() } else { root.name().into_owned().into() }, root.clone())];
         if !root.is_dir() {
-            writer.add(crate::tree::Entry::private("", rustix::fs::FileType::Directory), |_| Ok(()))?;
+            writer.add(crate::tree::Entry::private("", FileType::Directory), |_| Ok(()))?;
         }
+        let earlier = earlier.and_then(|earlier| File::open(earlier).ok());
         if earlier.is_some() {
             self.repository.backend.leader().begin("checking the data of the interrupted restore", self.size);
         }
@@ -105,19 +108,19 @@ impl<'a> Snapshot<'a> {
             }
             let children = if node.is_dir() { self.children(Some(&node))? } else { Vec::new() };
             pending.extend(children.into_iter().rev().map(|child| (path.join(child.name()), child)));
-            let (whole, kept) = (destination.join(&path), earlier.map(|earlier| earlier.join(&path)));
-            writer.add(to_entry(path, &node), |_| self.plan_file(&mut plan, &whole, &node, kept.as_deref()))?;
+            writer.add(to_entry(path.clone(), &node), |place| self.plan_file(&mut plan, path, place, &node, earlier.as_ref()))?;
         }
         self.repository.backend.leader().begin("downloading the data", plan.bytes);
-        let packs: Vec<_> = plan.packs.iter().collect();
-        in_parallel(&packs, |(pack, blobs)| self.write_pack(pack, blobs, &plan.files, destination))?;
+        let (packs, tree) = (Vec::from_iter(&plan.packs), File::open(destination)?);
+        in_parallel(&packs, |(pack, blobs)| self.write_pack(pack, blobs, &plan.files, &tree, destination))?;
         writer.finish()
     }
 
-    /// Adds the content of a file to the plan, and creates the file unless that can be deferred.
-    fn plan_file(&self, plan: &mut Plan, path: &Path, node: &Node, earlier: Option<&Path>) -> io::Result<()> {
-        let is_moved = earlier.is_some_and(|earlier| renameat_with(CWD, earlier, CWD, path, RenameFlags::NOREPLACE).is_ok());
-        let kept = is_moved.then(|| File::options().read(true).write(true).open(path)).transpose()?;
+    /// Adds the content of a file to the plan, and creates the file at `place` unless that can be
+    /// deferred.
+    fn plan_file(&self, plan: &mut Plan, path: PathBuf, place: &Path, node: &Node, earlier: Option<&File>) -> io::Result<()> {
+        let is_moved = earlier.is_some_and(|earlier| take_file(earlier, &path, place));
+        let kept = is_moved.then(|| File::options().read(true).write(true).open(place)).transpose()?;
         let mut size = 0;
         for id in node.content.iter().flatten() {
             let found = self.indexed.get_index_entry(id).map_err(|_| io::Error::other("a part of it is missing from the repository"))?;
@@ -130,8 +133,8 @@ impl<'a> Snapshot<'a> {
         }
         kept.map_or(Ok(()), |file| file.set_len(size))?;
         let is_deferred = !is_moved && node.meta.links <= 1 && node.content.as_ref().is_some_and(|blobs| blobs.len() == 1);
-        plan.files.push(PlannedFile { path: path.to_owned(), size, is_deferred });
-        if is_deferred || is_moved { Ok(()) } else { reach(path, |path| File::create_new(path)).map(drop) }
+        plan.files.push(PlannedFile { path, size, is_deferred });
+        if is_deferred || is_moved { Ok(()) } else { File::create_new(place).map(drop) }
     }
 
     /// Returns whether a file has a blob at `offset`. Otherwise that part is cleared, because a restore
@@ -146,7 +149,7 @@ impl<'a> Snapshot<'a> {
         patch(file, offset, &vec![0; data.len()], &mut data).map(|()| false)
     }
 
-    fn write_pack(&self, pack: &Id, blobs: &PackPlan, files: &[PlannedFile], destination: &Path) -> io::Result<()> {
+    fn write_pack(&self, pack: &Id, blobs: &PackPlan, files: &[PlannedFile], tree: &File, destination: &Path) -> io::Result<()> {
         let (Some((start, _)), Some((last, (_, length, _)))) = (blobs.first_key_value(), blobs.last_key_value()) else { return Ok(()) };
         let backend = &self.repository.backend;
         backend.with_prefetched(pack, u64::from(*start)..u64::from(*last) + u64::from(*length), || {
@@ -154,7 +157,7 @@ impl<'a> Snapshot<'a> {
                 let data = self.blob(id)?;
                 for (file, offset) in places {
                     check_space(destination, data.len() as u64)?;
-                    write_blob(&files[*file], *offset, &data)?;
+                    write_blob(tree, &files[*file], *offset, &data)?;
                     backend.leader().advance(data.len());
                 }
             }
@@ -163,7 +166,7 @@ impl<'a> Snapshot<'a> {
         let written = BTreeSet::from_iter(blobs.values().flat_map(|(_, _, places)| places).map(|(file, _)| *file));
         for PlannedFile { path, .. } in written.into_iter().map(|file| &files[file]).filter(|file| file.size >= UNCACHED_FILE_BYTES) {
             // The disk starts to write during the download, and the services keep their cached data.
-            let _ = fadvise(reach(path, |path| File::open(path))?, 0, None, Advice::DontNeed);
+            let _ = fadvise(open(tree, path, OFlags::RDONLY, Policy::AnyLength)?, 0, None, Advice::DontNeed);
         }
         Ok(())
     }
@@ -182,9 +185,37 @@ impl<'a> Snapshot<'a> {
     }
 }
 
-fn write_blob(PlannedFile { path, size, is_deferred }: &PlannedFile, offset: u64, data: &[u8]) -> io::Result<()> {
-    let file = reach(path, |path| File::options().write(true).create_new(*is_deferred).open(path))?;
+/// Moves a file of an earlier attempt to `place`, and returns whether there was one. A forged
+/// snapshot can have left a symlink under the file's name.
+fn take_file(earlier: &File, path: &Path, place: &Path) -> bool {
+    open_parent(earlier, path, Policy::AnyLength).is_ok_and(|(parent, name)| {
+        let is_file = lstat(&parent, name).ok().flatten().is_some_and(|stat| FileType::from_raw_mode(stat.st_mode).is_file());
+        is_file && renameat_with(&parent, name, CWD, place, RenameFlags::NOREPLACE).is_ok()
+    })
+}
+
+fn write_blob(tree: &File, PlannedFile { path, size, is_deferred }: &PlannedFile, offset: u64, data: &[u8]) -> io::Result<()> {
+    let create = if *is_deferred { OFlags::CREATE | OFlags::EXCL } else { OFlags::empty() };
+    let file = File::from(open(tree, path, OFlags::WRONLY | create, Policy::AnyLength)?);
     write_sparse(&file, offset, data)?;
     // Zeros at the end of a file may not have been written.
     if offset + data.len() as u64 == *size && data.ends_with(&[0]) { file.set_len(*size) } else { Ok(()) }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::os::unix::fs::symlink;
+
+    use super::*;
+
+    #[test]
+    fn only_regular_files_inside_an_earlier_attempt_are_reused() {
+        let [earlier, outside, tree] = [(); 3].map(|()| tempfile::tempdir().unwrap());
+        [&earlier, &outside].iter().for_each(|directory| fs::write(directory.path().join("file"), "").unwrap());
+        symlink(outside.path().join("file"), earlier.path().join("link")).unwrap();
+        symlink(outside.path(), earlier.path().join("out")).unwrap();
+        let take = |path: &str| take_file(&File::open(earlier.path()).unwrap(), Path::new(path), &tree.path().join("taken"));
+        assert_eq!(["link", "out/file", "none", "file"].map(take), [false, false, false, true]);
+    }
 }

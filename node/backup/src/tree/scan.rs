@@ -5,18 +5,17 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::time::{Duration, SystemTime};
 
 use cluster_archive::attributes;
-use rustix::fs::{FileType, Mode, OFlags, ResolveFlags, fstatfs, llistxattr_query, openat2};
+use cluster_paths::{Policy, descriptor_path};
+use rustix::fs::{FileType, OFlags, fstatfs, llistxattr_query};
 use rustix::io::Errno;
 
-use super::long_path::{MAX_PATH_BYTES, quote};
-use super::{Entry, Stamp};
+use super::{Entry, Stamp, quote};
 use crate::limits::in_parallel;
 
 /// How long after a change a further one may still get the same timestamp.
@@ -25,6 +24,8 @@ pub(crate) const SETTLE_TIME: Duration = Duration::from_secs(1);
 const MAX_SINGLE_FLUSHES: usize = 64;
 /// The number of entries in a directory for which a further thread is worth starting.
 const ENTRIES_PER_THREAD: usize = 512;
+/// The longest path that a backup contains.
+const MAX_PATH_BYTES: usize = 4_093;
 const TMPFS_MAGIC: u32 = 0x0102_1994;
 
 /// The root of a tree that is being read.
@@ -73,7 +74,7 @@ impl Source {
 
     /// Returns the stamp of the directory at a path, which changes with its names and its metadata.
     pub(crate) fn directory_stamp(&self, path: &Path) -> io::Result<Option<Stamp>> {
-        self.resolve(path, OFlags::PATH | OFlags::DIRECTORY)?.map(|handle| Ok(self.stamp(&File::from(handle).metadata()?))).transpose()
+        self.resolve(path, OFlags::PATH | OFlags::DIRECTORY)?.map(|handle| Ok(self.stamp(&handle.metadata()?))).transpose()
     }
 
     /// Returns the entries of a directory, by name.
@@ -126,7 +127,7 @@ impl Source {
     /// Opens a file or directory for reading. Returns `None` if its path now leads to something else.
     pub(crate) fn open_file(&self, entry: &Entry) -> io::Result<Option<File>> {
         let open = || {
-            let Some(handle) = self.resolve(&entry.path, OFlags::PATH)?.map(File::from) else { return Ok(None) };
+            let Some(handle) = self.resolve(&entry.path, OFlags::PATH)? else { return Ok(None) };
             let found = handle.metadata()?;
             let is_same = FileType::from_raw_mode(found.mode()) == entry.kind() && self.stamp(&found).inode == entry.stamp.inode;
             is_same.then(|| File::open(descriptor_path(&handle))).transpose()
@@ -134,13 +135,11 @@ impl Source {
         open().map_err(|error| unreadable(&entry.path, &error))
     }
 
-    fn resolve(&self, path: &Path, flags: OFlags) -> io::Result<Option<OwnedFd>> {
-        let (path, how) = (Path::new(".").join(path), ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS);
-        match openat2(&self.root, path, flags | OFlags::CLOEXEC, Mode::empty(), how) {
-            Ok(handle) => Ok(Some(handle)),
-            Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) => Ok(None),
-            Err(error) => Err(error.into()),
+    fn resolve(&self, path: &Path, flags: OFlags) -> io::Result<Option<File>> {
+        if path.as_os_str().len() > MAX_PATH_BYTES {
+            return Err(Errno::NAMETOOLONG.into());
         }
+        Ok(cluster_paths::find(&self.root, path, flags, Policy::NoSymlinks)?)
     }
 
     /// Writes the files' dirty pages to disk. A further write to a dirty page through a memory mapping
@@ -153,10 +152,6 @@ impl Source {
     }
 }
 
-fn descriptor_path(descriptor: &impl std::os::fd::AsFd) -> PathBuf {
-    format!("/proc/self/fd/{}", descriptor.as_fd().as_raw_fd()).into()
-}
-
 /// Treats an entry that was removed or replaced during the scan as absent.
 fn unless_gone<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     let is_gone = |error: &io::Error| matches!(Errno::from_io_error(error), Some(Errno::NOENT | Errno::INVAL));
@@ -165,7 +160,7 @@ fn unless_gone<T>(result: io::Result<T>) -> io::Result<Option<T>> {
 
 fn unreadable(path: &Path, error: &io::Error) -> io::Error {
     let reason = match Errno::from_io_error(error) {
-        Some(Errno::NAMETOOLONG) => format!("its path has more than {} bytes; move or rename it", MAX_PATH_BYTES - "./".len()),
+        Some(Errno::NAMETOOLONG) => format!("its path has more than {MAX_PATH_BYTES} bytes; move or rename it"),
         _ => error.to_string(),
     };
     io::Error::other(format!("cannot read {} in the volume: {reason}", quote(&Path::new("/").join(path))))

@@ -98,7 +98,25 @@ fn the_longest_path_that_is_scanned_can_be_written_and_a_longer_one_is_explained
         (4_093, "deep".into())
     );
 
-    reach(&root.join(path.with_file_name("d".repeat(202))), |path| fs::create_dir(path)).unwrap();
+    let (parent, _) = cluster_paths::open_parent(File::open(&root).unwrap(), &path, cluster_paths::Policy::AnyLength).unwrap();
+    rustix::fs::mkdirat(parent, "d".repeat(202), Mode::RWXU).unwrap();
     let reason = source.scan(SystemTime::now()).unwrap_err().to_string();
     assert!(reason.len() < 400 && reason.ends_with("its path has more than 4093 bytes; move or rename it"), "{reason}");
+}
+
+#[test]
+fn paths_beyond_the_kernels_limit_are_written() {
+    let directory = tempfile::tempdir().unwrap();
+    let (root, mut path) = (directory.path().join("tree"), std::path::PathBuf::new());
+    let mut writer = TreeWriter::new(root.clone());
+    for _ in 0..50 {
+        writer.add(Entry::private(path.clone(), FileType::Directory), |_| Ok(())).unwrap();
+        path.push("d".repeat(202));
+    }
+    for path in [&path, Path::new("twin")] {
+        writer.add(Entry { links: 2, ..Entry::private(path, FileType::RegularFile) }, |path| fs::write(path, "deep")).unwrap();
+    }
+    writer.finish().unwrap();
+    let twin = fs::metadata(root.join("twin")).unwrap();
+    assert_eq!((twin.len(), twin.nlink(), twin.mode() & 0o7777), (4, 2, 0o600));
 }

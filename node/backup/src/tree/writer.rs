@@ -1,26 +1,28 @@
 //! Creates a directory tree from entries that another host may have forged.
 //!
-//! An entry is accepted only directly below a directory that this writer has created, and never
-//! replaces anything. No entry can therefore lead outside the tree, even through a symlink.
+//! No path is resolved through a symlink, and no entry replaces anything. No entry can therefore
+//! lead outside the tree.
 
-use std::collections::{HashMap, HashSet};
-use std::fs::{self, File};
+use std::collections::HashMap;
+use std::ffi::OsStr;
 use std::io;
+use std::os::fd::OwnedFd;
 use std::os::unix::ffi::OsStrExt as _;
-use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
-use cluster_archive::attributes;
-use rustix::fs::{AtFlags, CWD, FileType, Mode, Timespec, Timestamps, mknodat, utimensat};
+use cluster_archive::{FileMetadata, attributes};
+use cluster_paths::{DirectoryCache, Policy, descriptor_path, is_plain};
+use rustix::fs::{AtFlags, FileType, Mode, Timespec, linkat, mkdir, mkdirat, mknodat, symlinkat};
 
-use super::Entry;
-use super::long_path::{quote, reach};
+use super::{Entry, quote};
 use crate::context;
 
 /// A tree under construction.
 pub(crate) struct TreeWriter {
     root: PathBuf,
-    directories: HashSet<PathBuf>,
+    /// The directories of the tree, once its root exists.
+    directories: Option<DirectoryCache>,
     /// The first path of each file that has several links, by inode.
     linked: HashMap<u64, PathBuf>,
     entries: Vec<Entry>,
@@ -29,67 +31,67 @@ pub(crate) struct TreeWriter {
 impl TreeWriter {
     /// Starts a tree at `root`, which must not exist. The first entry must be that of the root.
     pub(crate) fn new(root: PathBuf) -> Self {
-        Self { root, directories: HashSet::new(), linked: HashMap::new(), entries: Vec::new() }
+        Self { root, directories: None, linked: HashMap::new(), entries: Vec::new() }
     }
 
     /// Creates an entry. For the first link of a file, `create_file` must create a file at the path
     /// that it is given, and fail if that path exists. A file with one link may be created in the same
     /// way later, before [`Self::finish`].
     pub(crate) fn add(&mut self, entry: Entry, create_file: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<()> {
-        let path = self.locate(&entry)?;
-        let failed = || context(format!("cannot create {}", quote(&entry.path)));
-        let created = match entry.kind() {
-            FileType::Directory => {
-                reach(&path, |path| fs::DirBuilder::new().mode(0o700).create(path)).map(|()| self.directories.extend([entry.path.clone()]))
-            }
-            FileType::Symlink => reach(&path, |path| std::os::unix::fs::symlink(&entry.link_target, path)),
-            FileType::Fifo => reach(&path, |path| Ok(mknodat(CWD, path, FileType::Fifo, Mode::empty(), 0)?)),
-            FileType::RegularFile => match self.linked.get(&entry.stamp.inode).filter(|_| entry.links > 1) {
-                Some(first) => return reach(first, |first| reach(&path, |path| fs::hard_link(first, path))).map_err(|it| failed()(it)),
-                None => reach(&path, create_file).map(|()| self.linked.extend((entry.links > 1).then_some((entry.stamp.inode, path)))),
-            },
-            _ => return Ok(()),
-        };
-        created.map_err(|error| failed()(error))?;
-        self.entries.push(entry);
+        if matches!(entry.kind(), FileType::Directory | FileType::Symlink | FileType::Fifo | FileType::RegularFile) {
+            let is_new =
+                self.create(&entry, create_file).map_err(|error| context(format!("cannot create {}", quote(&entry.path)))(error))?;
+            self.entries.extend(is_new.then_some(entry));
+        }
         Ok(())
     }
 
-    fn locate(&self, entry: &Entry) -> io::Result<PathBuf> {
-        let bytes = entry.path.as_os_str().as_bytes();
-        let is_plain = bytes.split(|byte| *byte == b'/').all(|name| !matches!(name, b"" | b"." | b".."));
-        if bytes.is_empty() && entry.kind() == FileType::Directory {
-            Ok(self.root.clone())
-        } else if is_plain && entry.path.parent().is_some_and(|parent| self.directories.contains(parent)) {
-            Ok(self.root.join(&entry.path))
-        } else {
-            Err(io::Error::other(format!("the entry {:?} is not inside the volume", entry.path)))
+    /// Returns whether the entry is a new file, and not a further link to one.
+    fn create(&mut self, entry: &Entry, create_file: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<bool> {
+        if entry.path.as_os_str().is_empty() && entry.is_directory() {
+            mkdir(&self.root, Mode::RWXU)?;
+            self.directories = Some(DirectoryCache::new(&self.root, Policy::AnyLength)?);
+            return Ok(true);
         }
+        let (parent, name) = self.locate(&entry.path)?;
+        match (entry.kind(), self.linked.get(&entry.stamp.inode).filter(|_| entry.links > 1).cloned()) {
+            (FileType::Directory, _) => mkdirat(parent, name, Mode::RWXU)?,
+            (FileType::Symlink, _) => symlinkat(&entry.link_target, parent, name)?,
+            (FileType::Fifo, _) => mknodat(parent, name, FileType::Fifo, Mode::empty(), 0)?,
+            (_, Some(first)) => {
+                let (directory, first) = self.locate(&first)?;
+                linkat(directory, first, parent, name, AtFlags::empty())?;
+                return Ok(false);
+            }
+            (_, None) => {
+                create_file(&descriptor_path(&parent).join(name))?;
+                self.linked.extend((entry.links > 1).then(|| (entry.stamp.inode, entry.path.clone())));
+            }
+        }
+        Ok(true)
+    }
+
+    /// Returns the directory that contains `path`, and the name in it. The root has the name `.` in
+    /// itself.
+    fn locate<'a>(&mut self, path: &'a Path) -> io::Result<(Arc<OwnedFd>, &'a OsStr)> {
+        let directories = self.directories.as_mut().filter(|_| is_plain(path) || path.as_os_str().is_empty());
+        let directories = directories.ok_or_else(|| io::Error::other("it is not inside the volume"))?;
+        Ok((directories.open(path.parent().unwrap_or(path))?, path.file_name().unwrap_or(".".as_ref())))
     }
 
     /// Sets the owners, permissions, attributes and times, once all content has been written.
-    pub(crate) fn finish(self) -> io::Result<()> {
+    pub(crate) fn finish(mut self) -> io::Result<()> {
         if self.entries.is_empty() {
             return Err(io::Error::other("the copy has no root directory"));
         }
-        let apply = |entry: &Entry| {
-            let set = reach(&self.root.join(&entry.path), |path| set_metadata(path, entry));
-            set.map_err(|error| context(format!("cannot restore {}", quote(&entry.path)))(error))
-        };
-        self.entries.iter().rev().try_for_each(apply)
+        while let Some(mut entry) = self.entries.pop() {
+            let mut attributes = std::mem::take(&mut entry.attributes);
+            attributes.retain(|(name, _)| attributes::is_preserved(name.as_bytes()));
+            let time = Some(Timespec { tv_sec: entry.stamp.modified.0, tv_nsec: entry.stamp.modified.1.into() });
+            let metadata = FileMetadata { owner: Some((entry.user, entry.group)), mode: entry.mode & 0o7777, time, attributes };
+            let set = self.locate(&entry.path).and_then(|(parent, name)| metadata.apply_at(parent, name, entry.kind()));
+            set.map_err(|error| context(format!("cannot restore {}", quote(&entry.path)))(error))?;
+        }
+        Ok(())
     }
-}
-
-fn set_metadata(path: &Path, entry: &Entry) -> io::Result<()> {
-    // A change of owner clears the set-user-ID bit and the capabilities, so it comes first.
-    std::os::unix::fs::lchown(path, Some(entry.user), Some(entry.group))?;
-    if entry.kind() != FileType::Symlink {
-        fs::set_permissions(path, fs::Permissions::from_mode(entry.mode & 0o7777))?;
-    }
-    let preserved: Vec<_> = entry.attributes.iter().filter(|(name, _)| attributes::is_preserved(name.as_bytes())).cloned().collect();
-    if !preserved.is_empty() && matches!(entry.kind(), FileType::RegularFile | FileType::Directory) {
-        attributes::write(File::open(path)?, &preserved)?;
-    }
-    let time = Timespec { tv_sec: entry.stamp.modified.0, tv_nsec: entry.stamp.modified.1.into() };
-    Ok(utimensat(CWD, path, &Timestamps { last_access: time, last_modification: time }, AtFlags::SYMLINK_NOFOLLOW)?)
 }

@@ -27,7 +27,15 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("cluster-backup-host", &["cluster-types", "cluster-api", "cluster-backup-store", "cluster-runtime"]),
     (
         "cluster-backup",
-        &["cluster-types", "cluster-api", "cluster-archive", "cluster-backup-host", "cluster-backup-store", "cluster-runtime"],
+        &[
+            "cluster-types",
+            "cluster-api",
+            "cluster-archive",
+            "cluster-backup-host",
+            "cluster-backup-store",
+            "cluster-runtime",
+            "cluster-paths",
+        ],
     ),
     (
         "cluster-manager",
