@@ -5,13 +5,14 @@
 use std::collections::BTreeSet;
 use std::fs::{self, Metadata};
 use std::io;
-use std::os::unix::fs::{MetadataExt as _, chown};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
+use cluster_archive::FileMetadata;
 use cluster_dockerfile::IgnorePatterns;
 use cluster_dockerfile::limits::check_depth;
 use cluster_runtime::overlay;
-use rustix::fs::{AtFlags, CWD, FileType, Mode, Timespec, Timestamps, mknodat, utimensat};
+use rustix::fs::{CWD, FileType, Mode, Timespec, mknodat};
 
 /// Returns the layers, lowest first, that show `directory` without its ignored files. The whiteout
 /// layer is written to the empty directory `into`.
@@ -66,10 +67,8 @@ fn write_whiteouts(directory: &Path, hidden: &[PathBuf], into: &Path) -> io::Res
 }
 
 fn copy_metadata(directory: &Path, like: &Metadata) -> io::Result<()> {
-    chown(directory, Some(like.uid()), Some(like.gid()))?;
-    fs::set_permissions(directory, like.permissions())?;
-    let time = Timespec { tv_sec: like.mtime(), tv_nsec: like.mtime_nsec() };
-    Ok(utimensat(CWD, directory, &Timestamps { last_access: time, last_modification: time }, AtFlags::SYMLINK_NOFOLLOW)?)
+    let (owner, time) = (Some((like.uid(), like.gid())), Some(Timespec { tv_sec: like.mtime(), tv_nsec: like.mtime_nsec() }));
+    FileMetadata { owner, mode: like.mode(), time, attributes: Vec::new() }.apply_at(CWD, directory.as_os_str(), FileType::Directory)
 }
 
 #[cfg(test)]

@@ -20,10 +20,11 @@ use cluster_archive as archive;
 use cluster_dockerfile::limits::{MAX_WILDCARD_BYTES, check_depth};
 use cluster_dockerfile::{Copy, Glob, IgnorePatterns};
 use cluster_image::Lease;
+use cluster_paths::{Policy, create_file, descriptor_path, names, open_directory};
 use cluster_runtime::overlay;
 use rustix::fs::{
     AtFlags, CWD, FileType, Mode, OFlags, Stat, Timespec, Timestamps, XattrFlags, fchmod, fchown, fgetxattr, fsetxattr, fstat, futimens,
-    linkat, mkdirat, mknodat, openat, readlinkat, statat, symlinkat, unlinkat, utimensat,
+    linkat, mkdirat, mknodat, readlinkat, statat, symlinkat, unlinkat, utimensat,
 };
 use rustix::io::Errno;
 
@@ -31,7 +32,7 @@ use self::flags::Flags;
 use self::mode::ModeChange;
 use crate::files::StageLayers;
 use crate::quota::MAX_LAYER_BYTES;
-use crate::rooted_dir::{OPAQUE_XATTR, Owner, RootedDir, is_opaque, names, path_of, set_owner};
+use crate::rooted_dir::{OPAQUE_XATTR, Owner, RootedDir, is_opaque, set_owner};
 
 /// The maximum size of a `security.capability` value.
 const MAX_CAPABILITY_BYTES: usize = 64;
@@ -289,13 +290,12 @@ impl Copier {
         match FileType::from_raw_mode(what.st_mode) {
             FileType::Directory => {
                 check_depth(self.path.split('/').count()).map_err(io::Error::other)?;
-                let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
                 let is_new = match mkdirat(to, name, Mode::RWXU) {
                     Ok(()) => true,
                     Err(Errno::EXIST) => false,
                     Err(error) => return Err(error.into()),
                 };
-                let (source, directory) = (openat(from, name, flags, Mode::empty())?, openat(to, name, flags, Mode::empty())?);
+                let (source, directory) = (open_directory(from, name, Policy::NoSymlinks)?, open_directory(to, name, Policy::NoSymlinks)?);
                 self.contents(source.as_fd(), directory.as_fd())?;
                 if is_new || self.mode.is_some() {
                     self.set_owner_and_mode(&directory, what)?;
@@ -312,8 +312,11 @@ impl Copier {
                 Ok(utimensat(to, name, &stamps(what), AtFlags::SYMLINK_NOFOLLOW)?)
             }
             FileType::RegularFile | FileType::Fifo => {
-                let source = openat(from, name, OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())?;
-                self.file(&source, what, to, name)
+                let source = cluster_paths::open(from, name, OFlags::PATH, Policy::NoSymlinks)?;
+                // A running container may have replaced the file with a device since its type was
+                // read.
+                let what = if self.is_layer { fstat(&source)? } else { *what };
+                self.file(&source, &what, to, name)
             }
             // A whiteout, which marks a file as deleted from the lower layers.
             FileType::CharacterDevice if self.is_layer && what.st_rdev == 0 => {
@@ -332,13 +335,13 @@ impl Copier {
         remove_existing(directory, name)?;
         let key = (what.st_dev, what.st_ino);
         if let Some(first) = self.first.get(&key) {
-            return Ok(linkat(CWD, path_of(first), directory, name, AtFlags::SYMLINK_FOLLOW)?);
+            return Ok(linkat(CWD, descriptor_path(first), directory, name, AtFlags::SYMLINK_FOLLOW)?);
         }
         if FileType::from_raw_mode(what.st_mode) == FileType::Fifo {
             mknodat(directory, name, FileType::Fifo, self.mode(what), 0)?;
             return Ok(set_owner(directory, name, self.owner(what))?);
         }
-        let (from, file) = (File::open(path_of(source))?, create_file(directory, name)?);
+        let (from, file) = (File::open(descriptor_path(source))?, create_file(directory, name)?);
         copy_content(&from, &file, what)?;
         self.set_owner_and_mode(&file, what)?;
         copy_capability(&from, &file)?;
@@ -399,11 +402,6 @@ fn copy_capability(from: &File, to: &File) -> io::Result<()> {
         Err(Errno::NODATA | Errno::OPNOTSUPP) => Ok(()),
         Err(error) => Err(error.into()),
     }
-}
-
-fn create_file(directory: BorrowedFd<'_>, name: &OsStr) -> io::Result<File> {
-    let flags = OFlags::RDWR | OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-    Ok(openat(directory, name, flags, Mode::RUSR | Mode::WUSR)?.into())
 }
 
 /// Removes an existing file so that it can be replaced. Fails for a directory.

@@ -1,21 +1,13 @@
 //! Safe access to an untrusted file tree, such as an image or a build context. The kernel resolves
 //! every path with the tree as the root, so no symlink can escape it.
 
-use std::ffi::OsString;
-use std::fs::File;
-use std::io::Read as _;
-use std::os::fd::{AsFd, AsRawFd as _, BorrowedFd, OwnedFd};
-use std::os::unix::ffi::OsStringExt as _;
-use std::path::Path;
+use std::os::fd::{AsFd, OwnedFd};
 
 use cluster_dockerfile::limits::check_depth;
+use cluster_paths::{Policy, resolve_in_root};
 use cluster_runtime::shim;
-use cluster_runtime::spec::Accounts;
-use rustix::fs::{AtFlags, Dir, Gid, Mode, OFlags, Uid, chmodat, chownat, mkdirat, openat};
+use rustix::fs::{AtFlags, Gid, Mode, OFlags, Uid, chmodat, chownat, mkdirat};
 use rustix::io::Errno;
-
-/// The maximum number of bytes read from `/etc/passwd` or `/etc/group`.
-const MAX_ACCOUNT_FILE_BYTES: u64 = 1 << 20;
 
 /// An open directory that acts as the root for path resolution.
 pub(crate) struct RootedDir(OwnedFd);
@@ -34,8 +26,7 @@ impl RootedDir {
 
     /// Opens a path, following a final symlink.
     pub(crate) fn open(&self, path: &str, flags: OFlags) -> rustix::io::Result<OwnedFd> {
-        let path = if path.trim_matches('/').is_empty() { "." } else { path.trim_matches('/') };
-        shim::open_in(self.0.as_fd(), path, flags | OFlags::CLOEXEC)
+        cluster_paths::open(&self.0, path.trim_end_matches('/'), flags, Policy::InRoot)
     }
 
     /// Opens a directory, creating any missing components with the given owner.
@@ -47,7 +38,7 @@ impl RootedDir {
             Err(error) => return Err(format!("{path}: {error}")),
         }
         // If the path contains a dangling symlink, create its target.
-        let whole = shim::resolve_in_root(self.0.as_fd(), Path::new(path)).map_err(|error| format!("{path}: {error}"))?;
+        let whole = resolve_in_root(&self.0, path).map_err(|error| format!("{path}: {error}"))?;
         check_depth(whole.components().count())?;
         let whole = whole.to_str().ok_or_else(|| format!("{path} resolves to a name that is not valid UTF-8"))?;
         let (above, name) = whole.rsplit_once('/').unwrap_or(("", whole));
@@ -60,19 +51,8 @@ impl RootedDir {
 
     /// Resolves `user:group` to IDs with the tree's account files.
     pub(crate) fn owner(&self, user: &str) -> Result<Owner, String> {
-        let accounts = Accounts { passwd: self.text("etc/passwd"), group: self.text("etc/group") };
-        let (uid, gid) = accounts.owner(user).map_err(|error| error.to_string())?;
+        let (uid, gid) = shim::accounts(self.0.as_fd()).owner(user).map_err(|error| error.to_string())?;
         Ok(Owner { uid, gid })
-    }
-
-    fn text(&self, path: &str) -> String {
-        let mut text = Vec::new();
-        // Check the type first, because opening a device node would open the host's device.
-        let file = self.open(path, OFlags::PATH).map(File::from);
-        if let Some(file) = file.ok().filter(|file| file.metadata().is_ok_and(|metadata| metadata.is_file())) {
-            let _ = File::open(path_of(&file)).and_then(|file| file.take(MAX_ACCOUNT_FILE_BYTES).read_to_end(&mut text));
-        }
-        String::from_utf8_lossy(&text).into_owned()
     }
 }
 
@@ -87,23 +67,4 @@ pub(crate) const OPAQUE_XATTR: &str = "trusted.overlay.opaque";
 /// Returns whether a directory is opaque: it was recreated and hides the lower layers' contents.
 pub(crate) fn is_opaque(directory: impl AsFd) -> bool {
     rustix::fs::fgetxattr(directory, OPAQUE_XATTR, &mut [0_u8; 8][..]).is_ok_and(|length| length > 0)
-}
-
-/// Returns the sorted names in a directory.
-pub(crate) fn names(directory: BorrowedFd<'_>) -> std::io::Result<Vec<OsString>> {
-    let directory = openat(directory, ".", OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
-    let mut names = Vec::new();
-    for entry in Dir::read_from(&directory)? {
-        let name = OsString::from_vec(entry?.file_name().to_bytes().to_vec());
-        if name != "." && name != ".." {
-            names.push(name);
-        }
-    }
-    names.sort_unstable();
-    Ok(names)
-}
-
-/// Returns the `/proc/self/fd` path of an open file.
-pub(crate) fn path_of(file: impl AsFd) -> std::path::PathBuf {
-    Path::new("/proc/self/fd").join(file.as_fd().as_raw_fd().to_string())
 }

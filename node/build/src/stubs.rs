@@ -4,12 +4,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::os::fd::{AsFd as _, OwnedFd};
+use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 
 use cluster_dockerfile::limits::check_depth;
-use cluster_runtime::{overlay, shim};
-use rustix::fs::{AtFlags, FileType, Mode, OFlags, ResolveFlags, Stat, openat2, statat, unlinkat};
+use cluster_paths::{Policy, lstat, open_directory, open_parent, resolve_in_root};
+use cluster_runtime::overlay;
+use rustix::fs::{AtFlags, FileType, Mode, OFlags, Stat, fstat, unlinkat};
 use rustix::io::Errno;
 
 use crate::rooted_dir::is_opaque;
@@ -35,11 +36,11 @@ impl MountStubs {
         let root = overlay::readable(layers).map_err(|error| error.to_string())?;
         let mut stubs = Self { missing: BTreeSet::from([CONTAINER_MARKER.into()]), above: BTreeMap::new() };
         for target in DEFAULT_MOUNT_POINTS.into_iter().chain(targets) {
-            let mut path = shim::resolve_in_root(root.as_fd(), Path::new(target)).map_err(|error| format!("{target}: {error}"))?;
+            let mut path = resolve_in_root(&root, target).map_err(|error| format!("{target}: {error}"))?;
             check_depth(path.components().count())?;
             let mut is_missing = false;
             while !path.as_os_str().is_empty() {
-                match statat(&root, &path, AtFlags::SYMLINK_NOFOLLOW) {
+                match cluster_paths::open(&root, &path, OFlags::PATH, Policy::NoSymlinks).and_then(fstat) {
                     Err(_) => {
                         stubs.missing.insert(path.clone());
                         is_missing = true;
@@ -61,7 +62,9 @@ impl MountStubs {
             remove(&root, path, |what| FileType::from_raw_mode(what.st_mode) == FileType::Directory || what.st_size == 0)?;
         }
         for (path, known) in self.above.iter().rev() {
-            remove(&root, path, |what| mode_and_owner(what) == *known && !open(&root, path).is_ok_and(is_opaque))?;
+            remove(&root, path, |what| {
+                mode_and_owner(what) == *known && !open_directory(&root, path, Policy::NoSymlinks).is_ok_and(is_opaque)
+            })?;
         }
         Ok(())
     }
@@ -71,17 +74,11 @@ fn mode_and_owner(what: &Stat) -> (u32, u32, u32) {
     (what.st_mode, what.st_uid, what.st_gid)
 }
 
-/// Opens a directory without following symlinks, because the command may have redirected any path.
-fn open(root: &OwnedFd, path: &Path) -> rustix::io::Result<OwnedFd> {
-    let path = if path.as_os_str().is_empty() { Path::new(".") } else { path };
-    let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
-    openat2(root, path, flags, Mode::empty(), ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS)
-}
-
-/// Removes a file or an empty directory if `is_ours` returns true.
+/// Removes a file or an empty directory if `is_ours` returns true. No symlink is followed, because
+/// the command may have redirected any path.
 fn remove(root: &OwnedFd, path: &Path, is_ours: impl FnOnce(&Stat) -> bool) -> io::Result<()> {
-    let (Ok(directory), Some(name)) = (open(root, path.parent().unwrap_or(Path::new(""))), path.file_name()) else { return Ok(()) };
-    let Ok(what) = statat(&directory, name, AtFlags::SYMLINK_NOFOLLOW) else { return Ok(()) };
+    let Ok((directory, name)) = open_parent(root, path, Policy::NoSymlinks) else { return Ok(()) };
+    let Ok(Some(what)) = lstat(&directory, name) else { return Ok(()) };
     let flags = match FileType::from_raw_mode(what.st_mode) {
         FileType::Directory => AtFlags::REMOVEDIR,
         FileType::RegularFile => AtFlags::empty(),

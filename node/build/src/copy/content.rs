@@ -9,14 +9,14 @@ use std::os::unix::ffi::OsStrExt as _;
 
 use cluster_dockerfile::limits::check_depth;
 use cluster_dockerfile::{Copy, FileSetHasher, HashedFile as Seen};
-use rustix::fs::{AtFlags, FileType, Mode, OFlags, Stat, fgetxattr, fstat, openat, readlinkat, statat};
+use cluster_paths::{Policy, descriptor_path, names};
+use rustix::fs::{AtFlags, FileType, OFlags, Stat, fgetxattr, fstat, readlinkat, statat};
 use sha2::{Digest as _, Sha256};
 
 use super::parents::from_pivot;
 use super::{MAX_CAPABILITY_BYTES, SourceTree, check_size};
 use crate::digests::{ContentDigest, DigestCache};
 use crate::fetch::{DOWNLOADS_DIR, is_fetched};
-use crate::rooted_dir::{names, path_of};
 
 /// Feeds the cache-relevant attributes of files into a digest.
 struct TreeHasher<'a> {
@@ -93,15 +93,14 @@ impl TreeHasher<'_> {
         let what = fstat(&file)?;
         let name = path.rsplit('/').next().unwrap_or_default();
         if FileType::from_raw_mode(what.st_mode) == FileType::Directory {
-            let directory = openat(&file, ".", OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
             self.listing.add(&Seen { path: b"/", ..Seen::default() });
-            return self.add_directory(directory.as_fd(), b"");
+            return self.add_directory(file.as_fd(), b"");
         }
         if FileType::from_raw_mode(what.st_mode) != FileType::RegularFile {
             self.add(name.as_bytes(), &what, &[], &[]);
             return Ok(());
         }
-        let ContentDigest { digest, capability } = self.content(&what, || File::open(path_of(&file)))?;
+        let ContentDigest { digest, capability } = self.content(&what, || File::open(descriptor_path(&file)))?;
         self.add(name.as_bytes(), &what, &digest, &capability);
         Ok(())
     }
@@ -118,7 +117,7 @@ impl TreeHasher<'_> {
 
     fn entry(&mut self, directory: BorrowedFd<'_>, name: &OsStr, path: &[u8]) -> io::Result<()> {
         let what = statat(directory, name, AtFlags::SYMLINK_NOFOLLOW)?;
-        let open = |flags| openat(directory, name, flags | OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty());
+        let open = |flags| cluster_paths::open(directory, name, flags | OFlags::RDONLY, Policy::NoSymlinks);
         match FileType::from_raw_mode(what.st_mode) {
             FileType::Directory => {
                 self.add(path, &what, &[], &[]);

@@ -9,7 +9,7 @@ use std::os::fd::{BorrowedFd, OwnedFd};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{AtFlags, FileType, Mode, OFlags, ResolveFlags, fstat, openat2, readlinkat, symlinkat, unlinkat};
+use rustix::fs::{AtFlags, Mode, OFlags, ResolveFlags, openat2, readlinkat, symlinkat, unlinkat};
 use rustix::io::Errno;
 
 use super::{mount, resolve_path, staging};
@@ -102,24 +102,20 @@ pub(super) fn lower_dirs(directory: &ContainerDir, layers: &[PathBuf]) -> io::Re
 
 /// Reads the container's `/etc/passwd` and `/etc/group`. A missing or non-regular file counts as
 /// empty, and an oversized one is truncated.
-pub(super) fn accounts(root: BorrowedFd<'_>) -> Accounts {
+#[must_use]
+pub fn accounts(root: BorrowedFd<'_>) -> Accounts {
     Accounts { passwd: read_text(root, "etc/passwd"), group: read_text(root, "etc/group") }
 }
 
 fn read_text(root: BorrowedFd<'_>, path: &str) -> String {
-    // Open without blocking, because the path could be a FIFO.
-    let flags = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NONBLOCK | OFlags::NOCTTY;
-    let Ok(fd) = open_in(root, path, flags) else {
-        return String::new();
-    };
-    if !fstat(&fd).is_ok_and(|stat| FileType::from_raw_mode(stat.st_mode) == FileType::RegularFile) {
-        return String::new();
-    }
+    let open = |flags| open_in(root, path, flags).ok().map(File::from).filter(|file| file.metadata().is_ok_and(|it| it.is_file()));
     let mut bytes = Vec::new();
-    match File::from(fd).take(MAX_ACCOUNT_FILE_BYTES).read_to_end(&mut bytes) {
-        Ok(_) => String::from_utf8_lossy(&bytes).into_owned(),
-        Err(_) => String::new(),
-    }
+    // The type is checked first, because opening a device node would open the host's device. The second
+    // open does not block, because a running container can put a FIFO there in between.
+    let file =
+        open(OFlags::PATH | OFlags::CLOEXEC).and_then(|_| open(OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NONBLOCK | OFlags::NOCTTY));
+    let length = file.and_then(|file| file.take(MAX_ACCOUNT_FILE_BYTES).read_to_end(&mut bytes).ok());
+    String::from_utf8_lossy(&bytes[..length.unwrap_or(0)]).into_owned()
 }
 
 /// Opens a directory, resolving symlinks inside the root.

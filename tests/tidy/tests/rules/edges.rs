@@ -136,7 +136,10 @@ const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     ("cluster-install", &["cluster-types", "cluster-api", "cluster-client", "cluster-host", "cluster-membership", "cluster-daemon"]),
-    ("cluster-build", &["cluster-types", "cluster-archive", "cluster-dockerfile", "cluster-image", "cluster-network", "cluster-runtime"]),
+    (
+        "cluster-build",
+        &["cluster-types", "cluster-archive", "cluster-dockerfile", "cluster-image", "cluster-network", "cluster-runtime", "cluster-paths"],
+    ),
     // Standalone containers work without the managers.
     ("cluster-standalone", &["cluster-types", "cluster-archive", "cluster-image", "cluster-network", "cluster-runtime"]),
     // The Docker API reaches the cluster as a client, and the host's images and builder directly.
