@@ -2,13 +2,13 @@
 //! overlay's upper directory.
 
 use std::collections::BTreeMap;
-use std::fs;
+use std::fs::{self, File};
 use std::io;
-use std::os::fd::OwnedFd;
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{Mode, OFlags, ResolveFlags, openat2};
+use cluster_paths::{Policy, descriptor_path, open, open_directory};
+use rustix::fs::OFlags;
 
 use crate::overlay;
 use crate::record::Record;
@@ -35,17 +35,20 @@ pub enum Change {
 /// Fails on an I/O error.
 pub fn changes(record: &Record, written: &Path) -> io::Result<BTreeMap<PathBuf, Change>> {
     let image = overlay::readable(&record.layers)?;
+    let Ok(written) = File::open(written) else { return Ok(BTreeMap::new()) };
     let (mut found, mut directories) = (BTreeMap::new(), vec![PathBuf::from("/")]);
     while let Some(directory) = directories.pop() {
-        // Skip unreadable entries, which were removed concurrently.
-        for entry in fs::read_dir(written.join(directory.strip_prefix("/").unwrap_or(&directory))).into_iter().flatten().flatten() {
+        // Skip unreadable entries, which were removed or replaced concurrently.
+        let Ok(opened) = open_directory(&written, &directory, Policy::NoSymlinks) else { continue };
+        for entry in fs::read_dir(descriptor_path(&opened)).into_iter().flatten().flatten() {
             let (path, Ok(what)) = (directory.join(entry.file_name()), entry.metadata()) else { continue };
             if DEFAULT_MOUNT_POINTS.iter().any(|mounted| path == Path::new(mounted)) {
                 continue;
             }
             directories.extend(what.is_dir().then(|| path.clone()));
             let is_deleted = what.file_type().is_char_device() && what.rdev() == 0;
-            let change = if exists_in(&image, &path) { Change::Changed } else { Change::Added };
+            let is_in_image = open(&image, &path, OFlags::PATH | OFlags::NOFOLLOW, Policy::NoSymlinks).is_ok();
+            let change = if is_in_image { Change::Changed } else { Change::Added };
             found.insert(path, if is_deleted { Change::Deleted } else { change });
         }
     }
@@ -53,9 +56,4 @@ pub fn changes(record: &Record, written: &Path) -> io::Result<BTreeMap<PathBuf, 
         found.remove(Path::new("/etc"));
     }
     Ok(found)
-}
-
-fn exists_in(root: &OwnedFd, path: &Path) -> bool {
-    let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-    openat2(root, path, flags, Mode::empty(), ResolveFlags::IN_ROOT | ResolveFlags::NO_SYMLINKS).is_ok()
 }

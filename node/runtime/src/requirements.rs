@@ -3,10 +3,11 @@
 //! The kernel version is not checked, because distributions backport features and a sandbox around
 //! the daemon can block them.
 
+use std::fs::File;
 use std::io;
 use std::path::Path;
 
-use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, StatVfsMountFlags, openat2, statvfs};
+use rustix::fs::{OFlags, StatVfsMountFlags, statvfs};
 use rustix::mount::{FsOpenFlags, fsopen};
 use rustix::process::{PidfdFlags, getpid, pidfd_open};
 
@@ -49,7 +50,7 @@ fn check_system_calls() -> Result<(), MissingFeature> {
     let opened = |result: rustix::io::Result<_>| Ok(result.map(drop)?);
     call("fsopen", opened(fsopen("tmpfs", FsOpenFlags::FSOPEN_CLOEXEC)))?;
     call("mount_setattr", shim::probe_mount_setattr())?;
-    call("openat2", opened(openat2(CWD, "/", OFlags::PATH | OFlags::CLOEXEC, Mode::empty(), ResolveFlags::NO_MAGICLINKS)))?;
+    call("openat2", File::open("/").and_then(|root| opened(cluster_paths::open(root, "", OFlags::PATH, cluster_paths::Policy::InRoot))))?;
     call("pidfd_open", opened(pidfd_open(getpid(), PidfdFlags::empty())))
 }
 

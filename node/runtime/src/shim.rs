@@ -59,8 +59,7 @@ pub(crate) use attach::send_attach_request as call_monitor;
 pub(crate) use init::START_FAILED_EXIT_CODE;
 pub(crate) use monitor::{UNKNOWN_EXIT_CODE, UNKNOWN_EXIT_REASON};
 pub(crate) use mount::probe_mount_setattr;
-pub use resolve_path::resolve_in_root;
-pub use root::{accounts, open_in};
+pub use root::accounts;
 
 use empty_mount_ns::EmptyMountNamespace;
 use message::{Received, ShimOperation};

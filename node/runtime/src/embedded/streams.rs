@@ -3,10 +3,11 @@
 
 use std::fs::File;
 use std::io;
-use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::fd::OwnedFd;
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _, OpenOptionsExt as _};
 
-use rustix::fs::{CWD, Mode, OFlags, ResolveFlags, major, minor, openat2};
+use cluster_paths::{Policy, descriptor_path};
+use rustix::fs::{CWD, Mode, OFlags, major, minor};
 use rustix::pipe::{PipeFlags, fcntl_setpipe_size, pipe_with};
 use rustix::pty::{OpenptFlags, ioctl_tiocgptpeer, unlockpt};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -94,14 +95,13 @@ fn open_pty_master(init: ProcessId) -> io::Result<OwnedFd> {
     if !init.is_alive() {
         return Err(io::Error::other("the container has exited"));
     }
-    let within = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS;
-    let found = File::from(openat2(&root, "dev/pts/ptmx", OFlags::PATH | OFlags::CLOEXEC, Mode::empty(), within)?);
+    let found = File::from(cluster_paths::open(&root, "dev/pts/ptmx", OFlags::PATH, Policy::InRoot)?);
     let what = found.metadata()?;
     if !what.file_type().is_char_device() || (major(what.rdev()), minor(what.rdev())) != PTMX {
         return Err(io::Error::other("the container's /dev/pts/ptmx is not the pseudo-terminal multiplexer"));
     }
     let flags = OFlags::NOCTTY | OFlags::NONBLOCK;
-    let path = format!("/proc/self/fd/{}", found.as_raw_fd());
+    let path = descriptor_path(&found);
     let opened = File::options().read(true).write(true).custom_flags(flags.bits().cast_signed()).open(path)?;
     Ok(opened.into())
 }

@@ -10,8 +10,9 @@ use std::io::{self, Write as _};
 use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
 use std::path::Path;
 
+use cluster_paths::Policy;
 use cluster_types::Cause;
-use rustix::fs::{AtFlags, FileType, Gid, Mode, OFlags, ResolveFlags, Uid, chownat, makedev, mknodat, openat2, symlinkat, unlinkat};
+use rustix::fs::{AtFlags, FileType, Gid, Mode, OFlags, Uid, chownat, makedev, mknodat, symlinkat, unlinkat};
 use rustix::io::Errno;
 use rustix::process::umask;
 
@@ -48,7 +49,7 @@ pub(super) fn enter(void: &EmptyMountNamespace, root: BorrowedFd<'_>, spec: &Spe
         let _ = set_sysctl(root, name, value);
     }
     spec.sysctls.iter().try_for_each(|(name, value)| set_sysctl(root, name, value))?;
-    let null = open(root, "dev/null", OFlags::RDWR).map_err(failed("open the container's /dev/null"))?;
+    let null = cluster_paths::open(root, "dev/null", OFlags::RDWR, Policy::NoSymlinks).map_err(failed("open the container's /dev/null"))?;
     protect_paths(root, spec, &null).map_err(failed("mask sensitive paths in the container"))?;
     spec.null_replacement.iter().try_for_each(|device| make_device(root, device)).map_err(failed("replace the container's /dev/null"))?;
     for (desired, made) in spec.mounts.iter().zip(&asked) {
@@ -108,7 +109,7 @@ fn fill_dev(root: BorrowedFd<'_>, dev: &OwnedFd, devices: &[Device]) -> Result<(
 }
 
 fn make_device(root: BorrowedFd<'_>, device: &Device) -> io::Result<()> {
-    let place = resolve_path::resolve_in_root(root, Path::new(&device.path))?;
+    let place = cluster_paths::resolve_in_root(root, &device.path)?;
     let (parent, name) = resolve_path::parent(root, &place)?;
     let kind = if device.block { FileType::BlockDevice } else { FileType::CharacterDevice };
     let [major, minor] = [device.major, device.minor].map(|number| u32::try_from(number).map_err(io::Error::other));
@@ -125,13 +126,9 @@ fn make_device(root: BorrowedFd<'_>, device: &Device) -> io::Result<()> {
 }
 
 fn set_sysctl(root: BorrowedFd<'_>, name: &str, value: &str) -> Result<(), LaunchError> {
-    let file = open(root, &format!("proc/sys/{}", name.replace('.', "/")), OFlags::WRONLY);
-    let written = file.and_then(|file| File::from(file).write_all(value.as_bytes()));
+    let file = cluster_paths::open(root, format!("proc/sys/{}", name.replace('.', "/")), OFlags::WRONLY, Policy::NoSymlinks);
+    let written = file.map_err(io::Error::from).and_then(|file| File::from(file).write_all(value.as_bytes()));
     written.map_err(|error| LaunchError::Failed(format!("cannot set the sysctl {name} to `{value}`: {error}")))
-}
-
-fn open(root: BorrowedFd<'_>, place: &str, how: OFlags) -> io::Result<OwnedFd> {
-    Ok(openat2(root, place, how | OFlags::CLOEXEC, Mode::empty(), ResolveFlags::IN_ROOT | ResolveFlags::NO_SYMLINKS)?)
 }
 
 fn protect_paths(root: BorrowedFd<'_>, spec: &Spec, null: &OwnedFd) -> io::Result<()> {

@@ -2,9 +2,10 @@
 //! bind mounts at their usual targets.
 
 use std::io;
-use std::os::fd::{AsFd as _, AsRawFd as _, BorrowedFd};
+use std::os::fd::{AsFd as _, BorrowedFd};
 use std::path::{Path, PathBuf};
 
+use cluster_paths::{Policy, descriptor_path};
 use cluster_types::{Mount, MountKind};
 use rustix::fs::OFlags;
 use rustix::mount::{MountFlags, mount_bind_recursive, mount_remount};
@@ -43,12 +44,12 @@ fn bind(root: BorrowedFd<'_>, source: &Path, mount: &Mount) -> io::Result<()> {
     if source.is_dir() {
         resolve_path::ensure_dir(root, &mount.target)?;
     }
-    let open = || root::open_in(root, &mount.target, OFlags::PATH | OFlags::CLOEXEC);
+    let open = || cluster_paths::open(root, &mount.target, OFlags::PATH, Policy::InRoot);
     let (Ok(target), true) = (open(), source.is_dir() || source.is_file()) else { return Ok(()) };
-    mount_bind_recursive(source, format!("/proc/self/fd/{}", target.as_raw_fd()))?;
+    mount_bind_recursive(source, descriptor_path(&target))?;
     if mount.read_only {
         let mounted = open()?;
-        mount_remount(format!("/proc/self/fd/{}", mounted.as_raw_fd()), MountFlags::BIND | MountFlags::RDONLY, "")?;
+        mount_remount(descriptor_path(&mounted), MountFlags::BIND | MountFlags::RDONLY, "")?;
     }
     Ok(())
 }

@@ -1,25 +1,23 @@
 //! Resolves paths safely inside a container's root, where the image's symlinks can redirect them.
 //! Used by the launcher.
 //!
-//! Symlinks are resolved here, the result is validated, and it is then opened without following
+//! Symlinks are resolved first, the result is validated, and it is then opened without following
 //! symlinks. If another container plants a symlink in a shared volume in between, the start fails
 //! instead of following it. No symlink can lead a mount into `/proc` or `/sys`.
 
-use std::ffi::{OsStr, OsString};
+use std::ffi::OsStr;
 use std::io;
 use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
-use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{AtFlags, FileType, Mode, OFlags, ResolveFlags, mkdirat, mknodat, openat2, readlinkat, statat};
+use cluster_paths::{Policy, resolve_in_root};
+use rustix::fs::{AtFlags, FileType, Mode, OFlags, mkdirat, mknodat, statat};
 use rustix::io::Errno;
 
 use crate::spec::Mount;
 
 /// The directories where the runtime mounts kernel file systems.
 const SYSTEM_DIRS: [&str; 3] = ["dev", "proc", "sys"];
-/// The kernel's limit on symlinks in one path resolution.
-const MAX_SYMLINKS: usize = 40;
 
 /// Rejects a root in which `/dev`, `/proc` or `/sys` is not a real directory.
 pub(super) fn check_system_dirs(root: BorrowedFd<'_>) -> Result<(), String> {
@@ -49,8 +47,7 @@ pub(super) fn resolve_mount_target(root: BorrowedFd<'_>, mount: &Mount) -> Resul
 
 /// Opens a resolved path. Fails if it contains a symlink.
 pub(super) fn open(root: BorrowedFd<'_>, place: &Path) -> Result<OwnedFd, Errno> {
-    let place = if place.as_os_str().is_empty() { Path::new(".") } else { place };
-    openat2(root, place, OFlags::PATH | OFlags::CLOEXEC, Mode::empty(), ResolveFlags::IN_ROOT | ResolveFlags::NO_SYMLINKS)
+    cluster_paths::open(root, place, OFlags::PATH, Policy::NoSymlinks)
 }
 
 /// Opens a resolved path, creating it and its parents if necessary.
@@ -86,36 +83,4 @@ pub(super) fn ensure_dir(root: BorrowedFd<'_>, path: &str) -> io::Result<()> {
 /// Returns whether a descriptor refers to a directory.
 pub(super) fn is_directory(open: &OwnedFd) -> io::Result<bool> {
     Ok(FileType::from_raw_mode(rustix::fs::fstat(open)?.st_mode) == FileType::Directory)
-}
-
-/// Resolves the symlinks in a path as if `root` were `/`, and returns the result relative to
-/// `root`. Missing components are kept as they are.
-///
-/// # Errors
-/// Fails on a symlink loop or an I/O error.
-pub fn resolve_in_root(root: BorrowedFd<'_>, path: &Path) -> Result<PathBuf, Errno> {
-    let parts = |path: &Path| path.iter().rev().map(OsStr::to_owned).collect::<Vec<OsString>>();
-    let (mut left, mut reached, mut links) = (parts(path), PathBuf::new(), 0);
-    while let Some(part) = left.pop() {
-        match part.as_encoded_bytes() {
-            b"/" => reached.clear(),
-            b"." => {}
-            b".." => drop(reached.pop()),
-            _ => reached.push(&part),
-        }
-        if reached.as_os_str().is_empty() {
-            continue;
-        }
-        match readlinkat(root, &reached, Vec::new()) {
-            Ok(_) if links == MAX_SYMLINKS => return Err(Errno::LOOP),
-            Ok(link) => {
-                links += 1;
-                reached.pop();
-                left.extend(parts(Path::new(&OsString::from_vec(link.into_bytes()))));
-            }
-            Err(Errno::INVAL | Errno::NOENT | Errno::NOTDIR) => {}
-            Err(error) => return Err(error),
-        }
-    }
-    Ok(reached)
 }

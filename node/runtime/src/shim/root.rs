@@ -1,7 +1,7 @@
 //! The root file system of a container: an overlay of the image's layers.
 //!
-//! Its contents are untrusted, so paths are resolved with `openat2` confined to the root, and only
-//! regular files are read.
+//! Its contents are untrusted, so paths are resolved inside the root, and only regular files are
+//! read.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -9,8 +9,8 @@ use std::os::fd::{BorrowedFd, OwnedFd};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{AtFlags, Mode, OFlags, ResolveFlags, openat2, readlinkat, symlinkat, unlinkat};
-use rustix::io::Errno;
+use cluster_paths::Policy;
+use rustix::fs::{AtFlags, Mode, OFlags, readlinkat, symlinkat, unlinkat};
 
 use super::{mount, resolve_path, staging};
 use crate::base_layer::{MTAB_DIR_NAME, MTAB_TARGET};
@@ -21,9 +21,6 @@ use crate::standalone::DOCKERENV_PATH;
 
 /// The maximum number of bytes read from `/etc/passwd` or `/etc/group`.
 const MAX_ACCOUNT_FILE_BYTES: u64 = 1 << 20;
-/// The maximum number of attempts to open a path. Concurrent mounts or renames can make an attempt
-/// fail with EAGAIN.
-const MAX_OPEN_ATTEMPTS: usize = 100;
 
 /// Creates the container's root as a detached mount.
 pub(super) fn create(directory: &ContainerDir, record: &Record, is_staged: bool) -> io::Result<OwnedFd> {
@@ -108,28 +105,16 @@ pub fn accounts(root: BorrowedFd<'_>) -> Accounts {
 }
 
 fn read_text(root: BorrowedFd<'_>, path: &str) -> String {
-    let open = |flags| open_in(root, path, flags).ok().map(File::from).filter(|file| file.metadata().is_ok_and(|it| it.is_file()));
+    let open = |flags| {
+        cluster_paths::open(root, path, flags, Policy::InRoot)
+            .ok()
+            .map(File::from)
+            .filter(|file| file.metadata().is_ok_and(|it| it.is_file()))
+    };
     let mut bytes = Vec::new();
-    // The type is checked first, because opening a device node would open the host's device. The second
-    // open does not block, because a running container can put a FIFO there in between.
-    let file =
-        open(OFlags::PATH | OFlags::CLOEXEC).and_then(|_| open(OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NONBLOCK | OFlags::NOCTTY));
+    // The type is checked first, because opening a device node would open the host's device. The
+    // second open does not block, because a running container can put a FIFO there in between.
+    let file = open(OFlags::PATH).and_then(|_| open(OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOCTTY));
     let length = file.and_then(|file| file.take(MAX_ACCOUNT_FILE_BYTES).read_to_end(&mut bytes).ok());
     String::from_utf8_lossy(&bytes[..length.unwrap_or(0)]).into_owned()
-}
-
-/// Opens a directory, resolving symlinks inside the root.
-pub(super) fn open_dir(root: BorrowedFd<'_>, path: &str) -> Result<OwnedFd, Errno> {
-    let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
-    open_in(root, path, flags)
-}
-
-/// Opens a path as if `root` were `/`. Retries on EAGAIN, which the kernel returns if the path
-/// contains `..` and a concurrent mount or rename could have let it escape.
-///
-/// # Errors
-/// See `openat2(2)`.
-pub fn open_in(root: BorrowedFd<'_>, path: &str, flags: OFlags) -> Result<OwnedFd, Errno> {
-    let open = || openat2(root, path, flags, Mode::empty(), ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS);
-    (1..MAX_OPEN_ATTEMPTS).map(|_| open()).find(|result| !matches!(result, Err(Errno::AGAIN))).unwrap_or_else(open)
 }

@@ -14,17 +14,18 @@ mod tree;
 
 use std::fs::{self, File};
 use std::io;
-use std::os::fd::{AsFd as _, AsRawFd as _, BorrowedFd};
+use std::os::fd::{AsFd as _, BorrowedFd};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
+use cluster_paths::{Policy, descriptor_path};
 use cluster_types::{Mount, MountKind, VolumeMount};
 use rustix::fs::{FlockOperation, Mode, OFlags, flock, syncfs};
 use rustix::mount::{UnmountFlags, mount_bind, mount_bind_recursive};
 
 use super::launch::LaunchError;
+use super::resolve_path;
 use super::versioned_files::Contents;
-use super::{resolve_path, root};
 use crate::record::{ContainerDir, Record, private_dir};
 use crate::spec;
 use cluster_archive as archive;
@@ -89,12 +90,12 @@ fn narrow(at: &Path, subpath: &str) -> io::Result<()> {
     private_dir(&whole)?;
     mount_bind(at, &whole)?;
     rustix::mount::unmount(at, UnmountFlags::DETACH)?;
-    let part = root::open_in(File::open(&whole)?.as_fd(), subpath, OFlags::PATH | OFlags::CLOEXEC)?;
+    let part = cluster_paths::open(File::open(&whole)?, subpath, OFlags::PATH, Policy::InRoot)?;
     if !resolve_path::is_directory(&part)? {
         fs::remove_dir(at)?;
         File::create(at)?;
     }
-    Ok(mount_bind(format!("/proc/self/fd/{}", part.as_raw_fd()), at)?)
+    Ok(mount_bind(descriptor_path(&part), at)?)
 }
 
 /// Creates the missing sources of the bind mounts that ask for it, as Docker does.
@@ -152,8 +153,8 @@ fn ensure_data_dir(
     // Another container may be creating the volume. The lock is released if this process dies.
     let lock = File::open(keeps)?;
     flock(&lock, FlockOperation::LockExclusive)?;
-    let image = root::open_dir(root, &mount.target).ok().filter(|_| !volume.no_copy);
-    let image_path = image.as_ref().map(|image| PathBuf::from(format!("/proc/self/fd/{}", image.as_raw_fd())));
+    let image = cluster_paths::open(root, &mount.target, OFlags::PATH | OFlags::DIRECTORY, Policy::InRoot).ok().filter(|_| !volume.no_copy);
+    let image_path = image.as_ref().map(descriptor_path);
     if data.is_dir() {
         late_copy::fill_if_empty(keeps, image_path.as_deref())?;
         return Ok(data);

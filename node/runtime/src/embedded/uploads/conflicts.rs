@@ -2,12 +2,14 @@
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
-use std::fs::Metadata;
+use std::fs::{File, Metadata};
 use std::io;
 use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
 use std::path::{Path, PathBuf};
 
 use cluster_archive::inventory::{self, Content, Inventory};
+use cluster_paths::{MAX_NAME_BYTES, Policy};
+use rustix::fs::OFlags;
 
 use super::open_files::open_for_writing;
 
@@ -140,20 +142,18 @@ impl Uploads<'_> {
     /// Returns whether there is a matching entry below `root` that no upload has put there. No file is
     /// read, because they may be large.
     fn has_written(&self, root: &Path, matches: impl Fn(&Path, &Metadata) -> bool) -> io::Result<bool> {
-        let mut pending = vec![root.to_owned()];
+        let (volume, mut pending) = (File::open(self.directory)?, vec![root.to_owned()]);
         while let Some(path) = pending.pop() {
-            let metadata = match self.directory.join(&path).symlink_metadata() {
-                // A running container has removed it.
-                Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(true),
-                metadata => metadata?,
+            // If it is gone, a running container has removed or replaced it.
+            let Some(found) = cluster_paths::find(&volume, &path, OFlags::PATH | OFlags::NOFOLLOW, Policy::NoSymlinks)? else {
+                return Ok(true);
             };
+            let metadata = found.metadata()?;
             if matches(&path, &metadata) && !self.old.contains_key(&path) {
                 return Ok(true);
             }
             if metadata.is_dir() {
-                for entry in self.directory.join(&path).read_dir()? {
-                    pending.push(path.join(entry?.file_name()));
-                }
+                pending.extend(cluster_paths::names(&found)?.iter().map(|name| path.join(name)));
             }
         }
         Ok(false)
@@ -182,8 +182,6 @@ fn content<'a>(upload: &'a Inventory, path: &Path) -> Option<&'a Content> {
 
 /// Returns the other names that a database has if `path` is that database or one of its journals.
 fn files_of_same_database(path: &Path) -> impl Iterator<Item = PathBuf> {
-    /// The longest file name that Linux accepts.
-    const MAX_NAME_BYTES: usize = 255;
     let name = path.file_name().unwrap_or_default().as_bytes();
     let database = JOURNAL_SUFFIXES.iter().find_map(|suffix| name.strip_suffix(suffix.as_bytes())).unwrap_or(name);
     let names = [""].into_iter().chain(JOURNAL_SUFFIXES).map(move |suffix| [database, suffix.as_bytes()].concat());

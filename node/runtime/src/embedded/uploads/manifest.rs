@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::io;
 use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
 
 use cluster_archive::inventory::{Content, Inventory, Item};
 use serde::{Deserialize, Serialize};
@@ -64,7 +64,7 @@ struct Stored {
 /// The file is not a valid record, or cannot be written.
 pub fn mark_upload_record_as_restored(file: &Path) -> io::Result<()> {
     let manifest = Manifest { settled_ms: now_ms(), ..Manifest::read(file)? };
-    let is_inside = |path: &PathBuf| path.starts_with(super::DATA) && path.components().all(|part| matches!(part, Component::Normal(_)));
+    let is_inside = |path: &PathBuf| path.starts_with(super::DATA) && cluster_paths::is_plain(path);
     if !manifest.items.keys().all(is_inside) {
         return Err(io::Error::other("it names a file outside the volume"));
     }

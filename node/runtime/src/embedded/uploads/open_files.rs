@@ -6,13 +6,18 @@ use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
+use cluster_paths::Policy;
+use rustix::fs::OFlags;
+
 /// The permission that the link of a descriptor has if it is open for writing.
 const WRITABLE: u32 = 0o200;
 
 /// Returns those of the `paths` below `directory` that a process on this host has open for writing.
 pub(super) fn open_for_writing(directory: &Path, paths: &[&Path]) -> Vec<PathBuf> {
+    let Ok(volume) = fs::File::open(directory) else { return Vec::new() };
     let identify = |path: &&Path| {
-        let found = directory.join(path).symlink_metadata().ok().filter(fs::Metadata::is_file)?;
+        let found =
+            cluster_paths::find(&volume, path, OFlags::PATH, Policy::NoSymlinks).ok()??.metadata().ok().filter(fs::Metadata::is_file)?;
         Some(((*path).to_owned(), (found.dev(), found.ino())))
     };
     let files: Vec<_> = paths.iter().filter_map(identify).collect();

@@ -1,13 +1,15 @@
 //! Changes single entries of a volume that running containers can modify at any time. No operation
 //! follows a symlink, so none can be redirected to another path.
 
+use std::ffi::OsStr;
 use std::fs::File;
 use std::io;
-use std::os::fd::{AsRawFd as _, OwnedFd};
+use std::os::fd::OwnedFd;
 use std::path::Path;
 
 use cluster_archive::inventory::Access;
-use rustix::fs::{AtFlags, CWD, Mode, OFlags, RenameFlags, ResolveFlags, mkdirat, openat2, renameat_with, syncfs, unlinkat};
+use cluster_paths::{Policy, descriptor_path, open_parent};
+use rustix::fs::{AtFlags, CWD, Mode, OFlags, RenameFlags, mkdirat, renameat_with, syncfs, unlinkat};
 use rustix::io::Errno;
 
 use super::source::set_access;
@@ -17,13 +19,11 @@ pub(super) struct Tree(pub(super) File);
 
 impl Tree {
     fn open(&self, path: &Path) -> Result<OwnedFd, Errno> {
-        let (path, resolve) = (Path::new(".").join(path), ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS);
-        openat2(&self.0, path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty(), resolve)
+        cluster_paths::open(&self.0, path, OFlags::PATH, Policy::NoSymlinks)
     }
 
-    fn in_parent(&self, path: &Path, operation: impl FnOnce(OwnedFd, &Path) -> Result<(), Errno>) -> io::Result<bool> {
-        let (parent, name) = (path.parent().unwrap_or(path), path.file_name().unwrap_or_default());
-        match self.open(parent).and_then(|parent| operation(parent, Path::new(name))) {
+    fn in_parent(&self, path: &Path, operation: impl FnOnce(OwnedFd, &OsStr) -> Result<(), Errno>) -> io::Result<bool> {
+        match open_parent(&self.0, path, Policy::NoSymlinks).and_then(|(parent, name)| operation(parent, name)) {
             Ok(()) => Ok(true),
             Err(Errno::NOENT | Errno::NOTDIR | Errno::ISDIR | Errno::LOOP | Errno::EXIST | Errno::NOTEMPTY | Errno::BUSY) => Ok(false),
             Err(error) => Err(error.into()),
@@ -36,7 +36,7 @@ impl Tree {
     }
 
     pub(super) fn is_empty_directory(&self, path: &Path) -> bool {
-        self.open(path).is_ok_and(|open| std::fs::read_dir(proc_path(&open)).is_ok_and(|mut entries| entries.next().is_none()))
+        self.open(path).is_ok_and(|open| std::fs::read_dir(descriptor_path(&open)).is_ok_and(|mut entries| entries.next().is_none()))
     }
 
     /// Moves `from`, which is on the same file system, to `path`.
@@ -60,18 +60,11 @@ impl Tree {
 
     /// Sets the mode and owner of a file or directory.
     pub(super) fn set_access(&self, path: &Path, access: Access) -> io::Result<()> {
-        match self.open(path) {
-            Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) => Ok(()),
-            Err(error) => Err(error.into()),
-            Ok(open) => set_access(Path::new(&proc_path(&open)), access),
-        }
+        let found = cluster_paths::find(&self.0, path, OFlags::PATH, Policy::NoSymlinks)?;
+        found.map_or(Ok(()), |open| set_access(&descriptor_path(&open), access))
     }
 
     pub(super) fn sync(&self) -> io::Result<()> {
         Ok(syncfs(&self.0)?)
     }
-}
-
-fn proc_path(open: &OwnedFd) -> String {
-    format!("/proc/self/fd/{}", open.as_raw_fd())
 }

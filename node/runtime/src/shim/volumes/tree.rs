@@ -3,9 +3,9 @@
 
 use std::fs::File;
 use std::io;
-use std::os::fd::{AsFd as _, AsRawFd as _};
 use std::path::Path;
 
+use cluster_paths::{Policy, descriptor_path};
 use rustix::fs::{FileType, Mode, OFlags, fstat};
 use rustix::mount::mount_bind;
 
@@ -25,11 +25,10 @@ pub(super) fn mount(directory: &ContainerDir, tree: &LayerSubtree, place: usize,
     let upper = Upper { dir: upper, work, is_volatile: true };
     Overlay { lower: root::lower_dirs(directory, &tree.layers)?, upper: Some(upper) }.mount_at(&whole)?;
     let files = rustix::fs::open(&whole, OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
-    let path = if tree.source.trim_matches('/').is_empty() { "." } else { tree.source.trim_matches('/') };
-    let source = root::open_in(files.as_fd(), path, OFlags::PATH | OFlags::CLOEXEC)?;
+    let source = cluster_paths::open(&files, tree.source.trim_end_matches('/'), OFlags::PATH, Policy::InRoot)?;
     match FileType::from_raw_mode(fstat(&source)?.st_mode) {
         FileType::Directory => private_dir(at)?,
         _ => drop(File::create(at)?),
     }
-    Ok(mount_bind(format!("/proc/self/fd/{}", source.as_raw_fd()), at)?)
+    Ok(mount_bind(descriptor_path(&source), at)?)
 }
