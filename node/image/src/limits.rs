@@ -25,8 +25,6 @@ pub(crate) const MAX_LAYER_BYTES: u64 = 32 << 30;
 pub(crate) const MAX_COMPRESSION_RATIO: u64 = 300;
 /// The uncompressed size below which any compression ratio is accepted.
 pub(crate) const RATIO_EXEMPT_BYTES: u64 = 128 << 20;
-/// The maximum size of the headers of one tar entry, including long names and extended attributes.
-pub(crate) const MAX_ENTRY_HEADER_BYTES: u64 = 1 << 20;
 /// The maximum length of a path in a layer. The kernel allows 4096 bytes including the terminating
 /// NUL.
 pub(crate) const MAX_PATH_BYTES: usize = 4000;

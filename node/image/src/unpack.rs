@@ -1,17 +1,15 @@
 //! Unpacks one layer into a directory in overlayfs format.
 //!
 //! Layers are untrusted. `cluster_paths` resolves every entry below the layer's directory and never
-//! follows a symlink. Device nodes are skipped, because a container
-//! only gets the devices in its own `/dev`. The store unpacks into a temporary directory, which
-//! only becomes visible once the layer is complete and its digest is verified.
+//! follows a symlink. Device nodes are skipped, because a container only gets the devices in its
+//! own `/dev`. The store unpacks into a temporary directory, which only becomes visible once the
+//! layer is complete and its digest is verified.
 
 mod directories;
 mod entry;
-mod header;
 mod lower;
 mod name;
 mod overlay;
-mod pax;
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -21,10 +19,10 @@ use std::path::{Path, PathBuf};
 use crate::compression;
 use crate::limited_reader::LimitedReader;
 use crate::limits::{MAX_COMPRESSION_RATIO, MAX_LAYER_BYTES, MAX_LAYER_ENTRIES, RATIO_EXEMPT_BYTES};
+use cluster_archive::Reader;
 use cluster_oci::Digest;
 use entry::{UnpackBudget, Unpacker};
 pub(crate) use lower::LowerLayers;
-use pax::Extensions;
 
 /// An error from unpacking a layer.
 #[derive(Debug)]
@@ -62,26 +60,23 @@ pub(crate) fn unpack(blob: &Path, into: &Path, lowers: &[PathBuf], copies: u64, 
     unpack_stream(LimitedReader::new(stream, MAX_LAYER_BYTES), into, lowers, UnpackBudget { apparent: MAX_LAYER_BYTES, written, copies })
 }
 
-fn unpack_stream<R: Read>(tape: LimitedReader<R>, into: &Path, lowers: &[PathBuf], room: UnpackBudget) -> Result<Unpacked, UnpackError> {
+fn unpack_stream<R: Read>(
+    mut tape: LimitedReader<R>,
+    into: &Path,
+    lowers: &[PathBuf],
+    room: UnpackBudget,
+) -> Result<Unpacked, UnpackError> {
     let mut unpacker = Unpacker::new(into, lowers, room)?;
-    let allowance = tape.header_limit();
-    let mut archive = tar::Archive::new(tape);
-    let mut entries = archive.entries().map_err(read_error)?;
-    let mut count = 0;
-    loop {
-        allowance.begin_headers();
-        let Some(entry) = entries.next() else { break };
-        let headers = allowance.begin_content();
+    let (mut tar, mut count) = (Reader::for_image(&mut tape), 0);
+    while let Some(entry) = tar.next_entry().map_err(read_error)? {
         count += 1;
         if count > MAX_LAYER_ENTRIES {
             return Err(UnpackError::Invalid(format!("it has more than {MAX_LAYER_ENTRIES} entries")));
         }
-        let mut entry = entry.map_err(read_error)?;
-        unpacker.add(&mut entry, &Extensions::parse(&headers)?)?;
-        io::copy(&mut entry, &mut io::sink()).map_err(read_error)?;
+        unpacker.add(&entry, &mut tar)?;
     }
     let done = unpacker.finish()?;
-    let diff_id = archive.into_inner().finish().map_err(read_error)?;
+    let diff_id = tape.finish().map_err(read_error)?;
     Ok(Unpacked { diff_id, size: done.size, copied: done.copied, uses_lower: done.uses_lower, skipped: done.skipped })
 }
 

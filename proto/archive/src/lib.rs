@@ -32,6 +32,7 @@ pub use listing::Listing;
 pub use metadata::FileMetadata;
 pub use pack::pack_volume;
 pub use pack::{data_extents, pack, pack_directory};
+pub use reader::{Entry, Reader};
 pub use unpack::{is_archive, unpack_into, unpack_volume, unpack_whole};
 pub use unpack::{populate_volume, unpack_upload};
 

@@ -53,14 +53,13 @@ pub fn is_archive(what: impl Read) -> bool {
 /// than `room` bytes.
 pub fn unpack_into(tar: impl Read, directory: &Path, owner: Option<(u32, u32)>, mut room: u64) -> io::Result<()> {
     let mut tar = Reader::new(tar);
-    let mut unpacker = Unpacker::with_policy(directory, Policy::InRoot, false, |_| ())?;
+    let mut unpacker = Unpacker { owner, ..Unpacker::with_policy(directory, Policy::InRoot, false, |_| ())? };
     let mut next = Some(tar.first()?);
-    while let Some(mut entry) = next {
+    while let Some(entry) = next {
         // Holes count toward the limit: they use no disk space, but still take time to read.
         room = room.checked_sub(entry.size).ok_or_else(|| invalid_data("the files in the archive are larger than the size limit"))?;
-        entry.file_metadata.owner = owner.or(entry.file_metadata.owner);
         unpacker.add(&entry, &mut tar).map_err(|error| error_at(&entry.path, error))?;
-        next = tar.next()?;
+        next = tar.next_entry()?;
     }
     tar.finish()?;
     unpacker.finish_directories(|_| true)
@@ -97,6 +96,8 @@ pub(crate) struct Unpacker {
     root: DirectoryCache,
     /// Whether the archive's metadata is applied to the destination directory itself.
     is_new: bool,
+    /// Overrides the owners in the archive.
+    owner: Option<(u32, u32)>,
     /// Removes the metadata that must not be applied.
     limit: fn(&mut FileMetadata),
     /// The parent directories of the current entry. Their metadata is applied only after their last
@@ -117,7 +118,7 @@ impl Unpacker {
 
     fn with_policy(directory: &Path, policy: Policy, is_new: bool, limit: fn(&mut FileMetadata)) -> io::Result<Self> {
         let root = DirectoryCache::new(directory, policy).map_err(|error| error_at(directory, error))?;
-        Ok(Self { root, is_new, limit, directories: Vec::new() })
+        Ok(Self { root, is_new, owner: None, limit, directories: Vec::new() })
     }
 
     /// Extracts the whole archive.
@@ -125,7 +126,7 @@ impl Unpacker {
         let mut next = Some(first);
         while let Some(entry) = next {
             self.add(&entry, &mut tar).map_err(|error| error_at(&entry.path, error))?;
-            next = tar.next()?;
+            next = tar.next_entry()?;
         }
         tar.finish()?;
         self.finish_directories(|_| true)
@@ -134,7 +135,8 @@ impl Unpacker {
     pub(crate) fn add(&mut self, entry: &Entry, tar: &mut Reader<impl Read>) -> io::Result<()> {
         let path = sanitize_path(&entry.path)?;
         self.finish_directories(|directory| !path.starts_with(directory))?;
-        let mut file_metadata = entry.file_metadata.clone();
+        let mut file_metadata = entry.metadata()?;
+        file_metadata.owner = self.owner.or(file_metadata.owner);
         (self.limit)(&mut file_metadata);
         if entry.kind == EntryType::Directory {
             self.ensure_directory(&path)?;

@@ -6,6 +6,7 @@ use std::fs::File;
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 
+use cluster_archive::{Entry, Reader};
 use cluster_oci::Digest;
 use sha2::{Digest as _, Sha256};
 use tar::EntryType;
@@ -42,17 +43,13 @@ impl Members {
     pub(super) fn read(reader: impl Read, disk: &Disk) -> Result<Self, ImageError> {
         let mut members = Self { named: BTreeMap::new(), directory: disk.temp_dir()? };
         let tape = LimitedReader::new(compression::open(reader).map_err(read_error)?, MAX_ARCHIVE_BYTES);
-        let allowance = tape.header_limit();
-        let mut archive = tar::Archive::new(tape);
-        let mut entries = archive.entries().map_err(read_error)?;
+        let mut tar = Reader::for_image(tape);
         for count in 0.. {
-            allowance.begin_headers();
-            let Some(entry) = entries.next() else { break };
-            allowance.begin_content();
+            let Some(entry) = tar.next_entry().map_err(read_error)? else { break };
             if count >= MAX_ARCHIVE_ENTRIES {
                 return Err(ImageError::Archive(format!("it has more than {MAX_ARCHIVE_ENTRIES} members")));
             }
-            members.add(entry.map_err(read_error)?, count)?;
+            members.add(&entry, &mut tar, count)?;
         }
         if members.named.is_empty() {
             return Err(ImageError::Archive("it is empty or not a tar archive".to_owned()));
@@ -60,19 +57,18 @@ impl Members {
         Ok(members)
     }
 
-    fn add(&mut self, mut entry: tar::Entry<'_, impl Read>, count: u64) -> Result<(), ImageError> {
-        let name = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
-        let kind = entry.header().entry_type();
-        if matches!(kind, EntryType::Directory | EntryType::XGlobalHeader) {
-            return io::copy(&mut entry, &mut io::sink()).map(drop).map_err(read_error);
+    fn add(&mut self, entry: &Entry, content: &mut impl Read, count: u64) -> Result<(), ImageError> {
+        let (name, kind) = (entry.path.to_string_lossy(), entry.kind);
+        if kind == EntryType::Directory {
+            return Ok(());
         }
         let (directory, own) = normalize_path("", &name).ok_or_else(|| invalid_member(&name, "has a path outside the archive"))?;
         let member = match kind {
             EntryType::Regular | EntryType::Continuous => {
-                Member::File(stage(&mut entry, &self.directory.path().join(count.to_string()), &name)?)
+                Member::File(stage(content, entry.size, &self.directory.path().join(count.to_string()), &name)?)
             }
             EntryType::Symlink | EntryType::Link => {
-                let target = String::from_utf8_lossy(&entry.link_name_bytes().unwrap_or_default()).into_owned();
+                let target = entry.link.to_string_lossy();
                 let base = if kind == EntryType::Link { "" } else { &directory };
                 let (_, target) =
                     normalize_path(base, &target).ok_or_else(|| invalid_member(&name, "links to a path outside the archive"))?;
@@ -131,13 +127,12 @@ impl Members {
 }
 
 /// Writes a member to a file and hashes it.
-fn stage(entry: &mut tar::Entry<'_, impl Read>, path: &Path, name: &str) -> Result<StagedFile, ImageError> {
+fn stage(content: &mut impl Read, expected: u64, path: &Path, name: &str) -> Result<StagedFile, ImageError> {
     let disk = |error| ImageError::io("failed to write a member of the archive to the image store", error);
-    let expected = entry.size();
     let mut file = File::create_new(path).map_err(disk)?;
     let (mut hash, mut size, mut buffer) = (Sha256::new(), 0, vec![0; 128 << 10]);
     loop {
-        let n = match entry.read(&mut buffer) {
+        let n = match content.read(&mut buffer) {
             Ok(0) => break,
             Ok(n) => n,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,

@@ -10,19 +10,17 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use cluster_archive::FileMetadata;
+use cluster_archive::{Entry, FileMetadata};
 use cluster_paths::{DirectoryCache, create_file, lstat, open_directory};
 use rustix::fs::{AtFlags, FileType, Mode, Stat, Timestamps};
 use tar::EntryType;
 
 use super::directories::place_dir;
-use super::header::{check_consistency, global_header, link_target, metadata};
 use super::lower::{LowerEntry, LowerLayers};
 use super::name::{self, EntryKind, EntryPath, sanitize};
 use super::overlay::{self, POLICY};
-use super::pax::Extensions;
 use super::{UnpackError, read_error};
-use crate::limits::MAX_COMPRESSION_RATIO;
+use crate::limits::{MAX_COMPRESSION_RATIO, MAX_PATH_BYTES};
 
 /// In files of at least this size, runs of zeros become holes. `useradd` with a large UID creates
 /// such files.
@@ -90,11 +88,11 @@ pub(super) struct UnpackStats {
     pub(super) skipped: BTreeMap<&'static str, u64>,
 }
 
-/// An entry's raw name (for messages), validated name and extension headers.
+/// An entry with its raw name (for messages) and its validated name.
 struct EntryContext<'a> {
     raw: &'a [u8],
     name: &'a EntryPath,
-    extensions: &'a Extensions,
+    entry: &'a Entry,
 }
 
 impl Unpacker {
@@ -108,19 +106,18 @@ impl Unpacker {
     }
 
     /// Extracts one entry.
-    pub(super) fn add<R: Read>(&mut self, entry: &mut tar::Entry<'_, R>, extensions: &Extensions) -> Result<(), UnpackError> {
-        let raw = extensions.path(entry.header());
-        check_consistency(entry, extensions, &raw)?;
-        self.room.charge_written(ENTRY_OVERHEAD_BYTES, &raw)?;
-        match name::parse(&raw).map_err(UnpackError::Invalid)? {
-            EntryKind::Root => self.root(entry, extensions, &raw),
+    pub(super) fn add(&mut self, entry: &Entry, content: &mut impl Read) -> Result<(), UnpackError> {
+        let raw = entry.path.as_os_str().as_bytes();
+        self.room.charge_written(ENTRY_OVERHEAD_BYTES, raw)?;
+        match name::parse(raw).map_err(UnpackError::Invalid)? {
+            EntryKind::Root => self.root(entry, raw),
             EntryKind::AufsMetadata => Ok(()),
             EntryKind::Opaque(path) => {
-                let directory = self.ensure_dir(&path, &raw)?;
-                overlay::make_opaque(&*directory).map_err(|error| disk_error(&raw, error))
+                let directory = self.ensure_dir(&path, raw)?;
+                overlay::make_opaque(&*directory).map_err(|error| disk_error(raw, error))
             }
-            EntryKind::Whiteout(name) => self.whiteout(&EntryContext { raw: &raw, name: &name, extensions }),
-            EntryKind::Entry(name) => self.entry(entry, &EntryContext { raw: &raw, name: &name, extensions }),
+            EntryKind::Whiteout(name) => self.whiteout(&EntryContext { raw, name: &name, entry }),
+            EntryKind::Entry(name) => self.entry(content, &EntryContext { raw, name: &name, entry }),
         }
     }
 
@@ -133,32 +130,25 @@ impl Unpacker {
         Ok(self.done)
     }
 
-    fn root<R: Read>(&mut self, entry: &mut tar::Entry<'_, R>, extensions: &Extensions, raw: &[u8]) -> Result<(), UnpackError> {
-        if entry.header().entry_type() == EntryType::XGlobalHeader {
-            return global_header(entry);
-        }
-        if entry.header().entry_type() != EntryType::Directory {
+    fn root(&mut self, entry: &Entry, raw: &[u8]) -> Result<(), UnpackError> {
+        if entry.kind != EntryType::Directory {
             return Err(UnpackError::Invalid(format!("the root entry {} is not a directory", sanitize(raw))));
         }
-        let file_metadata = metadata(entry.header(), extensions, raw)?;
+        let file_metadata = metadata(entry)?;
         let root = self.root.open(Path::new("")).map_err(|error| disk_error(raw, error))?;
         self.directory_times.extend(file_metadata.times().map(|times| (PathBuf::new(), times)));
         file_metadata.apply(root).map_err(|error| disk_error(raw, error))
     }
 
-    fn entry<R: Read>(&mut self, entry: &mut tar::Entry<'_, R>, at: &EntryContext<'_>) -> Result<(), UnpackError> {
-        // Archives older than ustar mark a directory only by a trailing slash.
-        let old_directory = entry.header().as_ustar().is_none() && entry.header().as_gnu().is_none() && at.raw.ends_with(b"/");
-        match entry.header().entry_type() {
-            EntryType::Directory => self.create_dir(entry, at),
-            EntryType::Regular if old_directory => self.create_dir(entry, at),
-            EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => self.create_file(entry, at),
-            EntryType::Symlink => self.create_symlink(entry, at),
-            EntryType::Link => self.create_hard_link(entry, at),
-            EntryType::Fifo => self.create_fifo(entry, at),
+    fn entry(&mut self, content: &mut impl Read, at: &EntryContext<'_>) -> Result<(), UnpackError> {
+        match at.entry.kind {
+            EntryType::Directory => self.create_dir(at),
+            EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => self.create_file(content, at),
+            EntryType::Symlink => self.create_symlink(at),
+            EntryType::Link => self.create_hard_link(at),
+            EntryType::Fifo => self.create_fifo(at),
             EntryType::Char => self.skip("character device", at),
             EntryType::Block => self.skip("block device", at),
-            EntryType::XGlobalHeader => global_header(entry),
             other => Err(UnpackError::Invalid(format!("{} has the unknown type {:?}", sanitize(at.raw), char::from(other.as_byte())))),
         }
     }
@@ -171,8 +161,8 @@ impl Unpacker {
         Ok(())
     }
 
-    fn create_dir<R: Read>(&mut self, entry: &mut tar::Entry<'_, R>, at: &EntryContext<'_>) -> Result<(), UnpackError> {
-        let file_metadata = metadata(entry.header(), at.extensions, at.raw)?;
+    fn create_dir(&mut self, at: &EntryContext<'_>) -> Result<(), UnpackError> {
+        let file_metadata = metadata(at.entry)?;
         let parent = self.ensure_dir(&at.name.parent, at.raw)?;
         let placed =
             lstat(&*parent, &at.name.last).and_then(|existing| place_dir(&parent, &at.name.last, existing.as_ref(), &file_metadata));
@@ -181,28 +171,27 @@ impl Unpacker {
         Ok(())
     }
 
-    fn create_file<R: Read>(&mut self, entry: &mut tar::Entry<'_, R>, at: &EntryContext<'_>) -> Result<(), UnpackError> {
-        let file_metadata = metadata(entry.header(), at.extensions, at.raw)?;
-        let size = entry.size();
-        self.room.charge_apparent(size, at.raw)?;
+    fn create_file(&mut self, content: &mut impl Read, at: &EntryContext<'_>) -> Result<(), UnpackError> {
+        let file_metadata = metadata(at.entry)?;
+        self.room.charge_apparent(at.entry.size, at.raw)?;
         let parent = self.clear(at)?;
         let file = create_file(&*parent, &at.name.last).map_err(|error| disk_error(at.raw, error))?;
-        let written = copy(entry, &file, size, &mut self.room, at.raw)?;
+        let written = copy(content, &file, &mut self.room, at)?;
         self.done.size = self.done.size.saturating_add(written);
         file_metadata.apply(&file).map_err(|error| disk_error(at.raw, error))
     }
 
     /// Creates a symlink. The target is stored unchanged, because it is only ever followed inside a
     /// container's root.
-    fn create_symlink<R: Read>(&mut self, entry: &mut tar::Entry<'_, R>, at: &EntryContext<'_>) -> Result<(), UnpackError> {
-        let file_metadata = metadata(entry.header(), at.extensions, at.raw)?;
-        let target = link_target(entry.header(), at.extensions, at.raw)?;
+    fn create_symlink(&mut self, at: &EntryContext<'_>) -> Result<(), UnpackError> {
+        let file_metadata = metadata(at.entry)?;
+        let target = link_target(at)?;
         let parent = self.clear(at)?;
-        symlink(&parent, &at.name.last, &target, &file_metadata).map_err(|error| disk_error(at.raw, error))
+        symlink(&parent, &at.name.last, target, &file_metadata).map_err(|error| disk_error(at.raw, error))
     }
 
-    fn create_fifo<R: Read>(&mut self, entry: &mut tar::Entry<'_, R>, at: &EntryContext<'_>) -> Result<(), UnpackError> {
-        let file_metadata = metadata(entry.header(), at.extensions, at.raw)?;
+    fn create_fifo(&mut self, at: &EntryContext<'_>) -> Result<(), UnpackError> {
+        let file_metadata = metadata(at.entry)?;
         let parent = self.clear(at)?;
         let place = || -> io::Result<()> {
             rustix::fs::mknodat(&*parent, &at.name.last, FileType::Fifo, Mode::RUSR | Mode::WUSR, 0)?;
@@ -211,10 +200,10 @@ impl Unpacker {
         place().map_err(|error| disk_error(at.raw, error))
     }
 
-    fn create_hard_link<R: Read>(&mut self, entry: &mut tar::Entry<'_, R>, at: &EntryContext<'_>) -> Result<(), UnpackError> {
-        let target = link_target(entry.header(), at.extensions, at.raw)?;
+    fn create_hard_link(&mut self, at: &EntryContext<'_>) -> Result<(), UnpackError> {
+        let target = link_target(at)?;
         let hostile = |reason: String| UnpackError::Invalid(format!("invalid hard link {}: {reason}", sanitize(at.raw)));
-        let Some(source) = name::split(&target).map_err(hostile)? else {
+        let Some(source) = name::split(target).map_err(hostile)? else {
             return Err(hostile("its target is the root directory".to_owned()));
         };
         let path = source.parent.join(&source.last);
@@ -222,20 +211,20 @@ impl Unpacker {
             return Err(hostile("it points to itself".to_owned()));
         }
         let parent = self.clear(at)?;
-        if let Some(directory) = self.existing_dir(&source.parent, &target)?
-            && let Some(stat) = lstat(&*directory, &source.last).map_err(|error| disk_error(&target, error))?
+        if let Some(directory) = self.existing_dir(&source.parent, target)?
+            && let Some(stat) = lstat(&*directory, &source.last).map_err(|error| disk_error(target, error))?
         {
             if !matches!(overlay::file_type(&stat), FileType::RegularFile | FileType::Symlink | FileType::Fifo) {
-                return Err(hostile(format!("its target {} is not a file", sanitize(&target))));
+                return Err(hostile(format!("its target {} is not a file", sanitize(target))));
             }
             let link = rustix::fs::linkat(&*directory, &source.last, &*parent, &at.name.last, AtFlags::empty());
             return link.map_err(|error| disk_error(at.raw, error));
         }
-        let below = self.lowers.find(&path).map_err(|error| disk_error(&target, error))?;
-        let found = below.ok_or_else(|| hostile(format!("its target {} is not in the image", sanitize(&target))))?;
+        let below = self.lowers.find(&path).map_err(|error| disk_error(target, error))?;
+        let found = below.ok_or_else(|| hostile(format!("its target {} is not in the image", sanitize(target))))?;
         self.done.uses_lower = true;
-        self.copy_up(&found, &source, &target)?;
-        let directory = self.ensure_dir(&source.parent, &target)?;
+        self.copy_up(&found, &source, target)?;
+        let directory = self.ensure_dir(&source.parent, target)?;
         rustix::fs::linkat(&*directory, &source.last, &*parent, &at.name.last, AtFlags::empty()).map_err(|error| disk_error(at.raw, error))
     }
 
@@ -292,6 +281,18 @@ impl Unpacker {
     }
 }
 
+fn metadata(entry: &Entry) -> Result<FileMetadata, UnpackError> {
+    entry.metadata().map_err(|error| UnpackError::Invalid(format!("{}: {error}", sanitize(entry.path.as_os_str().as_bytes()))))
+}
+
+fn link_target<'a>(at: &EntryContext<'a>) -> Result<&'a [u8], UnpackError> {
+    let target = at.entry.link.as_os_str().as_bytes();
+    if target.is_empty() || target.len() > MAX_PATH_BYTES || target.contains(&0) {
+        return Err(UnpackError::Invalid(format!("the link {} has an invalid target", sanitize(at.raw))));
+    }
+    Ok(target)
+}
+
 fn symlink(parent: &OwnedFd, name: &OsStr, target: &[u8], file_metadata: &FileMetadata) -> io::Result<()> {
     rustix::fs::symlinkat(target, parent, name)?;
     file_metadata.apply_at(parent, name, FileType::Symlink)
@@ -309,26 +310,25 @@ pub(super) fn disk_error(raw: &[u8], error: impl Into<io::Error>) -> UnpackError
     UnpackError::Disk(format!("failed to unpack {}", sanitize(raw)), error.into())
 }
 
-/// Copies the `size` bytes of an entry. Returns the number of bytes written, excluding holes.
-fn copy(from: &mut impl Read, to: &File, size: u64, room: &mut UnpackBudget, raw: &[u8]) -> Result<u64, UnpackError> {
+/// Copies the content of an entry. Returns the number of bytes written, excluding holes.
+fn copy(from: &mut impl Read, to: &File, room: &mut UnpackBudget, at: &EntryContext<'_>) -> Result<u64, UnpackError> {
     static ZEROS: [u8; CHUNK_BYTES] = [0; CHUNK_BYTES];
-    let mut chunk = Vec::with_capacity(CHUNK_BYTES);
-    let (mut offset, mut written) = (0, 0);
-    loop {
-        chunk.clear();
-        let length = from.by_ref().take(CHUNK_BYTES as u64).read_to_end(&mut chunk).map_err(read_error)? as u64;
-        if length == 0 {
-            break;
+    let (raw, size) = (at.raw, at.entry.size);
+    let (mut chunk, mut written) = (Vec::with_capacity(CHUNK_BYTES), 0);
+    for (mut offset, end) in at.entry.parts.iter().map(|(begin, length)| (*begin, begin + length)) {
+        while offset < end {
+            chunk.clear();
+            let length = from.by_ref().take((end - offset).min(CHUNK_BYTES as u64)).read_to_end(&mut chunk).map_err(read_error)? as u64;
+            if length == 0 {
+                return Err(UnpackError::Invalid(format!("{} is truncated: got {offset} of {size} bytes", sanitize(raw))));
+            }
+            if size < MIN_SPARSE_FILE_BYTES || !ZEROS.starts_with(&chunk) {
+                room.charge_written(length, raw)?;
+                to.write_all_at(&chunk, offset).map_err(|error| disk_error(raw, error))?;
+                written += length;
+            }
+            offset += length;
         }
-        if size < MIN_SPARSE_FILE_BYTES || !ZEROS.starts_with(&chunk) {
-            room.charge_written(length, raw)?;
-            to.write_all_at(&chunk, offset).map_err(|error| disk_error(raw, error))?;
-            written += length;
-        }
-        offset += length;
-    }
-    if offset != size {
-        return Err(UnpackError::Invalid(format!("{} is truncated: got {offset} of {size} bytes", sanitize(raw))));
     }
     if written < size {
         to.set_len(size).map_err(|error| disk_error(raw, error))?;

@@ -356,6 +356,24 @@ fn absolute_names_of_kaniko_ko_and_nix_start_at_the_layers_root() {
     bench.assert_untouched("absolute names");
 }
 
+#[test]
+fn unusual_headers_are_read_as_docker_reads_them() {
+    let mut old_directory = tar::Header::new_old();
+    old_directory.as_mut_bytes()[..148].copy_from_slice(&header(b"old/", b'0', b"", 0).as_bytes()[..148]);
+    old_directory.set_cksum();
+    let mut bare_whiteout = tar::Header::new_gnu();
+    bare_whiteout.set_path(".wh.gone").unwrap();
+    bare_whiteout.set_size(0);
+    bare_whiteout.set_cksum();
+    let tar = Tar::new().raw(&header(b"g", b'g', b"", 13), b"13 comment=x\n").raw(&old_directory, b"").raw(&bare_whiteout, b"");
+    let tar = tar.raw(&header(b"name", b'L', b"", 5), b"long\0").pax(&[("path", b"pax"), ("mtime", b"5.5")]).file("short", "x").finish();
+    let mut bench = Fixture::new();
+    // The end marker is left out.
+    bench.unpack(&tar[..tar.len() - 1024]).unwrap();
+    assert!(bench.top("old").is_dir() && is_whiteout(&bench.top("gone")));
+    assert_eq!(fs::metadata(bench.top("long")).unwrap().mtime(), 1_000_000_000);
+}
+
 /// The capability is `cap_dac_override,cap_fowner=ep`, whose bits are the byte 0x0a.
 #[test]
 fn a_newline_in_an_attribute_is_data() {
