@@ -54,6 +54,11 @@ impl Model {
         self.experiences.iter().filter_map(|(service, experience)| Some((*service, length(experience)?))).collect()
     }
 
+    /// Keeps the failures before the first start of the services from lengthening a later outage.
+    pub(crate) fn forget_outages(&mut self) {
+        self.experiences.values_mut().for_each(Experience::forget_outage);
+    }
+
     /// Returns whether each client has been served by a request that began after a time.
     pub(crate) fn serves_all_since(&self, time: Duration) -> bool {
         VISITED.iter().all(|service| self.is_served_since(*service, time))

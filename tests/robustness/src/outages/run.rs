@@ -19,7 +19,7 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(4);
 const PATIENCE: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(2));
 const FIRST_DEPLOY_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long a failure takes to reach the clients.
-const ONSET: Duration = Duration::from_secs(6);
+const ONSET: Duration = Duration::from_secs(8);
 /// The longest wait for an outage to last a minute.
 const MAX_NEGLECT: Duration = Duration::from_secs(80);
 
@@ -82,6 +82,9 @@ impl Scenario for Run {
             self.perform(*step);
             let is_interrupted = matches!(plan.steps.get(index + 1), Some((_, Step::Inject(_) | Step::RestartDaemon(_))));
             self.watch_until(if is_interrupted { PATIENCE.1 } else { PATIENCE.0 }, |run| run.terminals.running.len() <= running);
+            if matches!(step, Step::DeployBroken(..)) && self.setup.is_slow_to_repair {
+                self.watch_until(ONSET, |run| !run.model.outages().is_empty());
+            }
             if self.violations.iter().any(|(_, violation)| Some(violation.invariant) == sought) {
                 return;
             }
@@ -108,6 +111,7 @@ impl Run {
         self.clients = Some(Clients::start(&self.hosts, self.epoch));
         let is_served = |run: &Self| run.model.serves_all_since(Duration::ZERO);
         assert!(self.watch_until(FIRST_DEPLOY_TIMEOUT, is_served), "the stack does not serve its clients");
+        self.model.forget_outages();
     }
 
     /// Returns the URL of a webhook. Without a channel, no alert would open.

@@ -30,7 +30,9 @@ impl Terminals {
     /// Starts `cluster` in the project's directory on a manager. Nothing kills the command.
     pub(crate) fn start(&mut self, hosts: &mut Hosts, label: &str, words: &str) {
         self.started += 1;
-        let (host, directory) = (hosts.manager(), hosts.lab.directory());
+        // The first host is usually the leader, and a command should outlive the loss of the leader.
+        let host = hosts.managers.iter().copied().rfind(|host| !hosts.is_faulty(host)).expect("there is one fault at a time");
+        let directory = hosts.lab.directory();
         let output = directory.join(format!("command-{}.log", self.started));
         let command = format!("CLUSTER_TIMEOUT={TIMEOUT} exec '{}' {words}", binary().display());
         let script = format!("cd {}/app && {command} </dev/null >{} 2>&1", directory.display(), output.display());
