@@ -4,6 +4,7 @@ mod docs;
 mod edges;
 mod failures;
 mod layers;
+mod paths;
 mod shape;
 mod stored;
 mod tiers;
