@@ -15,6 +15,7 @@ mod members;
 mod peers;
 mod prepared;
 mod routing;
+mod targets;
 
 use cluster_state::View;
 use cluster_types::{DesiredState, NodeId, Task, ViewItems, bug};

@@ -47,6 +47,32 @@ fn a_client_that_resolved_a_name_once_still_reaches_the_replica_after_it_moves()
 }
 
 #[test]
+fn a_release_that_moves_to_another_port_loses_no_request() {
+    let lab = Lab::cluster_with_extra_hosts(&["m1"], &[], &["client"]);
+    let app = Project::new(&lab, "app");
+    lab.import_echo(&["m1"]);
+    let release = |listening: u16, target: u16, arguments: &str| {
+        let ports = format!("command: [/bin/echo, '{listening}'], ports: ['8080:{target}'], x-route: 'http://*,port={target}'");
+        let check = format!("healthcheck: {{test: [CMD, /bin/echo, --probe, '{listening}'], interval: 1s}}");
+        app.write("compose.yaml", &format!("services:\n  site: {{image: echo, deploy: {{replicas: 3}}, {ports}, {check}}}\n"));
+        app.try_run(&lab, "m1", arguments)
+    };
+    assert_eq!(release(80, 80, "deploy").code, 0);
+    let targets = [8080, 80].map(|port| format!("{}:{port}", lab.ip("m1")));
+    for target in &targets {
+        lab.until("the site responds", || (lab.shell("client", &format!("curl -fsm 2 http://{target}/")).code == 0).then_some(()));
+    }
+    let clients = targets.map(|target| traffic::begin(&lab, "client", &target, "new", "100"));
+    let mistyped = release(80, 81, "deploy --timeout 12s");
+    assert!(mistyped.code != 0 && lab.run_ok("m1", &["why", "app-site"]).out.contains("listens on port 80"), "{mistyped:?}");
+    let corrected = release(81, 81, "deploy");
+    assert_eq!(corrected.code, 0, "{corrected:?}");
+    for report in clients.map(traffic::finish_load) {
+        assert!(report["failed"] == 0 && report["requests"].as_u64() > Some(100), "{report}\n{}", lab.logs());
+    }
+}
+
+#[test]
 fn a_broken_release_of_a_site_with_one_replica_loses_no_request() {
     let lab = Lab::cluster_with_extra_hosts(&["m1"], &["w1"], &["client"]);
     let app = Project::new(&lab, "app");

@@ -5,11 +5,13 @@ use std::sync::Arc;
 
 use cluster_state::View;
 use cluster_types::{
-    EndpointView, NetworkAttachment, NetworkId, NodeId, ReplicaInfo, RoutesView, Service, ServiceNetworkView, ServiceView, ViewItem,
+    EndpointView, NetworkAttachment, NetworkId, NodeId, ReplicaInfo, Route, RoutesView, Service, ServiceNetworkView, ServiceView, Task,
+    ViewItem,
 };
 
 use super::fabric::node_is_ready;
 use super::members::{Members, hostname, network_name};
+use super::targets::Targets;
 use super::{is_alive, takes_traffic};
 use crate::networking::canary;
 
@@ -36,7 +38,10 @@ impl PreparedService {
     pub(super) fn of(view: &View, service: &Service) -> Self {
         let members = Members::of(view, service);
         let is_stopped = service.spec.compose().is_some() && !view.tasks_of_service(service.id).any(|task| is_alive(task));
-        let mut candidates = candidates(view, service, &members);
+        let tasks = view.tasks_of_service(service.id).map(Arc::as_ref);
+        let mut tasks = Vec::from_iter(tasks.filter(|task| takes_traffic(task) && !members.is_on_probation(view, task)));
+        let Targets { ports, routes: list } = Targets::select(view, service, &mut tasks);
+        let mut candidates = candidates(view, service, &tasks);
         let (mut networks, mut hidden): (Vec<_>, BTreeMap<NodeId, Vec<_>>) = (Vec::new(), BTreeMap::new());
         for network in service.spec.task.network_ids() {
             let all = candidates.remove(&network).unwrap_or_default();
@@ -47,8 +52,8 @@ impl PreparedService {
             let (vip, containers) = (part.vip.filter(|_| !is_stopped), members.in_network(view, service, network));
             networks.push(ServiceNetworkView { vip, containers, ..part });
         }
-        let (id, name, ports) = (service.id, service.spec.name.clone(), service.endpoint.ports.clone());
-        let (mode, affinity, routes) = (service.spec.endpoint.mode, service.spec.endpoint.affinity, routes(view, service));
+        let (id, name) = (service.id, service.spec.name.clone());
+        let (mode, affinity, routes) = (service.spec.endpoint.mode, service.spec.endpoint.affinity, routes(view, service, list));
         let service = ServiceView { id, name, mode, affinity, networks, ports, routes };
         let first = (service.networks.len() > 1).then(|| ServiceView { networks: vec![service.networks[0].clone()], ..service.clone() });
         let whole = Arc::new(ViewItem::Service(service));
@@ -84,17 +89,17 @@ impl PreparedService {
     }
 }
 
-fn routes(view: &View, service: &Service) -> Option<RoutesView> {
-    let (list, is_stopped) = (service.spec.routes.clone(), service.spec.mode.tasks() == Some(0) && !service.spec.starts_on_request());
+fn routes(view: &View, service: &Service, list: Vec<Route>) -> Option<RoutesView> {
+    let is_stopped = service.spec.mode.tasks() == Some(0) && !service.spec.starts_on_request();
     let may_sleep = service.spec.starts_on_request() || service.spec.task.container.sleep_after().is_some();
     let is_updating = crate::queries::replacements::is_updating(service);
     (!list.is_empty()).then(|| RoutesView { list, is_stopped, is_updating, may_sleep, canary: canary::share(view, service) })
 }
 
-/// Returns the service's tasks that receive traffic, by network.
-fn candidates(view: &View, service: &Service, members: &Members<'_>) -> BTreeMap<NetworkId, Vec<Candidate>> {
+/// Groups the tasks that receive traffic by network.
+fn candidates(view: &View, service: &Service, tasks: &[&Task]) -> BTreeMap<NetworkId, Vec<Candidate>> {
     let mut candidates: BTreeMap<NetworkId, Vec<Candidate>> = BTreeMap::new();
-    for task in view.tasks_of_service(service.id).filter(|task| takes_traffic(task) && !members.is_on_probation(view, task)) {
+    for task in tasks {
         let Some(node) = task.node else { continue };
         let hostname = hostname(view, service, task);
         let is_open = view.node(node).is_some_and(|node| node_is_ready(node));
