@@ -9,4 +9,5 @@ mod old_managers;
 pub use cluster_diagnosis::{Finding, FindingKind, Focus, Health, NextStep, Severity};
 
 pub use self::findings::finding_json;
+pub(crate) use self::investigate::findings_of;
 pub use self::investigate::{Investigation, investigate};

@@ -2,6 +2,7 @@
 //! converge. This only observes: a change continues if the wait is dropped.
 
 pub mod drain;
+mod ports;
 pub mod progress;
 mod summary;
 
@@ -17,6 +18,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::client::if_supported;
 use crate::{Client, Exit, Failure, NodeView, ServiceView, TaskView, service_from_response};
+use ports::PortCheck;
 use progress::{Progress, ProgressUpdate, WaitGoal, WaitOutcome};
 
 /// How long the goal must remain reached before the wait succeeds. This keeps a container that
@@ -57,7 +59,9 @@ pub async fn wait(client: &Client, goals: Vec<WaitGoal>, timeout: Option<Duratio
     let deadline = timeout.map(|timeout| started + timeout);
     let each = FuturesUnordered::new();
     for goal in goals {
-        each.push(Waiter { client, progress: Progress::new(goal), observer, awaited, started, deadline }.run());
+        each.push(
+            Waiter { client, progress: Progress::new(goal), ports: PortCheck::default(), observer, awaited, started, deadline }.run(),
+        );
     }
     each.collect::<Vec<_>>().await.into_iter().collect()
 }
@@ -71,6 +75,7 @@ pub fn service_warning(name: &str, warning: &str) -> String {
 struct Waiter<'a> {
     client: &'a Client,
     progress: Progress,
+    ports: PortCheck,
     observer: WaitObserver<'a>,
     /// The services that are still being waited for.
     awaited: &'a Mutex<BTreeSet<String>>,
@@ -136,15 +141,15 @@ impl Waiter<'_> {
         match self.fetch(name, elapsed).await {
             Ok((service, tasks, report)) => {
                 let stopping = stopping_volume_user(self.client, &service, &tasks).await;
-                let awaited = self.awaited.lock().unwrap_or_else(PoisonError::into_inner);
-                self.progress.set_waiting_on_dependency(service.spec().depends_on.iter().any(|other| awaited.contains(&other.service)));
+                let is_awaited = |name: &String| self.awaited.lock().unwrap_or_else(PoisonError::into_inner).contains(name);
+                self.progress.set_waiting_on_dependency(service.spec().depends_on.iter().any(|other| is_awaited(&other.service)));
                 let step = match report {
                     Some(report) => self.progress.observe_report(&service, &tasks, &report, elapsed),
                     None => self.progress.observe(&service, &tasks, elapsed),
                 };
                 Ok(match stopping.filter(|_| step.verdict == WaitOutcome::Reached) {
                     Some(task) => ProgressUpdate { verdict: WaitOutcome::InProgress, now: format!("{}: stopping", task.name()), ..step },
-                    None => step,
+                    None => self.ports.apply(self.client, &service, step).await,
                 })
             }
             Err(failure) if failure.exit == Exit::Unavailable => Ok(self.progress.observe_unavailable(&failure)),

@@ -239,6 +239,13 @@ impl Finding {
         self.root_cause.as_deref().unwrap_or(self)
     }
 
+    /// Returns whether traffic goes to a closed port although the container listens elsewhere. Then the
+    /// settings are wrong, and no log can explain it.
+    #[must_use]
+    pub fn is_misdirected(&self) -> bool {
+        self.kind == FindingKind::PortClosed && self.log_task.is_none()
+    }
+
     /// Returns the command to suggest where there is room for only one.
     #[must_use]
     pub fn command(&self) -> String {

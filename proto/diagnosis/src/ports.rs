@@ -27,8 +27,15 @@ pub(crate) struct ClosedPort<'a> {
     is_early: bool,
 }
 
+/// In a safe update, an outdated container keeps its own target ports.
 fn listeners<'a>(service: &'a ServiceFacts, task: &Task) -> Option<&'a Listeners> {
-    service.activities.get(&task.id).filter(|_| !service.outdated.contains(&task.spec_version))?.1.listeners.as_ref()
+    let has_own_targets =
+        service.outdated.contains(&task.spec_version) && (has_probation(service) || service.spec().host_ports().next().is_some());
+    service.activities.get(&task.id).filter(|_| !has_own_targets)?.1.listeners.as_ref()
+}
+
+fn has_probation(service: &ServiceFacts) -> bool {
+    service.spec().compose().is_some_and(|options| options.has_probation)
 }
 
 impl<'a> ClosedPort<'a> {
@@ -45,16 +52,19 @@ impl<'a> ClosedPort<'a> {
             |entrance: &Entrance<'_>| is_unreachable || matches!(entrance, Entrance::Route(_)) || !is_in_range(entrance.target());
         let entrance = entrances.into_iter().find(|entrance| !listeners.open.contains(&entrance.target()) && is_needed(entrance))?;
         let is_predecessor = |old: &Task| old.replica() == task.replica() && service.outdated.contains(&old.spec_version);
-        let is_on_probation = service.spec().compose().is_some_and(|it| it.has_probation) && snapshot.serving(service).any(is_predecessor);
+        let is_on_probation = has_probation(service) && snapshot.serving(service).any(is_predecessor);
         let is_early = is_on_probation || service.activities.get(&task.id)?.0.since(changed_at(task)) < START_GRACE;
         Some(Self { entrance, listeners, is_unreachable, is_early })
     }
 
-    /// Returns whether the replica is of no use. One that passes a health check may have other work than these ports.
+    /// Returns whether the replica is of no use. One that passes a health check and offers no port at all may have
+    /// other work than these ports.
     pub(crate) fn disables(&self, task: &Task) -> bool {
-        self.is_unreachable && !self.is_early && task.status.health.is_none()
+        let is_server = !self.listeners.open.is_empty() || self.listeners.loopback.contains(&self.entrance.target());
+        self.is_unreachable && !self.is_early && (is_server || task.status.health.is_none())
     }
 
+    /// The finding has a task whose log helps, unless the settings are what is wrong. See [`Finding::is_misdirected`].
     pub(crate) fn describe(&self, replica: &Replica<'_>) -> Finding {
         let Replica { snapshot, service, task, .. } = *replica;
         let (name, target) = (replica.name(), self.entrance.target());
@@ -74,19 +84,21 @@ impl<'a> ClosedPort<'a> {
         let of_protocol = |ports: &BTreeSet<ContainerPort>| Vec::from_iter(ports.iter().copied().filter(|port| port.1 == target.1));
         let (open, local) = (of_protocol(&self.listeners.open), of_protocol(&self.listeners.loopback));
         let local = (!local.is_empty()).then(|| format!("It listens on {} only on its loopback address.", port_list(&local)));
-        match open.first() {
-            // The program is more likely to be stuck than the port to be wrong.
-            None => Finding { log_task: Some(task.id), ..report(format!("{summary}.")) }.with_evidence(local).with_logs_step(),
-            Some((other, _)) => {
-                let finding = report(format!("{summary}; the container listens on {}.", port_list(&open))).with_evidence(local);
-                match self.entrance {
-                    Entrance::Port(port) if !self.is_unreachable => {
-                        let flags = format!("--publish-rm {}/{}", port.target, port.protocol.as_str());
-                        with_change_step(finding.with_logs_step(), service, "if the port is not needed, stop publishing it", &flags)
-                    }
-                    entrance => with_port_step(finding, service, entrance, *other),
-                }
+        let instead = if open.is_empty() { String::new() } else { format!("; the container listens on {}", port_list(&open)) };
+        let finding = report(format!("{summary}{instead}.")).with_evidence(local);
+        let with_log = |finding| Finding { log_task: Some(task.id), ..finding }.with_logs_step();
+        let works_elsewhere = snapshot.serving(service).filter_map(|other| listeners(service, other)).any(|it| it.open.contains(&target));
+        match (self.entrance, open.first()) {
+            _ if works_elsewhere => {
+                with_log(finding).with_step("or replace the containers", format!("cluster service restart {}", service.name()))
             }
+            (Entrance::Port(port), _) if !self.is_unreachable => {
+                let flags = format!("--publish-rm {}/{}", port.target, port.protocol.as_str());
+                with_change_step(with_log(finding), service, "if the port is not needed, stop publishing it", &flags)
+            }
+            // The program is more likely to be stuck than the port to be wrong.
+            (_, None) => with_log(finding),
+            (entrance, Some((other, _))) => with_port_step(finding, service, entrance, *other),
         }
     }
 }

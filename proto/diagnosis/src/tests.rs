@@ -373,6 +373,12 @@ fn a_closed_target_port_is_an_outage_once_the_container_has_had_time_to_start() 
     assert_eq!(findings[0].next[0].command, "cluster service update --route-add 'https://shop.test,port=8000' web");
     assert_eq!(cluster.listen(30, &[], &[]).findings[0].command(), "cluster service logs --tail 50 web");
     assert!(cluster.listen(30, &[], &[80]).findings[0].summary.contains("only on its loopback address"));
+    let health = TaskHealth { state: HealthState::Healthy, ready: true, ..TaskHealth::default() };
+    Arc::make_mut(&mut cluster.services[0].tasks[0]).status.health = Some(health);
+    for (open, loopback, health) in [(&[81][..], &[][..], Health::Down), (&[], &[80], Health::Down), (&[], &[], Health::Degraded)] {
+        let found = cluster.listen(30, open, loopback);
+        assert_eq!((found.health, found.findings[0].is_misdirected()), (health, health == Health::Down), "{open:?} {loopback:?}");
+    }
     assert_evidence(&cluster.listen(30, &[80], &[80]).findings[0], "The route https://shop.test forwards to port 80, which is open.");
 }
 

@@ -6,6 +6,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use cluster_compose::stack::Stack;
+use cluster_diagnosis::FindingKind;
 use cluster_types::{TaskId, TaskState, Timestamp};
 
 use super::aftermath;
@@ -81,6 +82,7 @@ async fn goals(client: &Client, stack: &Stack, mut changed: Changed, awaited: &B
     let mut goals = Vec::new();
     let mut views: BTreeMap<String, ServiceView> =
         client.all::<ServiceView>().await?.into_iter().map(|view| (view.name().to_owned(), view)).collect();
+    let with_closed_port = with_closed_port(client).await;
     for service in &stack.services {
         let (name, background) = (service.spec.name.clone(), service.is_background_job);
         let view = match views.remove(&name) {
@@ -100,7 +102,7 @@ async fn goals(client: &Client, stack: &Stack, mut changed: Changed, awaited: &B
         }
         let tasks = if view.spec().mode.is_job() { Vec::new() } else { client.tasks_of(&view).await? };
         let is_on_probation = tasks.iter().any(|task| is_on_probation(task, now()));
-        if is_on_probation || !is_healthy(&view) {
+        if is_on_probation || !is_healthy(&view) || !awaited.contains(&name) && with_closed_port.contains(&name) {
             // This deploy did not change the service, so we judge it by its last update. Failures
             // from before the deploy count too, so that a crash loop is reported without waiting
             // for another restart.
@@ -111,6 +113,13 @@ async fn goals(client: &Client, stack: &Stack, mut changed: Changed, awaited: &B
         }
     }
     Ok(goals)
+}
+
+/// Returns the services whose first finding is a closed target port. Their wait decides whether that matters.
+async fn with_closed_port(client: &Client) -> BTreeSet<String> {
+    let views = client.for_supplementary_reads().all::<ServiceView>().await.unwrap_or_default();
+    let is_closed = |view: &&ServiceView| view.health.as_ref().is_some_and(|it| FindingKind::named(&it.cause) == FindingKind::PortClosed);
+    views.iter().filter(is_closed).map(|view| view.name().to_owned()).collect()
 }
 
 /// Returns true if a job has completed, or if all replicas of a service run its current spec and

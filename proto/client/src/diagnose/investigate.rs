@@ -61,6 +61,11 @@ pub async fn investigate(client: &Client, reference: &str, now: Timestamp) -> Re
     Ok(Investigation { focus, findings, explained, is_global: service.spec().mode.is_global() })
 }
 
+/// Returns the leader's findings about a service. An older leader has none.
+pub(crate) async fn findings_of(client: &Client, service: &str) -> Result<Vec<Finding>, Failure> {
+    Ok(explain_part(client, service.to_owned(), &Focus::Service).await?.findings.into_iter().map(from_message).collect())
+}
+
 /// Resolves a reference. Text with a dot is a task if there is one with that name, and otherwise a
 /// host name. The finding is present if no route matches the address.
 async fn resolve(

@@ -284,3 +284,21 @@ fn a_frozen_service_is_shown_as_sleeping() {
     assert!(why.contains("It is asleep") && why.contains("port 80, which is open") && problems(&lab).is_empty(), "{why}");
     assert!(cluster(&lab, "why idle").contains("It is asleep"), "a diagnosis must not wake it");
 }
+
+#[test]
+fn a_deploy_does_not_succeed_while_its_clients_reach_a_closed_port() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    let project = cluster_lab::project::Project::new(&lab, "app");
+    let deploy = |port: u16, flags: &str| {
+        let service = format!("image: web, ports: ['8080:80'], volumes: [data:/data], environment: [PORT={port}]");
+        project.write("compose.yaml", &format!("services:\n  site: {{{service}}}\nvolumes: {{data: }}"));
+        project.try_run(&lab, "m1", &format!("deploy {flags}"))
+    };
+    assert_eq!(deploy(80, "").code, 0);
+    let waited = deploy(81, "--timeout 15s");
+    assert!(waited.code != 0 && waited.err.contains("the container listens on port 81"), "{waited:?}");
+    lab.until("the service is down", || (lab.list("m1", &["service", "ls"])[0]["Health"] == "down").then_some(()));
+    let repeated = deploy(81, "");
+    assert!(repeated.code == 7 && repeated.err.contains("change the target port to 81"), "{repeated:?}");
+    assert_eq!(deploy(80, "").code, 0);
+}
