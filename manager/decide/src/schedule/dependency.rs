@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use cluster_types::{Cause, Dependency, DependencyCondition, Service, ServiceId, ServiceSpec, Task, TaskState, bug, wording};
 
 use crate::base::draft::Draft;
+use crate::base::node_loss::is_lost;
 use crate::base::obstacle::Obstacle;
 use crate::base::stale::needs_restart;
 
@@ -52,7 +53,8 @@ fn satisfies(draft: &Draft<'_>, service: &Service, task: &Task, condition: Depen
             service.spec.compose().is_some() && task.status.container.as_ref().is_some_and(|container| container.pid.is_some())
         }
         DependencyCondition::Started => state == TaskState::Running || state == TaskState::Complete,
-        DependencyCondition::Healthy => task.status.is_serving(),
+        // The last report of a task on a lost node says nothing about its health now.
+        DependencyCondition::Healthy => task.status.is_serving() && !is_lost(task.node.and_then(|node| draft.node(node))),
         // A completion counts only for the spec that the task ran.
         DependencyCondition::Completed => {
             state == TaskState::Complete && draft.spec_of(task).is_some_and(|spec| spec.task == service.spec.task)
@@ -161,6 +163,22 @@ mod tests {
         };
         bed.settle_checked(|bed| assert!(has_new(bed, db, TaskState::Running) || !has_new(bed, web, TaskState::Assigned)));
         assert!(has_new(&bed, web, TaskState::Running));
+    }
+
+    #[test]
+    fn a_dependency_on_a_lost_node_is_not_healthy() {
+        let (mut bed, mut web) = (Testbed::new(2), testbed::spec("web", 1));
+        let db = bed.create(1, testbed::with_volume("db", "data"));
+        bed.settle();
+        let home = bed.wanted(db)[0].node.unwrap().bits();
+        bed.set_node(home, NodeState::Down);
+        web.depends_on = vec![Dependency { service: "db".to_owned(), condition: DependencyCondition::Healthy }];
+        let web = bed.create(2, web);
+        bed.settle();
+        assert_eq!(bed.running(web).len(), 0);
+        bed.set_node(home, NodeState::Ready);
+        bed.settle();
+        assert_eq!(bed.running(web).len(), 1);
     }
 
     #[test]
