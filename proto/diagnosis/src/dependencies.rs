@@ -62,7 +62,8 @@ pub(crate) fn follow(replica: &Replica<'_>, mut finding: Finding, dependents: &[
 }
 
 /// Gives the failures of a service that has started a root cause, if a service that it needs is down.
-/// Failed and slow requests can also come from an undeclared one: a service in the same stack that has no route.
+/// Failed and slow requests can also come from an undeclared one: a service in the same stack that has no route,
+/// and that has a volume or no published port.
 pub(crate) fn attribute(snapshot: &Snapshot, service: &ServiceFacts, diagnosis: &mut Diagnosis, dependents: &[&str]) {
     use FindingKind::{Crashing, Exited, JobFailed, LogPattern, NotReady, RequestsFailing, ScalingStopped, Slow, Unhealthy, UpdatePaused};
     let (chain, stack) = ([dependents, &[service.name()]].concat(), stack_of(&service.spec().labels));
@@ -75,7 +76,11 @@ pub(crate) fn attribute(snapshot: &Snapshot, service: &ServiceFacts, diagnosis: 
         theirs.findings.first().map(|first| Box::new(first.root().clone()))
     };
     let dependency = || service.spec().dependencies().filter_map(|name| snapshot.service(name)).find_map(outage);
-    let is_backend = |other: &&ServiceFacts| stack.is_some() && stack_of(&other.spec().labels) == stack && other.spec().routes.is_empty();
+    let is_backend = |other: &&ServiceFacts| {
+        let spec = other.spec();
+        let has_own_clients = !spec.routes.is_empty() || !spec.ports.is_empty() && spec.task.container.volumes().next().is_none();
+        stack.is_some() && stack_of(&spec.labels) == stack && !has_own_clients
+    };
     let neighbor = || snapshot.services.iter().filter(is_backend).find_map(outage);
     for finding in diagnosis.findings.iter_mut().filter(|finding| finding.severity == Severity::Failing) {
         finding.root_cause = match finding.kind {

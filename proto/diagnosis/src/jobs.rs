@@ -72,7 +72,7 @@ fn describe_run(snapshot: &Snapshot, service: &ServiceFacts, status: &JobStatus)
 fn failed(snapshot: &Snapshot, service: &ServiceFacts, status: &JobStatus) -> Finding {
     let (name, run) = (service.name(), status.iteration - u64::from(status.is_running()));
     let opening = match status.next {
-        _ if status.is_running() => format!("The job {name} is running again, but its previous run failed"),
+        _ if status.is_running() => format!("The job {name} has a new run, but its previous run failed"),
         Some(at) => format!("The last run of the job {name} failed, and the next one is due {}", snapshot.due(at)),
         None => format!("The job {name} failed and will not be retried"),
     };

@@ -63,8 +63,9 @@ fn measured(service: &Service, kind: FindingKind, rule: Rule, headline: String) 
 fn errors(service: &Service, route: &str, [all, recent]: &[ResponseStats; 2], thresholds: &Thresholds) -> Option<Finding> {
     let (name, share) = (&service.spec.name, recent.errors() as f64 / recent.count().max(1) as f64);
     let is_significant = all.errors() >= MIN_RESPONSES;
-    // A quiet route needs the whole window to collect enough errors.
-    let is_lasting = all.errors() >= MIN_ERRORS && all.errors() as f64 > thresholds.error_rate * all.count() as f64;
+    // A quiet route needs the whole window to collect enough errors. Two are enough if nothing has worked between them.
+    let has_enough = all.errors() >= MIN_ERRORS || all.errors() == all.count() && all.errors() > recent.errors();
+    let is_lasting = has_enough && all.errors() as f64 > thresholds.error_rate * all.count() as f64;
     if share <= thresholds.error_rate || recent.errors() < MIN_ERRORS && !is_significant && !is_lasting {
         return None;
     }
@@ -110,7 +111,9 @@ fn has_neighbor_returned(view: &View, service: &Service, now: Timestamp) -> bool
 }
 
 fn with_suspected_deploy(mut finding: Finding, view: &View, service: &Service, now: Timestamp) -> Finding {
-    let deploy = service.history.last().filter(|last| last.number > 1 && last.restores.is_none() && now.since(last.at) < DEPLOY_SUSPICION);
+    let deploy = service.history.last().filter(|last| last.restores.is_none() && now.since(last.at) < DEPLOY_SUSPICION);
+    let before = service.history.iter().rev().nth(1).and_then(|revision| view.spec(service.id, revision.spec_version));
+    let deploy = deploy.filter(|_| before.is_some_and(|before| before.task != service.spec.task || before.routes != service.spec.routes));
     let Some(deploy) = deploy.filter(|_| !has_neighbor_returned(view, service, now)) else { return finding };
     let message = if deploy.author.message.is_empty() { String::new() } else { format!(" ({})", deploy.author.message) };
     finding.evidence.push(format!("Revision {}{message} was deployed {} ago by {}.", deploy.number, age(deploy.at, now), deploy.author.by));
