@@ -101,6 +101,11 @@ fn unavailable_volume(replica: &Replica<'_>, view: &VolumeFacts) -> Option<Findi
         Some(at) => format!("The newest backup of volume {volume} is {} old, and a restore loses the later writes.", snapshot.since(at)),
         None => format!("Volume {volume} has no backup."),
     });
+    if matches!(finding.origin, Some(Origin::NodeDown(_))) {
+        finding = finding.with_detail(format!(
+            "If only the daemon or the network of {host} has failed, {name} is still running, so check {host} first."
+        ));
+    }
     if let Some(remedy) = &view.remedy {
         finding.next.push(NextStep { description: format!("{condition}{}", remedy.description), ..remedy.clone() });
         return Some(finding);

@@ -108,7 +108,7 @@ pub(super) fn merge(group: &[&Condition]) -> Problem {
     let needs_data = |it: &&&Condition| cause.rule == Rule::NodeDown && matches!(it.finding, Some((_, FindingKind::VolumeUnavailable)));
     let urgent = group.iter().find(needs_data).map_or(cause, |it| &it.problem);
     let mut seen = BTreeSet::from([&cause.summary]);
-    let first = cause.details.iter().chain([&urgent.summary]).chain(urgent.details.iter().take(2));
+    let first = cause.details.iter().chain([&urgent.summary]).chain(urgent.details.iter().take(3));
     let mut lines = first.chain(all().map(|problem| &problem.summary)).filter(|line| seen.insert(line));
     let mut details: Vec<String> = lines.by_ref().take(MAX_DETAILS).map(|line| one_line(line)).collect();
     details.extend(Some(lines.count()).filter(|more| *more > 0).map(|more| format!("and {more} more")));

@@ -343,6 +343,15 @@ pub(crate) fn describe_effects(view: &View, replaced: &[NamedId], emptied: &[Nam
     let stopped = [replaced.as_slice(), &emptied].concat();
     let users: Vec<String> = tasks_using(view, &stopped).filter_map(|task| Some(task.name(&view.spec_of(task)?.name))).collect();
     lines.extend((!users.is_empty()).then(|| format!("These tasks will be stopped and started again: {}.", users.join(", "))));
+    let lost =
+        replaced.iter().filter_map(|named| view.node(named.content.volume()?.node?)).find(|node| node.status.state == NodeState::Down);
+    lines.extend(lost.map(|node| {
+        format!(
+            "Make sure that {} is off. If only its daemon or its network has failed, its containers keep running and accept \
+             writes that the restored volume will lack; then start the daemon or repair the network instead.",
+            node.description.hostname
+        )
+    }));
     let is_kept = replaced.iter().any(|named| keeping_node(view, named).is_some());
     lines.extend(is_kept.then(|| "The current data will be kept in another volume.".to_owned()));
     lines
