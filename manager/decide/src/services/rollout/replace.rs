@@ -20,7 +20,7 @@ use crate::schedule;
 pub(super) fn replace(draft: &mut Draft<'_>, service: &Service, config: UpdateConfig, place: &StaleSlot<'_>) {
     let slot = place.slot;
     let SlotKey { slot: number, node } = slot.key();
-    let runs = slot.wanted().rfind(|task| task.status.state == TaskState::Running).filter(|_| !place.has_failed);
+    let runs = kept_task(draft, slot).filter(|_| !place.has_failed);
     for task in slot.wanted().filter(|task| runs.is_none_or(|runs| runs.id != task.id)) {
         draft.stop(task);
     }
@@ -30,6 +30,15 @@ pub(super) fn replace(draft: &mut Draft<'_>, service: &Service, config: UpdateCo
     let waits = !starts_first && (runs.is_some() || slot.0.iter().any(|task| stop_timeout::may_run(draft, task)));
     let desired = if waits { DesiredState::Ready } else { DesiredState::Running };
     draft.create(service, NewTask { slot: number, node, desired, ..NewTask::running() });
+}
+
+/// Returns the task that keeps running until its replacement is ready. If a superseded update has a task on
+/// probation, that one has not proved itself, and the older one has the traffic.
+fn kept_task<'a>(draft: &Draft<'_>, slot: Slot<'a>) -> Option<&'a Arc<Task>> {
+    let newest = slot.wanted().rfind(|task| task.status.state == TaskState::Running)?;
+    let has_probation = draft.spec_of(newest).and_then(|spec| spec.compose()).is_some_and(|options| options.has_probation);
+    let has_traffic = |old: &&Arc<Task>| has_probation && old.spec_version < newest.spec_version && old.status.is_serving();
+    slot.wanted().find(has_traffic).or(Some(newest))
 }
 
 /// Returns the reason if start-first order is requested but impossible, because the old and new

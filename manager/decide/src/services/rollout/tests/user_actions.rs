@@ -153,3 +153,18 @@ fn a_job_has_no_rolling_update() {
     bed.settle();
     assert_eq!(state(&bed, job), None);
 }
+
+#[test]
+fn a_release_during_a_probation_keeps_the_proven_task() {
+    let (mut bed, web) = settled(1, 1, |spec| {
+        spec.update.order = UpdateOrder::StartFirst;
+        spec.task.container.compose = Some(Box::new(cluster_types::ComposeOptions { has_probation: true, ..Default::default() }));
+    });
+    image(&mut bed, web, "web:2");
+    run_until(&mut bed, |bed| running(bed, web, "web:2").len() == 1);
+    image(&mut bed, web, "web:3");
+    bed.pass();
+    assert_eq!([1, 2].map(|number| running(&bed, web, &format!("web:{number}")).len()), [1, 0]);
+    bed.settle();
+    assert!(all_run(&bed, web, "web:3", 1));
+}
