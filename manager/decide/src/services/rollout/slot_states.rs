@@ -105,8 +105,7 @@ impl<'a> UpdateSlotStates<'a> {
     /// Returns whether the slot's old task still serves in place of `newest`. After the first batch
     /// has proved healthy, a new task no longer has to outlast the monitor period.
     fn is_on_probation(&self, draft: &mut Draft<'_>, staleness: &mut Staleness, slot: Slot<'_>, newest: &Task) -> bool {
-        let is_old = |task: &&Arc<Task>| task.spec_version < newest.spec_version && task.status.is_serving();
-        let Some(old) = slot.wanted().filter(is_old).find(|task| staleness.is_stale(draft, task)) else { return false };
+        let Some(old) = serving_predecessor(draft, staleness, slot, newest) else { return false };
         probation::lasts(draft, old, newest, if self.is_proven { Duration::ZERO } else { self.config.monitor })
     }
 
@@ -183,7 +182,9 @@ impl<'a> UpdateSlotStates<'a> {
         let mut first = true;
         for task in slot.0.iter().filter(|task| task.life.ended_at > self.forgiven && task.spec_version > self.base) {
             let has_completed = task.status.state == TaskState::Complete && draft.spec_of(task).is_some_and(|spec| spec.may_complete());
-            if has_completed || !failed_early(task, self.config.monitor) || staleness.is_stale(draft, task) {
+            let has_failed = has_exited(task)
+                && (is_short_lived(task, self.config.monitor) || serving_predecessor(draft, staleness, slot, task).is_some());
+            if has_completed || !has_failed || staleness.is_stale(draft, task) {
                 continue;
             }
             if first && task.life.ended_at > self.counted_before {
@@ -226,12 +227,20 @@ fn is_stranded(draft: &Draft<'_>, slot: Slot<'_>, new: &Task) -> bool {
     new.node.is_none() && has_reason() && slot.0.iter().rfind(|old| old.node.is_some()).is_some_and(has_lost_node)
 }
 
-/// Returns whether a task exited on its own before the monitor period ended. This includes failing
-/// to start and completing too soon.
-fn failed_early(task: &Task, monitor: Duration) -> bool {
-    let by_itself = matches!(task.status.state, TaskState::Failed | TaskState::Rejected | TaskState::Complete);
-    let Some(ended) = task.life.ended.filter(|_| by_itself) else { return false };
-    task.life.ran.is_none_or(|ran| ended.since(ran) < monitor && !bug!(MonitorNotCounted))
+/// Returns the outdated task that keeps serving until `new` takes over. If `new` exits before that, it has
+/// failed, however long it ran.
+fn serving_predecessor<'a>(draft: &Draft<'_>, staleness: &mut Staleness, slot: Slot<'a>, new: &Task) -> Option<&'a Arc<Task>> {
+    slot.wanted().find(|task| task.spec_version < new.spec_version && task.status.is_serving() && staleness.is_stale(draft, task))
+}
+
+/// Returns whether a task ended on its own. This includes failing to start and completing.
+fn has_exited(task: &Task) -> bool {
+    task.life.ended.is_some() && matches!(task.status.state, TaskState::Failed | TaskState::Rejected | TaskState::Complete)
+}
+
+/// Returns whether a task that has ended did not outlast the monitor period.
+fn is_short_lived(task: &Task, monitor: Duration) -> bool {
+    task.life.ran.zip(task.life.ended).is_none_or(|(ran, ended)| ended.since(ran) < monitor && !bug!(MonitorNotCounted))
 }
 
 /// Detects a slot that a superseded update left without a running task, and returns that update's

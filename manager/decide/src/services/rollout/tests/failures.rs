@@ -310,3 +310,22 @@ fn without_an_earlier_revision_the_update_pauses_instead_of_rolling_back() {
     run_until(&mut bed, |bed| state(bed, web) == Some(UpdateState::Paused));
     assert!(status(&bed, web).message.ends_with("there is no earlier revision to roll back to"), "{}", status(&bed, web).message);
 }
+
+#[test]
+fn a_task_that_exits_before_it_takes_over_has_failed_however_long_it_ran() {
+    let (mut bed, web) = settled(1, 1, |spec| {
+        (spec.update.order, spec.update.failure_action) = (UpdateOrder::StartFirst, FailureAction::Rollback);
+        let options = ComposeOptions { has_probation: true, traffic_ports: [80].into(), ..ComposeOptions::default() };
+        spec.task.container.compose = Some(Box::new(options));
+    });
+    let old = running(&bed, web, "web:1").remove(0);
+    let listening = TaskStatus { container: Some(ContainerStatus { is_listening: true, ..Default::default() }), ..old.status.clone() };
+    bed.apply(vec![Change::Task(old.id, TaskStep::Report(old.node.unwrap(), listening))]);
+    let task = first_new(&mut bed, web);
+    bed.advance(Duration::from_secs(15));
+    bed.pass();
+    end_with_output(&mut bed, &task, TaskState::Failed, "");
+    bed.settle();
+    assert_eq!(state(&bed, web), Some(UpdateState::RollbackCompleted));
+    assert_eq!(running(&bed, web, "web:1")[0].id, old.id);
+}
