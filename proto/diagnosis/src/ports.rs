@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use cluster_types::activity::{ContainerPort, Listeners};
-use cluster_types::{PublishMode, PublishedPort, Route, Task};
+use cluster_types::{PublishMode, PublishedPort, Route, ServiceState, Task};
 
 use crate::exits::with_change_step;
 use crate::phrases::list;
@@ -87,9 +87,15 @@ impl<'a> ClosedPort<'a> {
         let instead = if open.is_empty() { String::new() } else { format!("; the container listens on {}", port_list(&open)) };
         let finding = report(format!("{summary}{instead}.")).with_evidence(local);
         let with_log = |finding| Finding { log_task: Some(task.id), ..finding }.with_logs_step();
-        let works_elsewhere = snapshot.serving(service).filter_map(|other| listeners(service, other)).any(|it| it.open.contains(&target));
+        let working = snapshot.serving(service).filter(|other| listeners(service, other).is_some_and(|it| it.open.contains(&target)));
+        let is_outdated = |task: &Task| service.outdated.contains(&task.spec_version);
+        let working = BTreeSet::from_iter(working.map(is_outdated));
         match (self.entrance, open.first()) {
-            _ if works_elsewhere => {
+            // A restart would give all replicas the same revision, which may be the broken one.
+            _ if working.len() == 1 && !working.contains(&is_outdated(task)) => {
+                with_revision_steps(if open.is_empty() { with_log(finding) } else { finding }, service, is_outdated(task))
+            }
+            _ if !working.is_empty() => {
                 with_log(finding).with_step("or replace the containers", format!("cluster service restart {}", service.name()))
             }
             (Entrance::Port(port), _) if !self.is_unreachable => {
@@ -107,6 +113,15 @@ fn port_list(ports: &[ContainerPort]) -> String {
     let names =
         ports.iter().take(MAX_NAMED_PORTS).copied().map(port_name).chain((ports.len() > MAX_NAMED_PORTS).then(|| "others".to_owned()));
     format!("port{} {}", if ports.len() == 1 { "" } else { "s" }, list(names))
+}
+
+/// Adds the steps for a port that is open only in the replicas of the other revision.
+fn with_revision_steps(finding: Finding, service: &ServiceFacts, is_outdated: bool) -> Finding {
+    let finding = finding.with_step("return to the previous revision", format!("cluster service rollback {}", service.name()));
+    match is_outdated && service.state == ServiceState::Canary {
+        true => finding.with_step("or update the other replicas", format!("cluster rollout promote {}", service.name())),
+        false => finding,
+    }
 }
 
 fn with_port_step(finding: Finding, service: &ServiceFacts, entrance: Entrance<'_>, port: u16) -> Finding {

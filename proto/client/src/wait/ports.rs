@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use cluster_diagnosis::{Finding, Severity};
+use cluster_types::UpdateState;
 use tokio::time::{Instant, timeout};
 
 use super::progress::{ProgressUpdate, WaitOutcome};
@@ -14,17 +15,23 @@ const LISTEN_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long the leader may take to ask the nodes.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Remembers since when a target port has been closed.
+/// Remembers since when a target port has been closed, and the last finding about it.
 #[derive(Debug, Default)]
-pub(super) struct PortCheck(Option<Instant>);
+pub(super) struct PortCheck(Option<(Instant, Finding)>);
 
 impl PortCheck {
-    /// Delays or fails a wait that has reached its goal. A container that listens on no port at all does not
-    /// count, because it may still be starting, or may not be a server.
+    /// Delays or fails a wait that has reached its goal or its canary stage. A container that listens on no
+    /// port at all does not count, because it may still be starting, or may not be a server.
     pub(super) async fn apply(&mut self, client: &Client, service: &ServiceView, step: ProgressUpdate) -> ProgressUpdate {
         let has_entrances = !service.spec().ports.is_empty() || !service.spec().routes.is_empty();
-        if !has_entrances || step.verdict != WaitOutcome::Reached {
+        let has_canaries = service.service.update.as_ref().is_some_and(|update| update.state == UpdateState::Canary);
+        let would_succeed = step.verdict == WaitOutcome::Reached || has_canaries && matches!(step.verdict, WaitOutcome::Finished(..));
+        if !has_entrances || !would_succeed {
             return step;
+        }
+        // A service that is scaled to zero meanwhile has the same fault when it starts again.
+        if let Some((_, finding)) = self.0.as_ref().filter(|_| step.goal == 0) {
+            return ProgressUpdate { verdict: WaitOutcome::Failed(failure(service.name(), finding)), ..step };
         }
         let findings = timeout(RESPONSE_TIMEOUT, findings_of(client, service.name())).await.ok().and_then(Result::ok);
         let Some(finding) = findings.into_iter().flatten().find(Finding::is_misdirected) else {
@@ -32,17 +39,17 @@ impl PortCheck {
             return step;
         };
         // A port that was already a failure at the first check has had its time.
-        let is_final = self.0.map_or(finding.severity == Severity::Failing, |since| since.elapsed() >= LISTEN_TIMEOUT);
-        let first = self.0.is_none();
-        self.0.get_or_insert_with(Instant::now);
+        let since = self.0.as_ref().map(|(since, _)| *since);
+        let is_final = since.map_or(finding.severity == Severity::Failing, |since| since.elapsed() >= LISTEN_TIMEOUT);
+        self.0 = Some((since.unwrap_or_else(Instant::now), finding.clone()));
         let verdict = if is_final { WaitOutcome::Failed(failure(service.name(), &finding)) } else { WaitOutcome::InProgress };
-        let lines = step.lines.iter().cloned().chain(first.then(|| format!("{}: {}", service.name(), finding.summary))).collect();
+        let lines = step.lines.iter().cloned().chain(since.is_none().then(|| format!("{}: {}", service.name(), finding.summary))).collect();
         ProgressUpdate { verdict, lines, now: finding.summary, ..step }
     }
 }
 
 fn failure(name: &str, finding: &Finding) -> Failure {
-    let failure = Failure::new("E0301", format!("{name} is running, but its clients cannot reach it")).exit(Exit::Tasks);
+    let failure = Failure::new("E0301", format!("{name} is running, but some of its traffic goes to a closed port")).exit(Exit::Tasks);
     finding
         .next
         .iter()

@@ -302,3 +302,25 @@ fn a_deploy_does_not_succeed_while_its_clients_reach_a_closed_port() {
     assert!(repeated.code == 7 && repeated.err.contains("change the target port to 81"), "{repeated:?}");
     assert_eq!(deploy(80, "").code, 0);
 }
+
+#[test]
+fn a_release_on_the_wrong_port_does_not_succeed_as_a_canary_or_by_going_to_sleep() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    let project = cluster_lab::project::Project::new(&lab, "app");
+    let deploy = |service: &str, port: u16, flags: &str| {
+        project.write("compose.yaml", &format!("services:\n  {service}, image: web, environment: [PORT={port}]}}"));
+        project.try_run(&lab, "m1", &format!("deploy {flags}"))
+    };
+    let site = "site: {ports: ['8080:80'], x-canary: 1, deploy: {replicas: 2}";
+    assert_eq!(deploy(site, 80, "").code, 0);
+    let canary = deploy(site, 81, "--timeout 20s");
+    assert!(canary.code != 0 && canary.err.contains("the container listens on port 81"), "{canary:?}");
+    let why = lab.try_run("m1", &["why", "app-site"]).out;
+    assert!(why.contains("next: return to the previous revision") && !why.contains("service restart"), "{why}");
+
+    let sleeper = "shop: {x-route: 'http://shop.test,port=80', x-autoscale: 0..2, x-sleep-after: 15s";
+    assert_eq!(deploy(sleeper, 80, "--yes").code, 0);
+    lab.until("the service is stopped", || lab.run_ok("m1", &["service", "ls"]).out.contains("0/0").then_some(()));
+    let asleep = deploy(sleeper, 81, "--yes");
+    assert!(asleep.code == 7 && asleep.err.contains("closed port"), "{asleep:?}");
+}
