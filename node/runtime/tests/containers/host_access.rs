@@ -58,7 +58,8 @@ async fn device_nodes_are_not_created_inside_bind_mounts() {
 async fn a_privileged_container_has_all_host_capabilities_and_no_restrictions() {
     let host = Host::new().await;
     let script = format!(
-        "{STATUS}; busybox mount -t tmpfs none /tmp && echo mounted; (: </dev/loop7) && echo device; cat /proc/timer_list | head -c 5; \
+        "exec 2>&1; {STATUS}; busybox mount -t tmpfs none /tmp && echo mounted; (: </dev/loop7) && echo device; \
+         cat /proc/timer_list | head -c 5; \
          test -w /proc/sys/kernel/panic && busybox mount | grep -E ' /(sys|proc/sys) ' | cut -d' ' -f3,6 | cut -d, -f1"
     );
     // A privileged container gets all the capabilities that the host has.
