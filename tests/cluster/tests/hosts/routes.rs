@@ -90,7 +90,9 @@ fn routes_follow_the_port_of_a_built_image_and_keep_the_path() {
     std::fs::create_dir(lab.world_path("app")).unwrap();
     std::fs::write(&file, BUILT_FILE).unwrap();
     std::fs::write(lab.world_path("app/Dockerfile"), "FROM site\nENV PORT=3000\nEXPOSE 3000\n").unwrap();
-    let warnings = lab.run_ok("m1", &["deploy", "--yes", "-f", &file]).err;
+    let deploy = lab.try_run("m1", &["deploy", "--yes", "--timeout", "15s", "-f", &file]);
+    assert!(deploy.code != 0, "the route to wrong.test leads to a closed port: {deploy:?}");
+    let warnings = deploy.err;
     assert!(warnings.contains("the route is closed") && warnings.contains("htpasswd"), "{warnings}");
     let plan = lab.run_ok("m1", &["plan", "-f", &file]);
     assert!(!(plan.out + &plan.err).contains("routes:"));
