@@ -230,7 +230,7 @@ impl Manager {
             }
             RelayMessage::Done => self.copy_volume(id, place + 1, context),
             RelayMessage::Failed(reason) => self.abort_move(id, &reason, context),
-            RelayMessage::Disconnected => self.abort_move(id, &format!("the node of errand {relay_id} is gone"), context),
+            RelayMessage::Disconnected => self.abort_move(id, &format!("the node of relay {relay_id} is gone"), context),
             _ => {}
         }
     }
