@@ -4,7 +4,7 @@
 use std::io::ErrorKind;
 use std::net::SocketAddrV4;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use aws_lc_rs::digest::{SHA256, digest};
@@ -23,6 +23,9 @@ use crate::refusal::{PortHistory, Refusal};
 const EJECTION_THRESHOLD: u32 = 5;
 const BASE_EJECTION_TIME: Duration = Duration::from_secs(5);
 const MAX_EJECTION_TIME: Duration = Duration::from_secs(60);
+/// A replica hangs if this many requests in a row have timed out, the last one within [`HANG_MEMORY`].
+const HANG_THRESHOLD: u32 = 3;
+const HANG_MEMORY: Duration = Duration::from_secs(60);
 /// The interval between liveness probes of a draining replica, and the number of consecutive
 /// failures after which its connections are aborted.
 const DRAIN_PROBE_INTERVAL: Duration = Duration::from_millis(500);
@@ -41,6 +44,8 @@ pub(crate) struct Replica {
     inherited_ports: Vec<u16>,
     open: AtomicUsize,
     is_gone: AtomicBool,
+    /// The number of requests that have timed out since the last complete response, and when the last one did.
+    timeouts: (AtomicU32, Mutex<Option<Instant>>),
     /// The time at which the replica left the view, and its drain timeout.
     notice: watch::Sender<Option<(Instant, Duration)>>,
     record: Mutex<ReplicaHealth>,
@@ -64,9 +69,9 @@ impl Replica {
     pub(crate) fn new(service: ServiceId, view: EndpointView, inherited_ports: Vec<u16>) -> Self {
         let sum = digest(&SHA256, format!("{service}{}", view.address).as_bytes());
         let mark = sum.as_ref()[..8].iter().map(|byte| format!("{byte:02x}")).collect();
-        let (cords, open, is_gone, notice, record, pools) = Default::default();
+        let (cords, open, is_gone, timeouts, notice, record, pools) = Default::default();
         let revision = view.replica.as_ref().map_or(0, |replica| replica.revision).into();
-        Self { view, mark, cords, revision, since: Instant::now(), inherited_ports, open, is_gone, notice, record, pools }
+        Self { view, mark, cords, revision, since: Instant::now(), inherited_ports, open, is_gone, timeouts, notice, record, pools }
     }
 
     pub(crate) fn revision(&self) -> u64 {
@@ -122,6 +127,24 @@ impl Replica {
         let mut record = self.record.lock();
         let time = record.out.map_or(BASE_EJECTION_TIME, |(_, before)| (2 * before).min(MAX_EJECTION_TIME));
         record.out = Some((now + time, time));
+    }
+
+    /// Records how a request has ended. Unlike a failed attempt, a timeout can follow the start of a good response.
+    pub(crate) fn record_end(&self, has_timed_out: bool) {
+        let (count, last) = &self.timeouts;
+        if has_timed_out {
+            count.fetch_add(1, Ordering::Relaxed);
+            *last.lock() = Some(Instant::now());
+        } else if count.load(Ordering::Relaxed) > 0 {
+            count.store(0, Ordering::Relaxed);
+        }
+    }
+
+    /// Returns whether the replica no longer responds. Its open requests make load balancing avoid it, so it
+    /// hardly shows in its route's share of errors.
+    pub(crate) fn hangs(&self, now: Instant) -> bool {
+        let (count, last) = &self.timeouts;
+        count.load(Ordering::Relaxed) >= HANG_THRESHOLD && last.lock().is_some_and(|at| now - at < HANG_MEMORY)
     }
 
     /// Returns how long the replica has been failing without a success.

@@ -116,7 +116,9 @@ impl UpstreamService {
         let complete = |counted: RouteTraffic| {
             let is_its = |replica: &&Arc<Replica>| replica.revision() == counted.revision;
             let open = self.replicas.iter().filter(is_its).map(|replica| replica.in_flight() as u64).sum();
-            let ejected = self.ejected(Instant::now()).filter(is_its).map(|replica| replica.view.hostname.to_string()).collect();
+            let now = Instant::now();
+            let is_avoided = |replica: &&Arc<Replica>| replica.load(None, now).is_out || self.replicas.len() > 1 && replica.hangs(now);
+            let ejected = self.replicas.iter().filter(is_its).filter(is_avoided).map(|replica| replica.view.hostname.to_string()).collect();
             RouteTraffic { service: self.view.name.clone(), open, ejected, ..counted }
         };
         self.book.counts().into_iter().map(complete).collect()

@@ -280,6 +280,9 @@ impl Drop for RequestRecorder {
             (_, false) => {}
         }
         let (book, begun, record) = &mut *self.0;
+        if let Some(replica) = record.tries.last.as_ref().filter(|_| record.status != CLIENT_CLOSED_REQUEST) {
+            replica.record_end(record.status == 504);
+        }
         let (words, mut pages) = (std::mem::take(&mut record.words), book.0.lock());
         pages.count(record);
         let over = (pages.last.len() + 1).saturating_sub(pages.room.max(1));

@@ -172,16 +172,16 @@ pub fn unapplied_labels(service: &str, mut reasons: impl Iterator<Item = String>
     Some(finding.with_evidence(reasons).with_step("check the routes", "cluster route ls"))
 }
 
-/// Describes the replicas to which routers have stopped sending requests, as pairs of a host and a replica.
+/// Describes the replicas that routers avoid because their requests fail, as pairs of a host and a replica.
 #[must_use]
 pub fn ejected_replicas(service: &str, ejections: &BTreeSet<(String, String)>) -> Option<Finding> {
-    let describe =
-        |(host, replica): &(String, String)| format!("The router on {host} has temporarily stopped sending requests to {replica}.");
+    let describe = |(host, replica): &(String, String)| format!("The router on {host} avoids {replica}, which fails or does not respond.");
     (!ejections.is_empty()).then(|| {
         Finding::new(FindingKind::RequestsFailing, Severity::Failing, service, format!("Recent requests to {service} have failed."))
-            .with_attention(Attention::Problem)
+            .with_rule(Rule::RouteErrors, format!("requests to some replicas of service {service} fail"))
             .with_evidence(ejections.iter().take(MAX_EJECTIONS).map(describe))
-            .with_step("read the access log", format!("cluster logs --access-log {service}"))
+            .with_step("list the failed requests", format!("cluster requests --status 5xx --group-by replica {service}"))
+            .with_step("replace the containers", format!("cluster service restart {service}"))
             .with_logs_step()
     })
 }

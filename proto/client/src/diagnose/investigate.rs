@@ -49,9 +49,9 @@ pub async fn investigate(client: &Client, reference: &str, now: Timestamp) -> Re
         findings = old_managers::findings(client, now, &services, (facts, &focus), &explained.routes).await?;
     }
     findings.splice(..0, unmatched);
-    explained.routes.extend(ejections.iter().map(|(host, replica)| {
-        format!("on {host}: the router has temporarily stopped sending requests to {replica} because recent requests failed")
-    }));
+    explained
+        .routes
+        .extend(ejections.iter().map(|(host, replica)| format!("on {host}: the router avoids {replica} because recent requests failed")));
     if has_leader {
         join_all(findings.iter_mut().take(MAX_LOGS).map(|finding| add_output(client, finding))).await;
         if let Some(finding) = findings.iter_mut().find(|finding| finding.kind == FindingKind::RequestsFailing) {
