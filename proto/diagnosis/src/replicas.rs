@@ -92,9 +92,12 @@ impl Replica<'_> {
     /// Returns for how long no earlier task of the slot has run. A new task does not end an outage until it serves.
     fn vacancy(&self) -> Duration {
         let (now, earlier) = (self.snapshot.now, || self.earlier.iter().filter(|task| task.desired != DesiredState::Remove));
-        let ends = earlier()
-            .filter(|task| task.life.ran.is_some())
-            .map(|task| if task.status.state.is_terminal() { changed_at(task) } else { now });
+        let end = |task: &&Task| match self.snapshot.node(task.node) {
+            _ if task.status.state.is_terminal() => changed_at(task),
+            Some(node) if node.status.state != NodeState::Down => now,
+            lost => lost.map_or(changed_at(task), |node| node.status.since),
+        };
+        let ends = earlier().filter(|task| task.life.ran.is_some()).map(end);
         now.since(ends.max().or_else(|| earlier().map(|task| task.meta.created).min()).unwrap_or(now))
     }
 
