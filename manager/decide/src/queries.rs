@@ -8,5 +8,6 @@ pub(crate) mod holds;
 pub(crate) mod parents;
 pub(crate) mod replacements;
 pub mod routes;
+pub(crate) mod targets;
 pub mod users;
 pub mod volumes;

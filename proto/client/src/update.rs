@@ -3,7 +3,7 @@
 //! caller can pass to [`crate::wait::wait`].
 
 use cluster_api::pb;
-use cluster_types::{Revision, ServiceMode, ServiceSpec, Version};
+use cluster_types::{Revision, Service, ServiceMode, ServiceSpec, TaskSpec, Version};
 
 use crate::client::if_supported;
 use crate::wait::progress::WaitGoal;
@@ -62,6 +62,7 @@ pub async fn update_spec(
         let service = client.one::<ServiceView>(reference).await?;
         let ended = client.ended_task_ids(&service).await?;
         let spec = edit(service.spec())?;
+        keep_canaries(&service.service, &spec)?;
         crate::settings::require_support_for(client, &spec).await?;
         let request = pb::UpdateServiceRequest {
             reference: service.service.id.to_string(),
@@ -82,6 +83,19 @@ pub async fn update_spec(
         let goal = WaitGoal { ended, run, ..goal_of_change(&service, &service_from_response(response.service)?) };
         return Ok(Accepted { goal, previous_replicas: service.spec().mode.tasks().unwrap_or_default(), warnings: response.warnings });
     }
+}
+
+/// Refuses a restart that would give all replicas the containers of the canaries without a promotion. Other
+/// containers are a new release, which supersedes the canaries.
+fn keep_canaries(service: &Service, new: &ServiceSpec) -> Result<(), Failure> {
+    let (name, old) = (&service.spec.name, &service.spec.task);
+    let is_restart = new.task.force_update != old.force_update && TaskSpec { force_update: old.force_update, ..new.task.clone() } == *old;
+    if !is_restart || !service.holds_canaries() || new.update.canary > 0 {
+        return Ok(());
+    }
+    Err(Failure::new("E0420", format!("cannot restart {name}: all replicas would get the release of its canaries, which is not promoted"))
+        .fix(format!("update all replicas: cluster rollout promote {name}"))
+        .fix(format!("or remove the canaries: cluster service rollback {name}")))
 }
 
 /// Returns the goal to wait for after a change. To decide whether tasks will be replaced, it

@@ -172,6 +172,8 @@ pub struct Finding {
     pub origin: Option<Origin>,
     /// The name of the only route that is affected.
     pub route: Option<String>,
+    /// Whether a command that waits for the service must not succeed, although all replicas are running.
+    pub blocks_success: bool,
 }
 
 impl Finding {
@@ -193,6 +195,7 @@ impl Finding {
             details: Vec::new(),
             origin: None,
             route: None,
+            blocks_success: false,
         }
     }
 
@@ -237,13 +240,6 @@ impl Finding {
     #[must_use]
     pub fn root(&self) -> &Self {
         self.root_cause.as_deref().unwrap_or(self)
-    }
-
-    /// Returns whether traffic goes to a closed port although the container listens elsewhere. Then the
-    /// settings are wrong, and no log can explain it.
-    #[must_use]
-    pub fn is_misdirected(&self) -> bool {
-        self.kind == FindingKind::PortClosed && self.log_task.is_none()
     }
 
     /// Returns the command to suggest where there is room for only one.

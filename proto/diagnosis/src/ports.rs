@@ -1,6 +1,7 @@
 //! Compares the target ports of a service's routes and published ports with those on which its containers listen.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use cluster_types::activity::{ContainerPort, Listeners};
 use cluster_types::{PublishMode, PublishedPort, Route, ServiceState, Task};
@@ -16,6 +17,8 @@ use crate::{Attention, Finding, FindingKind, Focus, ServiceFacts, Severity, Snap
 const MAX_NAMED_PORTS: usize = 10;
 /// The number of neighboring ports that make a range.
 const MIN_RANGE: usize = 3;
+/// How long before an update a port may have been seen open, if the replaced containers are taken to have served it.
+const MAX_SERVED_AGE: Duration = Duration::from_secs(60);
 
 /// A serving replica that does not listen on a target port.
 pub(crate) struct ClosedPort<'a> {
@@ -27,10 +30,11 @@ pub(crate) struct ClosedPort<'a> {
     is_early: bool,
 }
 
-/// In a safe update, an outdated container keeps its own target ports.
+/// An outdated container may keep its own target ports.
 fn listeners<'a>(service: &'a ServiceFacts, task: &Task) -> Option<&'a Listeners> {
-    let has_own_targets =
-        service.outdated.contains(&task.spec_version) && (has_probation(service) || service.spec().host_ports().next().is_some());
+    let keeps_targets =
+        has_probation(service) || service.moved.contains(&task.spec_version) || service.spec().host_ports().next().is_some();
+    let has_own_targets = service.outdated.contains(&task.spec_version) && keeps_targets;
     service.activities.get(&task.id).filter(|_| !has_own_targets)?.1.listeners.as_ref()
 }
 
@@ -64,8 +68,30 @@ impl<'a> ClosedPort<'a> {
         self.is_unreachable && !self.is_early && (is_server || task.status.health.is_none())
     }
 
-    /// The finding has a task whose log helps, unless the settings are what is wrong. See [`Finding::is_misdirected`].
+    /// Returns whether the service's clients were served before. An optional port that was open long ago does not count.
+    fn was_served(&self, service: &ServiceFacts) -> bool {
+        let changed = service.service.history.last().map(|revision| revision.at).unwrap_or_default();
+        let seen = service.served.get(&self.entrance.target());
+        let is_essential = self.is_unreachable || matches!(self.entrance, Entrance::Route(_));
+        self.is_unreachable && !service.served.is_empty() || seen.is_some_and(|at| is_essential || changed.since(*at) <= MAX_SERVED_AGE)
+    }
+
+    /// Returns whether the port was open until the last update, and has not been since its end.
+    fn is_closed_by_update(&self, service: &ServiceFacts) -> bool {
+        let update = service.service.update.as_ref().filter(|update| !update.state.is_rollback());
+        update.zip(service.served.get(&self.entrance.target())).is_some_and(|(update, seen)| {
+            update.started.since(*seen) <= MAX_SERVED_AGE && update.completed.is_none_or(|completed| completed > *seen)
+        })
+    }
+
+    /// A container that listens elsewhere has wrong settings, and no log can explain them. One that does not may
+    /// never have been a server, so it keeps a deploy from succeeding only if the port has been open before.
     pub(crate) fn describe(&self, replica: &Replica<'_>) -> Finding {
+        let finding = self.explain(replica);
+        Finding { blocks_success: finding.log_task.is_none() || self.was_served(replica.service), ..finding }
+    }
+
+    fn explain(&self, replica: &Replica<'_>) -> Finding {
         let Replica { snapshot, service, task, .. } = *replica;
         let (name, target) = (replica.name(), self.entrance.target());
         let forwards = format!("{} forwards to port {}", self.entrance.name(), port_name(target));
@@ -97,6 +123,9 @@ impl<'a> ClosedPort<'a> {
             }
             _ if !working.is_empty() => {
                 with_log(finding).with_step("or replace the containers", format!("cluster service restart {}", service.name()))
+            }
+            _ if self.is_closed_by_update(service) && (open.is_empty() || !self.is_unreachable) => {
+                with_revision_steps(with_log(finding), service, false)
             }
             (Entrance::Port(port), _) if !self.is_unreachable => {
                 let flags = format!("--publish-rm {}/{}", port.target, port.protocol.as_str());

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use cluster_types::activity::Activity;
+use cluster_types::activity::{Activity, ContainerPort};
 use cluster_types::{
     Named, Node, NodeId, NodeState, Service, ServiceCounts, ServiceSpec, ServiceState, Task, TaskId, Timestamp, Version, Volume,
 };
@@ -39,10 +39,14 @@ pub struct ServiceFacts {
     pub updated: u64,
     /// The spec versions of tasks that have another template than the service.
     pub outdated: BTreeSet<Version>,
+    /// Those of them that have other target ports.
+    pub moved: BTreeSet<Version>,
     /// What the leader has measured, and what it knows about the routes.
     pub observed: Vec<Finding>,
     /// What the nodes have last seen inside the containers, and when.
     pub activities: BTreeMap<TaskId, (Timestamp, Arc<Activity>)>,
+    /// When a container was last seen listening on each target port.
+    pub served: BTreeMap<ContainerPort, Timestamp>,
 }
 
 /// What is known about a volume.

@@ -44,7 +44,7 @@ impl Snapshot {
     fn add_service(&mut self, name: &str) -> &mut ServiceFacts {
         let spec = ServiceSpec { name: name.to_owned(), ..ServiceSpec::default() };
         let service = Service::new(ServiceId::from_bits(self.services.len() as u128 + 1), spec, Author::default());
-        let (tasks, counts, updated, outdated, observed, activities) = Default::default();
+        let (tasks, counts, updated, outdated, moved, observed, activities, served) = Default::default();
         self.services.push(ServiceFacts {
             service: Arc::new(service),
             state: ServiceState::Ok,
@@ -52,6 +52,8 @@ impl Snapshot {
             counts,
             updated,
             outdated,
+            moved,
+            served,
             observed,
             activities,
         });
@@ -377,8 +379,10 @@ fn a_closed_target_port_is_an_outage_once_the_container_has_had_time_to_start() 
     Arc::make_mut(&mut cluster.services[0].tasks[0]).status.health = Some(health);
     for (open, loopback, health) in [(&[81][..], &[][..], Health::Down), (&[], &[80], Health::Down), (&[], &[], Health::Degraded)] {
         let found = cluster.listen(30, open, loopback);
-        assert_eq!((found.health, found.findings[0].is_misdirected()), (health, health == Health::Down), "{open:?} {loopback:?}");
+        assert_eq!((found.health, found.findings[0].blocks_success), (health, health == Health::Down), "{open:?} {loopback:?}");
     }
+    cluster.services[0].served.insert((80, Protocol::Tcp), Timestamp(0));
+    assert!(cluster.listen(30, &[], &[]).findings[0].blocks_success, "the port has been open before");
     assert_evidence(&cluster.listen(30, &[80], &[80]).findings[0], "The route https://shop.test forwards to port 80, which is open.");
 }
 
@@ -463,10 +467,13 @@ fn the_output_of_a_hook_or_a_check_is_not_in_what_notifications_repeat() {
 
 #[test]
 fn a_new_task_does_not_hide_an_outage_that_continues() {
-    for (stopped, problems) in [(2, 0), (60, 1)] {
+    // A task on a node that is down keeps its last state.
+    for (state, stopped, problems) in [TaskState::Shutdown, TaskState::Running].into_iter().flat_map(|it| [(it, 2, 0), (it, 60, 1)]) {
         let mut cluster = cluster();
-        let old = cluster.add_task(0, TaskState::Shutdown);
-        (old.desired, old.life.ran, old.status.at) = (DesiredState::Shutdown, Some(ago(90)), ago(stopped));
+        let old = cluster.add_task(0, state);
+        (old.desired, old.life.ran, old.status.at, old.node) = (DesiredState::Shutdown, Some(ago(90)), ago(stopped), Some(node_id(2)));
+        let node = &mut cluster.node_mut(2).status;
+        (node.state, node.since) = (NodeState::Down, ago(stopped));
         cluster.add_task(0, TaskState::Preparing).meta.created = ago(1);
         assert_eq!(cluster.diagnosis().problems().count(), problems);
     }

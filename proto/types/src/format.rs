@@ -71,8 +71,10 @@ impl FormatVersion {
     /// The time limit of a job's run. The archive of requests and the causes in task statuses also start
     /// with this version, and older ones ignore them.
     pub const RUN_TIMEOUT: Self = Self(22);
+    /// The open traffic ports in task statuses, which older versions ignore.
+    pub const LISTENING_PORTS: Self = Self(23);
     /// The newest format that this binary supports.
-    pub const NEWEST: Self = Self::RUN_TIMEOUT;
+    pub const NEWEST: Self = Self::LISTENING_PORTS;
 
     /// Returns whether this is the format that all binaries support.
     #[must_use]

@@ -107,6 +107,13 @@ impl ServiceState {
 }
 
 impl Service {
+    /// Returns whether the current update stops after its canaries, and has been neither promoted nor rolled back.
+    #[must_use]
+    pub fn holds_canaries(&self) -> bool {
+        let is_open = |state: UpdateState| !state.is_rollback() && !state.is_completed();
+        self.spec.update.canary > 0 && self.update.as_ref().is_some_and(|update| !update.promoted && is_open(update.state))
+    }
+
     /// Returns a job's completed and required task counts. The arguments are the counts of the
     /// job's last run. If the job has not run yet, the required count comes from the spec instead.
     #[must_use]

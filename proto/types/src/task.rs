@@ -2,6 +2,8 @@
 //!
 //! The steps in `change.rs` define which component writes each field.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -143,6 +145,9 @@ pub struct ContainerStatus {
     /// [traffic ports](crate::ComposeOptions::traffic_ports).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_listening: bool,
+    /// The traffic ports on which it listens. An older node leaves this empty.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub listening_ports: BTreeSet<u16>,
     /// The volumes with a per-node copy of an uploaded file that a container has changed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub changed_volumes: Vec<String>,

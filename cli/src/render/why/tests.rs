@@ -15,6 +15,7 @@ fn finding(kind: FindingKind, severity: Severity, summary: &str) -> Finding {
         check_output: String::new(),
         output: String::new(),
         log_task: None,
+        blocks_success: false,
         next: Vec::new(),
         ..Finding::new(kind, Severity::Ok, "", "")
     }

@@ -45,9 +45,12 @@ fn is_new(view: &View, service: &Service, revision: &Revision) -> bool {
 /// Returns the share of clients that should currently be routed to the service's canaries.
 #[must_use]
 pub fn share(view: &View, service: &Service) -> Option<Canary> {
-    let waits =
-        service.update.as_ref().is_some_and(|update| !update.promoted && !update.state.is_rollback() && !update.state.is_completed());
-    service.spec.update.canary_share.filter(|_| waits).map(|share| Canary { revision: first_revision(view, service), share })
+    service
+        .spec
+        .update
+        .canary_share
+        .filter(|_| service.holds_canaries())
+        .map(|share| Canary { revision: first_revision(view, service), share })
 }
 
 /// Returns the changes that record the verdict, which must be applied atomically. Returns no

@@ -190,3 +190,12 @@ fn the_time_limit_of_a_run_and_a_cause_keep_their_stored_encoding() {
     assert_eq!(bytes, fs::read(cluster_golden::golden_paths("run-timeout-and-cause").remove(0)).unwrap());
     assert_eq!(codec::read::<(Settings, Cause)>(&bytes).unwrap(), all);
 }
+
+#[test]
+fn the_listening_ports_of_a_container_keep_their_stored_encoding() {
+    use cluster_types::ContainerStatus;
+    let (status, mut bytes) = (ContainerStatus { is_listening: true, listening_ports: [80, 81].into(), ..Default::default() }, Vec::new());
+    codec::write(&mut bytes, &status).unwrap();
+    assert_eq!(bytes, fs::read(cluster_golden::golden_paths("listening-ports").remove(0)).unwrap());
+    assert_eq!(codec::read::<ContainerStatus>(&bytes).unwrap(), status);
+}

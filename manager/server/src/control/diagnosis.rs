@@ -48,6 +48,7 @@ fn message(finding: Finding) -> pb::Finding {
         output,
         log_task: log_task.map(|task| task.to_string()).unwrap_or_default(),
         next: next.into_iter().map(|NextStep { description, command, .. }| pb::NextStep { description, command }).collect(),
+        blocks_success: finding.blocks_success,
         root_cause: root_cause.map(|root| Box::new(message(*root))),
     }
 }

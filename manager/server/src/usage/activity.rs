@@ -20,10 +20,10 @@ pub(crate) fn add_to_queries(view: &View, service: &Service, queries: &mut BTree
 
 /// Keeps the activities in the responses of nodes.
 pub(crate) fn record(core: &Core, hosts: &[pb::UsageResponse]) {
-    let (now, mut readings) = (core.clock.now(), core.readings());
+    let (now, view, mut readings) = (core.clock.now(), core.raft.view(), core.readings());
     for usage in hosts.iter().flat_map(|host| &host.tasks) {
         if let Some((task, activity)) = usage.task.parse().ok().zip(usage.activity.as_ref()) {
-            readings.add_activity(now, task, activity.into());
+            readings.add_activity(now, &view, task, activity.into());
         }
     }
 }

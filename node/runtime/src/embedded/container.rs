@@ -1,5 +1,6 @@
 //! The agent's in-memory state of one container.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use cluster_types::{Cause, ContainerPhase, ContainerStatus, ObservedContainer, PortBinding, Timestamp};
@@ -81,9 +82,12 @@ impl Container {
         });
     }
 
-    /// Records that the container listens on one of its traffic ports.
-    pub(super) fn set_listening(&self) {
-        self.observed.send_modify(|observed| observed.container.is_listening = true);
+    /// Records the traffic ports on which the container listens, and returns whether they have changed.
+    pub(super) fn set_listening(&self, ports: &BTreeSet<u16>) -> bool {
+        self.observed.send_if_modified(|observed| {
+            observed.container.is_listening |= !ports.is_empty();
+            std::mem::replace(&mut observed.container.listening_ports, ports.clone()) != *ports
+        })
     }
 
     /// Records the number of open ports, and returns whether it has changed.

@@ -46,17 +46,21 @@ pub(super) async fn activity(container: &Container) -> Option<Activity> {
     Some(Activity { is_asleep: container.sleep.is_asleep(), listeners: cache.as_ref().map(|(.., listeners)| listeners.clone()) })
 }
 
-/// Watches a running container until it listens or exits, if it has traffic ports.
+/// Watches a running container until it listens on all of its traffic ports or exits.
 pub(super) fn watch(shared: &Arc<Shared>, container: &Arc<Container>) {
     let Some(options) = container.record.config.spec.container.compose.as_ref().filter(|it| !it.traffic_ports.is_empty()) else { return };
     let (ports, shared, container) = (options.traffic_ports.clone(), Arc::downgrade(shared), Arc::downgrade(container));
     cluster_async::spawn(async move {
         let mut interval = INTERVALS.0;
         while let Some(pid) = container.upgrade().and_then(|container| container.observed().container.pid) {
-            if !open_ports(pid).await.is_disjoint(&ports) {
-                let Some((shared, container)) = shared.upgrade().zip(container.upgrade()) else { return };
-                container.set_listening();
-                return shared.notify(container.record.config.task);
+            let open = &open_ports(pid).await & &ports;
+            if let Some((shared, container)) = shared.upgrade().zip(container.upgrade())
+                && container.set_listening(&open)
+            {
+                shared.notify(container.record.config.task);
+            }
+            if open == ports {
+                return;
             }
             tokio::time::sleep(interval).await;
             interval = (interval + interval / 4).min(INTERVALS.1);

@@ -39,6 +39,7 @@ impl From<&ContainerStatus> for pb::ContainerStatus {
             address: status.address.clone(),
             ports: status.ports.iter().map(Into::into).collect(),
             is_listening: status.is_listening,
+            listening_ports: status.listening_ports.iter().copied().map(u32::from).collect(),
             changed_volumes: status.changed_volumes.clone(),
             skipped_edits: status.skipped_edits.clone(),
         }
@@ -56,6 +57,7 @@ impl TryFrom<pb::ContainerStatus> for ContainerStatus {
             address: status.address,
             ports: list("ports", status.ports)?,
             is_listening: status.is_listening,
+            listening_ports: status.listening_ports.into_iter().filter_map(|port| port.try_into().ok()).collect(),
             changed_volumes: bounded(status.changed_volumes),
             skipped_edits: bounded(status.skipped_edits),
         })

@@ -261,11 +261,11 @@ fn plain(address: SocketAddr) -> SocketAddr {
 prop_compose! {
     fn container_status()(
         (pid, exit_code, oom_killed, is_listening) in any::<(Option<u32>, Option<i32>, bool, bool)>(),
-        (address, ports) in (option::of(text()), vec(port(), 0..2)),
+        (address, ports, listening_ports) in (option::of(text()), vec(port(), 0..2), any::<std::collections::BTreeSet<u16>>()),
         (changed_volumes, skipped_edits) in (texts(), texts()),
     ) -> ContainerStatus {
         let ports = ports.into_iter().map(|port| PortBinding { port }).collect();
-        ContainerStatus { pid, exit_code, oom_killed, address, ports, is_listening, changed_volumes, skipped_edits }
+        ContainerStatus { pid, exit_code, oom_killed, address, ports, is_listening, listening_ports, changed_volumes, skipped_edits }
     }
 }
 

@@ -5,13 +5,15 @@ use cluster_diagnosis::{Attention, Finding, FindingKind, NextStep, Severity};
 use serde_json::{Value, json};
 
 pub(super) fn from_message(message: pb::Finding) -> Finding {
-    let pb::Finding { cause, status, is_problem, service, summary, evidence, check_output, output, log_task, next, root_cause } = message;
+    let pb::Finding { cause, status, is_problem, service, summary, evidence, check_output, output, log_task, next, root_cause, .. } =
+        message;
     let severity = [Severity::Ok, Severity::Waiting].into_iter().find(|it| it.as_str() == status).unwrap_or(Severity::Failing);
     let finding = Finding {
         evidence,
         check_output,
         output,
         log_task: log_task.parse().ok(),
+        blocks_success: message.blocks_success,
         root_cause: root_cause.map(|root| Box::new(from_message(*root))),
         attention: if is_problem { Attention::Problem } else { Attention::None },
         ..Finding::new(FindingKind::named(&cause), severity, &service, summary)

@@ -26,7 +26,9 @@ pub(super) fn facts(view: &ServiceView, tasks: &[TaskView]) -> ServiceFacts {
         state: view.state(),
         updated: view.updated,
         outdated,
+        moved: BTreeSet::new(),
         observed: Vec::new(),
+        served: BTreeMap::new(),
         activities: BTreeMap::new(),
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cluster_diagnosis::{Finding, Severity};
+use cluster_diagnosis::{Finding, FindingKind, Severity};
 use cluster_types::UpdateState;
 use tokio::time::{Instant, timeout};
 
@@ -10,7 +10,7 @@ use super::progress::{ProgressUpdate, WaitOutcome};
 use crate::diagnose::findings_of;
 use crate::{Client, Exit, Failure, ServiceView};
 
-/// How long a program that has opened another port first may take to open its target port.
+/// How long a program may take to open its target port.
 const LISTEN_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long the leader may take to ask the nodes.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -20,8 +20,8 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) struct PortCheck(Option<(Instant, Finding)>);
 
 impl PortCheck {
-    /// Delays or fails a wait that has reached its goal or its canary stage. A container that listens on no
-    /// port at all does not count, because it may still be starting, or may not be a server.
+    /// Delays or fails a wait that has reached its goal or its canary stage. A closed port that has never
+    /// been open is only mentioned, because the container may still be starting, or may not be a server.
     pub(super) async fn apply(&mut self, client: &Client, service: &ServiceView, step: ProgressUpdate) -> ProgressUpdate {
         let has_entrances = !service.spec().ports.is_empty() || !service.spec().routes.is_empty();
         let has_canaries = service.service.update.as_ref().is_some_and(|update| update.state == UpdateState::Canary);
@@ -34,9 +34,12 @@ impl PortCheck {
             return ProgressUpdate { verdict: WaitOutcome::Failed(failure(service.name(), finding)), ..step };
         }
         let findings = timeout(RESPONSE_TIMEOUT, findings_of(client, service.name())).await.ok().and_then(Result::ok);
-        let Some(finding) = findings.into_iter().flatten().find(Finding::is_misdirected) else {
+        let closed = findings.into_iter().flatten().filter(|finding| finding.kind == FindingKind::PortClosed);
+        let closed = closed.min_by_key(|finding| !finding.blocks_success);
+        let remark = closed.as_ref().map(|_| format!("; a target port is not open yet: see cluster why {}", service.name()));
+        let Some(finding) = closed.filter(|finding| finding.blocks_success) else {
             self.0 = None;
-            return step;
+            return ProgressUpdate { remark: step.remark + &remark.unwrap_or_default(), ..step };
         };
         // A port that was already a failure at the first check has had its time.
         let since = self.0.as_ref().map(|(since, _)| *since);

@@ -301,6 +301,34 @@ fn a_deploy_does_not_succeed_while_its_clients_reach_a_closed_port() {
     let repeated = deploy(81, "");
     assert!(repeated.code == 7 && repeated.err.contains("change the target port to 81"), "{repeated:?}");
     assert_eq!(deploy(80, "").code, 0);
+    let service = "image: web, ports: ['8080:80'], volumes: [data:/data], command: [sleep, '1000'], init: true";
+    project.write("compose.yaml", &format!("services:\n  site: {{{service}}}\nvolumes: {{data: }}"));
+    let silent = project.try_run(&lab, "m1", "deploy --timeout 15s");
+    assert!(silent.code != 0 && silent.err.contains("nothing listens on that port"), "{silent:?}");
+    assert!(lab.try_run("m1", &["why", "app-site"]).out.contains("cluster service rollback app-site"));
+    let new = lab.run_ok("m1", &["service", "create", "--name", "idle", "--publish", "8081:80", "web", "sleep", "1000"]);
+    assert!(format!("{}{}", new.out, new.err).contains("a target port is not open yet"), "{new:?}");
+}
+
+#[test]
+fn a_canary_on_another_port_leaves_the_traffic_to_the_other_replicas_until_it_is_promoted() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    let all_respond = || {
+        let requests = "for _ in $(seq 20); do curl -fsm 2 127.0.0.1:8080 && curl -fsm 2 -H 'Host: site.test' 127.0.0.1 || exit 1; done";
+        lab.shell("m1", &requests.replace("127.0.0.1", &lab.ip("m1").to_string())).code == 0
+    };
+    cluster(&lab, "service create --name site --replicas 3 --publish 8080:80 --route http://site.test,port=80 web");
+    lab.until("the site responds", || all_respond().then_some(()));
+    let moved = "--env-add PORT=81 --publish-rm 80 --publish-add 8080:81 --route-add http://site.test,port=81";
+    cluster(&lab, &format!("service update --canary 1 {moved} site"));
+    assert!(all_respond() && lab.list("m1", &["service", "ls"])[0]["Health"] == "ok");
+    for restart in [&["service", "restart", "site"][..], &["service", "update", "--force", "site"]] {
+        let refused = lab.try_run("m1", restart);
+        assert!(refused.code != 0 && refused.err.contains("cluster rollout promote site"), "{refused:?}");
+    }
+    cluster(&lab, "rollout promote site");
+    assert!(all_respond());
+    cluster(&lab, "service restart site");
 }
 
 #[test]

@@ -11,9 +11,9 @@ use cluster_types::{
 
 use super::fabric::node_is_ready;
 use super::members::{Members, hostname, network_name};
-use super::targets::Targets;
-use super::{is_alive, takes_traffic};
+use super::{is_alive, takes_traffic, targets};
 use crate::networking::canary;
+use crate::queries::targets::Targets;
 
 /// A service with its endpoints in all of its networks.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -40,7 +40,7 @@ impl PreparedService {
         let is_stopped = service.spec.compose().is_some() && !view.tasks_of_service(service.id).any(|task| is_alive(task));
         let tasks = view.tasks_of_service(service.id).map(Arc::as_ref);
         let mut tasks = Vec::from_iter(tasks.filter(|task| takes_traffic(task) && !members.is_on_probation(view, task)));
-        let Targets { ports, routes: list } = Targets::select(view, service, &mut tasks);
+        let Targets { ports, routes: list } = targets::select(view, service, &mut tasks);
         let mut candidates = candidates(view, service, &tasks);
         let (mut networks, mut hidden): (Vec<_>, BTreeMap<NodeId, Vec<_>>) = (Vec::new(), BTreeMap::new());
         for network in service.spec.task.network_ids() {

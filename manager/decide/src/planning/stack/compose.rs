@@ -3,10 +3,11 @@
 
 use cluster_state::View;
 use cluster_types::compose::default_hostname;
-use cluster_types::{ComposeOptions, FailureAction, FormatVersion, Mount, MountKind, Protocol, ServiceSpec, UpdateOrder};
+use cluster_types::{ComposeOptions, FailureAction, FormatVersion, Mount, MountKind, ServiceSpec, UpdateOrder};
 
 use super::{StackService, StackSpec, uploads};
 use crate::base::stack_objects::belongs_to;
+use crate::queries::targets::Targets;
 use crate::validate::Problem;
 
 /// The host paths that services often mount without `:ro`, although they store no data there.
@@ -119,8 +120,7 @@ fn choose_update(StackService { spec, has_default_update, .. }: &mut StackServic
     if spec.rollback == Default::default() {
         spec.rollback.order = UpdateOrder::StartFirst;
     }
-    let published = spec.ports.iter().filter(|port| port.protocol == Protocol::Tcp).map(|port| port.target);
-    let ports = published.chain(spec.routes.iter().map(|route| route.port)).collect();
+    let ports = Targets::of(spec).tcp_ports().collect();
     if let Some(options) = &mut spec.task.container.compose {
         (options.has_probation, options.traffic_ports) = (true, ports);
     }
@@ -163,7 +163,7 @@ fn keep_bind_sources(old: &ServiceSpec, new: &mut ServiceSpec) {
 
 #[cfg(test)]
 mod tests {
-    use cluster_types::{MountOptions, PublishMode, PublishedPort, VolumeMount};
+    use cluster_types::{MountOptions, Protocol, PublishMode, PublishedPort, VolumeMount};
 
     use super::*;
     use crate::testbed::{Testbed, spec};

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_state::View;
-use cluster_types::activity::Activity;
+use cluster_types::activity::{Activity, ContainerPort};
 use cluster_types::alert::{Problem, Rule};
 use cluster_types::route::ResponseStats;
-use cluster_types::{NodeId, TaskId, Timestamp, bug};
+use cluster_types::{NodeId, Protocol, ServiceId, TaskId, Timestamp, bug};
 
 use super::condition::minutes;
 
@@ -57,7 +57,7 @@ pub struct Readings {
     /// Why the leader cannot write its history, if it cannot.
     pub history_failure: Option<String>,
     /// The autoscaler's last decisions.
-    pub scaling: BTreeMap<cluster_types::ServiceId, crate::services::autoscale::Decision>,
+    pub scaling: BTreeMap<ServiceId, crate::services::autoscale::Decision>,
     /// For each service, the hosts whose routers have ejected a replica, with that replica.
     pub ejections: BTreeMap<String, BTreeSet<(String, String)>>,
     /// The time of the first reading.
@@ -65,6 +65,8 @@ pub struct Readings {
     nodes: BTreeMap<NodeId, NodeRecord>,
     replicas: BTreeMap<String, (Timestamp, ReplicaReading)>,
     activities: BTreeMap<TaskId, (Timestamp, Arc<Activity>)>,
+    /// When a container of each service was last seen listening on each of its target ports.
+    served: BTreeMap<ServiceId, BTreeMap<ContainerPort, Timestamp>>,
     routes: BTreeMap<String, VecDeque<(Timestamp, ResponseStats)>>,
     log_matches: BTreeMap<String, (Timestamp, String)>,
 }
@@ -97,7 +99,15 @@ impl Readings {
     }
 
     /// Records what a node has seen inside a task's container.
-    pub fn add_activity(&mut self, now: Timestamp, task: TaskId, activity: Activity) {
+    pub fn add_activity(&mut self, now: Timestamp, view: &View, task: TaskId, activity: Activity) {
+        if let Some((service, listeners)) = view.task(task).and_then(|task| view.service(task.service)).zip(activity.listeners.as_ref()) {
+            if !self.served.contains_key(&service.id) {
+                self.served.retain(|id, _| view.service(*id).is_some());
+            }
+            let routes = service.spec.routes.iter().map(|route| (route.port, Protocol::Tcp));
+            let targets = service.spec.ports.iter().map(|port| (port.target, port.protocol)).chain(routes);
+            self.served.entry(service.id).or_default().extend(targets.filter(|it| listeners.open.contains(it)).map(|it| (it, now)));
+        }
         self.activities.insert(task, (now, Arc::new(activity)));
     }
 
@@ -131,6 +141,10 @@ impl Readings {
 
     pub(super) fn activity(&self, task: TaskId) -> Option<(Timestamp, Arc<Activity>)> {
         self.activities.get(&task).cloned()
+    }
+
+    pub(super) fn served_ports(&self, service: ServiceId) -> BTreeMap<ContainerPort, Timestamp> {
+        self.served.get(&service).cloned().unwrap_or_default()
     }
 
     pub(super) fn responses(&self, route: &str, now: Timestamp, window: Duration) -> ResponseStats {

@@ -6,12 +6,13 @@ use std::sync::Arc;
 use cluster_diagnosis::{Attention, Finding, FindingKind, Origin, ServiceFacts, Severity, Snapshot, VolumeFacts};
 use cluster_state::View;
 use cluster_types::backup::Subject;
-use cluster_types::{Availability, Named, NamedKind, NodeState, Service, ServiceId, ServiceState, Task, Timestamp, stack_of};
+use cluster_types::{Availability, Named, NamedKind, NodeState, Service, ServiceId, ServiceState, Task, Timestamp, Version, stack_of};
 
 use super::readings::Readings;
 use super::{routing, thresholds};
 use crate::base::stale::needs_restart;
 use crate::queries::backups::repositories_of;
+use crate::queries::targets::have_moved;
 use crate::queries::users::may_start_empty;
 use crate::schedule::TaskExplainer;
 use crate::services::counts;
@@ -48,12 +49,14 @@ fn service_facts(view: &View, service: &Arc<Service>, readings: &Readings, now: 
     let tasks = Vec::from_iter(view.tasks_of_service(service.id).map(|task| explainer.explain(task)));
     let mut outdated = BTreeSet::from_iter(tasks.iter().map(|task| task.spec_version).filter(|version| *version != service.spec_version));
     outdated.retain(|version| view.spec(service.id, *version).is_none_or(|spec| needs_restart(spec, &service.spec)));
+    let has_moved = |version: &Version| view.spec(service.id, *version).is_some_and(|spec| have_moved(spec, &service.spec));
+    let (moved, served) = (outdated.iter().copied().filter(has_moved).collect(), readings.served_ports(service.id));
     let mut observed = thresholds::findings(view, service, readings, now);
     observed.extend(routing::findings(view, service, now));
     observed.extend(obstacle_to_waking(view, service));
     let (state, updated) = (ServiceState::of(service, counts), counts::updated_tasks(view, service));
     let activities = tasks.iter().filter_map(|task| Some((task.id, readings.activity(task.id)?))).collect();
-    ServiceFacts { service: Arc::clone(service), tasks, counts, state, updated, outdated, observed, activities }
+    ServiceFacts { service: Arc::clone(service), tasks, counts, state, updated, outdated, moved, observed, activities, served }
 }
 
 /// Returns the tasks of a service into whose containers the nodes must look, because clients connect to them or

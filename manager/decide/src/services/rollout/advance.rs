@@ -8,6 +8,7 @@ use super::slot_states::UpdateSlotStates;
 use super::verdict::noun;
 use super::{explain, replace};
 use crate::base::draft::Draft;
+use crate::queries::targets::have_moved;
 
 /// Returns the number of slots to start updating now, and updates the status accordingly.
 pub(super) fn batch(
@@ -115,6 +116,9 @@ fn finish_stage(draft: &mut Draft<'_>, service: &Service, config: UpdateConfig, 
             status.state = UpdateState::Canary;
             let next = if config.judge.is_some() && status.verdict.is_none() { "analyzed" } else { "promoted" };
             status.message = format!("{} of {} tasks updated: waiting to be {next}", survey.taken, status.places);
+            if draft.view.spec(service.id, status.base).is_some_and(|earlier| have_moved(earlier, &service.spec)) {
+                status.message += "; until then they get no traffic, because they have another target port";
+            }
         }
     }
 }

@@ -1,12 +1,14 @@
 //! Classifies a service's slots by their update state, once per pass. Also stops the old tasks of
 //! slots whose new task serves traffic.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_types::{Availability, NodeState, Task, TaskState, Timestamp, UpdateConfig, UpdateStatus, Version, bug};
+use cluster_types::{Availability, NodeState, Task, TaskId, TaskState, Timestamp, UpdateConfig, UpdateStatus, Version, bug};
 
-use super::{probation, replace};
+use super::probation::{self, Probation};
+use super::replace;
 use crate::base::draft::Draft;
 use crate::base::slots::Slot;
 use crate::base::stale::Staleness;
@@ -21,6 +23,8 @@ pub(super) struct UpdateSlotStates<'a> {
     /// The tasks of in-flight slots that do not serve traffic yet: new tasks, and tasks of a
     /// superseded update on unavailable nodes.
     pub(super) waiting: Vec<Arc<Task>>,
+    /// The waiting tasks that are ready, but must not take over yet.
+    pub(super) probations: BTreeMap<TaskId, Probation>,
     /// The first waiting task that is not blocked by its old task. The progress deadline applies to
     /// it.
     pub(super) pressed: Option<Arc<Task>>,
@@ -61,6 +65,7 @@ impl<'a> UpdateSlotStates<'a> {
         Self {
             stale: Vec::new(),
             waiting: Vec::new(),
+            probations: BTreeMap::new(),
             pressed: None,
             lost: Vec::new(),
             stranded: Vec::new(),
@@ -90,7 +95,8 @@ impl<'a> UpdateSlotStates<'a> {
         let of_update = newest.spec_version > self.base;
         self.taken += u64::from(of_update);
         let is_done = newest.status.state == TaskState::Complete && !has_failed;
-        if newest.status.is_serving() && self.is_on_probation(draft, staleness, slot, newest) {
+        if let Some(probation) = self.probation(draft, staleness, slot, newest) {
+            self.probations.insert(newest.id, probation);
             self.wait_for(slot, newest);
         } else if newest.status.is_serving() || is_done {
             slot.wanted().filter(|task| task.id != newest.id).for_each(|task| draft.stop(task));
@@ -102,11 +108,11 @@ impl<'a> UpdateSlotStates<'a> {
         }
     }
 
-    /// Returns whether the slot's old task still serves in place of `newest`. After the first batch
+    /// Returns why the slot's old task still serves in place of `newest`. After the first batch
     /// has proved healthy, a new task no longer has to outlast the monitor period.
-    fn is_on_probation(&self, draft: &mut Draft<'_>, staleness: &mut Staleness, slot: Slot<'_>, newest: &Task) -> bool {
-        let Some(old) = serving_predecessor(draft, staleness, slot, newest) else { return false };
-        probation::lasts(draft, old, newest, if self.is_proven { Duration::ZERO } else { self.config.monitor })
+    fn probation(&self, draft: &mut Draft<'_>, staleness: &mut Staleness, slot: Slot<'_>, newest: &Task) -> Option<Probation> {
+        let old = newest.status.is_serving().then(|| serving_predecessor(draft, staleness, slot, newest))??;
+        probation::of(draft, old, newest, if self.is_proven { Duration::ZERO } else { self.config.monitor })
     }
 
     /// Adds a slot that has only outdated tasks. If the slot's node is unavailable, the slot cannot

@@ -84,7 +84,10 @@ fn check_deadline(
 ) -> Option<String> {
     let first = survey.pressed.take().filter(|_| status.state.is_running())?;
     let deadline = status.progressed.plus(config.progress_deadline);
-    let stuck = survey.waiting.iter().find_map(|task| Some(explain::stuck(draft, service, task, &probation::failure(task, draft.now)?)));
+    let stuck = survey.waiting.iter().find_map(|task| {
+        let condition = probation::failure(task, survey.probations.get(&task.id), draft.now)?;
+        Some(explain::stuck(draft, service, task, &condition))
+    });
     if stuck.is_none() && deadline > draft.now {
         draft.wake(deadline, service.id);
         return None;

@@ -329,3 +329,37 @@ fn a_task_that_exits_before_it_takes_over_has_failed_however_long_it_ran() {
     assert_eq!(state(&bed, web), Some(UpdateState::RollbackCompleted));
     assert_eq!(running(&bed, web, "web:1")[0].id, old.id);
 }
+
+#[test]
+fn a_new_task_must_listen_on_each_port_that_its_predecessor_serves() {
+    use UpdateState::{Completed, RollbackCompleted};
+    let listen = |bed: &mut Testbed, task: &Task, ports: &[u16]| {
+        let container = ContainerStatus { is_listening: true, listening_ports: ports.iter().copied().collect(), ..Default::default() };
+        let status = TaskStatus { container: Some(container), ..task.status.clone() };
+        bed.apply(vec![Change::Task(task.id, TaskStep::Report(task.node.unwrap(), status))]);
+    };
+    // No ports stand for an older node.
+    let cases: [(&[u16], &[u16], _); 5] = [
+        (&[80, 81], &[80, 81], Completed),
+        (&[80], &[80], Completed),
+        (&[80, 81], &[], Completed),
+        (&[], &[80], Completed),
+        (&[80, 81], &[80], RollbackCompleted),
+    ];
+    for (before, after, outcome) in cases {
+        let (mut bed, web) = settled(1, 1, |spec| {
+            (spec.update.order, spec.update.failure_action) = (UpdateOrder::StartFirst, FailureAction::Rollback);
+            spec.routes = ["http://a.test,port=80", "http://b.test,port=81"].map(|route| route.parse().unwrap()).into();
+            let options = ComposeOptions { has_probation: true, traffic_ports: [80, 81].into(), ..ComposeOptions::default() };
+            spec.task.container.compose = Some(Box::new(options));
+        });
+        let old = running(&bed, web, "web:1").remove(0);
+        listen(&mut bed, &old, before);
+        let new = first_new(&mut bed, web);
+        listen(&mut bed, &new, after);
+        bed.settle();
+        let status = status(&bed, web);
+        assert_eq!(status.state, outcome, "{before:?} {after:?}");
+        assert_eq!(status.message.contains("not listening on its port 81 after 120 s"), outcome == RollbackCompleted, "{status:?}");
+    }
+}
