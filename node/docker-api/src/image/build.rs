@@ -6,7 +6,7 @@ mod classic;
 mod dependencies;
 mod transcript;
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::Path;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -14,7 +14,10 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use cluster_api::pb::{self, BuildEvent};
 use cluster_client::build::oversized_request;
 use cluster_dockerfile::limits::MAX_FILE_BYTES;
+use cluster_paths::Policy;
 use futures::stream::{self, BoxStream, StreamExt as _};
+use rustix::fs::OFlags;
+use rustix::io::Errno;
 use tokio::sync::mpsc;
 
 use super::{emit_event, parse_reference};
@@ -96,14 +99,17 @@ pub(super) fn read_context_file(directory: &Path, name: &str) -> Result<Option<S
 /// Reads just enough of a file in the build context to tell whether it is too large.
 fn read_context_bytes(directory: &Path, name: &str) -> Result<Option<Vec<u8>>, ApiError> {
     let unread = |error: io::Error| ApiError::bad_request(format!("cannot read {name}: {error}"));
-    let path = match fs::canonicalize(directory.join(name.trim_start_matches('/'))) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        path => path.map_err(unread)?,
+    let irregular = || ApiError::bad_request(format!("{name} is not a regular file within the build context"));
+    // Opening only the path does not block on a pipe, and has no effect on a device.
+    let file = match cluster_paths::open(File::open(directory).map_err(unread)?, name, OFlags::PATH, Policy::Beneath) {
+        Err(Errno::NOENT) => return Ok(None),
+        Err(Errno::XDEV) => return Err(irregular()),
+        file => File::from(file.map_err(|errno| unread(errno.into()))?),
     };
-    if !path.starts_with(fs::canonicalize(directory).map_err(unread)?) || !path.is_file() {
-        return Err(ApiError::bad_request(format!("{name} is not a regular file within the build context")));
+    if !file.metadata().map_err(unread)?.is_file() {
+        return Err(irregular());
     }
-    let mut bytes = Vec::new();
+    let (path, mut bytes) = (cluster_paths::descriptor_path(&file), Vec::new());
     File::open(path).and_then(|file| file.take(MAX_FILE_BYTES as u64 + 1).read_to_end(&mut bytes)).map_err(unread)?;
     Ok(Some(bytes))
 }
@@ -137,7 +143,7 @@ mod tests {
     #[test]
     fn a_dockerfile_outside_the_build_context_is_rejected() {
         let (directory, outside) = (tempfile::tempdir().unwrap(), tempfile::NamedTempFile::new().unwrap());
-        fs::write(directory.path().join("real"), "FROM a").unwrap();
+        std::fs::write(directory.path().join("real"), "FROM a").unwrap();
         std::os::unix::fs::symlink("real", directory.path().join("near")).unwrap();
         std::os::unix::fs::symlink(outside.path(), directory.path().join("far")).unwrap();
         assert_eq!(["near", "none"].map(|name| read_context_file(directory.path(), name)), [Ok(Some("FROM a".to_owned())), Ok(None)]);

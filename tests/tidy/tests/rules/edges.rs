@@ -156,6 +156,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "cluster-image",
             "cluster-listener",
             "cluster-oci",
+            "cluster-paths",
             "cluster-standalone",
             "cluster-runtime",
         ],
