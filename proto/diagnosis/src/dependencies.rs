@@ -61,7 +61,7 @@ pub(crate) fn follow(replica: &Replica<'_>, mut finding: Finding, dependents: &[
     Finding { root_cause: Some(Box::new(root)), ..finding }
 }
 
-/// Gives the failures of a service that has started a root cause, if a service that it needs is down.
+/// Gives the failures of a service that has started a root cause, if a service that it needs is down or stopped.
 /// Failed and slow requests can also come from an undeclared one: a service in the same stack that has no route,
 /// and that has a volume or no published port.
 pub(crate) fn attribute(snapshot: &Snapshot, service: &ServiceFacts, diagnosis: &mut Diagnosis, dependents: &[&str]) {
@@ -69,8 +69,8 @@ pub(crate) fn attribute(snapshot: &Snapshot, service: &ServiceFacts, diagnosis: 
     let (chain, stack) = ([dependents, &[service.name()]].concat(), stack_of(&service.spec().labels));
     let outage = |other: &ServiceFacts| {
         let is_candidate = !chain.contains(&other.name()) && chain.len() < MAX_CHAIN;
-        let mut theirs =
-            is_candidate.then(|| diagnose_within(snapshot, other, &Focus::Service, &chain)).filter(|it| it.health == Health::Down)?;
+        let is_out = |it: &Diagnosis| it.health == Health::Down || it.health == Health::Stopped && is_missed(service, other);
+        let mut theirs = is_candidate.then(|| diagnose_within(snapshot, other, &Focus::Service, &chain)).filter(is_out)?;
         theirs.findings.truncate(1);
         attribute(snapshot, other, &mut theirs, &chain);
         theirs.findings.first().map(|first| Box::new(first.root().clone()))
@@ -82,6 +82,11 @@ pub(crate) fn attribute(snapshot: &Snapshot, service: &ServiceFacts, diagnosis: 
         stack.is_some() && stack_of(&spec.labels) == stack && !has_own_clients
     };
     let neighbor = || snapshot.services.iter().filter(is_backend).find_map(outage);
+    if let Some(healthy) = diagnosis.findings.iter_mut().find(|finding| finding.kind == FindingKind::Healthy) {
+        let risk =
+            |root: Box<Finding>| format!("Its clients may fail all the same: it needs {}, which {}.", root.service, root.kind.predicate());
+        healthy.evidence.extend(dependency().map(risk));
+    }
     for finding in diagnosis.findings.iter_mut().filter(|finding| finding.severity == Severity::Failing) {
         finding.root_cause = match finding.kind {
             Crashing | Exited | JobFailed | LogPattern | NotReady | Unhealthy | UpdatePaused => dependency(),
@@ -96,4 +101,12 @@ pub(crate) fn attribute(snapshot: &Snapshot, service: &ServiceFacts, diagnosis: 
         let root = finding.root_cause.iter();
         finding.evidence.extend(root.map(|root| format!("The likely cause is that {} {}.", root.service, root.kind.predicate())));
     }
+}
+
+/// Returns whether a service may miss one that a user has stopped. It has been deployed without a neighbor that
+/// was stopped before that.
+fn is_missed(service: &ServiceFacts, stopped: &ServiceFacts) -> bool {
+    let stopped_at = stopped.service.history.last().map(|last| last.scaled.as_ref().map_or(last.at, |scaling| scaling.at));
+    let is_declared = service.spec().dependencies().any(|name| name == stopped.name());
+    !stopped.spec().mode.is_job() && (is_declared || stopped_at > service.service.history.last().map(|last| last.at))
 }

@@ -95,7 +95,7 @@ pub(crate) fn update(snapshot: &Snapshot, service: &ServiceFacts) -> Option<Find
     let report = |kind, severity, summary: String| Finding::new(kind, severity, name, summary);
     let (noun, detail) = (if update.state.is_rollback() { "rollback" } else { "update" }, snapshot.quote(without_output(update.detail())));
     let progress = format!("{} of {} run the target revision.", service.updated, count(service.counts.desired, "replica"));
-    let (rollback, resume) = (format!("cluster service rollback {name}"), format!("cluster rollout resume {name}"));
+    let (rollback, resume) = (service.rollback_command(), format!("cluster rollout resume {name}"));
     let is_by_user = service.service.update_cause() == Some(UpdateCause::User);
     let finding = match service.state {
         ServiceState::Paused | ServiceState::RollbackPaused if is_by_user => {

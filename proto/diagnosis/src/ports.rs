@@ -70,7 +70,7 @@ impl<'a> ClosedPort<'a> {
 
     /// Returns whether the service's clients were served before. An optional port that was open long ago does not count.
     fn was_served(&self, service: &ServiceFacts) -> bool {
-        let changed = service.service.history.last().map(|revision| revision.at).unwrap_or_default();
+        let changed = service.service.update.as_ref().map(|update| update.started).unwrap_or_default();
         let seen = service.served.get(&self.entrance.target());
         let is_essential = self.is_unreachable || matches!(self.entrance, Entrance::Route(_));
         self.is_unreachable && !service.served.is_empty() || seen.is_some_and(|at| is_essential || changed.since(*at) <= MAX_SERVED_AGE)
@@ -146,7 +146,7 @@ fn port_list(ports: &[ContainerPort]) -> String {
 
 /// Adds the steps for a port that is open only in the replicas of the other revision.
 fn with_revision_steps(finding: Finding, service: &ServiceFacts, is_outdated: bool) -> Finding {
-    let finding = finding.with_step("return to the previous revision", format!("cluster service rollback {}", service.name()));
+    let finding = finding.with_step("return to the previous revision", service.rollback_command());
     match is_outdated && service.state == ServiceState::Canary {
         true => finding.with_step("or update the other replicas", format!("cluster rollout promote {}", service.name())),
         false => finding,

@@ -75,6 +75,16 @@ impl ServiceFacts {
         self.tasks.iter().map(Arc::as_ref)
     }
 
+    /// Returns the command that undoes the last update of the containers, even if other settings have changed since.
+    pub(crate) fn rollback_command(&self) -> String {
+        let (stored, name) = (&self.service, self.name());
+        let base = stored.update.as_ref().filter(|update| !update.state.is_rollback()).map(|update| update.base);
+        match stored.history.iter().rev().skip(2).find(|revision| Some(revision.spec_version) == base) {
+            Some(revision) => format!("cluster service rollback --to {} {name}", revision.number),
+            None => format!("cluster service rollback {name}"),
+        }
+    }
+
     /// Returns whether a task of this service that exits with 0 has done its work.
     pub(crate) fn may_complete(&self) -> bool {
         self.spec().mode.is_job() || self.spec().may_complete() || self.state == ServiceState::Completed

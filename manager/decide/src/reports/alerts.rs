@@ -15,6 +15,7 @@ mod readings;
 mod routing;
 mod services;
 mod snapshot;
+mod suspects;
 mod thresholds;
 mod watchdog;
 

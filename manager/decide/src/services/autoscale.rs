@@ -34,6 +34,8 @@ impl Autoscaler {
             let (meter, scaler) = self.0.entry(service.id).or_default();
             let mut load = meter.measure(view, service, counters, now);
             load.is_active |= needed.contains(service.spec.name.as_str());
+            // Stopping a service that refuses its requests would hide the problem.
+            load.is_active |= view.tasks_of_service(service.id).any(|task| task.should_run() && counters.unreachable.contains(&task.id));
             Some((service.id, scaler.decide(&situation, load, now)))
         };
         let decisions: BTreeMap<_, _> = view.services().filter_map(decide).collect();
@@ -91,10 +93,12 @@ pub(crate) fn scale(service: &Service, replicas: u64, reason: &str) -> Option<Ch
 }
 
 /// Gives a submitted spec the count that the autoscaler has chosen, within the new range. A stopped
-/// service gets one replica if its tasks change, so that the deploy shows whether they work.
+/// service gets one replica if its tasks or the ports of its routes change, so that the deploy shows whether they work.
 pub fn keep_count(old: Option<&ServiceSpec>, new: &mut ServiceSpec) {
     let (Some(policy), ServiceMode::Replicated { replicas }) = (new.autoscale(), new.mode) else { return };
-    let current = old.filter(|old| old.autoscale().is_some()).and_then(|old| Some(old.mode.tasks()?.max((old.task != new.task).into())));
+    let has_new_port = |old: &ServiceSpec| new.routes.iter().any(|route| old.routes.iter().all(|before| before.port != route.port));
+    let is_untried = |old: &ServiceSpec| old.task != new.task || has_new_port(old);
+    let current = old.filter(|old| old.autoscale().is_some()).and_then(|old| Some(old.mode.tasks()?.max(is_untried(old).into())));
     new.mode = ServiceMode::Replicated { replicas: policy.clamp(current.unwrap_or(replicas)) };
 }
 

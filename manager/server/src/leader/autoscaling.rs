@@ -25,8 +25,9 @@ pub(super) async fn run(core: &Arc<Core>) {
         let queries = queries(&view);
         let interval = MIN_INTERVAL.max(TIME_PER_QUERY * u32::try_from(queries.len()).unwrap_or(u32::MAX));
         let responses = if queries.is_empty() { Vec::new() } else { usage::responses(core, queries).await };
+        let counters = Counters { unreachable: core.readings().unreachable_tasks(), ..counters(&view, &responses) };
         // A change is rejected if its service has changed during the queries.
-        let decisions = autoscaler.step(&view, &counters(&view, &responses), core.clock.now());
+        let decisions = autoscaler.step(&view, &counters, core.clock.now());
         let changes = autoscale::changes(&view, &decisions);
         core.readings().scaling = decisions;
         changes.into_iter().for_each(|change| core.reports.push_change(change));

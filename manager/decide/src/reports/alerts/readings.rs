@@ -22,6 +22,11 @@ const MAX_AGE: Duration = minutes(1);
 /// therefore no trend.
 const TREND_STEP: Duration = minutes(10);
 const TREND_STEPS: usize = 3;
+/// A route works if it has had this many responses with at most one error in [`RESPONSES_PER_STRAY_ERROR`].
+const MIN_SUCCESSES: u64 = 10;
+const RESPONSES_PER_STRAY_ERROR: u64 = 20;
+/// How long a deploy is suspected of causing the errors that follow it.
+pub(super) const DEPLOY_SUSPICION: Duration = minutes(60);
 
 /// The usage of a node. Each pair is the used and the total amount.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -51,6 +56,31 @@ struct NodeRecord {
     trend: VecDeque<(Timestamp, u64)>,
 }
 
+/// When a route last worked, and when it began to fail.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct RouteRecord {
+    /// The first reading of the latest errors.
+    pub(super) onset: Timestamp,
+    /// The last reading at which the route had had [`MIN_SUCCESSES`] good responses in a row.
+    pub(super) proven: Timestamp,
+    last_failure: Timestamp,
+    successes: u64,
+}
+
+impl RouteRecord {
+    fn add(&mut self, now: Timestamp, responses: &ResponseStats) {
+        if responses.errors() <= responses.count() / RESPONSES_PER_STRAY_ERROR {
+            self.successes = self.successes.saturating_add(responses.count());
+            self.proven = if self.successes >= MIN_SUCCESSES { now } else { self.proven };
+            return;
+        }
+        if self.proven >= self.last_failure || now.since(self.last_failure) > RESPONSE_WINDOW {
+            self.onset = now;
+        }
+        (self.last_failure, self.successes) = (now, 0);
+    }
+}
+
 /// The recent measurements.
 #[derive(Debug, Clone, Default)]
 pub struct Readings {
@@ -68,6 +98,9 @@ pub struct Readings {
     /// When a container of each service was last seen listening on each of its target ports.
     served: BTreeMap<ServiceId, BTreeMap<ContainerPort, Timestamp>>,
     routes: BTreeMap<String, VecDeque<(Timestamp, ResponseStats)>>,
+    route_records: BTreeMap<String, RouteRecord>,
+    /// The tasks that do not listen on the port of a route.
+    unreachable: BTreeSet<TaskId>,
     log_matches: BTreeMap<String, (Timestamp, String)>,
 }
 
@@ -78,6 +111,8 @@ impl Readings {
         self.nodes.retain(|_, record| now.since(record.at) <= MAX_AGE);
         self.replicas.retain(|_, (at, _)| now.since(*at) <= MAX_AGE);
         self.activities.retain(|_, (at, _)| now.since(*at) <= MAX_AGE);
+        self.unreachable.retain(|task| self.activities.contains_key(task));
+        self.route_records.retain(|_, record| now.since(record.proven.max(record.last_failure)) <= DEPLOY_SUSPICION);
         self.log_matches.retain(|_, (at, _)| now.since(*at) <= LOG_MATCH_LIFETIME);
         self.routes.values_mut().for_each(|samples| samples.retain(|(at, _)| now.since(*at) < RESPONSE_WINDOW));
         self.routes.retain(|_, samples| !samples.is_empty());
@@ -105,6 +140,11 @@ impl Readings {
                 self.served.retain(|id, _| view.service(*id).is_some());
             }
             let routes = service.spec.routes.iter().map(|route| (route.port, Protocol::Tcp));
+            if routes.clone().all(|port| listeners.open.contains(&port)) {
+                self.unreachable.remove(&task);
+            } else {
+                self.unreachable.insert(task);
+            }
             let targets = service.spec.ports.iter().map(|port| (port.target, port.protocol)).chain(routes);
             self.served.entry(service.id).or_default().extend(targets.filter(|it| listeners.open.contains(it)).map(|it| (it, now)));
         }
@@ -114,6 +154,7 @@ impl Readings {
     /// Records the responses of a route since its previous reading.
     pub fn add_responses(&mut self, now: Timestamp, route: &str, responses: ResponseStats) {
         if responses.count() > 0 {
+            self.route_records.entry(route.to_owned()).or_default().add(now, &responses);
             self.routes.entry(route.to_owned()).or_default().push_back((now, responses));
         }
     }
@@ -141,6 +182,16 @@ impl Readings {
 
     pub(super) fn activity(&self, task: TaskId) -> Option<(Timestamp, Arc<Activity>)> {
         self.activities.get(&task).cloned()
+    }
+
+    /// Returns the tasks that do not listen on the port of one of their routes.
+    #[must_use]
+    pub fn unreachable_tasks(&self) -> BTreeSet<TaskId> {
+        self.unreachable.clone()
+    }
+
+    pub(super) fn route_record(&self, route: &str) -> RouteRecord {
+        self.route_records.get(route).copied().unwrap_or_default()
     }
 
     pub(super) fn served_ports(&self, service: ServiceId) -> BTreeMap<ContainerPort, Timestamp> {

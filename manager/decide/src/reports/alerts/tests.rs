@@ -277,16 +277,77 @@ fn a_quiet_route_that_always_fails_stays_a_problem() {
     assert_eq!(Vec::from_iter(counts), [0, 0, 1, 1, 1, 1]);
 }
 
+/// Returns a stack of the services `web`, which has a route, and `db`.
+fn shop() -> (Watched, ServiceId, ServiceId) {
+    let mut cluster = Watched::new();
+    let labels = || [(STACK_LABEL.to_owned(), "shop".to_owned()), (stack::DEPLOY_LABEL.to_owned(), "1".to_owned())].into();
+    let db = cluster.deploy(2, "db", |spec| spec.labels = labels());
+    let web = cluster.deploy(1, "web", |spec| {
+        spec.labels = labels();
+        with_route(spec);
+    });
+    cluster.run(3);
+    (cluster, web, db)
+}
+
+impl Watched {
+    fn release(&mut self, service: ServiceId, deploy: u64) {
+        self.bed.update(service, |spec| {
+            spec.task.container.image = format!("app:{deploy}");
+            spec.labels.insert(stack::DEPLOY_LABEL.to_owned(), deploy.to_string());
+        });
+    }
+
+    fn advice(&mut self) -> String {
+        self.run(1);
+        self.problems().remove(0).next
+    }
+}
+
+#[test]
+fn the_advice_undoes_the_release_with_which_the_errors_began() {
+    let (mut cluster, web, db) = shop();
+    cluster.release(web, 2);
+    cluster.errors = 50;
+    assert_eq!(cluster.advice(), "cluster stack rollback shop");
+    cluster.release(db, 3);
+    assert_eq!(cluster.advice(), "cluster service rollback web", "the last deploy has changed another service");
+    cluster.release(web, 4);
+    assert_eq!(cluster.advice(), "cluster service rollback --to 1 web", "a fix has not helped");
+    cluster.release(web, 2);
+    assert_eq!(cluster.advice(), "cluster requests --status 5xx web", "a rollback is not to be blamed");
+}
+
+#[test]
+fn a_release_that_has_worked_is_not_the_first_suspect() {
+    let (mut cluster, web, db) = shop();
+    cluster.release(web, 2);
+    cluster.run(2);
+    cluster.errors = 50;
+    assert_eq!(cluster.advice(), "cluster requests --status 5xx web");
+    cluster.bed.update(db, |spec| spec.mode = ServiceMode::Replicated { replicas: 0 });
+    assert_eq!(cluster.advice(), "cluster service scale db=1");
+}
+
+#[test]
+fn an_avoided_replica_is_a_problem_only_while_clients_see_errors() {
+    let (mut cluster, ..) = shop();
+    cluster.readings.ejections.insert("web".to_owned(), [("n1".to_owned(), "web.1".to_owned())].into());
+    assert!(cluster.problems().is_empty());
+    cluster.errors = 1;
+    assert_eq!(cluster.advice(), "cluster requests --status 5xx --group-by replica web");
+}
+
 #[test]
 fn a_deploy_is_not_blamed_for_the_errors_during_a_restart_of_the_database() {
     let mut cluster = Watched::new();
     let [web, db] = [(1, "web"), (2, "db")]
         .map(|(number, name)| cluster.deploy(number, name, |spec| spec.labels = [(STACK_LABEL.to_owned(), "shop".to_owned())].into()));
-    cluster.bed.update(web, with_route);
     cluster.run(1);
+    cluster.bed.update(web, with_route);
     cluster.crash(db, false);
     cluster.errors = 50;
-    for (minutes, next) in [(1, "cluster requests --status 5xx web"), (2, "cluster stack rollback shop")] {
+    for (minutes, next) in [(1, "cluster requests --status 5xx web"), (2, "cluster service rollback web")] {
         cluster.run(minutes);
         assert_eq!(cluster.problems()[0].next, next);
     }

@@ -8,11 +8,11 @@ use cluster_state::View;
 use cluster_types::alert::{AlertPolicy, Rule, Thresholds, UsageLimit};
 use cluster_types::bytes::format_bytes;
 use cluster_types::route::ResponseStats;
-use cluster_types::{Route, Service, Task, Timestamp, stack_of};
+use cluster_types::{Route, Service, Task, Timestamp};
 
 use super::condition::minutes;
 use super::readings::{RESPONSE_WINDOW, Readings};
-use crate::base::age::age;
+use super::suspects::{last_route_change, serving_since, with_suspected_release};
 use crate::services::autoscale::Limit;
 use crate::services::counts::running_tasks;
 
@@ -24,8 +24,6 @@ const MIN_ERRORS: u64 = 3;
 const MIN_UNANSWERED_TIME: Duration = Duration::from_secs(2);
 /// The time that one reading of the responses covers.
 const READING_PERIOD: Duration = Duration::from_secs(10);
-/// How long a deploy is suspected of causing the errors that follow it.
-const DEPLOY_SUSPICION: Duration = minutes(60);
 
 pub(super) fn findings(view: &View, service: &Service, readings: &Readings, now: Timestamp) -> Vec<Finding> {
     let (name, policy, mut all) = (&service.spec.name, service.spec.alert_policy(), Vec::new());
@@ -35,11 +33,15 @@ pub(super) fn findings(view: &View, service: &Service, readings: &Readings, now:
         // The last minute must be bad too. Otherwise a short burst would last as long as the window.
         let windows = [RESPONSE_WINDOW, recent_period(view, service, now)].map(|window| readings.responses(&route, now, window));
         let found = errors(service, &route, &windows, &thresholds).or_else(|| unanswered(service, &route, &windows));
-        let found = found.map(|finding| with_suspected_deploy(finding, view, service, now));
+        let found = found.map(|finding| with_suspected_release(finding, view, service, readings.route_record(&route), now));
         let found = found.into_iter().chain(latency(service, &route, &windows, &thresholds));
         all.extend(found.map(|finding| Finding { route: Some(route.clone()), ..finding }));
     }
-    all.extend(readings.ejections.get(name).filter(|_| all.is_empty()).and_then(|ejections| ejected_replicas(name, ejections)));
+    // No client notices a replica whose failures are retried on another.
+    let has_errors = || service.spec.routes.iter().any(|route| readings.responses(&route.name(), now, minutes(1)).errors() > 0);
+    all.extend(
+        readings.ejections.get(name).filter(|_| all.is_empty() && has_errors()).and_then(|ejections| ejected_replicas(name, ejections)),
+    );
     if thresholds.cpu.is_some() || thresholds.memory.is_some() {
         all.extend(running_tasks(view, service).filter_map(|task| usage(view, service, task, readings, &thresholds)).flatten().flatten());
     }
@@ -49,11 +51,8 @@ pub(super) fn findings(view: &View, service: &Service, readings: &Readings, now:
 /// Returns the last minute, without the part before a deploy or the end of an outage, which no longer says anything.
 fn recent_period(view: &View, service: &Service, now: Timestamp) -> Duration {
     let since = serving_since(view, service).max(service.update.as_ref().and_then(|update| update.completed));
+    let since = since.max(last_route_change(view, service));
     since.map_or(minutes(1), |since| now.since(since.plus(READING_PERIOD)).min(minutes(1)))
-}
-
-fn serving_since(view: &View, service: &Service) -> Option<Timestamp> {
-    running_tasks(view, service).filter(|task| task.status.is_serving()).filter_map(|task| task.life.ran).min()
 }
 
 fn measured(service: &Service, kind: FindingKind, rule: Rule, headline: String) -> Finding {
@@ -93,37 +92,6 @@ fn unanswered(service: &Service, route: &str, [all, recent]: &[ResponseStats; 2]
             .with_step("list those requests", format!("cluster requests --status 499 {name}"))
             .with_step("replace the containers", format!("cluster service restart {name}"))
     })
-}
-
-/// Returns whether something that a service may need has just come back by itself, which explains recent errors.
-fn has_neighbor_returned(view: &View, service: &Service, now: Timestamp) -> bool {
-    let stack = stack_of(&service.spec.labels);
-    let is_related = |other: &Service| {
-        stack.is_some() && stack_of(&other.spec.labels) == stack || service.spec.dependencies().any(|name| name == other.spec.name)
-    };
-    let mut others = view.services().filter(|other| other.id != service.id && !other.spec.mode.is_job() && is_related(other));
-    others.any(|other| {
-        let settled = other.history.last().map(|last| last.at.plus(minutes(1)));
-        // A container keeps running while its node is cut off.
-        let reconnected = running_tasks(view, other).filter_map(|task| Some(view.node(task.node?)?.status.since)).min();
-        serving_since(view, other).max(reconnected).is_some_and(|since| now.since(since) < minutes(2) && Some(since) > settled)
-    })
-}
-
-fn with_suspected_deploy(mut finding: Finding, view: &View, service: &Service, now: Timestamp) -> Finding {
-    let deploy = service.history.last().filter(|last| last.restores.is_none() && now.since(last.at) < DEPLOY_SUSPICION);
-    let before = service.history.iter().rev().nth(1).and_then(|revision| view.spec(service.id, revision.spec_version));
-    let deploy = deploy.filter(|_| before.is_some_and(|before| before.task != service.spec.task || before.routes != service.spec.routes));
-    let Some(deploy) = deploy.filter(|_| !has_neighbor_returned(view, service, now)) else { return finding };
-    let message = if deploy.author.message.is_empty() { String::new() } else { format!(" ({})", deploy.author.message) };
-    finding.evidence.push(format!("Revision {}{message} was deployed {} ago by {}.", deploy.number, age(deploy.at, now), deploy.author.by));
-    let command = match stack_of(&service.spec.labels) {
-        Some(stack) => format!("cluster stack rollback {stack}"),
-        None => format!("cluster service rollback {}", service.spec.name),
-    };
-    let mut finding = finding.with_step("undo that deploy", command);
-    finding.next.rotate_right(1);
-    finding
 }
 
 fn latency(service: &Service, route: &str, [all, recent]: &[ResponseStats; 2], thresholds: &Thresholds) -> Option<Finding> {

@@ -20,6 +20,8 @@ pub struct Counters {
     pub tasks: BTreeMap<TaskId, (u64, u64)>,
     /// The tasks to which a client has an exec or a similar request open.
     pub in_use: BTreeSet<TaskId>,
+    /// The tasks that do not listen on the port of one of their routes.
+    pub unreachable: BTreeSet<TaskId>,
     /// The counters of each node's routers.
     pub routers: BTreeMap<(NodeId, cluster_types::ServiceId), RouterLoad>,
 }

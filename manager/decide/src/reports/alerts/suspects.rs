@@ -1,0 +1,110 @@
+//! Decides whether a release has caused the errors of a route, and which command undoes that release.
+
+use std::time::Duration;
+
+use cluster_diagnosis::Finding;
+use cluster_state::View;
+use cluster_types::stack::DEPLOY_LABEL;
+use cluster_types::{Revision, Service, ServiceSpec, Timestamp, stack_of};
+
+use super::condition::minutes;
+use super::readings::{DEPLOY_SUSPICION, RouteRecord};
+use crate::base::age::age;
+use crate::services::counts::running_tasks;
+
+/// For how long a route must have worked after a release for another cause to be more likely.
+const PROOF_TIME: Duration = Duration::from_secs(30);
+
+/// A revision that has changed the containers or the routes, and the one before it.
+struct Release<'v> {
+    revision: &'v Revision,
+    spec: &'v ServiceSpec,
+    previous: &'v Revision,
+    previous_spec: &'v ServiceSpec,
+}
+
+impl Release<'_> {
+    /// The rollback of a stack restores the number of an earlier deploy.
+    fn is_rollback(&self) -> bool {
+        self.revision.restores.is_some() || deploy_number(self.spec) < deploy_number(self.previous_spec)
+    }
+}
+
+fn deploy_number(spec: &ServiceSpec) -> Option<u64> {
+    spec.labels.get(DEPLOY_LABEL)?.parse().ok()
+}
+
+/// Returns the releases of a service, the newest first.
+fn releases<'v>(view: &'v View, service: &'v Service) -> impl Iterator<Item = Release<'v>> {
+    service.history.iter().rev().zip(service.history.iter().rev().skip(1)).filter_map(|(revision, previous)| {
+        let (spec, previous_spec) = (view.spec(service.id, revision.spec_version)?, view.spec(service.id, previous.spec_version)?);
+        (spec.task != previous_spec.task || spec.routes != previous_spec.routes).then(|| Release {
+            revision,
+            spec,
+            previous,
+            previous_spec,
+        })
+    })
+}
+
+/// Returns the time of the last release, if it has changed only routes, and so took effect at once.
+pub(super) fn last_route_change(view: &View, service: &Service) -> Option<Timestamp> {
+    releases(view, service).next().filter(|release| release.spec.task == release.previous_spec.task).map(|release| release.revision.at)
+}
+
+/// Names the last release before the errors began. Undoing it is the first step, unless the route has worked with it.
+pub(super) fn with_suspected_release(mut finding: Finding, view: &View, service: &Service, record: RouteRecord, now: Timestamp) -> Finding {
+    // Errors that outlast a rollback have another cause.
+    let found =
+        releases(view, service).take_while(|release| !release.is_rollback()).enumerate().find(|(_, it)| it.revision.at <= record.onset);
+    let found =
+        found.filter(|(_, release)| now.since(release.revision.at) < DEPLOY_SUSPICION && !has_neighbor_returned(view, service, now));
+    let Some((later_releases, release)) = found else { return finding };
+    let Revision { number, at, author, .. } = release.revision;
+    let update = service.update.as_ref().filter(|update| later_releases == 0 && update.started >= *at);
+    let has_worked = update.map_or(Some(*at), |update| update.completed).is_some_and(|since| record.proven > since.plus(PROOF_TIME));
+    let message = if author.message.is_empty() { String::new() } else { format!(" ({})", author.message) };
+    let proof = if has_worked { ", and worked at first" } else { "" };
+    finding.evidence.push(format!("Revision {number}{message} was deployed {} ago by {}{proof}.", age(*at, now), author.by));
+    let command = undo_command(view, service, &release);
+    if has_worked {
+        return finding.with_step("if the logs point to that deploy, undo it", command);
+    }
+    let mut finding = finding.with_step("undo that deploy", command);
+    finding.next.rotate_right(1);
+    finding
+}
+
+/// `stack rollback` undoes the last deploy of the stack, which may have changed only other services.
+fn undo_command(view: &View, service: &Service, release: &Release<'_>) -> String {
+    let (name, number) = (&service.spec.name, deploy_number(release.spec));
+    let is_last_deploy = |stack: &&str| {
+        let members = view.services().filter(|other| stack_of(&other.spec.labels) == Some(stack));
+        let specs = members.flat_map(|other| other.history.iter().filter_map(|revision| view.spec(other.id, revision.spec_version)));
+        number > deploy_number(release.previous_spec) && number == specs.filter_map(|spec| deploy_number(spec)).max()
+    };
+    match stack_of(&service.spec.labels).filter(is_last_deploy) {
+        Some(stack) => format!("cluster stack rollback {stack}"),
+        None if service.history.last() == Some(release.revision) => format!("cluster service rollback {name}"),
+        None => format!("cluster service rollback --to {} {name}", release.previous.number),
+    }
+}
+
+pub(super) fn serving_since(view: &View, service: &Service) -> Option<Timestamp> {
+    running_tasks(view, service).filter(|task| task.status.is_serving()).filter_map(|task| task.life.ran).min()
+}
+
+/// Returns whether something that a service may need has just come back by itself, which explains recent errors.
+fn has_neighbor_returned(view: &View, service: &Service, now: Timestamp) -> bool {
+    let stack = stack_of(&service.spec.labels);
+    let is_related = |other: &Service| {
+        stack.is_some() && stack_of(&other.spec.labels) == stack || service.spec.dependencies().any(|name| name == other.spec.name)
+    };
+    let mut others = view.services().filter(|other| other.id != service.id && !other.spec.mode.is_job() && is_related(other));
+    others.any(|other| {
+        let settled = other.history.last().map(|last| last.at.plus(minutes(1)));
+        // A container keeps running while its node is cut off.
+        let reconnected = running_tasks(view, other).filter_map(|task| Some(view.node(task.node?)?.status.since)).min();
+        serving_since(view, other).max(reconnected).is_some_and(|since| now.since(since) < minutes(2) && Some(since) > settled)
+    })
+}
