@@ -2,7 +2,7 @@
 //! converge. This only observes: a change continues if the wait is dropped.
 
 pub mod drain;
-mod ports;
+mod final_check;
 pub mod progress;
 mod summary;
 
@@ -18,7 +18,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::client::if_supported;
 use crate::{Client, Exit, Failure, NodeView, ServiceView, TaskView, service_from_response};
-use ports::PortCheck;
+use final_check::FinalCheck;
 use progress::{Progress, ProgressUpdate, WaitGoal, WaitOutcome};
 
 /// How long the goal must remain reached before the wait succeeds. This keeps a container that
@@ -60,7 +60,7 @@ pub async fn wait(client: &Client, goals: Vec<WaitGoal>, timeout: Option<Duratio
     let each = FuturesUnordered::new();
     for goal in goals {
         each.push(
-            Waiter { client, progress: Progress::new(goal), ports: PortCheck::default(), observer, awaited, started, deadline }.run(),
+            Waiter { client, progress: Progress::new(goal), check: FinalCheck::default(), observer, awaited, started, deadline }.run(),
         );
     }
     each.collect::<Vec<_>>().await.into_iter().collect()
@@ -75,7 +75,7 @@ pub fn service_warning(name: &str, warning: &str) -> String {
 struct Waiter<'a> {
     client: &'a Client,
     progress: Progress,
-    ports: PortCheck,
+    check: FinalCheck,
     observer: WaitObserver<'a>,
     /// The services that are still being waited for.
     awaited: &'a Mutex<BTreeSet<String>>,
@@ -149,7 +149,7 @@ impl Waiter<'_> {
                 };
                 Ok(match stopping.filter(|_| step.verdict == WaitOutcome::Reached) {
                     Some(task) => ProgressUpdate { verdict: WaitOutcome::InProgress, now: format!("{}: stopping", task.name()), ..step },
-                    None => self.ports.apply(self.client, &service, step).await,
+                    None => self.check.apply(self.client, &service, &tasks, step).await,
                 })
             }
             Err(failure) if failure.exit == Exit::Unavailable => Ok(self.progress.observe_unavailable(&failure)),

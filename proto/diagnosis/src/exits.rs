@@ -91,6 +91,7 @@ pub(crate) fn unstable(replica: &Replica<'_>) -> Option<Finding> {
     let finding = describe_repeated(replica, replica.earlier.iter().rfind(matters)?, failure_count(replica));
     let attention = if finding.reported_as.is_some() { Attention::Alert } else { Attention::Problem };
     let running = format!("It is running again, but has been for only {}.", snapshot.since(changed_at(task)));
+    let finding = Finding { blocks_success: is_looping && !crashes.is_excused, ..finding };
     Some(finding.with_attention(attention).with_evidence([running]))
 }
 

@@ -74,7 +74,7 @@ fn serving_state(name: &str, deployed: Option<Version>, is_restored: bool, tasks
         _ if older == all => format!("For {name}, the previous version is still serving."),
         _ if is_restored => format!("For {name}, the previous version is serving again."),
         _ if older > 0 => format!("For {name}, the previous version is still serving in {older} of {all} containers."),
-        1 => format!("One container of {name} is serving."),
-        _ => format!("{all} containers of {name} are serving."),
+        1 => format!("One container of {name} is running."),
+        _ => format!("{all} containers of {name} are running."),
     }
 }

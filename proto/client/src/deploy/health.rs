@@ -82,7 +82,7 @@ async fn goals(client: &Client, stack: &Stack, mut changed: Changed, awaited: &B
     let mut goals = Vec::new();
     let mut views: BTreeMap<String, ServiceView> =
         client.all::<ServiceView>().await?.into_iter().map(|view| (view.name().to_owned(), view)).collect();
-    let with_closed_port = with_closed_port(client).await;
+    let suspects = suspects(client).await;
     for service in &stack.services {
         let (name, background) = (service.spec.name.clone(), service.is_background_job);
         let view = match views.remove(&name) {
@@ -102,7 +102,7 @@ async fn goals(client: &Client, stack: &Stack, mut changed: Changed, awaited: &B
         }
         let tasks = if view.spec().mode.is_job() { Vec::new() } else { client.tasks_of(&view).await? };
         let is_on_probation = tasks.iter().any(|task| is_on_probation(task, now()));
-        if is_on_probation || !is_healthy(&view) || !awaited.contains(&name) && with_closed_port.contains(&name) {
+        if is_on_probation || !is_healthy(&view) || !awaited.contains(&name) && suspects.contains(&name) {
             // This deploy did not change the service, so we judge it by its last update. Failures
             // from before the deploy count too, so that a crash loop is reported without waiting
             // for another restart.
@@ -115,11 +115,16 @@ async fn goals(client: &Client, stack: &Stack, mut changed: Changed, awaited: &B
     Ok(goals)
 }
 
-/// Returns the services whose first finding is a closed target port. Their wait decides whether that matters.
-async fn with_closed_port(client: &Client) -> BTreeSet<String> {
+/// Returns the services whose first finding is a closed target port or a crash, which can hold while all replicas
+/// are running. Their wait decides whether that matters.
+async fn suspects(client: &Client) -> BTreeSet<String> {
+    use FindingKind::{Crashing, OutOfMemory, PortClosed};
     let views = client.for_supplementary_reads().all::<ServiceView>().await.unwrap_or_default();
-    let is_closed = |view: &&ServiceView| view.health.as_ref().is_some_and(|it| FindingKind::named(&it.cause) == FindingKind::PortClosed);
-    views.iter().filter(is_closed).map(|view| view.name().to_owned()).collect()
+    let is_suspect = |view: &&ServiceView| {
+        let cause = view.health.as_ref().map(|it| FindingKind::named(&it.cause));
+        matches!(cause, Some(PortClosed | Crashing | OutOfMemory)) && !view.spec().mode.is_job()
+    };
+    views.iter().filter(is_suspect).map(|view| view.name().to_owned()).collect()
 }
 
 /// Returns true if a job has completed, or if all replicas of a service run its current spec and

@@ -352,3 +352,29 @@ fn a_release_on_the_wrong_port_does_not_succeed_as_a_canary_or_by_going_to_sleep
     let asleep = deploy(sleeper, 81, "--yes");
     assert!(asleep.code == 7 && asleep.err.contains("closed port"), "{asleep:?}");
 }
+
+#[test]
+fn a_service_with_a_closed_port_does_not_hide_by_sleeping_nor_a_crash_loop_by_running() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    let project = cluster_lab::project::Project::new(&lab, "app");
+    let deploy = |port: u16, arguments: &str| {
+        let shop = format!("shop: {{image: web, x-route: 'http://shop.test,port={port}', x-autoscale: 0..2, x-sleep-after: 10s}}");
+        let restart = "deploy: {restart_policy: {delay: 1s}}";
+        let worker = format!("worker: {{image: web, command: [sh, -c, 'sleep 14; exit 1'], {restart}}}");
+        project.write("compose.yaml", &format!("services:\n  {shop}\n  {worker}"));
+        project.try_run(&lab, "m1", &format!("deploy {arguments}"))
+    };
+    assert_eq!(deploy(80, "").code, 0);
+    lab.until("the shop is stopped", || lab.run_ok("m1", &["service", "ls"]).out.contains("0/0").then_some(()));
+    assert_eq!(deploy(8000, "shop --detach").code, 0);
+    let row = |name: &str| lab.list("m1", &["service", "ls"]).into_iter().find(|row| row["Name"] == name).unwrap();
+    lab.until("the shop is down", || (row("app-shop")["Health"] == "down").then_some(()));
+    lab.until("the worker runs between two crashes", || {
+        let why = lab.try_run("m1", &["why", "app-worker"]).out;
+        (why.contains("keeps crashing") && why.contains("It is running again")).then_some(())
+    });
+    let looping = deploy(8000, "worker");
+    assert_eq!(looping.code, 7, "{looping:?}");
+    let repeated = deploy(8000, "shop");
+    assert!(repeated.code == 7 && repeated.err.contains("closed port") && row("app-shop")["Health"] == "down", "{repeated:?}");
+}
