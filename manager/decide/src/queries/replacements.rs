@@ -1,6 +1,8 @@
-//! Which services and tasks are being replaced.
+//! Which services and tasks are being replaced, and by which version.
 
-use cluster_types::{Service, Task, TaskState, UpdateState};
+use std::sync::Arc;
+
+use cluster_types::{Cause, Service, Task, TaskState, UpdateState, Version};
 
 use crate::base::draft::Draft;
 use crate::base::node_loss::is_lost;
@@ -8,6 +10,30 @@ use crate::base::node_loss::is_lost;
 /// Returns whether an update or rollback is replacing a service's replicas.
 pub(crate) fn is_updating(service: &Service) -> bool {
     service.update.as_ref().is_some_and(|update| matches!(update.state, UpdateState::Updating | UpdateState::RollbackStarted))
+}
+
+/// Returns whether a task has no node, because a dependency is not satisfied.
+pub(crate) fn awaits_dependency(draft: &Draft<'_>, task: &Arc<Task>) -> bool {
+    task.node.is_none() && task.should_run() && matches!(draft.view.with_pending_reason(task).status.cause(), Some(Cause::Dependency(_)))
+}
+
+/// Returns the spec version for the task that replaces one that has crashed, has lost its node or must move. It
+/// is the old version while an update must not advance, and while the new version could not start.
+pub(crate) fn replacement_version(draft: &Draft<'_>, service: &Service, of: &Task) -> Version {
+    let is_new = |task: &&Arc<Task>| task.spec_version > of.spec_version && service.spec.dependencies().next().is_some();
+    let is_blocked = || {
+        let is_running = service.update.as_ref().is_some_and(|update| update.state == UpdateState::Updating);
+        is_running && draft.view.tasks_of_service(service.id).filter(is_new).any(|task| awaits_dependency(draft, task))
+    };
+    if service.holds_canaries() || is_blocked() { of.spec_version } else { service.replacement_version(of) }
+}
+
+/// Returns the spec version for a replica that is added. More replicas must not mean more canaries.
+pub(crate) fn added_version(draft: &Draft<'_>, service: &Service) -> Version {
+    let base = service.update.as_ref().filter(|_| service.holds_canaries()).map(|update| update.base);
+    let is_old = |task: &Arc<Task>| task.should_run() && Some(task.spec_version) <= base;
+    let old = base.and_then(|_| draft.view.tasks_of_service(service.id).filter(|task| is_old(task)).map(|task| task.spec_version).max());
+    old.unwrap_or(service.spec_version)
 }
 
 /// Returns whether a task must move to another node. Returns false for a task on a lost node, which

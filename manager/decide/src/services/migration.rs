@@ -6,8 +6,8 @@
 //! resources. If the replacement cannot be scheduled, the old task keeps running. Only a drain's
 //! deadline stops a task without a replacement. The number of slots of a service that move at once
 //! is limited, and slots being updated count toward the limit. A migration during an update uses
-//! the new spec, so it is a step of the update and obeys its limits too. While the update is held,
-//! the task keeps its old spec.
+//! the new spec, so it is a step of the update and obeys its limits too. While the update is held
+//! or waits for a dependency, the task keeps its old spec.
 //!
 //! The pass calls this for changed services, after `enforce` has stopped the tasks that need no
 //! migration: those of global services and jobs. `schedule` chooses the node.
@@ -22,7 +22,7 @@ use cluster_types::{Availability, Change, DesiredState, Node, ObjectKey, Service
 use crate::base::draft::{Draft, NewTask};
 use crate::base::slots::Slot;
 use crate::base::stale::Staleness;
-use crate::queries::replacements::{is_live, must_move};
+use crate::queries::replacements::{awaits_dependency, is_live, must_move, replacement_version};
 use crate::services::restart::policy;
 
 pub use progress::{DrainProgress, drain_progress};
@@ -76,7 +76,9 @@ fn advance(draft: &mut Draft<'_>, service: &Service) {
 }
 
 fn reconcile_slot<'a>(draft: &mut Draft<'_>, service: &Service, staleness: &mut Staleness, slot: Slot<'a>) -> SlotMigration<'a> {
-    let is_updated = || if is_in_update(service, slot) { SlotMigration::InFlight } else { SlotMigration::Idle };
+    // An update that waits for a dependency beside a serving task costs no capacity, and may wait for long.
+    let is_parked = slot.wanted().any(|task| awaits_dependency(draft, task)) && slot.wanted().any(|task| task.status.is_serving());
+    let is_updated = || if !is_parked && is_in_update(service, slot) { SlotMigration::InFlight } else { SlotMigration::Idle };
     if has_nothing_to_move(draft, slot) {
         return is_updated();
     }
@@ -197,7 +199,7 @@ fn limit(draft: &Draft<'_>, service: &Service, task: &Task) -> u64 {
 /// Creates the replacement, or schedules a wake-up for when it may be created. The first attempt
 /// starts immediately; after a failure, the restart backoff applies.
 fn start_replacement(draft: &mut Draft<'_>, service: &Service, slot: Slot<'_>, old: &Task) {
-    let spec_version = service.replacement_version(old);
+    let spec_version = replacement_version(draft, service, old);
     let policy = &service.spec.task.restart;
     let newest = slot.newest();
     let ended = matches!(newest.status.state, TaskState::Complete | TaskState::Failed | TaskState::Rejected);

@@ -17,6 +17,7 @@ use cluster_types::{Change, DesiredState, ObjectKey, RestartCondition, Service, 
 use crate::base::constraint;
 use crate::base::draft::{Draft, NewTask};
 use crate::base::slots::{Slot, SlotKey};
+use crate::queries::replacements::replacement_version;
 
 /// Reconciles each service that changed or has a restart delay pending.
 pub(crate) fn step(draft: &mut Draft<'_>) {
@@ -105,7 +106,7 @@ fn attempts(service: &Service, slot: Slot<'_>, ended: &Task) -> u64 {
 fn replace(draft: &mut Draft<'_>, service: &Service, ended: &Arc<Task>) {
     let policy = &service.spec.task.restart;
     // A new spec may have fixed the failure, so the count starts again.
-    let spec_version = service.replacement_version(ended);
+    let spec_version = replacement_version(draft, service, ended);
     let failures = if ended.spec_version == spec_version { policy::failures_after(policy, ended) } else { 1 };
     let chance = draft.random_u64();
     let not_before = policy::restart_time(policy, failures, draft.now, chance);

@@ -11,6 +11,7 @@ use cluster_types::{Node, NodeId, ObjectKey, Service};
 use crate::base::constraint;
 use crate::base::draft::{Draft, NewTask};
 use crate::base::slots::Slot;
+use crate::queries::replacements::added_version;
 
 /// Reconciles the service on the nodes in `only`, or on all nodes.
 pub(super) fn reconcile(draft: &mut Draft<'_>, service: &Service, only: Option<&BTreeSet<NodeId>>) {
@@ -18,11 +19,12 @@ pub(super) fn reconcile(draft: &mut Draft<'_>, service: &Service, only: Option<&
     let filled: BTreeMap<NodeId, Slot<'_>> =
         slots.iter().filter(|slot| slot.is_filled()).filter_map(|slot| Some((slot.key().node?, slot))).collect();
     let nodes: Vec<_> = draft.nodes().filter(|node| only.is_none_or(|only| only.contains(&node.id))).cloned().collect();
+    let version = added_version(draft, service);
     for node in nodes {
         match filled.get(&node.id) {
             Some(slot) if !is_eligible(service, &node) => stop_tasks(draft, *slot, &node),
             None if is_eligible(service, &node) && node.is_schedulable() => {
-                draft.create(service, NewTask { node: Some(node.id), ..NewTask::running() });
+                draft.create_with_spec(service, version, NewTask { node: Some(node.id), ..NewTask::running() });
             }
             Some(_) | None => {}
         }

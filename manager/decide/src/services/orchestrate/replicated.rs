@@ -16,7 +16,7 @@ use crate::base::draft::{Draft, NewTask};
 use crate::base::slots::Slot;
 use crate::base::stop_timeout;
 use crate::queries::file_copies;
-use crate::queries::replacements::must_move;
+use crate::queries::replacements::{added_version, must_move, replacement_version};
 
 /// Adds or removes tasks until exactly `replicas` slots are filled.
 pub(super) fn reconcile(draft: &mut Draft<'_>, service: &Service, replicas: u64) {
@@ -50,7 +50,9 @@ fn refill(draft: &mut Draft<'_>, service: &Service, slots: &[Slot<'_>]) {
             desired: initial_desired_state(draft, service, number),
             ..NewTask::running()
         };
-        draft.create(service, again);
+        // A task that was evicted has not ended yet, unlike a failed attempt to update its slot.
+        let lost = slot.0.iter().rfind(|task| !task.status.state.is_terminal()).unwrap_or(slot.newest());
+        draft.create_with_spec(service, replacement_version(draft, service, lost), again);
         if bug!(DoubleSlot) {
             draft.create(service, again);
         }
@@ -59,12 +61,13 @@ fn refill(draft: &mut Draft<'_>, service: &Service, slots: &[Slot<'_>]) {
 
 /// Adds slots with the lowest free numbers.
 fn add(draft: &mut Draft<'_>, service: &Service, mut taken: BTreeSet<u64>, count: usize) {
-    let mut number = 1;
+    let (mut number, version) = (1, added_version(draft, service));
     for _ in 0..count {
         while !taken.insert(number) {
             number += 1;
         }
-        draft.create(service, NewTask { slot: number, desired: initial_desired_state(draft, service, number), ..NewTask::running() });
+        let desired = initial_desired_state(draft, service, number);
+        draft.create_with_spec(service, version, NewTask { slot: number, desired, ..NewTask::running() });
     }
 }
 

@@ -62,7 +62,7 @@ fn scaling_does_not_promote() {
     let (mut bed, web) = with_canaries(3, 1);
     bed.update(web, |spec| spec.mode = ServiceMode::Replicated { replicas: 5 });
     bed.settle();
-    assert_eq!((state(&bed, web), running(&bed, web, "web:1").len()), (Some(UpdateState::Canary), 2));
+    assert_eq!((state(&bed, web), running(&bed, web, "web:1").len()), (Some(UpdateState::Canary), 4));
     control_update(&mut bed, web, RolloutAction::Promote);
     bed.settle();
     assert!(all_run(&bed, web, "web:2", 5));
@@ -77,4 +77,18 @@ fn a_paused_canary_update_resumes_in_the_canary_state() {
     control_update(&mut bed, web, RolloutAction::Resume);
     bed.settle();
     assert_eq!((state(&bed, web), running(&bed, web, "web:2").len()), (Some(UpdateState::Canary), 1));
+}
+
+#[test]
+fn neither_the_loss_of_a_node_nor_scaling_adds_canaries() {
+    let (mut bed, web) = settled(3, 3, |spec| spec.update.canary = 1);
+    image(&mut bed, web, "web:2");
+    bed.settle();
+    bed.set_node(running(&bed, web, "web:1")[0].node.unwrap().bits(), NodeState::Down);
+    bed.update(web, |spec| spec.mode = ServiceMode::Replicated { replicas: 5 });
+    bed.settle();
+    assert_eq!((running(&bed, web, "web:1").len(), running(&bed, web, "web:2").len()), (4, 1));
+    control_update(&mut bed, web, RolloutAction::Promote);
+    bed.settle();
+    assert_eq!(running(&bed, web, "web:2").len(), 5);
 }

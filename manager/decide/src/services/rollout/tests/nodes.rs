@@ -231,3 +231,19 @@ fn a_replica_with_a_volume_on_a_drained_node_does_not_hold_up_the_others() {
         assert!(all_run(&bed, web, "web:2", 3));
     }
 }
+
+#[test]
+fn old_replicas_move_and_restart_while_the_update_waits_for_a_migration() {
+    let (mut bed, web) = settled(4, 3, |_| ());
+    bed.update(web, |spec| {
+        spec.task.container.image = "web:2".to_owned();
+        spec.depends_on = vec![Dependency { service: "migrate".to_owned(), condition: DependencyCondition::Completed }];
+    });
+    run_until(&mut bed, |bed| !bed.view().service(web).unwrap().unplaced.is_empty());
+    let [moved, crashed] = [2, 3].map(|slot| bed.wanted(web).into_iter().find(|task| task.slot == slot).unwrap());
+    bed.update_node(moved.node.unwrap().bits(), |node| node.availability = Availability::Drain);
+    bed.end(crashed.id, TaskState::Failed);
+    let is_replaced = |task: &Arc<Task>| task.node != moved.node && task.id != crashed.id;
+    run_until(&mut bed, |bed| running(bed, web, "web:1").iter().filter(|task| is_replaced(task)).count() == 3);
+    assert_eq!(state(&bed, web), Some(UpdateState::Updating), "the progress deadline has not ended the wait");
+}
