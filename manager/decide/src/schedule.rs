@@ -100,6 +100,9 @@ pub(crate) fn step(draft: &mut Draft<'_>) {
                 }
             }
             record_service_reasons(draft, service, reasons);
+            if let Some(at) = slots.tasks().iter().any(|task| is_pending(task)).then(|| dependency::next_check(draft, service)).flatten() {
+                draft.wake(at, service);
+            }
         }
     });
 }

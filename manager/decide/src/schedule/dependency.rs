@@ -3,13 +3,17 @@
 //! Running tasks are not affected.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
-use cluster_types::{Cause, Dependency, DependencyCondition, Service, ServiceId, ServiceSpec, Task, TaskState, bug, wording};
+use cluster_types::{Cause, Dependency, DependencyCondition, Service, ServiceId, ServiceSpec, Task, TaskState, Timestamp, bug, wording};
 
 use crate::base::draft::Draft;
 use crate::base::node_loss::is_lost;
 use crate::base::obstacle::Obstacle;
 use crate::base::stale::needs_restart;
+
+/// How long a node that has returned may take to report which of its containers have died meanwhile.
+const REPORT_TIME: Duration = Duration::from_secs(5);
 
 /// Returns the reason why a spec's tasks must wait, if a dependency is not satisfied.
 pub(super) fn unmet(draft: &Draft<'_>, spec: &ServiceSpec) -> Option<Obstacle> {
@@ -19,7 +23,10 @@ pub(super) fn unmet(draft: &Draft<'_>, spec: &ServiceSpec) -> Option<Obstacle> {
             return Some(obstacle(missing_service_reason(dependency)));
         };
         let service = draft.service(id)?;
-        let holds = draft.tasks_of(id).iter().any(|task| satisfies(draft, &service, task, dependency.condition));
+        // A server retries its connections, so a fix can be shipped during an outage. A job fails instead.
+        let must_be_up = dependency.condition == DependencyCondition::Healthy || spec.mode.is_job();
+        let is_known = |task: &Task| !must_be_up || task.status.state == TaskState::Complete || is_report_current(draft, task);
+        let holds = draft.tasks_of(id).iter().any(|task| satisfies(draft, &service, task, dependency.condition) && is_known(task));
         (!holds).then(|| obstacle(waiting_reason(dependency)))
     })
 }
@@ -53,13 +60,29 @@ fn satisfies(draft: &Draft<'_>, service: &Service, task: &Task, condition: Depen
             service.spec.compose().is_some() && task.status.container.as_ref().is_some_and(|container| container.pid.is_some())
         }
         DependencyCondition::Started => state == TaskState::Running || state == TaskState::Complete,
-        // The last report of a task on a lost node says nothing about its health now.
-        DependencyCondition::Healthy => task.status.is_serving() && !is_lost(task.node.and_then(|node| draft.node(node))),
+        DependencyCondition::Healthy => task.status.is_serving(),
         // A completion counts only for the spec that the task ran.
         DependencyCondition::Completed => {
             state == TaskState::Complete && draft.spec_of(task).is_some_and(|spec| spec.task == service.spec.task)
         }
     }
+}
+
+/// The last report of a task says nothing about it while its node is lost, or has only just returned.
+fn is_report_current(draft: &Draft<'_>, task: &Task) -> bool {
+    !is_lost(task.node.and_then(|node| draft.node(node))) && doubted_until(draft, task).is_none()
+}
+
+fn doubted_until(draft: &Draft<'_>, task: &Task) -> Option<Timestamp> {
+    let since = draft.node(task.node?)?.status.since;
+    Some(since.plus(REPORT_TIME)).filter(|until| task.meta.updated < since && *until > draft.now)
+}
+
+/// Returns the next time at which a dependency of a service may be satisfied without a change of the state.
+pub(super) fn next_check(draft: &Draft<'_>, service: ServiceId) -> Option<Timestamp> {
+    let service = draft.service(service)?;
+    let dependencies = service.spec.dependencies().filter_map(|name| draft.view.service_by_name(name));
+    dependencies.flat_map(|other| draft.view.tasks_of_service(other.id)).filter_map(|task| doubted_until(draft, task)).min()
 }
 
 fn missing_service_reason(Dependency { service, .. }: &Dependency) -> String {
@@ -179,6 +202,25 @@ mod tests {
         bed.set_node(home, NodeState::Ready);
         bed.settle();
         assert_eq!(bed.running(web).len(), 1);
+    }
+
+    #[test]
+    fn a_job_waits_until_the_node_of_its_dependency_has_returned_and_has_had_time_to_report() {
+        let (mut bed, mut job) = (Testbed::new(2), testbed::spec("migrate", 1));
+        let db = bed.create(1, testbed::with_volume("db", "data"));
+        bed.settle();
+        let home = bed.wanted(db)[0].node.unwrap().bits();
+        bed.set_node(home, NodeState::Down);
+        job.mode = ServiceMode::ReplicatedJob { max_concurrent: 1, total: 1 };
+        job.depends_on = vec![Dependency { service: "db".to_owned(), condition: DependencyCondition::Started }];
+        let job = bed.create(2, job);
+        bed.settle();
+        bed.advance(super::REPORT_TIME);
+        bed.set_node(home, NodeState::Ready);
+        bed.pass();
+        assert_eq!(bed.wanted(job)[0].node, None);
+        bed.settle();
+        assert_eq!(bed.running(job).len(), 1);
     }
 
     #[test]
