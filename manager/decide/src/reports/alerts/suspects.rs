@@ -59,6 +59,13 @@ pub(super) fn with_suspected_release(mut finding: Finding, view: &View, service:
         releases(view, service).take_while(|release| !release.is_rollback()).enumerate().find(|(_, it)| it.revision.at <= record.onset);
     let found =
         found.filter(|(_, release)| now.since(release.revision.at) < DEPLOY_SUSPICION && !has_neighbor_returned(view, service, now));
+    let own = found.as_ref().map(|(_, release)| release.revision.at);
+    if let Some((other, release)) = changed_dependency(view, service, record, now).filter(|(_, it)| Some(it.revision.at) > own) {
+        let (name, number) = (&other.spec.name, release.revision.number);
+        finding.evidence.push(format!("Its dependency {name} got revision {number} {} ago.", age(release.revision.at, now)));
+        // The earlier version of a database may be unable to read its data, so this is never the first advice.
+        return finding.with_step(format!("see what has changed in {name}"), format!("cluster service history {name}"));
+    }
     let Some((later_releases, release)) = found else { return finding };
     let Revision { number, at, author, .. } = release.revision;
     let update = service.update.as_ref().filter(|update| later_releases == 0 && update.started >= *at);
@@ -73,6 +80,15 @@ pub(super) fn with_suspected_release(mut finding: Finding, view: &View, service:
     let mut finding = finding.with_step("undo that deploy", command);
     finding.next.rotate_right(1);
     finding
+}
+
+/// Returns the last release of a dependency before the errors, if the route has not worked since.
+fn changed_dependency<'v>(view: &'v View, service: &Service, record: RouteRecord, now: Timestamp) -> Option<(&'v Service, Release<'v>)> {
+    let servers = service.spec.dependencies().filter_map(|name| view.service_by_name(name)).filter(|other| !other.spec.mode.is_job());
+    let last = servers.filter_map(|other| Some((&**other, releases(view, other).next()?))).max_by_key(|(_, it)| it.revision.at);
+    last.filter(|(_, Release { revision, .. })| {
+        revision.at <= record.onset && record.proven <= revision.at.plus(PROOF_TIME) && now.since(revision.at) < DEPLOY_SUSPICION
+    })
 }
 
 /// `stack rollback` undoes the last deploy of the stack, which may have changed only other services.

@@ -330,6 +330,19 @@ fn a_release_that_has_worked_is_not_the_first_suspect() {
 }
 
 #[test]
+fn a_release_is_not_blamed_for_errors_that_follow_a_later_change_of_its_dependency() {
+    let (mut cluster, web, db) = shop();
+    cluster
+        .bed
+        .update(web, |spec| spec.depends_on = vec![Dependency { service: "db".to_owned(), condition: DependencyCondition::Started }]);
+    cluster.release(web, 2);
+    cluster.tick();
+    cluster.release(db, 3);
+    cluster.errors = 50;
+    assert_eq!(cluster.advice(), "cluster requests --status 5xx web");
+}
+
+#[test]
 fn an_avoided_replica_is_a_problem_only_while_clients_see_errors() {
     let (mut cluster, ..) = shop();
     cluster.readings.ejections.insert("web".to_owned(), [("n1".to_owned(), "web.1".to_owned())].into());
