@@ -24,6 +24,8 @@ use progress::{Progress, ProgressUpdate, WaitGoal, WaitOutcome};
 /// How long the goal must remain reached before the wait succeeds. This keeps a container that
 /// exits immediately from counting as a success.
 const STABLE_PERIOD: Duration = Duration::from_millis(500);
+/// The age from which the failure of one service is checked again before it is reported.
+const MAX_FAILURE_AGE: Duration = Duration::from_secs(2);
 /// The delay after a change notification, so that a burst of changes causes only one poll.
 const DEBOUNCE_DELAY: Duration = Duration::from_millis(50);
 /// The interval at which the service is polled even without a change notification, in case a
@@ -57,13 +59,27 @@ pub async fn wait(client: &Client, goals: Vec<WaitGoal>, timeout: Option<Duratio
     let awaited = &Mutex::new(goals.iter().map(|goal| goal.name.clone()).collect());
     let started = Instant::now();
     let deadline = timeout.map(|timeout| started + timeout);
-    let each = FuturesUnordered::new();
-    for goal in goals {
-        each.push(
-            Waiter { client, progress: Progress::new(goal), check: FinalCheck::default(), observer, awaited, started, deadline }.run(),
-        );
+    let waiter = |goal: &WaitGoal| Waiter {
+        client,
+        progress: Progress::new(goal.clone()),
+        check: FinalCheck::default(),
+        observer,
+        awaited,
+        started,
+        deadline,
+    };
+    let run = async |goal| (goal, waiter(goal).run().await, Instant::now());
+    for (goal, result, ended) in goals.iter().map(run).collect::<FuturesUnordered<_>>().collect::<Vec<_>>().await {
+        let Err(mut failure) = result else { continue };
+        // The cause may have been removed while the other services were awaited.
+        if ended.elapsed() > MAX_FAILURE_AGE && waiter(goal).has_recovered().await {
+            observer(WaitEvent::Started(std::slice::from_ref(goal)));
+            let Err(later) = waiter(goal).run().await else { continue };
+            failure = later;
+        }
+        return Err(with_diagnosis(client, &goal.name, failure).await);
     }
-    each.collect::<Vec<_>>().await.into_iter().collect()
+    Ok(())
 }
 
 /// Formats a warning about a service as one line.
@@ -86,16 +102,18 @@ struct Waiter<'a> {
 impl Waiter<'_> {
     async fn run(mut self) -> Result<(), Failure> {
         let name = self.progress.name().to_owned();
-        let result = match self.follow(&name).await {
-            Err(failure) => Err(with_diagnosis(self.client, &name, failure).await),
-            success => success,
-        };
+        let result = self.follow(&name).await;
         self.awaited.lock().unwrap_or_else(PoisonError::into_inner).remove(&name);
         (self.observer)(match &result {
             Ok((message, next)) => WaitEvent::Succeeded(&name, message, next.as_deref()),
             Err(failure) => WaitEvent::Failed(&name, failure),
         });
         result.map(drop)
+    }
+
+    async fn has_recovered(mut self) -> bool {
+        let (name, elapsed) = (self.progress.name().to_owned(), self.started.elapsed());
+        self.poll(&name, elapsed).await.is_ok_and(|step| matches!(step.verdict, WaitOutcome::Reached | WaitOutcome::Finished(..)))
     }
 
     /// Polls until the wait is over. Returns the final message and an optional next step.

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use cluster_compose::stack::Stack;
 use cluster_diagnosis::FindingKind;
-use cluster_types::{TaskId, TaskState, Timestamp};
+use cluster_types::{ServiceState, TaskId, TaskState, Timestamp};
 
 use super::aftermath;
 use crate::wait::progress::{BACKGROUND_PERIOD, WaitGoal};
@@ -92,6 +92,9 @@ async fn goals(client: &Client, stack: &Stack, mut changed: Changed, awaited: &B
         let version = view.service.spec_version;
         if let Some(ended) = changed.remove(&name) {
             goals.push(WaitGoal { name, version, floor: Some(version), ended, background, ..WaitGoal::default() });
+            continue;
+        }
+        if awaited.contains(&name) && view.state() == ServiceState::Canary {
             continue;
         }
         if background && view.running > 0 {

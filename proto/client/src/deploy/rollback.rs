@@ -6,7 +6,7 @@
 
 use cluster_compose::stack::{Stack, StackService};
 use cluster_types::stack::DEPLOY_LABEL;
-use cluster_types::{Revision, ServiceSpec, stack_of};
+use cluster_types::{Revision, ServiceSpec, UpdateConfig, stack_of};
 
 use crate::{Client, Exit, Failure, ServiceView};
 
@@ -52,7 +52,9 @@ pub async fn plan_rollback(client: &Client, name: &str) -> Result<StackRollback,
         match view.service.history.iter().rfind(|revision| revision.number < first.number) {
             _ if deploy_of(view.spec()) != Some(last) => rollback.has_undone = true,
             Some(before) => {
-                let spec = spec_of(client, view, before).await?;
+                let mut spec = spec_of(client, view, before).await?;
+                // The earlier version has proved itself, and no replica may stay on the one that is undone.
+                spec.update = spec.update.with_canaries_of(UpdateConfig::default());
                 let keeps_scale = first.scaled.is_some() || deployed.mode == spec.mode;
                 rollback.stack.services.push(StackService { key: spec.name.clone(), spec, keeps_scale, ..StackService::default() });
             }

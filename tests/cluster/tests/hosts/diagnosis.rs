@@ -378,3 +378,35 @@ fn a_service_with_a_closed_port_does_not_hide_by_sleeping_nor_a_crash_loop_by_ru
     let repeated = deploy(8000, "shop");
     assert!(repeated.code == 7 && repeated.err.contains("closed port") && row("app-shop")["Health"] == "down", "{repeated:?}");
 }
+
+#[test]
+fn a_deploy_succeeds_if_a_failure_ends_while_it_waits_and_its_rollback_has_no_canary_stage() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    let project = cluster_lab::project::Project::new(&lab, "app");
+    let write = |version: u8| {
+        let db = "db: {image: web, deploy: {placement: {constraints: [node.labels.db==yes]}}}";
+        let job = "migrate: {image: web, command: [sh, -c, 'until [ -e /done ]; do echo waiting; sleep 1; done']}";
+        let needs = "depends_on: {migrate: {condition: service_completed_successfully}}";
+        let site = format!("site: {{image: web, environment: [V={version}], x-canary: 1, deploy: {{replicas: 3}}, {needs}}}");
+        project.write("compose.yaml", &format!("services:\n  {db}\n  {job}\n  {site}"));
+    };
+    write(1);
+    let first = std::thread::scope(|scope| {
+        let deploy = scope.spawn(|| project.try_run(&lab, "m1", "deploy"));
+        // The wait for an unschedulable task ends after 10 seconds, and each attempt takes a second.
+        let attempts = || lab.try_run("m1", &["service", "logs", "app-migrate"]).out.matches("waiting").count();
+        lab.until("the migration has tried 15 times", || (attempts() >= 15).then_some(()));
+        cluster(&lab, "node update --label-add db=yes m1");
+        lab.until("the database runs", || (lab.try_run("m1", &["exec", "app-db", "true"]).code == 0).then_some(()));
+        cluster(&lab, "exec app-migrate touch /done");
+        deploy.join().unwrap()
+    });
+    assert_eq!(first.code, 0, "{first:?}");
+    write(2);
+    assert_eq!(project.try_run(&lab, "m1", "deploy").code, 0);
+    cluster(&lab, "rollout promote app-site");
+    cluster(&lab, "stack rollback --yes app");
+    for slot in 1..=3 {
+        assert_eq!(cluster(&lab, &format!("exec app-site.{slot} printenv V")).trim(), "1");
+    }
+}
