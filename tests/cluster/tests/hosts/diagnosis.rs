@@ -407,6 +407,6 @@ fn a_deploy_succeeds_if_a_failure_ends_while_it_waits_and_its_rollback_has_no_ca
     cluster(&lab, "rollout promote app-site");
     cluster(&lab, "stack rollback --yes app");
     for slot in 1..=3 {
-        assert_eq!(cluster(&lab, &format!("exec app-site.{slot} printenv V")).trim(), "1");
+        assert_eq!(cluster(&lab, &format!("exec app-site.{slot} sh -c 'echo $V'")).trim(), "1");
     }
 }
