@@ -112,7 +112,7 @@ pub(super) fn hand_over(draft: &mut Draft<'_>, service: &Service, status: &Updat
 /// timed out no longer counts.
 fn is_down(draft: &Draft<'_>, status: &UpdateStatus, slot: Slot<'_>) -> bool {
     let new = slot.newest();
-    let is_coming = new.should_run() && new.status.state < TaskState::Running;
+    let is_coming = new.should_run() && new.status.state < TaskState::Running && held_and_old(slot).is_none();
     let before = slot.0.iter().rev().skip(1).find(|task| task.life.ran.is_some() || task.life.ended.is_some());
     is_coming
         && before.is_some_and(|old| {

@@ -247,3 +247,19 @@ fn old_replicas_move_and_restart_while_the_update_waits_for_a_migration() {
     run_until(&mut bed, |bed| running(bed, web, "web:1").iter().filter(|task| is_replaced(task)).count() == 3);
     assert_eq!(state(&bed, web), Some(UpdateState::Updating), "the progress deadline has not ended the wait");
 }
+
+#[test]
+fn a_replacement_that_a_canceled_drain_has_stopped_does_not_block_the_next_update() {
+    let (mut bed, web) = settled(2, 1, |_| ());
+    let old = bed.wanted(web).remove(0);
+    bed.update_node(old.node.unwrap().bits(), |node| node.availability = Availability::Drain);
+    run_until(&mut bed, |bed| running(bed, web, &image_of(bed, &old)).len() == 2);
+    let replacement = bed.wanted(web).into_iter().find(|task| task.id != old.id).unwrap();
+    bed.update_node(old.node.unwrap().bits(), |node| node.availability = Availability::Active);
+    bed.apply(vec![cluster_types::Change::Task(replacement.id, cluster_types::TaskStep::Desire(DesiredState::Shutdown))]);
+    bed.settle();
+    assert_eq!(bed.wanted(web)[0].id, old.id);
+    image(&mut bed, web, "web:2");
+    bed.settle();
+    assert!(all_run(&bed, web, "web:2", 1));
+}
