@@ -221,7 +221,7 @@ impl Rollout<'_> {
             task.holds_resources() && !task.status.is_unknown() && (task.status.state < TaskState::Running || !task.should_run())
         };
         if done == goal && self.wanted.len() as u64 == goal && is_goal_known && !is_busy {
-            RolloutOutcome::Succeeded
+            if mode == ServiceMode::Global && goal == 0 { RolloutOutcome::Unschedulable } else { RolloutOutcome::Succeeded }
         } else if self.has_failed_without_restart() || (self.keeps_failing() || self.has_stuck_replica()) && !self.has_failure_policy() {
             RolloutOutcome::Failing
         } else if self.unschedulable_reason().is_some() && !self.tasks.iter().any(is_changing) {

@@ -112,8 +112,11 @@ fn with_causes(failure: Failure, causes: &[String]) -> Failure {
 
 /// Returns the error for tasks that cannot be scheduled.
 pub(super) fn unplaceable(name: &str, (running, goal): (u64, u64), reasons: &[String]) -> Failure {
-    let failure = Failure::new("E0302", format!("{name} is at {running}/{goal}: the remaining tasks cannot be scheduled on any node"))
-        .exit(Exit::Placement);
+    let what = match goal {
+        0 => format!("{name} has no tasks, because no node is suitable"),
+        _ => format!("{name} is at {running}/{goal}: the remaining tasks cannot be scheduled on any node"),
+    };
+    let failure = Failure::new("E0302", what).exit(Exit::Placement);
     with_causes(failure, reasons)
         .fix(format!("see what each node lacks: cluster why {name}"))
         .note("The change is still in effect: the tasks will start as soon as they can be scheduled.")

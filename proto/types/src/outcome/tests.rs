@@ -62,3 +62,12 @@ fn a_rollback_is_a_success_only_if_it_was_requested() {
     assert_eq!(decide(&service, &running, &RolloutScope { rollback: true, ..new_template() }).0, Succeeded);
     assert_eq!(decide(&web(Some(UpdateState::Paused)), &running, &new_template()), (Paused, "why".to_owned()));
 }
+
+#[test]
+fn a_global_service_that_runs_nowhere_is_no_success() {
+    let mut service = web(None);
+    std::sync::Arc::make_mut(&mut service.spec).mode = ServiceMode::Global;
+    let outcome =
+        |reconciled| RolloutReport::of(&service, ServiceCounts::default(), &[], &RolloutScope { reconciled, ..new_template() }).outcome;
+    assert_eq!([false, true].map(outcome), [InProgress, Unschedulable]);
+}
