@@ -119,7 +119,14 @@ impl Run {
             Some(drained) => (drained, Availability::Active),
             None => (*self.drained_host.insert(host), Availability::Drain),
         };
-        self.world.request(Operation::Node(self.world.node(host), NodeEdit::Availability(availability)));
+        // Like the CLI, try again if the node was changed meanwhile.
+        let node = self.world.node(host);
+        for _ in 0..3 {
+            self.world.request(Operation::Node(node, NodeEdit::Availability(availability)));
+            if self.world.newest().state.view().node(node).is_some_and(|node| node.spec.availability == availability) {
+                break;
+            }
+        }
     }
 
     /// Brings the hosts back. The broken releases stay.

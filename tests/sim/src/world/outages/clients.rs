@@ -9,7 +9,7 @@ use cluster_types::route::ResponseStats;
 use cluster_types::{ServiceSpec, ViewItem};
 
 use super::Verdict;
-use super::views::Views;
+use super::views::{Views, describe};
 use crate::world::World;
 
 const MINUTE_MS: u64 = 60_000;
@@ -92,7 +92,7 @@ impl Clients {
         let now = world.context.now;
         let Some(views) = (now >= self.next_check).then(|| self.views(world)).flatten() else { return Ok(()) };
         views.check_agreement().map_err(|text| ("agreement", text))?;
-        let named = views.named();
+        let (named, snapshot) = (views.named(), views.all);
         self.next_check = now + CHECK_INTERVAL_MS;
         self.causes.extend(named.iter().map(|(_, cause)| cause.as_str()));
         for (name, experience) in &mut self.services {
@@ -100,10 +100,8 @@ impl Clients {
                 experience.last_reported = now;
             }
             if now - experience.last_success >= MINUTE_MS && now - experience.last_reported >= MAX_GAP_MS {
-                return Err((
-                    "reporting",
-                    format!("the clients of {name} have failed since {} ms, and no problem names it", experience.last_success),
-                ));
+                let (since, why) = (experience.last_success, describe(&snapshot, name));
+                return Err(("reporting", format!("the clients of {name} have failed since {since} ms, and no problem names it: {why}")));
             }
             if now - experience.last_failure >= MINUTE_MS + MAX_GAP_MS && named.contains(&(name.clone(), FindingKind::RequestsFailing)) {
                 let since = experience.last_failure;

@@ -16,13 +16,18 @@ use super::Verdict;
 pub(super) struct Views<'a> {
     view: View,
     readings: &'a Readings,
-    all: Snapshot,
+    pub(super) all: Snapshot,
     problems: Vec<(Problem, BTreeMap<String, FindingKind>)>,
     failing: Vec<&'a str>,
 }
 
 fn diagnosis(snapshot: &Snapshot, service: &Service) -> Result<Diagnosis, String> {
     Ok(diagnose(snapshot, snapshot.service(&service.spec.name).ok_or("a snapshot lacks its service")?, &Focus::Service))
+}
+
+/// Returns the diagnosis of a service and its tasks, for the report of a violation.
+pub(super) fn describe(snapshot: &Snapshot, name: &str) -> String {
+    format!("{:?}", snapshot.service(name).map(|facts| (diagnose(snapshot, facts, &Focus::Service), &facts.tasks)))
 }
 
 impl<'a> Views<'a> {
