@@ -54,7 +54,7 @@ async fn state(user: &User) -> Result<Value, Failure> {
     let cluster = async { client.read(client.control().get_cluster(pb::GetClusterRequest {})).await };
     let backups =
         async { Ok(client.read(client.control().list_backup_problems(pb::ListBackupProblemsRequest {})).await.unwrap_or_default()) };
-    let (cluster, problems, backups, nodes, services, tasks) = tokio::try_join!(
+    let (cluster, problems, backups, nodes, services, mut tasks) = tokio::try_join!(
         cluster,
         alerts::problems(client),
         backups,
@@ -62,6 +62,7 @@ async fn state(user: &User) -> Result<Value, Failure> {
         client.all::<ServiceView>(),
         client.tasks(pb::ListTasksRequest::default()),
     )?;
+    TaskView::mark_unreachable(&mut tasks, &services);
     let (internal, services): (Vec<_>, Vec<_>) = services.into_iter().partition(|view| view.spec().is_internal());
     let is_shown = |view: &&TaskView| view.task.should_run() && internal.iter().all(|other| other.service.id != view.task.service);
     Ok(json!({
@@ -108,7 +109,7 @@ fn task_json(view: &TaskView) -> Value {
         "Service": view.service_name,
         "Slot": view.task.slot,
         "NodeID": view.task.node.map(|node| node.to_string()),
-        "State": if status.is_unknown() { "unknown" } else if status.is_unhealthy() { "unhealthy" } else { status.state.as_str() },
+        "State": if status.is_unknown() { "unknown" } else { view.obstacle().unwrap_or(status.state.as_str()) },
         "CreatedAt": rfc3339(view.task.meta.created),
         "Error": view.error(),
     })

@@ -155,6 +155,7 @@ pub(crate) fn task(number: u128, slot: u64, state: TaskState, error: Option<&str
             ..Task::new(TaskId::from_bits(u128::MAX / 3 + number), ServiceId::from_bits(u128::MAX / 5), Version(7), slot)
         },
         service_name: "web".into(),
+        is_unreachable: false,
         node_hostname: if placed { "n1".into() } else { String::new() },
         image: "shop/web:1.9".into(),
         ports: Vec::new(),

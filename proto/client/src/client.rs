@@ -253,7 +253,9 @@ impl Client {
     /// Lists all tasks of a service.
     #[compile_once]
     pub async fn tasks_of(&self, service: &ServiceView) -> Result<Vec<TaskView>, Failure> {
-        self.tasks(pb::ListTasksRequest { service: service.service.id.to_string(), ..Default::default() }).await
+        let mut tasks = self.tasks(pb::ListTasksRequest { service: service.service.id.to_string(), ..Default::default() }).await?;
+        TaskView::mark_unreachable(&mut tasks, [service]);
+        Ok(tasks)
     }
 
     /// Returns the IDs of a service's tasks that have already ended, so that they are not counted

@@ -1,12 +1,13 @@
 //! Views of cluster objects as a manager returns them: the stored object plus the data that the
 //! leader derives for it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use cluster_api::{FieldError, pb};
 use cluster_types::{
-    Named, Network, Node, PublishMode, PublishedPort, Service, ServiceCounts, ServiceMode, ServiceState, Task, TokenRecord, Version,
+    HealthState, Named, Network, Node, PublishMode, PublishedPort, Service, ServiceCounts, ServiceMode, ServiceState, Task, TaskId,
+    TaskState, TokenRecord, Version,
 };
 
 /// A node.
@@ -60,6 +61,8 @@ pub struct TaskView {
     pub image: String,
     /// The published ports in the task's template.
     pub ports: Vec<PublishedPort>,
+    /// Whether all its target ports are closed. Only [`TaskView::mark_unreachable`] sets it.
+    pub is_unreachable: bool,
 }
 
 /// A network and its address usage.
@@ -160,7 +163,7 @@ impl TryFrom<pb::Task> for TaskView {
         let ports = std::mem::take(&mut task.ports).into_iter().map(TryInto::try_into).collect::<Result<_, _>>()?;
         let mut task = Task::try_from(task)?;
         task.status.cause = task.status.cause();
-        Ok(Self { task, service_name, node_hostname, image, ports })
+        Ok(Self { task, service_name, node_hostname, image, ports, is_unreachable: false })
     }
 }
 
@@ -246,6 +249,31 @@ impl NetworkView {
 }
 
 impl TaskView {
+    /// Marks the tasks that the diagnoses of their services name as unreachable.
+    pub fn mark_unreachable<'s>(tasks: &mut [Self], services: impl IntoIterator<Item = &'s ServiceView>) {
+        let ids = services.into_iter().filter_map(|view| view.health.as_ref()).flat_map(|health| &health.unreachable_tasks);
+        let ids: BTreeSet<TaskId> = ids.filter_map(|id| id.parse().ok()).collect();
+        tasks.iter_mut().for_each(|view| view.is_unreachable = ids.contains(&view.task.id));
+    }
+
+    /// Returns the health status as `docker ps` shows it, while the container is running.
+    pub fn health(&self) -> Option<&'static str> {
+        let status = &self.task.status;
+        let is_up = matches!(status.state, TaskState::Starting | TaskState::Running) && !status.is_unknown();
+        let health = status.health.as_ref().filter(|_| is_up)?;
+        Some(match health.state {
+            HealthState::Starting => "starting",
+            HealthState::Healthy if health.ready => "healthy",
+            HealthState::Healthy => "not ready",
+            HealthState::Unhealthy => "unhealthy",
+        })
+    }
+
+    /// Returns why a running container serves no clients.
+    pub fn obstacle(&self) -> Option<&'static str> {
+        if self.task.status.is_serving() { self.is_unreachable.then_some("port closed") } else { self.health() }
+    }
+
     /// Returns the task's error or the abnormal exit of its container, or else an empty string.
     pub fn error(&self) -> String {
         self.task.error().unwrap_or_default()

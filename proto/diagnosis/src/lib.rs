@@ -9,6 +9,7 @@ mod exits;
 mod finding;
 mod jobs;
 mod lifecycle;
+mod outage;
 mod pending;
 pub mod phrases;
 mod ports;
@@ -19,6 +20,7 @@ mod traffic;
 use cluster_types::{PublishedPort, Route, TaskId};
 
 pub use self::finding::{Attention, Finding, FindingKind, NextStep, Origin, Severity};
+use self::replicas::Availability;
 pub use self::snapshot::{ServiceFacts, Snapshot, VolumeFacts};
 pub use self::traffic::{blocked_route, ejected_replicas, published_ports, unapplied_labels};
 
@@ -77,6 +79,8 @@ pub struct Diagnosis {
     pub health: Health,
     /// The number of replicas that serve or have completed their work.
     pub available: u64,
+    /// The tasks that are running, but are of no use because their target ports are closed.
+    pub unreachable: Vec<TaskId>,
     /// The findings, the most important first. If nothing is wrong, one says so.
     pub findings: Vec<Finding>,
 }
@@ -101,7 +105,7 @@ pub fn diagnose(snapshot: &Snapshot, service: &ServiceFacts, focus: &Focus) -> D
 
 /// `dependents` are the services through which a chain of dependencies has reached this one.
 fn diagnose_within(snapshot: &Snapshot, service: &ServiceFacts, focus: &Focus, dependents: &[&str]) -> Diagnosis {
-    let (mut findings, available) = replicas::findings(snapshot, service, focus, dependents);
+    let (mut findings, Availability { available, unreachable }) = replicas::findings(snapshot, service, focus, dependents);
     if !matches!(focus, Focus::Task(_)) {
         findings = lifecycle::of_service(snapshot, service, findings, available);
         findings.extend(lifecycle::update(snapshot, service));
@@ -117,7 +121,7 @@ fn diagnose_within(snapshot: &Snapshot, service: &ServiceFacts, focus: &Focus, d
         findings.push(lifecycle::healthy(snapshot, service, focus));
     }
     findings.sort_by_key(Finding::rank);
-    Diagnosis { health: health(snapshot, service, &findings, available), available, findings }
+    Diagnosis { health: health(snapshot, service, &findings, available), available, unreachable, findings }
 }
 
 fn health(snapshot: &Snapshot, service: &ServiceFacts, findings: &[Finding], available: u64) -> Health {

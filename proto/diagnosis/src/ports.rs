@@ -27,7 +27,7 @@ pub(crate) struct ClosedPort<'a> {
     /// Whether no other target port is open either.
     is_unreachable: bool,
     /// Whether the container may still be starting, or gets no traffic yet.
-    is_early: bool,
+    pub(crate) is_early: bool,
 }
 
 /// An outdated container may keep its own target ports.
@@ -61,11 +61,11 @@ impl<'a> ClosedPort<'a> {
         Some(Self { entrance, listeners, is_unreachable, is_early })
     }
 
-    /// Returns whether the replica is of no use. One that passes a health check and offers no port at all may have
+    /// Returns whether the replica is of no use now. One that passes a health check and offers no port at all may have
     /// other work than these ports.
     pub(crate) fn disables(&self, task: &Task) -> bool {
         let is_server = !self.listeners.open.is_empty() || self.listeners.loopback.contains(&self.entrance.target());
-        self.is_unreachable && !self.is_early && (is_server || task.status.health.is_none())
+        self.is_unreachable && (is_server || task.status.health.is_none())
     }
 
     /// Returns whether the service's clients were served before. An optional port that was open long ago does not count.

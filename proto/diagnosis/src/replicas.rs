@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cluster_types::{DesiredState, HealthSpec, HealthState, HealthTest, NodeState, Task, TaskHealth, TaskState, bug};
+use cluster_types::{DesiredState, HealthSpec, HealthState, HealthTest, NodeState, Task, TaskHealth, TaskId, TaskState, bug};
 
 use crate::crashes::{Crashes, MIN_STABLE_TIME};
 use crate::phrases::{duration, list};
 use crate::ports::ClosedPort;
 use crate::snapshot::changed_at;
-use crate::{Attention, Finding, FindingKind, Focus, ServiceFacts, Severity, Snapshot, dependencies, exits, pending};
+use crate::{Attention, Finding, FindingKind, Focus, ServiceFacts, Severity, Snapshot, dependencies, exits, outage, pending};
 
 /// How long a new container may take to get ready, and a service to get its first replica, before
 /// that is listed as a problem.
@@ -27,24 +27,55 @@ pub(crate) struct Replica<'a> {
 }
 
 /// A finding, the first task that it applies to, and the names of the others.
-type Group<'a> = (Finding, Replica<'a>, Vec<String>);
+type Group<'a> = (Finding, &'a Replica<'a>, Vec<String>);
 
-/// Returns the findings about a service's tasks, or none if they are all serving, and the number of
-/// replicas that serve or have completed.
-pub(crate) fn findings(snapshot: &Snapshot, service: &ServiceFacts, focus: &Focus, dependents: &[&str]) -> (Vec<Finding>, u64) {
+/// Which replicas of a service work.
+#[derive(Default)]
+pub(crate) struct Availability {
+    /// The number of replicas that serve or have completed.
+    pub(crate) available: u64,
+    /// The running tasks that are not counted, because their target ports are closed.
+    pub(crate) unreachable: Vec<TaskId>,
+}
+
+impl Availability {
+    /// Also returns the length of the service's outage, if it has one. A container that has just started counts
+    /// before it has opened its ports, unless no other has had them open for too long.
+    fn of(snapshot: &Snapshot, service: &ServiceFacts, slots: &[Vec<Replica<'_>>]) -> (Self, Option<Duration>) {
+        let all = || slots.iter().flatten();
+        let is_closed = |replica: &Replica<'_>| replica.closed_port().filter(|port| port.disables(replica.task)).map(|port| port.is_early);
+        let closed = BTreeMap::from_iter(all().filter_map(|replica| Some((replica.task.id, is_closed(replica)?))));
+        let has_outage = !service.spec().mode.is_job() && all().all(|it| !it.is_available() || closed.contains_key(&it.task.id));
+        let outage = has_outage.then(|| outage::duration(snapshot, service, !closed.is_empty()));
+        let is_unreachable = |id: &TaskId| closed.get(id).is_some_and(|is_early| !is_early || outage >= Some(START_GRACE));
+        let available = slots.iter().filter(|slot| slot.iter().any(|it| it.is_available() && !is_unreachable(&it.task.id))).count() as u64;
+        (Self { available, unreachable: closed.keys().copied().filter(is_unreachable).collect() }, outage.filter(|_| available == 0))
+    }
+}
+
+/// Returns the findings about a service's tasks, or none if they are all serving.
+pub(crate) fn findings(snapshot: &Snapshot, service: &ServiceFacts, focus: &Focus, dependents: &[&str]) -> (Vec<Finding>, Availability) {
     let (mut all, crashes) = (Vec::from_iter(service.tasks()), Crashes::of(snapshot, service));
     all.sort_by_key(|task| (task.replica(), task.meta.created, task.id));
-    let (mut groups, mut available): (BTreeMap<_, Group<'_>>, u64) = Default::default();
-    for tasks in all.chunk_by(|one, other| one.replica() == other.replica()) {
-        let replicas =
-            || tasks.iter().enumerate().map(|(at, task)| Replica { snapshot, service, task, earlier: &tasks[..at], crashes, focus });
-        available += u64::from(replicas().any(|replica| replica.is_available()));
+    let slots = Vec::from_iter(all.chunk_by(|one, other| one.replica() == other.replica()).map(|tasks| {
+        Vec::from_iter(tasks.iter().enumerate().map(|(at, task)| Replica {
+            snapshot,
+            service,
+            task,
+            earlier: &tasks[..at],
+            crashes,
+            focus,
+        }))
+    }));
+    let (availability, outage) = Availability::of(snapshot, service, &slots);
+    let mut groups: BTreeMap<_, Group<'_>> = BTreeMap::new();
+    for slot in &slots {
         let is_live = |task: &Task| task.should_run() && !task.status.state.is_terminal();
-        let is_selected = |replica: &Replica<'_>| match focus {
+        let is_selected = |replica: &&Replica<'_>| match focus {
             Focus::Task(id) => replica.task.id == *id,
-            _ => is_live(replica.task) || replica.task.should_run() && !tasks.iter().any(|task| is_live(task)),
+            _ => is_live(replica.task) || replica.task.should_run() && !slot.iter().any(|other| is_live(other.task)),
         };
-        for (finding, replica) in replicas().filter(is_selected).filter_map(|replica| Some((replica.finding()?, replica))) {
+        for (finding, replica) in slot.iter().filter(is_selected).filter_map(|replica| Some((replica.finding()?, replica))) {
             let key = (finding.rank(), finding.attention, replica.is_overdue(), replica.detail());
             match groups.get_mut(&key) {
                 Some((_, _, others)) => others.push(replica.name()),
@@ -53,10 +84,10 @@ pub(crate) fn findings(snapshot: &Snapshot, service: &ServiceFacts, focus: &Focu
         }
     }
     let finish = |(finding, replica, others): Group<'_>| {
-        let finding = replica.limit_wait(dependencies::follow(&replica, finding, dependents), available);
+        let finding = replica.limit_wait(dependencies::follow(replica, finding, dependents), outage);
         finding.with_evidence((!others.is_empty()).then(|| format!("This also affects {}.", list(&others))))
     };
-    (groups.into_values().map(finish).collect(), available)
+    (groups.into_values().map(finish).collect(), availability)
 }
 
 impl Replica<'_> {
@@ -77,7 +108,7 @@ impl Replica<'_> {
         let task = self.task;
         let is_fleeting = self.crashes.is_loop && task.failures > 1 && self.snapshot.now.since(changed_at(task)) < MIN_STABLE_TIME;
         let has_completed = task.should_run() && task.status.state == TaskState::Complete && self.service.may_complete();
-        has_completed || self.snapshot.serves(task) && !is_fleeting && !self.closed_port().is_some_and(|port| port.disables(task))
+        has_completed || self.snapshot.serves(task) && !is_fleeting
     }
 
     fn closed_port(&self) -> Option<ClosedPort<'_>> {
@@ -89,34 +120,22 @@ impl Replica<'_> {
         self.snapshot.now.since(self.task.meta.created.max(self.task.not_before.unwrap_or_default()))
     }
 
-    /// Returns for how long no earlier task of the slot has run. A new task does not end an outage until it serves.
-    fn vacancy(&self) -> Duration {
-        let (now, earlier) = (self.snapshot.now, || self.earlier.iter().filter(|task| task.desired != DesiredState::Remove));
-        let end = |task: &&Task| match self.snapshot.node(task.node) {
-            _ if task.status.state.is_terminal() => changed_at(task),
-            Some(node) if node.status.state != NodeState::Down => now,
-            lost => lost.map_or(changed_at(task), |node| node.status.since),
-        };
-        let ends = earlier().filter(|task| task.life.ran.is_some()).map(end);
-        now.since(ends.max().or_else(|| earlier().map(|task| task.meta.created).min()).unwrap_or(now))
-    }
-
     fn is_overdue(&self) -> bool {
         self.age() >= self.service.spec().update.progress_deadline.max(START_GRACE)
     }
 
     /// Makes a problem of a wait that lasts too long, whatever it is for. A silent node is marked as down
-    /// in time, a closed port has its own limit, and a user has started the move of a volume.
-    fn limit_wait(&self, finding: Finding, available: u64) -> Finding {
-        let is_outage = available == 0 && !self.service.spec().mode.is_job();
+    /// in time, a closed port has its own deadline, and a user has started the move of a volume.
+    fn limit_wait(&self, finding: Finding, outage: Option<Duration>) -> Finding {
         match finding.kind {
+            FindingKind::NotReady if finding.severity == Severity::Failing && outage.is_some() => finding.with_attention(Attention::Alert),
             _ if finding.severity != Severity::Waiting || bug!(WaitUnlimited) => finding,
-            FindingKind::NodeUnavailable | FindingKind::PortClosed => finding,
-            kind if self.is_overdue() && kind != FindingKind::VolumeMoving => {
+            FindingKind::NodeUnavailable => finding,
+            kind if self.is_overdue() && ![FindingKind::PortClosed, FindingKind::VolumeMoving].contains(&kind) => {
                 let waited = format!("It has not started in {}, which is more than its progress deadline.", duration(self.age()));
                 Finding { severity: Severity::Failing, attention: Attention::Alert, ..finding }.with_detail(waited)
             }
-            _ if is_outage && self.age().max(self.vacancy()) >= START_GRACE => finding.with_attention(Attention::Problem),
+            _ if outage.is_some_and(|length| length.max(self.age()) >= START_GRACE) => finding.with_attention(Attention::Problem),
             _ => finding,
         }
     }

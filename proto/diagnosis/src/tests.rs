@@ -43,7 +43,8 @@ fn cluster() -> Snapshot {
 impl Snapshot {
     fn add_service(&mut self, name: &str) -> &mut ServiceFacts {
         let spec = ServiceSpec { name: name.to_owned(), ..ServiceSpec::default() };
-        let service = Service::new(ServiceId::from_bits(self.services.len() as u128 + 1), spec, Author::default());
+        let mut service = Service::new(ServiceId::from_bits(self.services.len() as u128 + 1), spec, Author::default());
+        service.meta.created = NOW;
         let (tasks, counts, updated, outdated, moved, observed, activities, served) = Default::default();
         self.services.push(ServiceFacts {
             service: Arc::new(service),
@@ -367,10 +368,19 @@ fn a_closed_target_port_is_an_outage_once_the_container_has_had_time_to_start() 
     cluster.spec(0).routes.push("https://shop.test".parse().unwrap());
     let closed = "The route https://shop.test forwards to port 80, but nothing listens on that port in web.1";
 
-    let early = cluster.listen(29, &[8000], &[]);
-    assert_eq!((early.health, early.findings[0].kind, early.problems().count()), (Health::Ok, FindingKind::PortClosed, 0));
-    let Diagnosis { health, findings, .. } = cluster.listen(30, &[8000], &[]);
-    assert_eq!((health, findings[0].attention), (Health::Down, Attention::Alert));
+    // The ports of a new container get time to open, but the service's outage does not start again.
+    for (served, health, problems) in [(29, Health::Ok, 0), (30, Health::Starting, 1)] {
+        cluster.services[0].served.insert((80, Protocol::Tcp), ago(served));
+        let early = cluster.listen(29, &[8000], &[]);
+        assert_eq!(
+            (early.health, early.findings[0].kind, early.findings[0].severity),
+            (health, FindingKind::PortClosed, Severity::Waiting)
+        );
+        assert_eq!((early.problems().count(), early.unreachable.len()), (problems, problems));
+    }
+    cluster.services[0].served.clear();
+    let Diagnosis { health, findings, unreachable, .. } = cluster.listen(30, &[8000], &[]);
+    assert_eq!((health, findings[0].attention, unreachable.len()), (Health::Down, Attention::Alert, 1));
     assert_eq!(findings[0].summary, format!("{closed}; the container listens on port 8000."));
     assert_eq!(findings[0].next[0].command, "cluster service update --route-add 'https://shop.test,port=8000' web");
     assert_eq!(cluster.listen(30, &[], &[]).findings[0].command(), "cluster service logs --tail 50 web");
@@ -477,4 +487,33 @@ fn a_new_task_does_not_hide_an_outage_that_continues() {
         cluster.add_task(0, TaskState::Preparing).meta.created = ago(1);
         assert_eq!(cluster.diagnosis().problems().count(), problems);
     }
+}
+
+#[test]
+fn neither_a_brief_run_nor_a_deleted_task_restarts_the_clock_of_an_outage() {
+    for (ran, problems) in [(3, 1), (20, 0)] {
+        let mut cluster = cluster();
+        let crash = cluster.add_crash(0, 1);
+        (crash.life.ran, crash.life.ended) = (Some(ago(ran)), Some(ago(2)));
+        cluster.add_pending(0, "waiting for db.1 to stop, because it uses volume data").meta.created = ago(1);
+        assert_eq!(cluster.diagnosis().problems().count(), problems);
+    }
+    for (scaled, problems) in [(None, 1), (Some(ago(1)), 0)] {
+        let mut cluster = cluster();
+        cluster.add_task(0, TaskState::Preparing).meta.created = ago(1);
+        let scaled = scaled.map(|at| Scaling { tasks: 1, at, author: Author::default() });
+        let revision = Revision { number: 1, spec_version: Version(0), at: ago(300), author: Author::default(), restores: None, scaled };
+        (cluster.stored(0).meta.created, cluster.stored(0).history) = (ago(300), vec![revision]);
+        assert_eq!(cluster.diagnosis().problems().count(), problems);
+    }
+}
+
+#[test]
+fn a_replica_that_is_not_ready_opens_an_alert_before_its_deadline_only_if_no_other_serves() {
+    let mut cluster = cluster();
+    let health = TaskHealth { state: HealthState::Healthy, ready: false, ..TaskHealth::default() };
+    cluster.add_task(0, TaskState::Running).status.health = Some(health);
+    assert_eq!(cluster.findings()[0].attention, Attention::Alert);
+    cluster.add_task(0, TaskState::Running).slot = 2;
+    assert_eq!(cluster.findings()[0].attention, Attention::Problem);
 }

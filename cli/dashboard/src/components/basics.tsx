@@ -42,8 +42,8 @@ export function Card({ title, actions, children }: Titled): VNode {
 
 const TONES = {
   good: /^(ok|ready|active|running|valid|resolved|complete|verified|healthy)/i,
-  bad: /^(critical|down|fail|rejected|unhealthy|ended|unreachable|orphaned)/i,
-  warn: /^(warning|degraded|pause|roll|pending|drain|disconnected|unknown|open|overdue|waiting)/i,
+  bad: /^(critical|down|fail|rejected|unhealthy|ended|unreachable|orphaned|port closed)/i,
+  warn: /^(warning|degraded|pause|roll|pending|drain|disconnected|unknown|open|overdue|waiting|not ready)/i,
   busy: /^(updating|canary|new|assigned|accepted|preparing|starting|ordered|leader|current)/i,
 };
 

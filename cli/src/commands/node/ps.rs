@@ -2,7 +2,7 @@
 
 use clap::Args;
 use cluster_api::pb;
-use cluster_client::{Client, Failure, ServiceView};
+use cluster_client::{Client, Failure, ServiceView, TaskView};
 
 use crate::commands::service::ps::print_tasks;
 use crate::render::output::ListFlags;
@@ -28,8 +28,9 @@ impl Ps {
             let node = super::resolve(client, reference).await?.node.id.to_string();
             tasks.extend(client.tasks(pb::ListTasksRequest { node, ..Default::default() }).await?);
         }
-        let internal = client.all::<ServiceView>().await?.into_iter().filter(|view| view.spec().is_internal());
-        let internal = Vec::from_iter(internal.map(|view| view.service.id));
+        let services = client.all::<ServiceView>().await?;
+        TaskView::mark_unreachable(&mut tasks, &services);
+        let internal = Vec::from_iter(services.iter().filter(|view| view.spec().is_internal()).map(|view| view.service.id));
         tasks.retain(|view| !internal.contains(&view.task.service));
         print_tasks(tasks, &self.list)
     }

@@ -1,7 +1,6 @@
 //! `cluster service ps`: lists the tasks of services. `node ps` prints the same table.
 
 use clap::Args;
-use cluster_api::pb;
 use cluster_client::wait::service_warning;
 use cluster_client::{Client, Failure, ServiceView, TaskView};
 
@@ -38,8 +37,7 @@ impl Ps {
         let (mut each, mut tasks, mut services) = (BatchResults::default(), Vec::new(), Vec::new());
         for reference in &self.services {
             let Some(view) = each.record(client.one::<ServiceView>(reference).await) else { continue };
-            let service = view.service.id.to_string();
-            tasks.extend(client.tasks(pb::ListTasksRequest { service, ..Default::default() }).await?);
+            tasks.extend(client.tasks_of(&view).await?);
             services.push(view);
         }
         if each.any_succeeded() {

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use cluster_client::TaskView;
 use cluster_types::image::without_pin;
-use cluster_types::{HealthState, TaskState, Timestamp};
+use cluster_types::{HealthState, Timestamp};
 use serde_json::{Value, json};
 
 use super::{Row, capitalize, ports, short_id};
@@ -37,22 +37,9 @@ impl TaskRow {
         if status.is_unknown() {
             return "Unknown (node is down)".to_owned();
         }
-        let health = self.health().map(|word| format!(" ({word})")).unwrap_or_default();
+        let health = self.view.obstacle().or(self.view.health()).map(|word| format!(" ({word})")).unwrap_or_default();
         let state = format!("{} {}", capitalize(status.state.as_str()), age::ago(status.at, self.now).to_lowercase());
         format!("{}{health}", state.trim_end())
-    }
-
-    /// Returns the health status as `docker ps` shows it, while the container is running.
-    fn health(&self) -> Option<&'static str> {
-        let status = &self.view.task.status;
-        let up = matches!(status.state, TaskState::Starting | TaskState::Running) && !status.is_unknown();
-        let health = status.health.as_ref().filter(|_| up)?;
-        Some(match health.state {
-            HealthState::Starting => "starting",
-            HealthState::Healthy if health.ready => "healthy",
-            HealthState::Healthy => "not ready",
-            HealthState::Unhealthy => "unhealthy",
-        })
     }
 
     fn error(&self) -> String {
@@ -100,7 +87,7 @@ impl Row for TaskRow {
     fn json(&self) -> Value {
         let status = &self.view.task.status;
         json!({
-            "Health": self.health(),
+            "Health": self.view.health(),
             "ExitCode": status.container.as_ref().and_then(|container| container.exit_code),
             "Output": status.output,
             "ID": self.id(),

@@ -23,7 +23,8 @@ pub(super) fn health(snapshot: &Snapshot, service: &Service) -> Option<pb::Servi
     let diagnosis = diagnose(snapshot, snapshot.service(&service.spec.name)?, &Focus::Service);
     let (state, first) = (diagnosis.health.as_str().to_owned(), diagnosis.findings.first()?);
     let (problem, next) = diagnosis.problems().next().map(|first| (first.summary.clone(), first.command())).unwrap_or_default();
-    Some(pb::ServiceHealth { state, cause: first.kind.as_str().to_owned(), problem, next })
+    let unreachable_tasks = diagnosis.unreachable.iter().map(TaskId::to_string).collect();
+    Some(pb::ServiceHealth { state, cause: first.kind.as_str().to_owned(), problem, next, unreachable_tasks })
 }
 
 /// Returns the findings about the part of a service that a request names.

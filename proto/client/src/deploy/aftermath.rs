@@ -62,11 +62,12 @@ async fn last_lines(client: &Client, task: &TaskView) -> Option<String> {
 /// Says in one sentence which version of a service is serving. `deployed` is the spec version that
 /// the deploy created.
 fn serving_state(name: &str, deployed: Option<Version>, is_restored: bool, tasks: &[TaskView]) -> String {
-    let serving: Vec<Version> =
-        tasks.iter().filter(|view| view.task.should_run() && view.task.status.is_serving()).map(|view| view.task.spec_version).collect();
+    let serves = |view: &&TaskView| view.task.should_run() && view.task.status.is_serving() && !view.is_unreachable;
+    let serving: Vec<Version> = tasks.iter().filter(serves).map(|view| view.task.spec_version).collect();
     let older = serving.iter().filter(|version| deployed.is_some_and(|deployed| **version < deployed)).count();
     let all = serving.len();
     match all {
+        0 if tasks.iter().any(|view| view.is_unreachable) => format!("No container of {name} listens on its target ports."),
         0 if tasks.iter().any(|view| view.task.status.state == TaskState::Running && !view.task.status.is_unknown()) => {
             format!("No container of {name} is healthy.")
         }

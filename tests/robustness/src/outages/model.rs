@@ -36,6 +36,8 @@ pub(crate) struct Model {
     experiences: BTreeMap<Service, Experience>,
     /// The time of the first sample in a row in which no problem has named a service.
     unnamed_since: BTreeMap<Service, Duration>,
+    /// The ID of each service in the last sample that had it.
+    ids: BTreeMap<Service, String>,
     /// The outages that the tally has, each with its beginning.
     counted: BTreeSet<(Service, Duration)>,
     agreement: Agreement,
@@ -88,8 +90,10 @@ impl Model {
 
     fn silent_outage(&mut self, service: Service, sample: &Sample) -> Option<String> {
         let experience = self.experiences.entry(service).or_default();
-        // The operator has stopped or removed the service, and so wants its clients to fail.
-        let Some(views) = sample.services.get(&service).filter(|views| views.health != "stopped") else {
+        // The operator has stopped or removed the service, and so wants its clients to fail. A new ID shows a
+        // removal between two samples.
+        let is_same = |views: &&Views| self.ids.insert(service, views.id.clone()).is_none_or(|id| id == views.id);
+        let Some(views) = sample.services.get(&service).filter(is_same).filter(|views| views.health != "stopped") else {
             experience.forget_outage();
             self.unnamed_since.remove(&service);
             return None;

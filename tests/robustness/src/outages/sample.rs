@@ -32,6 +32,7 @@ pub(crate) struct Problem {
 pub(crate) struct Views {
     pub(crate) causes: Causes,
     /// The columns of `service ls`.
+    pub(crate) id: String,
     pub(crate) health: String,
     pub(crate) state: String,
     pub(crate) cause: String,
@@ -67,6 +68,7 @@ impl Sample {
                 |task: &&Value| text(task, "Name").starts_with(&format!("{}.", service.name())) && task["DesiredState"] == "Running";
             let views = Views {
                 causes: Causes::read(problems, row, &why),
+                id: text(row, "ID"),
                 health: text(row, "Health"),
                 state: text(row, "State"),
                 cause: text(row, "Cause"),

@@ -93,7 +93,7 @@ impl Agreement {
 
 /// Returns whether a current state in `ps` is that of a task that receives traffic.
 pub(super) fn serves(task: &str) -> bool {
-    task.starts_with("Running") && !["(starting)", "(not ready)", "(unhealthy)"].iter().any(|check| task.ends_with(check))
+    task.starts_with("Running") && !["(starting)", "(not ready)", "(unhealthy)", "(port closed)"].iter().any(|check| task.ends_with(check))
 }
 
 fn difference(service: Service, views: &Views) -> Option<&'static str> {
