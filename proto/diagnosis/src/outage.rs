@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use cluster_types::{DesiredState, NodeState, Task, Timestamp};
+use cluster_types::{Cause, DesiredState, NodeState, Task, Timestamp};
 
 use crate::crashes::MIN_STABLE_TIME;
 use crate::snapshot::changed_at;
@@ -18,10 +18,12 @@ pub(crate) fn duration(snapshot: &Snapshot, service: &ServiceFacts, are_ports_cl
     snapshot.now.since(ran.chain(service.served.values().copied()).fold(wanted, Timestamp::max))
 }
 
-/// Returns when a task stopped working. One that exited soon after its start has never worked.
+/// Returns when a task stopped working. One that exited soon after its start has never worked. After a
+/// restart of its host, the time of the report says nothing about that.
 fn end_of_work(snapshot: &Snapshot, task: &Task) -> Option<Timestamp> {
     let ran = task.life.ran?;
     match snapshot.node(task.node) {
+        _ if task.status.cause() == Some(Cause::HostRestarted) => Some(ran),
         _ if task.status.state.is_terminal() => task.life.ended.is_none_or(|at| at.since(ran) >= MIN_STABLE_TIME).then(|| changed_at(task)),
         Some(node) if node.status.state != NodeState::Down => (!task.should_run()).then_some(snapshot.now),
         lost => Some(lost.map_or(changed_at(task), |node| node.status.since)),
