@@ -263,3 +263,26 @@ fn a_replacement_that_a_canceled_drain_has_stopped_does_not_block_the_next_updat
     bed.settle();
     assert!(all_run(&bed, web, "web:2", 1));
 }
+
+#[test]
+fn an_old_replica_restarts_beside_a_successor_that_waits_for_a_migration() {
+    for order in [UpdateOrder::StopFirst, UpdateOrder::StartFirst] {
+        let (mut bed, web) = settled(2, 1, |spec| spec.update.order = order);
+        let old = bed.wanted(web).remove(0);
+        bed.update(web, |spec| {
+            spec.task.container.image = "web:2".to_owned();
+            spec.depends_on = vec![Dependency { service: "db".to_owned(), condition: DependencyCondition::Started }];
+        });
+        run_until(&mut bed, |bed| !bed.view().service(web).unwrap().unplaced.is_empty());
+        bed.end(old.id, TaskState::Failed);
+        run_until(&mut bed, |bed| running(bed, web, "web:1").len() == 1);
+        assert_eq!(state(&bed, web), Some(UpdateState::Updating), "the progress deadline has not ended the wait");
+        bed.create(2, spec("db", 1));
+        bed.settle_checked(|bed| {
+            let count = bed.view().tasks_of_service(web).filter(|task| task.status.state == TaskState::Running).count();
+            assert!(count <= 1 || order == UpdateOrder::StartFirst);
+        });
+        assert!(all_run(&bed, web, "web:2", 1));
+        assert_eq!(state(&bed, web), Some(UpdateState::Completed));
+    }
+}
