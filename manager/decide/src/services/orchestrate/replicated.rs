@@ -28,7 +28,7 @@ pub(super) fn reconcile(draft: &mut Draft<'_>, service: &Service, replicas: u64)
     let (again, forgotten) = vacated.split_at(missing.min(vacated.len()));
     refill(draft, service, again);
     add(draft, service, filled.iter().chain(again).map(|slot| slot.key().slot).collect(), missing - again.len());
-    for slot in forgotten.iter().chain(&surplus_slots(draft, filled, replicas)) {
+    for slot in forgotten.iter().chain(&surplus_slots(draft, service, filled, replicas)) {
         remove_all(draft, slot.0);
     }
 }
@@ -80,7 +80,7 @@ fn initial_desired_state(draft: &Draft<'_>, service: &Service, slot: u64) -> Des
 }
 
 /// Returns the slots to remove so that the best `keep` slots remain.
-fn surplus_slots<'a>(draft: &Draft<'_>, mut filled: Vec<Slot<'a>>, keep: usize) -> Vec<Slot<'a>> {
+fn surplus_slots<'a>(draft: &Draft<'_>, service: &Service, mut filled: Vec<Slot<'a>>, keep: usize) -> Vec<Slot<'a>> {
     if filled.len() <= keep {
         return Vec::new();
     }
@@ -90,6 +90,12 @@ fn surplus_slots<'a>(draft: &Draft<'_>, mut filled: Vec<Slot<'a>>, keep: usize) 
     // The other replicas would hide what a container has written to its copy of an uploaded file.
     let has_data = |slot: &Slot<'_>| slot.wanted().any(|task| file_copies::uses_changed(draft, task));
     ranked.sort_by_cached_key(|(rank, slot)| (!has_data(slot), *rank));
+    // If only canaries remained, their update would complete without a promotion.
+    let base = service.update.as_ref().filter(|_| service.holds_canaries()).map(|update| update.base);
+    let is_old = |(_, slot): &(u64, Slot<'_>)| slot.wanted().all(|task| Some(task.spec_version) <= base);
+    if let Some(old) = ranked.iter().position(is_old).filter(|old| (1..=*old).contains(&keep) && !has_data(&ranked[keep - 1].1)) {
+        ranked.swap(keep - 1, old);
+    }
     ranked.into_iter().skip(keep).map(|(_, slot)| slot).collect()
 }
 

@@ -69,6 +69,20 @@ fn scaling_does_not_promote() {
 }
 
 #[test]
+fn scaling_down_keeps_an_old_replica() {
+    let (mut bed, web) = with_canaries(3, 2);
+    for (replicas, versions) in [(2, (1, 1)), (1, (1, 0)), (3, (3, 0))] {
+        bed.update(web, |spec| spec.mode = ServiceMode::Replicated { replicas });
+        bed.settle();
+        assert_eq!((running(&bed, web, "web:1").len(), running(&bed, web, "web:2").len()), versions);
+        assert_eq!(state(&bed, web), Some(UpdateState::Canary));
+    }
+    control_update(&mut bed, web, RolloutAction::Promote);
+    bed.settle();
+    assert!(all_run(&bed, web, "web:2", 3));
+}
+
+#[test]
 fn a_paused_canary_update_resumes_in_the_canary_state() {
     let (mut bed, web) = with_canaries(3, 1);
     control_update(&mut bed, web, RolloutAction::Pause);
