@@ -6,6 +6,13 @@ use std::collections::BTreeMap;
 /// The label that holds the number of the deploy that last changed a service. The number is the log
 /// index on which the deploy's plan was based.
 pub const DEPLOY_LABEL: &str = "cluster.stack.deploy";
+
+/// Returns the number of the last deploy that changed a service.
+#[must_use]
+pub fn deploy_number(spec: &crate::ServiceSpec) -> Option<u64> {
+    spec.labels.get(DEPLOY_LABEL)?.parse().ok()
+}
+
 /// The label that holds the stack name. Docker's tools use the same label.
 pub const STACK_LABEL: &str = "com.docker.stack.namespace";
 

@@ -5,7 +5,7 @@
 //! revision preceded the deploy.
 
 use cluster_compose::stack::{Stack, StackService};
-use cluster_types::stack::DEPLOY_LABEL;
+use cluster_types::stack::deploy_number;
 use cluster_types::{Revision, ServiceSpec, UpdateConfig, stack_of};
 
 use crate::{Client, Exit, Failure, ServiceView};
@@ -32,7 +32,7 @@ pub async fn plan_rollback(client: &Client, name: &str) -> Result<StackRollback,
             .exit(Exit::NotFound)
             .fix("list stacks: cluster stack ls"));
     }
-    let current = services.iter().filter_map(|view| deploy_of(view.spec())).max().unwrap_or_default();
+    let current = services.iter().filter_map(|view| deploy_number(view.spec())).max().unwrap_or_default();
     let mut histories = Vec::new();
     for view in &services {
         let mut history = Vec::new();
@@ -42,15 +42,15 @@ pub async fn plan_rollback(client: &Client, name: &str) -> Result<StackRollback,
         histories.push(history);
     }
     // A deploy that was rolled back appears only in the history. It is still the last one.
-    let Some(last) = histories.iter().flatten().filter_map(|(_, spec)| deploy_of(spec)).max() else {
+    let Some(last) = histories.iter().flatten().filter_map(|(_, spec)| deploy_number(spec)).max() else {
         let failure = Failure::new("E0420", format!("the last deploy of {name} is not recorded, because another client made it"));
         return Err(failure.fix("roll each service back: cluster service rollback SERVICE").note("Nothing was changed."));
     };
     let mut rollback = StackRollback { stack: Stack { name: name.to_owned(), ..Stack::default() }, ..StackRollback::default() };
     for (view, history) in services.iter().zip(&histories) {
-        let Some((first, deployed)) = history.iter().find(|(_, spec)| deploy_of(spec) == Some(last)) else { continue };
+        let Some((first, deployed)) = history.iter().find(|(_, spec)| deploy_number(spec) == Some(last)) else { continue };
         match view.service.history.iter().rfind(|revision| revision.number < first.number) {
-            _ if deploy_of(view.spec()) != Some(last) => rollback.has_undone = true,
+            _ if deploy_number(view.spec()) != Some(last) => rollback.has_undone = true,
             Some(before) => {
                 let mut spec = spec_of(client, view, before).await?;
                 // The earlier version has proved itself, and no replica may stay on the one that is undone.
@@ -63,10 +63,6 @@ pub async fn plan_rollback(client: &Client, name: &str) -> Result<StackRollback,
         }
     }
     Ok(rollback)
-}
-
-fn deploy_of(spec: &ServiceSpec) -> Option<u64> {
-    spec.labels.get(DEPLOY_LABEL)?.parse().ok()
 }
 
 async fn spec_of(client: &Client, view: &ServiceView, revision: &Revision) -> Result<ServiceSpec, Failure> {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use cluster_diagnosis::Finding;
 use cluster_state::View;
-use cluster_types::stack::DEPLOY_LABEL;
+use cluster_types::stack::deploy_number;
 use cluster_types::{Revision, Service, ServiceSpec, Timestamp, stack_of};
 
 use super::condition::minutes;
@@ -28,10 +28,6 @@ impl Release<'_> {
     fn is_rollback(&self) -> bool {
         self.revision.restores.is_some() || deploy_number(self.spec) < deploy_number(self.previous_spec)
     }
-}
-
-fn deploy_number(spec: &ServiceSpec) -> Option<u64> {
-    spec.labels.get(DEPLOY_LABEL)?.parse().ok()
 }
 
 /// Returns the releases of a service, the newest first.
