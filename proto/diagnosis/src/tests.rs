@@ -517,3 +517,15 @@ fn a_replica_that_is_not_ready_opens_an_alert_before_its_deadline_only_if_no_oth
     cluster.add_task(0, TaskState::Running).slot = 2;
     assert_eq!(cluster.findings()[0].attention, Attention::Problem);
 }
+
+#[test]
+fn the_advice_undoes_the_update_of_the_containers_and_not_a_later_change() {
+    let mut cluster = cluster();
+    let revision =
+        |number| Revision { number, spec_version: Version(number), at: ago(60), author: Author::default(), restores: None, scaled: None };
+    cluster.stored(0).update = Some(UpdateStatus { base: Version(1), ..UpdateStatus::default() });
+    for (revisions, command) in [(2, "cluster service rollback web"), (3, "cluster service rollback --to 1 web")] {
+        cluster.stored(0).history = (1..=revisions).map(revision).collect();
+        assert_eq!(cluster.services[0].rollback_command(), command);
+    }
+}
