@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 
 use cluster_types::alert::Rule;
 use cluster_types::wording::without_output;
-use cluster_types::{HealthState, ServiceState, Task, TaskState, UpdateCause, UpdateStatus};
+use cluster_types::{HealthState, NodeState, ServiceState, Task, TaskState, UpdateCause, UpdateStatus};
 
 use crate::crashes::{MEMORY, MIN_STABLE_TIME, is_recent_crash};
 use crate::exits::last_failure;
 use crate::phrases::{count, list};
 use crate::snapshot::changed_at;
-use crate::{Attention, Finding, FindingKind, Focus, ServiceFacts, Severity, Snapshot, jobs, ports};
+use crate::{Attention, Finding, FindingKind, Focus, Origin, ServiceFacts, Severity, Snapshot, jobs, ports};
 
 /// Returns the findings about a service's tasks, with the state of the service taken into account.
 pub(crate) fn of_service(snapshot: &Snapshot, service: &ServiceFacts, of_tasks: Vec<Finding>, available: u64) -> Vec<Finding> {
@@ -35,10 +35,11 @@ pub(crate) fn of_service(snapshot: &Snapshot, service: &ServiceFacts, of_tasks: 
     if !of_tasks.is_empty() {
         of_tasks
     } else if desired == 0 {
-        vec![
-            Finding::new(FindingKind::Unschedulable, Severity::Failing, name, format!("{name} has no tasks, because no node is suitable."))
-                .with_attention(Attention::Problem),
-        ]
+        let last = service.tasks().max_by_key(|task| task.meta.version).and_then(|task| snapshot.node(task.node));
+        let lost = last.filter(|node| node.status.state == NodeState::Down);
+        let origin = lost.map(|node| Origin::NodeDown(node.description.hostname.clone()));
+        let summary = format!("{name} has no tasks, because no node is suitable.");
+        vec![Finding { origin, ..Finding::new(FindingKind::Unschedulable, Severity::Failing, name, summary) }]
     } else if available < desired {
         let summary = format!("{name} is missing {}, which the managers have yet to create.", count(desired - available, "task"));
         vec![Finding::new(FindingKind::Starting, Severity::Waiting, name, summary).with_tasks_step()]

@@ -75,7 +75,7 @@ fn availability(facts: &ServiceFacts, diagnosis: &Diagnosis, finding: &Finding) 
     let (available, desired) = (diagnosis.available, facts.counts.desired);
     if service.spec.mode.is_job() {
         by_rule(service, Rule::JobFailed, format!("job {name} {predicate}")).after(minutes(5))
-    } else if finding.severity != Severity::Failing || available >= desired {
+    } else if finding.severity != Severity::Failing || available >= desired && diagnosis.health != Health::Down {
         by_rule(service, Rule::ServiceDegraded, format!("service {name} {predicate}"))
     } else if available == 0 {
         by_rule(service, Rule::ServiceDown, format!("service {name} is down"))

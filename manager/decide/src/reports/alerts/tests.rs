@@ -365,3 +365,14 @@ fn a_deploy_is_not_blamed_for_the_errors_during_a_restart_of_the_database() {
         assert_eq!(cluster.problems()[0].next, next);
     }
 }
+
+#[test]
+fn a_global_service_that_has_lost_its_last_node_is_down() {
+    let mut cluster = Watched::new();
+    cluster.deploy(1, "edge", |spec| {
+        spec.mode = ServiceMode::Global;
+        spec.task.placement.constraints.extend("node.hostname==n1".parse());
+    });
+    cluster.bed.update_node(1, |node| node.availability = Availability::Drain);
+    assert_eq!(cluster.run(2), ["firing: service edge is down"]);
+}
