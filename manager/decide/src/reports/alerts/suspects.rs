@@ -30,16 +30,15 @@ impl Release<'_> {
     }
 }
 
+fn is_release(old: &ServiceSpec, new: &ServiceSpec) -> bool {
+    old.task != new.task || old.routes != new.routes
+}
+
 /// Returns the releases of a service, the newest first.
 fn releases<'v>(view: &'v View, service: &'v Service) -> impl Iterator<Item = Release<'v>> {
     service.history.iter().rev().zip(service.history.iter().rev().skip(1)).filter_map(|(revision, previous)| {
         let (spec, previous_spec) = (view.spec(service.id, revision.spec_version)?, view.spec(service.id, previous.spec_version)?);
-        (spec.task != previous_spec.task || spec.routes != previous_spec.routes).then(|| Release {
-            revision,
-            spec,
-            previous,
-            previous_spec,
-        })
+        is_release(previous_spec, spec).then(|| Release { revision, spec, previous, previous_spec })
     })
 }
 
@@ -48,11 +47,19 @@ pub(super) fn last_route_change(view: &View, service: &Service) -> Option<Timest
     releases(view, service).next().filter(|release| release.spec.task == release.previous_spec.task).map(|release| release.revision.at)
 }
 
+/// Returns the last release before a time, with the number of later ones. Errors that outlast a rollback to
+/// before that release have another cause, so there is none then.
+fn release_before<'v>(view: &'v View, service: &'v Service, time: Timestamp) -> Option<(usize, Release<'v>)> {
+    let mut all = Vec::from_iter(releases(view, service));
+    let index = all.iter().position(|release| release.revision.at <= time)?;
+    let (rollbacks, deploys): (Vec<_>, Vec<_>) = all[..=index].iter().partition(|release| release.is_rollback());
+    let keeps_fault = |rollback: &&Release<'_>| deploys.iter().any(|it| !is_release(it.spec, rollback.spec));
+    (!all[index].is_rollback() && rollbacks.iter().all(keeps_fault)).then(|| (index, all.swap_remove(index)))
+}
+
 /// Names the last release before the errors began. Undoing it is the first step, unless the route has worked with it.
 pub(super) fn with_suspected_release(mut finding: Finding, view: &View, service: &Service, record: RouteRecord, now: Timestamp) -> Finding {
-    // Errors that outlast a rollback have another cause.
-    let found =
-        releases(view, service).take_while(|release| !release.is_rollback()).enumerate().find(|(_, it)| it.revision.at <= record.onset);
+    let found = release_before(view, service, record.onset);
     let found =
         found.filter(|(_, release)| now.since(release.revision.at) < DEPLOY_SUSPICION && !has_neighbor_returned(view, service, now));
     let own = found.as_ref().map(|(_, release)| release.revision.at);
@@ -87,13 +94,16 @@ fn changed_dependency<'v>(view: &'v View, service: &Service, record: RouteRecord
     })
 }
 
-/// `stack rollback` undoes the last deploy of the stack, which may have changed only other services.
+/// `stack rollback` undoes the last deploy of the stack, which may have changed only other services. It also runs
+/// the earlier version of each job in that deploy, which can damage data.
 fn undo_command(view: &View, service: &Service, release: &Release<'_>) -> String {
     let (name, number) = (&service.spec.name, deploy_number(release.spec));
     let is_last_deploy = |stack: &&str| {
         let members = view.services().filter(|other| stack_of(&other.spec.labels) == Some(stack));
         let specs = members.flat_map(|other| other.history.iter().filter_map(|revision| view.spec(other.id, revision.spec_version)));
-        number > deploy_number(release.previous_spec) && number == specs.filter_map(|spec| deploy_number(spec)).max()
+        let mut of_deploy = specs.filter(|spec| deploy_number(spec) >= number);
+        let is_harmless = |spec: &ServiceSpec| spec.schedule.is_some() || !spec.mode.is_job() && !spec.may_complete();
+        number > deploy_number(release.previous_spec) && of_deploy.all(|spec| deploy_number(spec) == number && is_harmless(spec))
     };
     match stack_of(&service.spec.labels).filter(is_last_deploy) {
         Some(stack) => format!("cluster stack rollback {stack}"),

@@ -315,7 +315,23 @@ fn the_advice_undoes_the_release_with_which_the_errors_began() {
     cluster.release(web, 4);
     assert_eq!(cluster.advice(), "cluster service rollback --to 1 web", "a fix has not helped");
     cluster.release(web, 2);
-    assert_eq!(cluster.advice(), "cluster requests --status 5xx web", "a rollback is not to be blamed");
+    assert_eq!(cluster.advice(), "cluster service rollback --to 1 web", "the rollback has not gone far enough");
+    let first = cluster.bed.view().service(web).unwrap().history[0].spec_version;
+    let first = ServiceSpec::clone(cluster.bed.view().spec(web, first).unwrap());
+    cluster.bed.update(web, |spec| *spec = first);
+    assert_eq!(cluster.advice(), "cluster requests --status 5xx web", "the errors have another cause");
+}
+
+#[test]
+fn the_advice_runs_no_migration_again() {
+    let (mut cluster, web, _) = shop();
+    let labels = cluster.bed.view().service(web).unwrap().spec.labels.clone();
+    let job = ServiceMode::ReplicatedJob { max_concurrent: 1, total: 1 };
+    let migrate = cluster.deploy(3, "migrate", |spec| (spec.labels, spec.mode) = (labels, job));
+    cluster.release(migrate, 2);
+    cluster.release(web, 2);
+    cluster.errors = 50;
+    assert_eq!(cluster.advice(), "cluster service rollback web");
 }
 
 #[test]
