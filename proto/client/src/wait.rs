@@ -62,7 +62,7 @@ pub async fn wait(client: &Client, goals: Vec<WaitGoal>, timeout: Option<Duratio
     let waiter = |goal: &WaitGoal| Waiter {
         client,
         progress: Progress::new(goal.clone()),
-        check: FinalCheck::default(),
+        check: FinalCheck::new(goal),
         observer,
         awaited,
         started,

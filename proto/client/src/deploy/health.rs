@@ -112,20 +112,20 @@ async fn goals(client: &Client, stack: &Stack, mut changed: Changed, awaited: &B
             let update = view.service.update.as_ref();
             let (floor, rollback) = (update.map(|update| update.target), update.is_some_and(|update| update.state.is_rollback()));
             let settle = if is_on_probation { PROBATION } else { Duration::ZERO };
-            goals.push(WaitGoal { name, version, floor, rollback, settle, background, ..WaitGoal::default() });
+            goals.push(WaitGoal { name, version, floor, rollback, settle, background, checks_requests: true, ..WaitGoal::default() });
         }
     }
     Ok(goals)
 }
 
-/// Returns the services whose first finding is a closed target port or a crash, which can hold while all replicas
-/// are running. Their wait decides whether that matters.
+/// Returns the services whose first finding is a closed target port, a crash or a failing route, which can hold
+/// while all replicas are running. Their wait decides whether that matters.
 async fn suspects(client: &Client) -> BTreeSet<String> {
-    use FindingKind::{Crashing, OutOfMemory, PortClosed};
+    use FindingKind::{Crashing, OutOfMemory, PortClosed, RequestsFailing, RouteBlocked};
     let views = client.for_supplementary_reads().all::<ServiceView>().await.unwrap_or_default();
     let is_suspect = |view: &&ServiceView| {
         let cause = view.health.as_ref().map(|it| FindingKind::named(&it.cause));
-        matches!(cause, Some(PortClosed | Crashing | OutOfMemory)) && !view.spec().mode.is_job()
+        matches!(cause, Some(PortClosed | Crashing | OutOfMemory | RequestsFailing | RouteBlocked)) && !view.spec().mode.is_job()
     };
     views.iter().filter(is_suspect).map(|view| view.name().to_owned()).collect()
 }

@@ -1,5 +1,5 @@
 //! Keeps a wait from succeeding while all replicas are running, but the diagnosis says that the service does not
-//! work: its traffic goes to a closed port, or it is between two crashes of a loop.
+//! work: its traffic goes to a closed port, it is between two crashes of a loop, or most of its requests fail.
 
 use std::time::Duration;
 
@@ -7,20 +7,27 @@ use cluster_diagnosis::{Finding, FindingKind, Severity};
 use cluster_types::UpdateState;
 use tokio::time::{Instant, timeout};
 
-use super::progress::{ProgressUpdate, WaitOutcome};
+use super::progress::{ProgressUpdate, WaitGoal, WaitOutcome};
 use crate::diagnose::findings_of;
 use crate::{Client, Exit, Failure, ServiceView, TaskView};
 
-/// How long a program may take to open its target port, or to show that it has left a crash loop.
+/// How long a program may take to open its target port, or to show that its crashes or errors have ended.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long the leader may take to ask the nodes.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Remembers since when a finding has blocked the success, and the last such finding.
-#[derive(Debug, Default)]
-pub(super) struct FinalCheck(Option<(Instant, Finding)>);
+#[derive(Debug)]
+pub(super) struct FinalCheck {
+    blocked: Option<(Instant, Finding)>,
+    checks_requests: bool,
+}
 
 impl FinalCheck {
+    pub(super) fn new(goal: &WaitGoal) -> Self {
+        Self { blocked: None, checks_requests: goal.checks_requests }
+    }
+
     /// Delays or fails a wait that has reached its goal or its canary stage. A closed port that has never
     /// been open is only mentioned, because the container may still be starting, or may not be a server.
     pub(super) async fn apply(
@@ -38,21 +45,22 @@ impl FinalCheck {
             return step;
         }
         // A service that is scaled to zero meanwhile has the same fault when it starts again.
-        if let Some((_, finding)) = self.0.as_ref().filter(|_| step.goal == 0) {
+        if let Some((_, finding)) = self.blocked.as_ref().filter(|_| step.goal == 0) {
             return ProgressUpdate { verdict: WaitOutcome::Failed(failure(service.name(), finding)), ..step };
         }
         let findings = timeout(RESPONSE_TIMEOUT, findings_of(client, service.name())).await.ok().and_then(Result::ok).unwrap_or_default();
-        let Some(finding) = findings.iter().find(|finding| finding.blocks_success) else {
-            self.0 = None;
+        let blocks = |it: &&Finding| it.blocks_success && (self.checks_requests || it.kind != FindingKind::RequestsFailing);
+        let Some(finding) = findings.iter().find(blocks) else {
+            self.blocked = None;
             let closed = findings.iter().find(|finding| finding.kind == FindingKind::PortClosed);
             let remark = closed.map(|_| format!("; a target port is not open yet: see cluster why {}", service.name()));
             return ProgressUpdate { remark: step.remark + &remark.unwrap_or_default(), ..step };
         };
         // A port that was already a failure at the first check has had its time.
-        let since = self.0.as_ref().map(|(since, _)| *since);
+        let since = self.blocked.as_ref().map(|(since, _)| *since);
         let is_overdue = finding.kind == FindingKind::PortClosed && finding.severity == Severity::Failing;
         let is_final = since.map_or(is_overdue, |since| since.elapsed() >= RECOVERY_TIMEOUT);
-        self.0 = Some((since.unwrap_or_else(Instant::now), finding.clone()));
+        self.blocked = Some((since.unwrap_or_else(Instant::now), finding.clone()));
         let verdict = if is_final { WaitOutcome::Failed(failure(service.name(), finding)) } else { WaitOutcome::InProgress };
         let lines = step.lines.iter().cloned().chain(since.is_none().then(|| format!("{}: {}", service.name(), finding.summary))).collect();
         ProgressUpdate { verdict, lines, now: finding.summary.clone(), ..step }
@@ -60,7 +68,11 @@ impl FinalCheck {
 }
 
 fn failure(name: &str, finding: &Finding) -> Failure {
-    let fault = if finding.kind == FindingKind::PortClosed { "some of its traffic goes to a closed port" } else { "is in a crash loop" };
+    let fault = match finding.kind {
+        FindingKind::PortClosed => "some of its traffic goes to a closed port",
+        FindingKind::RequestsFailing => "most of its requests fail",
+        _ => "is in a crash loop",
+    };
     let failure = Failure::new("E0301", format!("{name} is running, but {fault}")).exit(Exit::Tasks);
     finding
         .next

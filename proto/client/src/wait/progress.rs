@@ -40,6 +40,8 @@ pub struct WaitGoal {
     pub settle: Duration,
     /// Whether the service is a job that nothing waits for, and that may never exit.
     pub background: bool,
+    /// Whether failing requests keep the wait from succeeding. After a change, they are measured too late for that.
+    pub checks_requests: bool,
 }
 
 /// The progress observed so far.

@@ -73,7 +73,7 @@ fn errors(service: &Service, route: &str, [all, recent]: &[ResponseStats; 2], th
         .with_attention(if is_significant { Attention::Alert } else { Attention::Problem })
         .with_detail(format!("Service {name} had {} server errors in the last 5 minutes.", all.errors()));
     Some(
-        finding
+        Finding { blocks_success: share > 0.5, ..finding }
             .with_step("list the failed requests", format!("cluster requests --status 5xx {name}"))
             .with_step("read the logs", format!("cluster logs --since 10m {name}")),
     )
@@ -88,7 +88,7 @@ fn unanswered(service: &Service, route: &str, [all, recent]: &[ResponseStats; 2]
         let headline = format!("{route} does not respond before its clients give up");
         let finding = measured(service, FindingKind::RequestsFailing, Rule::RouteErrors, headline)
             .with_attention(if all.statuses[3] >= MIN_RESPONSES { Attention::Alert } else { Attention::Problem });
-        finding
+        Finding { blocks_success: true, ..finding }
             .with_step("list those requests", format!("cluster requests --status 499 {name}"))
             .with_step("replace the containers", format!("cluster service restart {name}"))
     })
