@@ -197,7 +197,7 @@ fn unschedulable_tasks_fail_the_wait_after_a_grace_period() {
     error[E0302]: web is at 1/2: the remaining tasks cannot be scheduled on any node
       cause: web.2: n1: 800 MiB short
              n2: drained
-      fix:   see what each node lacks: cluster why web
+      fix:   see what is missing: cluster why web
       The change is still in effect: the tasks will start as soon as they can be scheduled.
     ");
 }

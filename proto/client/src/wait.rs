@@ -72,7 +72,7 @@ pub async fn wait(client: &Client, goals: Vec<WaitGoal>, timeout: Option<Duratio
     for (goal, result, ended) in goals.iter().map(run).collect::<FuturesUnordered<_>>().collect::<Vec<_>>().await {
         let Err(mut failure) = result else { continue };
         // The cause may have been removed while the other services were awaited.
-        if ended.elapsed() > MAX_FAILURE_AGE && waiter(goal).has_recovered().await {
+        if ended.elapsed() > MAX_FAILURE_AGE && waiter(goal).has_changed().await {
             observer(WaitEvent::Started(std::slice::from_ref(goal)));
             let Err(later) = waiter(goal).run().await else { continue };
             failure = later;
@@ -111,9 +111,13 @@ impl Waiter<'_> {
         result.map(drop)
     }
 
-    async fn has_recovered(mut self) -> bool {
+    /// Returns whether the service has recovered or has been removed.
+    async fn has_changed(mut self) -> bool {
         let (name, elapsed) = (self.progress.name().to_owned(), self.started.elapsed());
-        self.poll(&name, elapsed).await.is_ok_and(|step| matches!(step.verdict, WaitOutcome::Reached | WaitOutcome::Finished(..)))
+        match self.poll(&name, elapsed).await {
+            Ok(step) => matches!(step.verdict, WaitOutcome::Reached | WaitOutcome::Finished(..)),
+            Err(failure) => failure.exit == Exit::NotFound,
+        }
     }
 
     /// Polls until the wait is over. Returns the final message and an optional next step.

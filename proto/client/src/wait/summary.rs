@@ -118,7 +118,7 @@ pub(super) fn unplaceable(name: &str, (running, goal): (u64, u64), reasons: &[St
     };
     let failure = Failure::new("E0302", what).exit(Exit::Placement);
     with_causes(failure, reasons)
-        .fix(format!("see what each node lacks: cluster why {name}"))
+        .fix(format!("see what is missing: cluster why {name}"))
         .note("The change is still in effect: the tasks will start as soon as they can be scheduled.")
 }
 

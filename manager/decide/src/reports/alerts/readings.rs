@@ -216,6 +216,7 @@ impl Readings {
         match problem.rule {
             Rule::DiskFull | Rule::NodeMemory | Rule::NodeNetwork => has_steps(0),
             Rule::DiskFilling => has_steps(TREND_STEPS),
+            Rule::RouteErrors | Rule::Latency if view.service_by_name(&problem.name).is_none() => true,
             Rule::RouteErrors | Rule::Latency => self.started.is_some_and(|started| now.since(started) >= RESPONSE_WINDOW),
             _ => true,
         }
