@@ -61,10 +61,11 @@ impl<'a> ClosedPort<'a> {
         Some(Self { entrance, listeners, is_unreachable, is_early })
     }
 
-    /// Returns whether the replica is of no use now. One that passes a health check and offers no port at all may have
-    /// other work than these ports.
-    pub(crate) fn disables(&self, task: &Task) -> bool {
-        let is_server = !self.listeners.open.is_empty() || self.listeners.loopback.contains(&self.entrance.target());
+    /// Returns whether the replica is of no use now. One that passes a health check and has never offered a port may
+    /// have other work than these ports.
+    pub(crate) fn disables(&self, service: &ServiceFacts, task: &Task) -> bool {
+        let listens = !self.listeners.open.is_empty() || self.listeners.loopback.contains(&self.entrance.target());
+        let is_server = listens || !service.served.is_empty();
         self.is_unreachable && (is_server || task.status.health.is_none())
     }
 

@@ -43,7 +43,8 @@ impl Availability {
     /// before it has opened its ports, unless no other has had them open for too long.
     fn of(snapshot: &Snapshot, service: &ServiceFacts, slots: &[Vec<Replica<'_>>]) -> (Self, Option<Duration>) {
         let all = || slots.iter().flatten();
-        let is_closed = |replica: &Replica<'_>| replica.closed_port().filter(|port| port.disables(replica.task)).map(|port| port.is_early);
+        let is_closed =
+            |replica: &Replica<'_>| replica.closed_port().filter(|port| port.disables(service, replica.task)).map(|port| port.is_early);
         let closed = BTreeMap::from_iter(all().filter_map(|replica| Some((replica.task.id, is_closed(replica)?))));
         let has_outage = !service.spec().mode.is_job() && all().all(|it| !it.is_available() || closed.contains_key(&it.task.id));
         let outage = has_outage.then(|| outage::duration(snapshot, service, !closed.is_empty()));
@@ -210,6 +211,9 @@ impl Replica<'_> {
             _ => report(format!("{name} is starting on {host}.")),
         };
         let since = task.status.at.max(task.meta.created);
+        let has_hook =
+            task.status.state == TaskState::Starting && self.service.spec().compose().is_some_and(|it| !it.post_start.is_empty());
+        let finding = finding.with_evidence(has_hook.then(|| "It is not ready before its post_start hooks have ended.".to_owned()));
         finding.with_evidence([format!("It has been in this state for {}.", self.snapshot.since(since))]).with_tasks_step()
     }
 }

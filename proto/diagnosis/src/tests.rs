@@ -392,7 +392,8 @@ fn a_closed_target_port_is_an_outage_once_the_container_has_had_time_to_start() 
         assert_eq!((found.health, found.findings[0].blocks_success), (health, health == Health::Down), "{open:?} {loopback:?}");
     }
     cluster.services[0].served.insert((80, Protocol::Tcp), Timestamp(0));
-    assert!(cluster.listen(30, &[], &[]).findings[0].blocks_success, "the port has been open before");
+    let found = cluster.listen(30, &[], &[]);
+    assert!(found.health == Health::Down && found.findings[0].blocks_success, "the port has been open before");
     assert_evidence(&cluster.listen(30, &[80], &[80]).findings[0], "The route https://shop.test forwards to port 80, which is open.");
 }
 
