@@ -10,7 +10,7 @@ use serde_json::Value;
 /// The longest delay of an alert for a service.
 const ALERT_DELAY: Duration = Duration::from_secs(300);
 /// The services whose problems are only listed, because they may well end by themselves or affect no client.
-const WITHOUT_ALERT: [&str; 4] = ["cold", "late", "shadowed", "spare"];
+const WITHOUT_ALERT: [&str; 3] = ["late", "shadowed", "spare"];
 
 /// A service with a fault: its name, the expected cause, the rest of `service create`, a part of the advice,
 /// and the command line that follows that advice.
@@ -298,6 +298,8 @@ fn a_deploy_does_not_succeed_while_its_clients_reach_a_closed_port() {
     let waited = deploy(81, "--timeout 15s");
     assert!(waited.code != 0 && waited.err.contains("the container listens on port 81"), "{waited:?}");
     lab.until("the service is down", || (lab.list("m1", &["service", "ls"])[0]["Health"] == "down").then_some(()));
+    let state = lab.list("m1", &["service", "ps", "app-site"])[0]["CurrentState"].to_string();
+    assert!(state.contains("(port closed)"), "{state}");
     let repeated = deploy(81, "");
     assert!(repeated.code == 7 && repeated.err.contains("change the target port to 81"), "{repeated:?}");
     assert_eq!(deploy(80, "").code, 0);
@@ -308,6 +310,23 @@ fn a_deploy_does_not_succeed_while_its_clients_reach_a_closed_port() {
     assert!(lab.try_run("m1", &["why", "app-site"]).out.contains("cluster service rollback app-site"));
     let new = lab.run_ok("m1", &["service", "create", "--name", "idle", "--publish", "8081:80", "web", "sleep", "1000"]);
     assert!(format!("{}{}", new.out, new.err).contains("a target port is not open yet"), "{new:?}");
+}
+
+#[test]
+fn a_repeated_deploy_does_not_succeed_while_the_requests_fail() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    let project = cluster_lab::project::Project::new(&lab, "app");
+    project.write("compose.yaml", "services:\n  site: {image: web, x-route: 'http://shop.test'}");
+    project.run_ok(&lab, "m1", "deploy");
+    cluster(&lab, "exec app-site sed -i.good '1a echo Status: 500 Broken' /www/cgi-bin/index.cgi");
+    let mut visitor = lab.spawn_program("m1", "sh", &["-c", "while sleep 0.5; do curl -so /dev/null -H 'Host: shop.test' 127.0.0.1; done"]);
+    lab.until("the errors are a problem", || problems(&lab).pop());
+    let repeated = project.try_run(&lab, "m1", "deploy --timeout 5s");
+    assert!(repeated.code != 0 && repeated.err.contains("of the requests to http://shop.test fail"), "{repeated:?}");
+    cluster(&lab, "service scale app-site=1");
+    cluster(&lab, "exec app-site mv /www/cgi-bin/index.cgi.good /www/cgi-bin/index.cgi");
+    project.run_ok(&lab, "m1", "deploy");
+    visitor.kill().and_then(|()| visitor.wait()).unwrap();
 }
 
 #[test]

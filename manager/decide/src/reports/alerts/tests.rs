@@ -387,8 +387,8 @@ fn a_global_service_that_has_lost_its_last_node_is_down() {
     let mut cluster = Watched::new();
     cluster.deploy(1, "edge", |spec| {
         spec.mode = ServiceMode::Global;
-        spec.task.placement.constraints.extend("node.hostname==n1".parse());
+        on_node(spec, 1);
     });
     cluster.bed.update_node(1, |node| node.availability = Availability::Drain);
-    assert_eq!(cluster.run(2), ["firing: service edge is down"]);
+    assert_eq!(cluster.run(2), ["critical: service edge is down"]);
 }
