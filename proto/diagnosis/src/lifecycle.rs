@@ -108,9 +108,17 @@ pub(crate) fn update(snapshot: &Snapshot, service: &ServiceFacts) -> Option<Find
             let finding = as_failed_update(finding, snapshot, service, "is paused");
             match is_safe_to_resume(snapshot, service) {
                 true => finding.with_step("resume it", resume),
-                false if update.state.is_rollback() => finding.with_guided_step("remove the cause, then resume it", resume),
+                false if update.state.is_rollback() => finding
+                    .with_guided_step("remove the cause, then resume it", resume)
+                    .with_guided_step("or choose another revision for `rollback --to`", format!("cluster service history {name}")),
                 false => finding.with_step("return to the previous revision", rollback).with_step("or resume the update", resume),
             }
+        }
+        ServiceState::Canary if service.tasks().all(|task| !task.should_run() || task.spec_version <= update.base) => {
+            let summary = format!("The update of {name} is waiting for promotion, but scaling down has removed its canaries.");
+            report(FindingKind::Canary, Severity::Waiting, summary)
+                .with_step("add a replica, which becomes a canary", format!("cluster service scale {name}={}", service.counts.desired + 1))
+                .with_step("or return to the previous revision", rollback)
         }
         ServiceState::Canary => {
             report(FindingKind::Canary, Severity::Waiting, format!("The update of {name} is in its canary phase: {detail}."))

@@ -298,11 +298,12 @@ fn an_update_that_has_not_completed_is_reported() {
         (UpdateState::Paused, paused.as_str(), FindingKind::UpdatePaused, "is paused: web.n2 failed: exit code 1.", "rollback"),
         (UpdateState::Paused, "paused by a user", FindingKind::UpdatePaused, "was paused by a user.", "resume"),
         (UpdateState::Canary, "1 of 3 tasks updated", FindingKind::Canary, "canary phase: 1 of 3 tasks updated.", "promote"),
+        (UpdateState::Canary, "none is left", FindingKind::Canary, "has removed its canaries.", "scale web=2"),
         (UpdateState::Updating, "update in progress", FindingKind::Updating, "in progress for 30 seconds.", "status"),
         (UpdateState::RollbackCompleted, "rollback completed", FindingKind::RolledBack, "was rolled back 30 seconds ago.", "history"),
     ] {
         let mut cluster = cluster();
-        cluster.add_task(0, TaskState::Running);
+        cluster.add_task(0, TaskState::Running).spec_version = Version(u64::from(command == "promote"));
         cluster.services[0].counts.running = 1;
         let failed = u64::from(message == paused);
         cluster.services[0].outdated.insert(Version(0));

@@ -28,12 +28,15 @@ pub(crate) fn replacement_version(draft: &Draft<'_>, service: &Service, of: &Tas
     if service.holds_canaries() || is_blocked() { of.spec_version } else { service.replacement_version(of) }
 }
 
-/// Returns the spec version for a replica that is added. More replicas must not mean more canaries.
-pub(crate) fn added_version(draft: &Draft<'_>, service: &Service) -> Version {
-    let base = service.update.as_ref().filter(|_| service.holds_canaries()).map(|update| update.base);
-    let is_old = |task: &Arc<Task>| task.should_run() && Some(task.spec_version) <= base;
-    let old = base.and_then(|_| draft.view.tasks_of_service(service.id).filter(|task| is_old(task)).map(|task| task.spec_version).max());
-    old.unwrap_or(service.spec_version)
+/// Returns the spec versions for the replicas that are added. More replicas must not mean more canaries, but the
+/// first one is a canary if scaling down has left none.
+pub(crate) fn added_versions(draft: &Draft<'_>, service: &Service) -> impl Iterator<Item = Version> + use<> {
+    let update = service.update.as_ref().filter(|_| service.holds_canaries());
+    let wanted = update.iter().flat_map(|_| draft.view.tasks_of_service(service.id)).filter(|task| task.should_run());
+    let (old, new): (Vec<_>, Vec<_>) = wanted.map(|task| task.spec_version).partition(|version| Some(*version) <= update.map(|it| it.base));
+    let lacks_canary = new.is_empty() && update.is_some_and(|update| update.state == UpdateState::Canary);
+    let others = std::iter::repeat(old.into_iter().max().unwrap_or(service.spec_version));
+    lacks_canary.then_some(service.spec_version).into_iter().chain(others)
 }
 
 /// Returns whether a task must move to another node. Returns false for a task on a lost node, which

@@ -277,6 +277,9 @@ impl Progress {
             }
             RolloutOutcome::RolledBack => WaitOutcome::Failed(summary::rolled_back(service, &report.reason, step)),
             RolloutOutcome::Paused => WaitOutcome::Failed(summary::paused(name, service.update.as_ref()?, step)),
+            RolloutOutcome::AwaitingPromotion if view.updated == 0 && step.running == 0 => {
+                WaitOutcome::Failed(summary::without_canary(name))
+            }
             RolloutOutcome::AwaitingPromotion => WaitOutcome::Finished(
                 format!("the canaries of {name} are running: {}", report.reason),
                 Some(format!("continue: cluster rollout promote {name}     or roll back: cluster service rollback {name}")),

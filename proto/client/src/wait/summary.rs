@@ -122,6 +122,13 @@ pub(super) fn unplaceable(name: &str, (running, goal): (u64, u64), reasons: &[St
         .note("The change is still in effect: the tasks will start as soon as they can be scheduled.")
 }
 
+/// Returns the error for an update that waits for its promotion, although nothing runs the new version.
+pub(super) fn without_canary(name: &str) -> Failure {
+    Failure::new("E0301", format!("the update of {name} is waiting for promotion, but no canary is running"))
+        .exit(Exit::Tasks)
+        .fix(format!("see the cause and the next step: cluster why {name}"))
+}
+
 /// Returns the error for tasks that keep failing.
 pub(super) fn failing(name: &str, step: &ProgressUpdate) -> Failure {
     tasks_failed(name, step).note("The change is still in effect, and the managers keep retrying.")

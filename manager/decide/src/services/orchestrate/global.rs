@@ -11,7 +11,7 @@ use cluster_types::{Node, NodeId, ObjectKey, Service};
 use crate::base::constraint;
 use crate::base::draft::{Draft, NewTask};
 use crate::base::slots::Slot;
-use crate::queries::replacements::added_version;
+use crate::queries::replacements::added_versions;
 
 /// Reconciles the service on the nodes in `only`, or on all nodes.
 pub(super) fn reconcile(draft: &mut Draft<'_>, service: &Service, only: Option<&BTreeSet<NodeId>>) {
@@ -19,11 +19,12 @@ pub(super) fn reconcile(draft: &mut Draft<'_>, service: &Service, only: Option<&
     let filled: BTreeMap<NodeId, Slot<'_>> =
         slots.iter().filter(|slot| slot.is_filled()).filter_map(|slot| Some((slot.key().node?, slot))).collect();
     let nodes: Vec<_> = draft.nodes().filter(|node| only.is_none_or(|only| only.contains(&node.id))).cloned().collect();
-    let version = added_version(draft, service);
+    let mut versions = added_versions(draft, service);
     for node in nodes {
         match filled.get(&node.id) {
             Some(slot) if !is_eligible(service, &node) => stop_tasks(draft, *slot, &node),
             None if is_eligible(service, &node) && node.is_schedulable() => {
+                let version = versions.next().unwrap_or(service.spec_version);
                 draft.create_with_spec(service, version, NewTask { node: Some(node.id), ..NewTask::running() });
             }
             Some(_) | None => {}

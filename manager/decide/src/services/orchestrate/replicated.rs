@@ -16,7 +16,7 @@ use crate::base::draft::{Draft, NewTask};
 use crate::base::slots::Slot;
 use crate::base::stop_timeout;
 use crate::queries::file_copies;
-use crate::queries::replacements::{added_version, must_move, replacement_version};
+use crate::queries::replacements::{added_versions, must_move, replacement_version};
 
 /// Adds or removes tasks until exactly `replicas` slots are filled.
 pub(super) fn reconcile(draft: &mut Draft<'_>, service: &Service, replicas: u64) {
@@ -61,8 +61,8 @@ fn refill(draft: &mut Draft<'_>, service: &Service, slots: &[Slot<'_>]) {
 
 /// Adds slots with the lowest free numbers.
 fn add(draft: &mut Draft<'_>, service: &Service, mut taken: BTreeSet<u64>, count: usize) {
-    let (mut number, version) = (1, added_version(draft, service));
-    for _ in 0..count {
+    let mut number = 1;
+    for version in added_versions(draft, service).take(count) {
         while !taken.insert(number) {
             number += 1;
         }

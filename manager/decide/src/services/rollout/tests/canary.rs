@@ -69,9 +69,9 @@ fn scaling_does_not_promote() {
 }
 
 #[test]
-fn scaling_down_keeps_an_old_replica() {
+fn scaling_down_keeps_an_old_replica_and_scaling_up_restores_a_canary() {
     let (mut bed, web) = with_canaries(3, 2);
-    for (replicas, versions) in [(2, (1, 1)), (1, (1, 0)), (3, (3, 0))] {
+    for (replicas, versions) in [(2, (1, 1)), (1, (1, 0)), (3, (2, 1))] {
         bed.update(web, |spec| spec.mode = ServiceMode::Replicated { replicas });
         bed.settle();
         assert_eq!((running(&bed, web, "web:1").len(), running(&bed, web, "web:2").len()), versions);
