@@ -86,10 +86,12 @@ impl<'a> ClosedPort<'a> {
     }
 
     /// A container that listens elsewhere has wrong settings, and no log can explain them. One that does not may
-    /// never have been a server, so it keeps a deploy from succeeding only if the port has been open before.
+    /// never have been a server, so it keeps a deploy from succeeding only if the port has been open before, or once
+    /// the replica counts as down.
     pub(crate) fn describe(&self, replica: &Replica<'_>) -> Finding {
         let finding = self.explain(replica);
-        Finding { blocks_success: finding.log_task.is_none() || self.was_served(replica.service), ..finding }
+        let is_down = !self.is_early && self.disables(replica.service, replica.task);
+        Finding { blocks_success: is_down || finding.log_task.is_none() || self.was_served(replica.service), ..finding }
     }
 
     fn explain(&self, replica: &Replica<'_>) -> Finding {

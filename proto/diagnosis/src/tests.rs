@@ -385,6 +385,7 @@ fn a_closed_target_port_is_an_outage_once_the_container_has_had_time_to_start() 
     assert_eq!(findings[0].summary, format!("{closed}; the container listens on port 8000."));
     assert_eq!(findings[0].next[0].command, "cluster service update --route-add 'https://shop.test,port=8000' web");
     assert_eq!(cluster.listen(30, &[], &[]).findings[0].command(), "cluster service logs --tail 50 web");
+    assert_eq!([29, 30].map(|age| cluster.listen(age, &[], &[]).findings[0].blocks_success), [false, true]);
     assert!(cluster.listen(30, &[], &[80]).findings[0].summary.contains("only on its loopback address"));
     let health = TaskHealth { state: HealthState::Healthy, ready: true, ..TaskHealth::default() };
     Arc::make_mut(&mut cluster.services[0].tasks[0]).status.health = Some(health);
