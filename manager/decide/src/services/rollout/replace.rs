@@ -111,9 +111,10 @@ pub(super) fn hand_over(draft: &mut Draft<'_>, service: &Service, status: &Updat
 /// Returns whether a slot has had no running task since an update stopped its old task. A slot that
 /// timed out no longer counts.
 fn is_down(draft: &Draft<'_>, status: &UpdateStatus, slot: Slot<'_>) -> bool {
-    let new = slot.newest();
-    let is_coming = new.should_run() && new.status.state < TaskState::Running && held_and_old(slot).is_none();
-    let before = slot.0.iter().rev().skip(1).find(|task| task.life.ran.is_some() || task.life.ended.is_some());
+    // An old task that has restarted beside its successor is newer than that.
+    let Some(new) = slot.wanted().next_back() else { return false };
+    let is_coming = new.status.state < TaskState::Running && held_and_old(slot).is_none();
+    let before = slot.0.iter().rfind(|task| task.id != new.id && (task.life.ran.is_some() || task.life.ended.is_some()));
     is_coming
         && before.is_some_and(|old| {
             let was_stopped = !old.should_run() && old.life.ended.is_none() && old.meta.updated >= status.given_up;

@@ -286,3 +286,21 @@ fn an_old_replica_restarts_beside_a_successor_that_waits_for_a_migration() {
         assert_eq!(state(&bed, web), Some(UpdateState::Completed));
     }
 }
+
+#[test]
+fn a_slot_whose_old_replica_has_restarted_counts_against_the_parallelism() {
+    let (mut bed, web) = settled(2, 2, |spec| spec.update.failure_action = FailureAction::Continue);
+    let old = bed.wanted(web).into_iter().find(|task| task.slot == 1).unwrap();
+    bed.update(web, |spec| {
+        spec.task.container.image = "web:2".to_owned();
+        spec.depends_on = vec![Dependency { service: "db".to_owned(), condition: DependencyCondition::Started }];
+    });
+    run_until(&mut bed, |bed| bed.wanted(web).len() == 4);
+    bed.end(old.id, TaskState::Failed);
+    run_until(&mut bed, |bed| running(bed, web, "web:1").len() == 2);
+    bed.create(2, spec("db", 1));
+    run_until(&mut bed, |bed| {
+        assert!(bed.wanted(web).iter().any(|task| task.status.is_serving()), "one slot at a time");
+        all_run(bed, web, "web:2", 2)
+    });
+}
