@@ -19,12 +19,14 @@ pub(crate) fn duration(snapshot: &Snapshot, service: &ServiceFacts, are_ports_cl
 }
 
 /// Returns when a task stopped working. One that exited soon after its start has never worked. After a
-/// restart of its host, the time of the report says nothing about that.
+/// restart of its host, the time of the report says nothing about that. Otherwise the node's time counts
+/// if it is earlier, because the managers learn of an exit late while they have no leader.
 fn end_of_work(snapshot: &Snapshot, task: &Task) -> Option<Timestamp> {
     let ran = task.life.ran?;
+    let ended = || changed_at(task).min(task.status.at.max(ran));
     match snapshot.node(task.node) {
         _ if task.status.cause() == Some(Cause::HostRestarted) => Some(ran),
-        _ if task.status.state.is_terminal() => task.life.ended.is_none_or(|at| at.since(ran) >= MIN_STABLE_TIME).then(|| changed_at(task)),
+        _ if task.status.state.is_terminal() => task.life.ended.is_none_or(|at| at.since(ran) >= MIN_STABLE_TIME).then(ended),
         Some(node) if node.status.state != NodeState::Down => (!task.should_run()).then_some(snapshot.now),
         lost => Some(lost.map_or(changed_at(task), |node| node.status.since)),
     }

@@ -494,10 +494,12 @@ fn a_new_task_does_not_hide_an_outage_that_continues() {
 
 #[test]
 fn neither_a_brief_run_nor_a_deleted_task_restarts_the_clock_of_an_outage() {
-    for (ran, cause, problems) in [(3, Cause::Exit, 1), (60, Cause::Exit, 0), (60, Cause::HostRestarted, 1)] {
+    // The managers hear of each exit 2 seconds ago, which is late if they had no leader.
+    let cases = [(3, 2, Cause::Exit, 1), (60, 2, Cause::Exit, 0), (60, 40, Cause::Exit, 1), (60, 2, Cause::HostRestarted, 1)];
+    for (ran, exited, cause, problems) in cases {
         let mut cluster = cluster();
         let crash = cluster.add_crash(0, 1);
-        (crash.life.ran, crash.life.ended, crash.status.cause) = (Some(ago(ran)), Some(ago(2)), Some(cause));
+        (crash.life.ran, crash.life.ended, crash.status.at, crash.status.cause) = (Some(ago(ran)), Some(ago(2)), ago(exited), Some(cause));
         cluster.add_pending(0, "waiting for db.1 to stop, because it uses volume data").meta.created = ago(1);
         assert_eq!(cluster.diagnosis().problems().count(), problems);
     }
