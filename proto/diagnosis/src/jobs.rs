@@ -23,7 +23,9 @@ pub(crate) fn findings(snapshot: &Snapshot, service: &ServiceFacts, mut of_tasks
     if of_tasks.is_empty() {
         of_tasks.push(describe_run(snapshot, service, status));
     }
-    of_tasks.extend(stuck(snapshot, service, status));
+    // A run that cannot start is reported with the reason for that.
+    let is_blocked = of_tasks.iter().any(|it| matches!(it.kind, FindingKind::Dependency | FindingKind::Unschedulable));
+    of_tasks.extend(stuck(snapshot, service, status).filter(|_| !is_blocked || snapshot.serving(service).next().is_some()));
     of_tasks.extend(status.has_failed().then(|| failed(snapshot, service, status)));
     of_tasks
 }
