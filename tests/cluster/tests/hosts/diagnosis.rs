@@ -256,6 +256,17 @@ fn check_faults_of_hosts(set_up: fn(&Lab) -> Views) {
 }
 
 #[test]
+fn an_open_alert_follows_a_change_of_the_cause() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    let views = Views::new(&lab);
+    cluster(&lab, "service create -d --name site --entrypoint /opt/nothing web");
+    views.expect(&lab, "site", "rejected", "--entrypoint");
+    cluster(&lab, "service update -d --reserve-memory 900g site");
+    views.expect(&lab, "site", "unschedulable", "memory");
+    assert_eq!(lab.list("m1", &["alerts", "--all"]).len(), 1);
+}
+
+#[test]
 fn the_views_agree_on_replicas_that_hang() {
     let (lab, faults) = (Lab::cluster(&["m1"], &[]), [("silent", ""), ("stalled", "echo Content-Length: 100; echo; echo half;")]);
     let views = Views::new(&lab);

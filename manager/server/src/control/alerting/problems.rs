@@ -1,8 +1,11 @@
 //! Lists the current problems and the alerts.
 
+use std::cell::LazyCell;
+
 use cluster_api::{ApiError, pb};
 use cluster_decide::reports::alerts;
 use cluster_types::NamedKind;
+use cluster_types::alert::Problem;
 
 use crate::control::named;
 use crate::core::{Core, Freshness};
@@ -25,13 +28,19 @@ pub(super) async fn list(core: &Core, _: pb::ListProblemsRequest) -> Result<(pb:
     Ok((pb::ListProblemsResponse { total: all.len() as u64, problems: all.into_iter().take(MAX_PROBLEMS).collect() }, freshness))
 }
 
+/// A stored alert has the text of its last announcement. An open one is listed with the current cause and advice.
 pub(super) async fn list_alerts(core: &Core, request: pb::ListNamedRequest) -> Result<(pb::ListNamedResponse, Freshness), ApiError> {
     let (mut page, freshness) = named::list(core, NamedKind::Alert, request).await?;
     let (view, now) = (core.raft.view(), core.clock.now());
+    let current = LazyCell::new(|| alerts::overview(&view, &core.readings(), now));
     for item in &mut page.items {
         let stored = view.named_by_name(NamedKind::Alert, &item.name).and_then(|named| named.content.alert());
         if let (Some(pb::named::Content::Alert(alert)), Some(stored)) = (&mut item.content, stored) {
             alert.is_silenced = alerts::is_silenced(&view, &stored.problem, now);
+            let found = stored.resolved.is_none().then(|| current.iter().find(|(problem, _)| problem.key == stored.problem.key));
+            if let Some((problem, _)) = found.flatten() {
+                alert.problem = Some(Problem { severity: stored.problem.severity, ..problem.clone() }.into());
+            }
         }
     }
     Ok((page, freshness))
