@@ -31,7 +31,7 @@ use self::condition::Condition;
 
 pub use self::alerter::Alerter;
 pub use self::outbox::{Delivery, Outbox, record_channel_status};
-pub use self::readings::{LOG_MATCH_LIFETIME, NodeReading, Readings, ReplicaReading};
+pub use self::readings::{LOG_MATCH_LIFETIME, NodeReading, Readings, ReplicaReading, StalledCommand};
 pub use self::snapshot::{inspected_tasks, snapshot};
 pub use self::watchdog::{Outage, Watchdog};
 
@@ -48,6 +48,7 @@ pub fn overview(view: &View, readings: &Readings, now: Timestamp) -> Vec<(Proble
         Condition::new(Rule::HistoryStopped, ("cluster", "history"), format!("the leader cannot record the history: {reason}"))
             .next("cluster top")
     }));
+    all.extend(readings.stalls.values().map(|stall| backups::stalled(stall, now)));
     let mut problems =
         Vec::from_iter(condition::by_cause(&all).values().map(|group| (condition::merge(group), condition::affected(group))));
     problems.sort_by_key(|(problem, _)| (std::cmp::Reverse(problem.severity), problem.rule));

@@ -22,6 +22,7 @@ pub(super) mod requests;
 mod restore;
 mod run;
 mod scratch;
+mod stall;
 pub(super) mod target;
 mod trial;
 mod verify;

@@ -15,6 +15,7 @@ mod imports;
 mod large;
 mod loss;
 mod ownership;
+mod stalls;
 mod survivors;
 mod uploads;
 

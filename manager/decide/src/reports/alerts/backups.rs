@@ -2,17 +2,30 @@
 //! wrong: it only selects the alert and the delay for each problem.
 
 use cluster_state::View;
-use cluster_types::alert::Severity;
+use cluster_types::alert::{Rule, Severity};
 use cluster_types::backup::Subject;
 use cluster_types::wording::without_output;
 use cluster_types::{NamedId, NamedKind, NodeState, Timestamp};
 
 use super::condition::{Condition, minutes};
 use super::nodes::down_key;
+use super::readings::StalledCommand;
+use crate::base::age::age;
 use crate::storage::backup::{BackupProblem, Concern, Coverage, urgent_problems};
 
 pub(super) fn conditions(view: &View, now: Timestamp) -> Vec<Condition> {
     urgent_problems(view, &Coverage::of(view)).into_iter().filter_map(|problem| condition(view, problem, now)).collect()
+}
+
+/// A slow command is not a failure, so this opens no alert before the operation has failed.
+pub(super) fn stalled(StalledCommand { volume, setting, since, deadline }: &StalledCommand, now: Timestamp) -> Condition {
+    let summary = format!("the `{setting}` of volume {volume} has shown no progress for {}", age(*since, now));
+    let details = [
+        format!("It fails in {}, and the operations that wait for it continue then.", age(now, *deadline)),
+        "A change of the command in `x-backup` ends it at once.".to_owned(),
+    ];
+    let advice = "if it hangs, correct the command in `x-backup`, then run: cluster deploy";
+    Condition::new(Rule::BackupFailed, ("volume", volume), summary).topic("stall").details(details).next(advice)
 }
 
 fn condition(view: &View, BackupProblem { what, fix, concern }: BackupProblem, now: Timestamp) -> Option<Condition> {

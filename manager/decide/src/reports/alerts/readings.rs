@@ -8,7 +8,7 @@ use cluster_state::View;
 use cluster_types::activity::{Activity, ContainerPort};
 use cluster_types::alert::{Problem, Rule};
 use cluster_types::route::ResponseStats;
-use cluster_types::{NodeId, Protocol, ServiceId, TaskId, Timestamp, bug};
+use cluster_types::{NodeId, Protocol, RequestId, ServiceId, TaskId, Timestamp, bug};
 
 use super::condition::minutes;
 
@@ -81,11 +81,26 @@ impl RouteRecord {
     }
 }
 
+/// A user's command that holds up a backup, a restore or a restore test, because it shows no progress.
+#[derive(Debug, Clone)]
+pub struct StalledCommand {
+    /// The key of the volume.
+    pub volume: String,
+    /// The key of the command in `x-backup`.
+    pub setting: &'static str,
+    /// The time of its last progress.
+    pub since: Timestamp,
+    /// The time at which the operation fails.
+    pub deadline: Timestamp,
+}
+
 /// The recent measurements.
 #[derive(Debug, Clone, Default)]
 pub struct Readings {
     /// Why the leader cannot write its history, if it cannot.
     pub history_failure: Option<String>,
+    /// The stalled commands, by their operations.
+    pub stalls: BTreeMap<RequestId, StalledCommand>,
     /// The autoscaler's last decisions.
     pub scaling: BTreeMap<ServiceId, crate::services::autoscale::Decision>,
     /// For each service, the hosts whose routers have ejected a replica, with that replica.

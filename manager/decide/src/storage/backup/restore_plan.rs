@@ -35,7 +35,9 @@ pub struct SelectedBackup {
 }
 
 impl SelectedBackup {
-    pub(super) fn key(&self) -> &str {
+    /// Returns the key of the backup's volume, or an empty text for another subject.
+    #[must_use]
+    pub fn key(&self) -> &str {
         if let Subject::Volume(key) = &self.subject { key } else { "" }
     }
 

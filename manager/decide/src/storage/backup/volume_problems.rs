@@ -106,7 +106,7 @@ pub(crate) fn remedy(view: &View, named: &Named) -> Option<NextStep> {
     Some(match (found_data(view, named), restore_command(view, named, &reference(view, named))) {
         (None, None) => return None,
         (None, Some(restore)) if is_readable => match restore_obstacle(view, named) {
-            Some(obstacle) => step(&format!("restore a backup, but first change that {obstacle}"), restore, false),
+            Some(obstacle) => step(&format!("restore a backup, after you have removed this obstacle: {obstacle}"), restore, false),
             None => step("restore a backup", restore, is_on_lost_node(view, named)),
         },
         _ => step("follow the advice for the volume", "cluster status".to_owned(), false),

@@ -18,7 +18,7 @@ use futures::future::{OptionFuture, join_all, select_all};
 
 use super::repository::{self, Location, Writer, backup_record};
 use super::run::Run;
-use super::{failed, repair};
+use super::{failed, repair, stall};
 use crate::control::volume::inventory;
 use crate::core::require_cluster;
 
@@ -65,7 +65,11 @@ async fn capture(
         }),
     };
     inventory::check_generations(&run.control.core, &Vec::from_iter(plan.volumes.iter().map(|(named, _)| named.id))).await?;
-    let backups = store(run, plan.node, writers, source, Bytes::new()).await?;
+    let stored = store(run, plan.node, writers, source, Bytes::new());
+    let backups = match plan.volumes.first().filter(|_| plan.dump.is_some()) {
+        Some((named, _)) => stall::watch(run, (&named.key(), "dump.command"), stored).await?,
+        None => stored.await?,
+    };
     if versions() != before {
         return Err(failed("the volume was moved, restored or removed during the backup"));
     }

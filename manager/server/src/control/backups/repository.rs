@@ -155,7 +155,11 @@ impl Location {
     /// Opens and locks the repository, creating it if necessary. `source` is the node that has the
     /// original data.
     pub(super) async fn write(&self, run: &Run, source: Option<NodeId>, is_exclusive: bool) -> Result<Writer, ApiError> {
-        let guard = run.control.backups.writers.get(self.name()).lock_owned().await;
+        let turn = run.control.backups.writers.get(self.name());
+        if turn.try_lock().is_err() {
+            run.activity(format!("waiting for another operation on the backups of {}", self.subject));
+        }
+        let guard = turn.lock_owned().await;
         let store = match self.bucket(&run.view())? {
             Some(store) => store,
             None => hosts::prepare(run, self, source).await?,

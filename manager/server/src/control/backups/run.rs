@@ -1,12 +1,13 @@
 //! One operation in progress, and the stream of its progress to the client.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use cluster_api::{ApiError, pb};
 use cluster_backup_store::{Process, ProcessEvent};
 use cluster_state::View;
-use cluster_types::{Change, RequestId};
+use cluster_types::{Change, RequestId, Timestamp};
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use tokio::sync::mpsc;
@@ -24,7 +25,7 @@ const PROGRESS_BUFFER: usize = 8;
 /// The interval for polling the state while an operation waits.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a backup process may work without any progress, which usually means that a command hangs.
-const STALL_TIMEOUT: Duration = Duration::from_secs(3_600);
+pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(3_600);
 
 /// The messages of an operation for its client.
 pub(crate) type ProgressStream = BoxStream<'static, Result<pb::BackupProgress, Status>>;
@@ -34,6 +35,8 @@ pub(super) struct Run {
     pub(super) control: ControlService,
     guard: MoveGuard,
     client: Option<mpsc::Sender<Result<pb::BackupProgress, Status>>>,
+    /// The time of the last progress, in milliseconds.
+    progressed: AtomicU64,
 }
 
 /// Runs an operation for as long as its client is connected and this manager is the leader.
@@ -59,7 +62,7 @@ where
 impl Run {
     /// Begins an operation without a client.
     pub(super) fn new(control: &ControlService) -> Self {
-        Self { control: control.clone(), guard: MoveGuard::begin(&control.moves), client: None }
+        Self { control: control.clone(), guard: MoveGuard::begin(&control.moves), client: None, progressed: AtomicU64::default() }
     }
 
     /// Begins a part of this operation that has scratch objects of its own.
@@ -95,7 +98,13 @@ impl Run {
         self.progress(pb::ProcessProgress { activity: activity.into(), done: 0, total: 0 });
     }
 
+    /// Returns when the operation last began an activity or reported progress.
+    pub(super) fn progressed(&self) -> Timestamp {
+        Timestamp(self.progressed.load(Ordering::Relaxed))
+    }
+
     fn progress(&self, pb::ProcessProgress { activity, done, total }: pb::ProcessProgress) {
+        self.progressed.store(self.control.core.clock.now().0, Ordering::Relaxed);
         if let Some(client) = &self.client {
             let _ = client.try_send(Ok(pb::BackupProgress { activity, done, total, ..Default::default() }));
         }

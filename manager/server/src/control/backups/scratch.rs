@@ -10,10 +10,10 @@ use cluster_backup_store::Access;
 use cluster_decide::storage::backup::{SelectedBackup, dump_loader, scratch_volume};
 use cluster_types::{Change, Named, NodeId, Object};
 
-use super::failed;
 use super::repository::{self, Location, Reader};
 use super::run::Run;
 use super::trial::RunningTrial;
+use super::{failed, stall};
 use crate::control::explain::hostname;
 use crate::control::volume::inventory;
 
@@ -42,7 +42,7 @@ pub(super) async fn fill(run: &Run, node: NodeId, backups: &[SelectedBackup]) ->
                 RunningTrial::start(&part, &service, node, &BTreeMap::from([(selected.name().to_owned(), volume.name.clone())])).await?;
             trial.settle().await?;
             let loaded = tokio::select! {
-                loaded = trial.execute(command, &source) => loaded,
+                loaded = stall::watch(&part, (selected.key(), "dump.restore"), trial.execute(command, &source)) => loaded,
                 error = until_disk_is_full(run, node) => Err(error),
             };
             loaded.map_err(|error| failed(format!("the dump cannot be loaded: {}", error.message)))?;

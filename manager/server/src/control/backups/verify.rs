@@ -8,7 +8,7 @@ use cluster_types::{NodeState, Task};
 use super::repository::Location;
 use super::run::Run;
 use super::trial::RunningTrial;
-use super::{failed, scratch};
+use super::{failed, scratch, stall};
 use crate::control::explain::hostname;
 use crate::control::volume::inventory;
 
@@ -65,7 +65,8 @@ async fn exercise(run: &Run, plan: &TestPlan, filled: &[scratch::Scratch]) -> Re
     }
     match &plan.command {
         Some(Ok(command)) => {
-            trial.execute(command.clone(), &[]).await.map_err(|error| failed(format!("`verify_command` failed: {}", error.message)))?;
+            let executed = stall::watch(run, (plan.backups[0].key(), "verify_command"), trial.execute(command.clone(), &[])).await;
+            executed.map_err(|error| failed(format!("`verify_command` failed: {}", error.message)))?;
             proved.push_str(", and `verify_command` succeeded");
         }
         Some(Err(reason)) => proved = format!("{proved}, but `verify_command` was not run, because {reason}"),

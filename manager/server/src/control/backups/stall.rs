@@ -1,0 +1,62 @@
+//! Watches a user's command in an operation. It is listed as a problem while it shows no progress, and it is
+//! given up if the user corrects it meanwhile.
+
+use std::time::Duration;
+
+use cluster_api::ApiError;
+use cluster_decide::queries::backup_policy::Policies;
+use cluster_decide::reports::alerts::StalledCommand;
+use cluster_types::NamedKind;
+use cluster_types::backup::DumpCommands;
+
+use super::failed;
+use super::run::{Run, STALL_TIMEOUT};
+
+/// How long a command may show no progress before it is listed.
+const GRACE_PERIOD: Duration = Duration::from_secs(60);
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Removes an operation from the list of stalled commands when it is dropped.
+struct Listing<'r>(&'r Run);
+
+impl Drop for Listing<'_> {
+    fn drop(&mut self) {
+        self.0.control.core.readings().stalls.remove(&self.0.id());
+    }
+}
+
+/// Performs `work`, which runs the command with the key `setting` in the `x-backup` of a volume.
+pub(super) async fn watch<T>(
+    run: &Run,
+    (volume, setting): (&str, &'static str),
+    work: impl Future<Output = Result<T, ApiError>>,
+) -> Result<T, ApiError> {
+    run.activity(format!("running the `{setting}` of volume {volume}"));
+    tokio::select! {
+        outcome = work => outcome,
+        () = until_corrected(run, volume, setting) => Err(failed(format!("the `{setting}` showed no progress, and was then changed"))),
+    }
+}
+
+async fn until_corrected(run: &Run, volume: &str, setting: &'static str) {
+    let (core, original) = (&run.control.core, commands(run, volume));
+    loop {
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        let since = run.progressed();
+        let _listing = Listing(run);
+        while run.progressed() == since && core.clock.now().since(since) >= GRACE_PERIOD {
+            if commands(run, volume) != original {
+                return;
+            }
+            let stall = StalledCommand { volume: volume.to_owned(), setting, since, deadline: since.plus(STALL_TIMEOUT) };
+            core.readings().stalls.insert(run.id(), stall);
+            tokio::time::sleep(CHECK_INTERVAL).await;
+        }
+    }
+}
+
+fn commands(run: &Run, volume: &str) -> Option<(Option<DumpCommands>, Option<Vec<String>>)> {
+    let view = run.view();
+    let settings = Policies::of(&view).volume(view.named_by_name(NamedKind::Volume, volume)?).settings;
+    Some((settings.dump, settings.verify_command))
+}

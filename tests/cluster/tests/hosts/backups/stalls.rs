@@ -1,0 +1,35 @@
+//! Commands in `x-backup` that hang.
+
+use std::time::Duration;
+
+use cluster_lab::Lab;
+use cluster_lab::project::Project;
+
+use super::{MANUAL, backups};
+
+#[test]
+fn a_command_that_hangs_is_a_problem_until_a_deploy_corrects_it() {
+    let lab = Lab::cluster(&["m1"], &["w1"]);
+    let project = Project::new(&lab, "app");
+    let deploy = |command: &str| {
+        let dumped = format!("{{x-backup: {{schedule: 10s, dump: {{command: 'echo rows; {command}', restore: 'cat >/data/text'}}}}}}");
+        let tested = format!("{{x-backup: {{schedule: 10s, verify: weekly, verify_command: '{command}'}}}}");
+        let services = "one: {image: web, volumes: [dumped:/data]}\n  two: {image: web, volumes: [tested:/data]}";
+        project.write("compose.yaml", &format!("services:\n  {services}\nvolumes:\n  dumped: {dumped}\n  tested: {tested}"));
+        project.run_ok(&lab, "m1", "deploy");
+    };
+    let status = || lab.run_ok("m1", &["status"]).out;
+    deploy("sleep 9999");
+    lab.create_hosts_target("m1", MANUAL);
+    for words in
+        ["`dump.command` of volume app_dumped has shown no progress", "`verify_command` of volume app_tested has shown no progress"]
+    {
+        lab.until_after(Duration::from_secs(60), words, || status().contains(words).then_some(()));
+    }
+    deploy("true");
+    lab.until_after(Duration::from_secs(30), "both operations succeed", || {
+        let is_tested = backups(&lab, "m1", "app_tested").iter().any(|backup| backup["VerifiedAt"].is_string());
+        (is_tested && !backups(&lab, "m1", "app_dumped").is_empty()).then_some(())
+    });
+    assert!(!status().contains("has shown no progress"), "{}", status());
+}
