@@ -6,10 +6,13 @@ use std::sync::Arc;
 use cluster_diagnosis::{Attention, Finding, FindingKind, Origin, ServiceFacts, Severity, Snapshot, VolumeFacts};
 use cluster_state::View;
 use cluster_types::backup::Subject;
-use cluster_types::{Availability, Named, NamedKind, NodeState, Service, ServiceId, ServiceState, Task, Timestamp, Version, stack_of};
+use cluster_types::{
+    Availability, Named, NamedKind, NodeState, Service, ServiceId, ServiceSpec, ServiceState, Task, Timestamp, Version, stack_of,
+};
 
 use super::readings::Readings;
 use super::{routing, thresholds};
+use crate::base::constraint::is_eligible;
 use crate::base::stale::needs_restart;
 use crate::queries::backups::repositories_of;
 use crate::queries::targets::have_moved;
@@ -53,7 +56,9 @@ fn service_facts(view: &View, service: &Arc<Service>, readings: &Readings, now: 
     let (moved, served) = (outdated.iter().copied().filter(has_moved).collect(), readings.served_ports(service.id));
     let mut observed = thresholds::findings(view, service, readings, now);
     observed.extend(routing::findings(view, service, now));
-    observed.extend(obstacle_to_waking(view, service));
+    if service.spec.mode.tasks() == Some(0) && service.spec.starts_on_request() {
+        observed.extend(volume_obstacle(view, &service.spec).or_else(|| placement_obstacle(view, &service.spec)));
+    }
     let (state, updated) = (ServiceState::of(service, counts), counts::updated_tasks(view, service));
     let activities = tasks.iter().filter_map(|task| Some((task.id, readings.activity(task.id)?))).collect();
     ServiceFacts { service: Arc::clone(service), tasks, counts, state, updated, outdated, moved, observed, activities, served }
@@ -70,8 +75,7 @@ pub fn inspected_tasks<'v>(view: &'v View, service: &Service) -> impl Iterator<I
 }
 
 /// Describes a volume that will keep a sleeping service from starting. It has no task that could show this.
-fn obstacle_to_waking(view: &View, service: &Service) -> Option<Finding> {
-    let spec = Some(&service.spec).filter(|spec| spec.mode.tasks() == Some(0) && spec.starts_on_request())?;
+fn volume_obstacle(view: &View, spec: &ServiceSpec) -> Option<Finding> {
     spec.task.container.volumes().flat_map(|mount| view.volumes_named(&mount.name)).find_map(|named| {
         let volume = named.content.volume().filter(|it| !it.each_node && it.options.is_empty() && it.moving.is_none())?;
         let node = view.node(volume.node?)?;
@@ -87,6 +91,18 @@ fn obstacle_to_waking(view: &View, service: &Service) -> Option<Finding> {
         }
         (node.spec.availability == Availability::Drain)
             .then(|| report("drained").with_step("move the volumes", format!("cluster node drain --move-volumes {host}")))
+    })
+}
+
+/// Describes a sleeping service whose constraints leave it no node to start on.
+fn placement_obstacle(view: &View, spec: &ServiceSpec) -> Option<Finding> {
+    let mut active = view.nodes().filter(|node| node.status.state != NodeState::Down && node.spec.availability == Availability::Active);
+    (!active.any(|node| is_eligible(node, &spec.task.placement))).then(|| {
+        let summary = format!("{} is asleep and cannot start: no active node satisfies its placement constraints.", spec.name);
+        Finding::new(FindingKind::Unschedulable, Severity::Failing, &spec.name, summary)
+            .with_attention(Attention::Problem)
+            .with_step("see which nodes are down or drained", "cluster node ls")
+            .with_step("show the constraints", format!("cluster service inspect --pretty {}", spec.name))
     })
 }
 

@@ -392,3 +392,18 @@ fn a_global_service_that_has_lost_its_last_node_is_down() {
     cluster.bed.update_node(1, |node| node.availability = Availability::Drain);
     assert_eq!(cluster.run(2), ["critical: service edge is down"]);
 }
+
+#[test]
+fn a_sleeping_service_without_a_node_to_start_on_is_a_problem() {
+    let mut cluster = Watched::new();
+    cluster.deploy(1, "web", |spec| {
+        on_node(spec, 2);
+        with_route(spec);
+        spec.set_autoscale(Some("0..2".parse().unwrap()));
+        spec.mode = ServiceMode::Replicated { replicas: 0 };
+    });
+    assert_eq!(cluster.problems(), []);
+    cluster.bed.update_node(2, |node| node.availability = Availability::Drain);
+    let problems = cluster.problems();
+    assert!(format!("{problems:?}").contains("web is asleep and cannot start"), "{problems:?}");
+}
