@@ -11,8 +11,9 @@ use super::update::UpdateFlags;
 use super::{env, network};
 use crate::render::row;
 
-/// Returns the new spec. Settings without a flag are unchanged.
-pub(crate) fn edit(flags: &UpdateFlags, networks: &NetworkIds, old: &ServiceSpec) -> Result<ServiceSpec, Failure> {
+/// Returns the new spec. Settings without a flag are unchanged. `holds_canaries` says whether `old` is a release
+/// that has not been promoted.
+pub(crate) fn edit(flags: &UpdateFlags, networks: &NetworkIds, old: &ServiceSpec, holds_canaries: bool) -> Result<ServiceSpec, Failure> {
     let mut spec = old.clone();
     if let Some(replicas) = flags.replicas {
         spec.mode = scaled(&spec, replicas)?;
@@ -28,10 +29,11 @@ pub(crate) fn edit(flags: &UpdateFlags, networks: &NetworkIds, old: &ServiceSpec
     flags.places.apply(&mut spec.task)?;
     container(flags, &mut spec.task.container)?;
     flags.shared.apply(&mut spec).map_err(Failure::usage)?;
+    // Canary settings are normally reset by each change. They stay if the change starts no new update, and if it
+    // would otherwise give the image of the canaries to all replicas.
+    let continues = if spec.task == old.task && spec.ports == old.ports { !flags.force } else { holds_canaries };
     spec.task.force_update += u64::from(flags.force);
-    // Canary settings are normally reset by each change. But a change that needs no new containers
-    // starts no new update, so keep the canary settings of the update that may be in progress.
-    if spec.task == old.task && spec.ports == old.ports && flags.image.is_none() && !flags.shared.rollout.has_canary_flag() {
+    if continues && flags.image.is_none() && !flags.shared.rollout.has_canary_flag() {
         let kept = if spec.routes.is_empty() { UpdateConfig { canary_share: None, judge: None, ..old.update } } else { old.update };
         spec.update = spec.update.with_canaries_of(kept);
     }

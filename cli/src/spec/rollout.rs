@@ -34,7 +34,7 @@ pub(crate) struct RolloutFlags {
     #[arg(long, value_name = "DURATION", value_parser = value::duration)]
     update_progress_deadline: Option<Duration>,
     /// Update only N tasks (or a percentage, such as 10%), then wait for `cluster rollout promote`;
-    /// applies to this update only
+    /// applies until the promotion or a rollback
     #[arg(long, value_name = "N|N%", value_parser = canaries)]
     canary: Option<Canaries>,
     /// Compare the canaries' HTTP error rate and response time with the other replicas for this
@@ -76,7 +76,7 @@ impl RolloutFlags {
         self.canary.is_some()
     }
 
-    /// Applies the flags that were given. Canary settings apply to one update only, so they are
+    /// Applies the flags that were given. Canary settings apply to one release only, so they are
     /// reset if their flags are absent.
     pub(crate) fn apply(&self, ServiceSpec { update, rollback, mode, routes, .. }: &mut ServiceSpec) -> Result<(), String> {
         set(&mut update.parallelism, self.update_parallelism);

@@ -44,7 +44,7 @@ fn create(line: &[&str]) -> Result<ServiceSpec, String> {
 
 fn update(old: &ServiceSpec, line: &[&str]) -> Result<ServiceSpec, Failure> {
     let parsed = UpdateLine::try_parse_from(std::iter::once(&"update").chain(line)).map_err(|error| Failure::usage(error.to_string()))?;
-    edit(&parsed.flags, &networks(), old)
+    edit(&parsed.flags, &networks(), old, false)
 }
 
 fn port(published: u16, target: u16, protocol: Protocol, mode: PublishMode) -> PublishedPort {

@@ -85,8 +85,7 @@ pub async fn update_spec(
     }
 }
 
-/// Refuses a restart that would give all replicas the containers of the canaries without a promotion. Other
-/// containers are a new release, which supersedes the canaries.
+/// Refuses a restart that would give all replicas the containers of the canaries without a promotion.
 fn keep_canaries(service: &Service, new: &ServiceSpec) -> Result<(), Failure> {
     let (name, old) = (&service.spec.name, &service.spec.task);
     let is_restart = new.task.force_update != old.force_update && TaskSpec { force_update: old.force_update, ..new.task.clone() } == *old;

@@ -59,13 +59,14 @@ impl Update {
             self.check_no_other_changes(client, &networks).await?;
             return roll_back(client, &self.service, None, self.note.message, &self.wait).await;
         }
+        let service = client.one::<ServiceView>(&self.service).await?;
+        let edit = |old: &ServiceSpec| edit(&self.flags, &networks, old, service.service.holds_canaries());
         if self.checked.dry.dry_run {
-            let service = client.one::<ServiceView>(&self.service).await?;
-            let spec = edit(&self.flags, &networks, service.spec())?;
+            let spec = edit(service.spec())?;
             return preview(client, Some(&service), &spec, self.flags.resolve(), self.checked.dry.format, |_| false).await;
         }
         let how = UpdateOptions { message: &self.note.message, check: self.checked.check_version, resolve: self.flags.resolve() };
-        let goal = submit(client, &self.service, how, |old| edit(&self.flags, &networks, old)).await?;
+        let goal = submit(client, &self.service, how, edit).await?;
         if self.wait.detached() { Ok(()) } else { wait(client, vec![goal], &self.wait).await }
     }
 }
@@ -74,7 +75,7 @@ impl Update {
     /// Returns an error if `--rollback` is combined with other changes, as Docker does.
     async fn check_no_other_changes(&self, client: &Client, networks: &NetworkIds) -> Result<(), Failure> {
         let old = client.one::<ServiceView>(&self.service).await?;
-        let mut new = edit(&self.flags, networks, old.spec())?;
+        let mut new = edit(&self.flags, networks, old.spec(), false)?;
         new.update = new.update.with_canaries_of(old.spec().update);
         if new == **old.spec() { Ok(()) } else { Err(Failure::usage("--rollback cannot be combined with other changes")) }
     }
