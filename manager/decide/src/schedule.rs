@@ -173,7 +173,7 @@ fn decide_group(
     if let Some(reason) = recovery_hold(draft.view, spec) {
         return refuse_all(group, &Arc::new(reason), decisions);
     }
-    let unmet = dependency::unmet(draft, spec);
+    let unmet = dependency::unmet(draft, group[0].service, spec);
     let (group, blocked): (Vec<&Task>, Vec<&Task>) =
         group.iter().partition(|task| unmet.is_none() || dependency::is_restart(draft, spec, task));
     if let Some(reason) = unmet.filter(|_| !blocked.is_empty()) {

@@ -96,6 +96,8 @@ pub struct JobRun {
 }
 
 impl JobRun {
+    /// The outcome of a run of which all tasks have completed.
+    pub const COMPLETED: &str = "completed";
     /// The outcome of a run that the next one has stopped.
     pub const REPLACED: &str = "replaced";
 }

@@ -201,13 +201,22 @@ impl Rollout<'_> {
 
     /// Returns the outcome if the update status determines it.
     fn update_outcome(&self) -> Option<RolloutOutcome> {
-        match self.scope.update(self.service)?.state {
-            UpdateState::Canary if self.service.awaits_canary_analysis() => None,
+        let update = self.scope.update(self.service)?;
+        match update.state {
+            UpdateState::Canary if self.service.awaits_canary_analysis() || self.is_rescaling(update.base) => None,
             UpdateState::Canary => Some(RolloutOutcome::AwaitingPromotion),
             UpdateState::Paused | UpdateState::RollbackPaused => Some(RolloutOutcome::Paused),
             UpdateState::RollbackCompleted if !self.scope.rollback => Some(RolloutOutcome::RolledBack),
             UpdateState::Updating | UpdateState::Completed | UpdateState::RollbackStarted | UpdateState::RollbackCompleted => None,
         }
+    }
+
+    /// Returns whether a service with canaries is scaled to zero, or is about to get a canary after scaling up.
+    fn is_rescaling(&self, base: Version) -> bool {
+        let canaries = || self.wanted.iter().filter(|task| task.spec_version > base);
+        let is_growing = |tasks: u64| tasks == 0 || (self.wanted.len() as u64) < tasks;
+        canaries().all(|task| task.status.state < TaskState::Running)
+            && (canaries().next().is_some() || self.service.spec.mode.tasks().is_some_and(is_growing))
     }
 
     fn task_outcome(&self, done: u64, goal: u64) -> RolloutOutcome {

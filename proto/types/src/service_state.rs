@@ -114,6 +114,13 @@ impl Service {
         self.spec.update.canary > 0 && self.update.as_ref().is_some_and(|update| !update.promoted && is_open(update.state))
     }
 
+    /// Returns whether a revision is part of an update that waits for its promotion. Returning to it would give all
+    /// replicas a release that only canaries have run.
+    #[must_use]
+    pub fn is_unpromoted(&self, revision: &crate::Revision) -> bool {
+        self.holds_canaries() && self.update.as_ref().is_some_and(|update| update.base.0 > 0 && revision.spec_version > update.base)
+    }
+
     /// Returns a job's completed and required task counts. The arguments are the counts of the
     /// job's last run. If the job has not run yet, the required count comes from the spec instead.
     #[must_use]

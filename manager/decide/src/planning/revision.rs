@@ -5,7 +5,7 @@ use cluster_state::View;
 use cluster_types::{Revision, Service, ServiceSpec, UpdateState, Version};
 
 /// Returns the spec version of a revision. Number 0 selects the newest revision that differs from
-/// the current spec in more than the task count.
+/// the current spec in more than the task count, and is not a release that only canaries have run.
 #[must_use]
 pub fn find(view: &View, service: &Service, number: u64) -> Option<Version> {
     let differs = |revision: &&Revision| {
@@ -21,7 +21,10 @@ pub fn find(view: &View, service: &Service, number: u64) -> Option<Version> {
         })
     };
     let mut newest_first = service.history.iter().rev();
-    let found = if number == 0 { newest_first.find(differs) } else { newest_first.find(|revision| revision.number == number) };
+    let found = match number {
+        0 => newest_first.filter(|revision| !service.is_unpromoted(revision)).find(differs),
+        number => newest_first.find(|revision| revision.number == number),
+    };
     found.map(|revision| revision.spec_version)
 }
 

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use cluster_types::{Cause, Service, Task, TaskState, UpdateState, Version};
+use cluster_types::{Cause, JobRun, Service, ServiceId, ServiceSpec, Task, TaskState, UpdateState, UpdateStatus, Version};
 
 use crate::base::draft::Draft;
 use crate::base::node_loss::is_lost;
+use crate::base::stale::needs_restart;
 
 /// Returns whether an update or rollback is replacing a service's replicas.
 pub(crate) fn is_updating(service: &Service) -> bool {
@@ -15,6 +16,20 @@ pub(crate) fn is_updating(service: &Service) -> bool {
 /// Returns whether a task has no node, because a dependency is not satisfied.
 pub(crate) fn awaits_dependency(draft: &Draft<'_>, task: &Arc<Task>) -> bool {
     task.node.is_none() && task.should_run() && matches!(draft.view.with_pending_reason(task).status.cause(), Some(Cause::Dependency(_)))
+}
+
+/// Returns whether a spec of an autoscaled Compose service was released after a job had completed. A later run of
+/// that job then holds up only the next release, because this one must still wake up and follow its load.
+pub(crate) fn is_past_job(draft: &Draft<'_>, service: ServiceId, spec: &ServiceSpec, job: &Service) -> bool {
+    let Some(service) = draft.service(service).filter(|_| spec.compose().is_some() && spec.autoscale().is_some()) else { return false };
+    let released = match &service.update {
+        Some(update) if update.state.is_completed() || update.state.is_rollback() => Some(update.target),
+        Some(update) => Some(update.base),
+        None => service.history.first().map(|revision| revision.spec_version),
+    };
+    let has_completed = |run: &JobRun| run.outcome == JobRun::COMPLETED && run.ended >= service.meta.created;
+    released.and_then(|version| draft.view.spec(service.id, version)).is_some_and(|released| !needs_restart(released, spec))
+        && job.job.iter().flat_map(|status| &status.runs).any(has_completed)
 }
 
 /// Returns the spec version for the task that replaces one that has crashed, has lost its node or must move. It
@@ -28,15 +43,25 @@ pub(crate) fn replacement_version(draft: &Draft<'_>, service: &Service, of: &Tas
     if service.holds_canaries() || is_blocked() { of.spec_version } else { service.replacement_version(of) }
 }
 
-/// Returns the spec versions for the replicas that are added. More replicas must not mean more canaries, but the
-/// first one is a canary if scaling down has left none.
+/// Returns whether an update to other containers began with more replicas than canaries, and has been neither
+/// promoted nor rolled back. Such an update cannot complete, even if scaling has removed all old replicas.
+pub(crate) fn needs_promotion(draft: &Draft<'_>, service: &Service, status: &UpdateStatus) -> bool {
+    (1..status.places).contains(&service.spec.update.canary)
+        && !status.promoted
+        && !status.state.is_rollback()
+        && draft.view.spec(service.id, status.base).is_some_and(|base| needs_restart(base, &service.spec))
+}
+
+/// Returns the spec versions for the replicas that are added. More replicas must not mean more canaries. If scaling
+/// down has removed one of the two versions, the old one returns first, and then one canary.
 pub(crate) fn added_versions(draft: &Draft<'_>, service: &Service) -> impl Iterator<Item = Version> + use<> {
     let update = service.update.as_ref().filter(|_| service.holds_canaries());
     let wanted = update.iter().flat_map(|_| draft.view.tasks_of_service(service.id)).filter(|task| task.should_run());
     let (old, new): (Vec<_>, Vec<_>) = wanted.map(|task| task.spec_version).partition(|version| Some(*version) <= update.map(|it| it.base));
+    let base = update.filter(|update| old.is_empty() && needs_promotion(draft, service, update)).map(|update| update.base);
     let lacks_canary = new.is_empty() && update.is_some_and(|update| update.state == UpdateState::Canary);
-    let others = std::iter::repeat(old.into_iter().max().unwrap_or(service.spec_version));
-    lacks_canary.then_some(service.spec_version).into_iter().chain(others)
+    let others = std::iter::repeat(old.into_iter().max().or(base).unwrap_or(service.spec_version));
+    base.into_iter().chain(lacks_canary.then_some(service.spec_version)).chain(others)
 }
 
 /// Returns whether a task must move to another node. Returns false for a task on a lost node, which

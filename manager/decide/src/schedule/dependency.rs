@@ -1,6 +1,6 @@
 //! Service dependencies (`depends_on` in compose files), which must be satisfied before a task is
-//! scheduled. They are checked for every new task, except for the restarts of a Compose service.
-//! Running tasks are not affected.
+//! scheduled. They are checked for every new task, except for the restarts of a Compose service and for
+//! the replicas that autoscaling adds to a released version. Running tasks are not affected.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,12 +11,13 @@ use crate::base::draft::Draft;
 use crate::base::node_loss::is_lost;
 use crate::base::obstacle::Obstacle;
 use crate::base::stale::needs_restart;
+use crate::queries::replacements::is_past_job;
 
 /// How long a node that has returned may take to report which of its containers have died meanwhile.
 const REPORT_TIME: Duration = Duration::from_secs(5);
 
-/// Returns the reason why a spec's tasks must wait, if a dependency is not satisfied.
-pub(super) fn unmet(draft: &Draft<'_>, spec: &ServiceSpec) -> Option<Obstacle> {
+/// Returns the reason why the tasks of a service that have this spec must wait, if a dependency is not satisfied.
+pub(super) fn unmet(draft: &Draft<'_>, dependent: ServiceId, spec: &ServiceSpec) -> Option<Obstacle> {
     spec.depends_on.iter().filter(|_| !bug!(DependencyIgnored)).find_map(|dependency| {
         let obstacle = |text| Obstacle::new(Cause::Dependency(dependency.clone()), text);
         let Some(id) = draft.view.service_by_name(&dependency.service).map(|service| service.id) else {
@@ -27,7 +28,8 @@ pub(super) fn unmet(draft: &Draft<'_>, spec: &ServiceSpec) -> Option<Obstacle> {
         let must_be_up = dependency.condition == DependencyCondition::Healthy || spec.mode.is_job();
         let is_known = |task: &Task| !must_be_up || task.status.state == TaskState::Complete || is_report_current(draft, task);
         let holds = draft.tasks_of(id).iter().any(|task| satisfies(draft, &service, task, dependency.condition) && is_known(task));
-        (!holds).then(|| obstacle(waiting_reason(dependency)))
+        let is_past = || dependency.condition == DependencyCondition::Completed && is_past_job(draft, dependent, spec, &service);
+        (!holds && !is_past()).then(|| obstacle(waiting_reason(dependency)))
     })
 }
 
@@ -44,7 +46,8 @@ pub(super) fn is_restart(draft: &Draft<'_>, spec: &ServiceSpec, task: &Task) -> 
 pub(super) fn is_blocking(draft: &Draft<'_>, task: &Task) -> bool {
     let (Some(spec), Some(service)) = (draft.spec_of(task), draft.service(task.service)) else { return false };
     let told = task.status.error.as_deref().or_else(|| service.unschedulable_reason(task).map(|unplaced| unplaced.reason.as_str()));
-    matches!(told.map(wording::pending_cause), Some(Cause::Dependency(_))) || unmet(draft, spec).is_some() && !is_restart(draft, spec, task)
+    matches!(told.map(wording::pending_cause), Some(Cause::Dependency(_)))
+        || unmet(draft, task.service, spec).is_some() && !is_restart(draft, spec, task)
 }
 
 /// Returns whether a task satisfies a condition. One such task is enough for its whole service.

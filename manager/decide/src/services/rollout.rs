@@ -24,6 +24,7 @@
 //! unavailable. Jobs have no rolling updates.
 
 mod advance;
+mod bridge;
 mod explain;
 mod probation;
 mod replace;
@@ -73,6 +74,7 @@ fn reconcile(draft: &mut Draft<'_>, service: &Service) {
     if !kind.is_live(!survey.stale.is_empty()) {
         return replace::hand_over(draft, service, &status, &mut staleness, &slots);
     }
+    bridge::start_old_version(draft, service, config, &status, &slots);
     survey.settle_stranded();
     survey.sort();
     if status.places == 0 {

@@ -69,6 +69,7 @@ impl From<&UpdateStatus> for pb::UpdateStatus {
             progressed_ms: status.progressed.0,
             promoted: status.promoted,
             verdict: status.verdict.clone(),
+            base: status.base.0,
         }
     }
 }
@@ -89,6 +90,7 @@ impl TryFrom<pb::UpdateStatus> for UpdateStatus {
             progressed: Timestamp(status.progressed_ms),
             promoted: status.promoted,
             verdict: status.verdict,
+            base: Version(status.base),
             ..Self::default()
         })
     }

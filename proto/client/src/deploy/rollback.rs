@@ -49,7 +49,7 @@ pub async fn plan_rollback(client: &Client, name: &str) -> Result<StackRollback,
     let mut rollback = StackRollback { stack: Stack { name: name.to_owned(), ..Stack::default() }, ..StackRollback::default() };
     for (view, history) in services.iter().zip(&histories) {
         let Some((first, deployed)) = history.iter().find(|(_, spec)| deploy_number(spec) == Some(last)) else { continue };
-        match view.service.history.iter().rfind(|revision| revision.number < first.number) {
+        match view.service.history.iter().rfind(|revision| revision.number < first.number && !view.service.is_unpromoted(revision)) {
             _ if deploy_number(view.spec()) != Some(last) => rollback.has_undone = true,
             Some(before) => {
                 let mut spec = spec_of(client, view, before).await?;

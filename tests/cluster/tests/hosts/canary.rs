@@ -1,6 +1,8 @@
 //! Updates under user control: canaries, pausing, promotion, rollback and dry runs.
 
+use cluster_lab::project::Project;
 use cluster_lab::{Lab, containers};
+use serde_json::Value;
 
 const MANAGERS: [&str; 3] = ["m1", "m2", "m3"];
 
@@ -8,6 +10,14 @@ const MANAGERS: [&str; 3] = ["m1", "m2", "m3"];
 fn state(lab: &Lab, host: &str) -> Option<String> {
     let service = lab.list(host, &["service", "inspect", "web"]).pop()?;
     service["UpdateStatus"]["State"].as_str().map(ToOwned::to_owned)
+}
+
+/// Returns the sorted values of `ROUND` in the running replicas.
+fn rounds(lab: &Lab, service: &str) -> String {
+    let round = |task: &Value| lab.run_ok("m1", &["exec", task["Name"].as_str().unwrap_or_default(), "sh", "-c", "printf $ROUND"]).out;
+    let mut all = Vec::from_iter(lab.running("m1", service).iter().map(round));
+    all.sort();
+    all.concat()
 }
 
 #[test]
@@ -59,6 +69,45 @@ fn a_canary_can_be_rolled_back_and_the_history_records_it() {
     }
     lab.run_ok("m1", &["service", "rollback", "--to", "2", "web"]);
     assert!(lab.run_ok("m1", &["service", "inspect", "web"]).out.contains("ROUND=1"));
+}
+
+#[test]
+fn neither_another_update_nor_a_rollback_spreads_the_release_of_a_canary() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    let watch = ["--update-monitor", "300ms", "--rollback-monitor", "300ms"];
+    lab.run_ok("m1", &[&["service", "create", "--name", "web", "--replicas", "3", "--env", "ROUND=1"], &watch[..], &["web"]].concat());
+    lab.run_ok("m1", &["service", "update", "--canary", "1", "--env-add", "ROUND=2", "web"]);
+    lab.run_ok("m1", &["service", "update", "--limit-memory", "64m", "web"]);
+    assert_eq!(rounds(&lab, "web"), "112");
+    lab.run_ok("m1", &["service", "rollback", "web"]);
+    assert_eq!(rounds(&lab, "web"), "111");
+    lab.run_ok("m1", &["service", "update", "--env-add", "ROUND=3", "web"]);
+    assert_eq!(rounds(&lab, "web"), "333");
+}
+
+#[test]
+fn scaling_neither_promotes_nor_multiplies_a_canary() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    let project = Project::new(&lab, "app");
+    let deploy = |round: u8, replicas: u8| {
+        let service = format!("image: web, environment: [ROUND={round}], x-canary: 1, deploy: {{replicas: {replicas}}}");
+        project.write("compose.yaml", &format!("services:\n  web: {{{service}}}"));
+        project.try_run(&lab, "m1", "deploy")
+    };
+    assert_eq!([deploy(1, 3).code, deploy(2, 3).code], [0, 0]);
+    for (replicas, expected) in [(4, "1112"), (0, ""), (1, "1")] {
+        lab.run_ok("m1", &["service", "scale", &format!("app-web={replicas}")]);
+        assert_eq!(rounds(&lab, "app-web"), expected);
+    }
+    let refused = deploy(2, 1);
+    assert!(refused.code != 0 && refused.err.contains("no canary is running"), "{}", refused.err);
+    assert_eq!(deploy(2, 3).code, 0);
+    lab.until("there is one canary again", || (rounds(&lab, "app-web") == "112").then_some(()));
+    lab.run_ok("m1", &["rollout", "promote", "app-web"]);
+    assert_eq!(rounds(&lab, "app-web"), "222");
+    assert_eq!([deploy(3, 3).code, deploy(4, 3).code], [0, 0]);
+    lab.run_ok("m1", &["stack", "rollback", "--yes", "app"]);
+    assert_eq!(rounds(&lab, "app-web"), "222");
 }
 
 #[test]

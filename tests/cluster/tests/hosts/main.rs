@@ -50,6 +50,7 @@ mod monitoring;
 mod nat;
 mod network;
 mod network_options;
+mod outcomes;
 mod overlay_encryption;
 mod overlay_paths;
 mod pinning;

@@ -124,7 +124,7 @@ fn expected_nodes(draft: &Draft<'_>, service: &Service) -> BTreeSet<SlotKey> {
 fn outcome(status: &JobStatus) -> &'static str {
     match status.ended {
         None => JobRun::REPLACED,
-        Some(_) if status.completed >= status.wanted => "completed",
+        Some(_) if status.completed >= status.wanted => JobRun::COMPLETED,
         Some(_) => "failed",
     }
 }

@@ -90,7 +90,7 @@ fn surplus_slots<'a>(draft: &Draft<'_>, service: &Service, mut filled: Vec<Slot<
     // The other replicas would hide what a container has written to its copy of an uploaded file.
     let has_data = |slot: &Slot<'_>| slot.wanted().any(|task| file_copies::uses_changed(draft, task));
     ranked.sort_by_cached_key(|(rank, slot)| (!has_data(slot), *rank));
-    // If only canaries remained, their update would complete without a promotion.
+    // If only canaries remained, they would get all traffic without a promotion.
     let base = service.update.as_ref().filter(|_| service.holds_canaries()).map(|update| update.base);
     let is_old = |(_, slot): &(u64, Slot<'_>)| slot.wanted().all(|task| Some(task.spec_version) <= base);
     if let Some(old) = ranked.iter().position(is_old).filter(|old| (1..=*old).contains(&keep) && !has_data(&ranked[keep - 1].1)) {

@@ -8,6 +8,7 @@ use super::slot_states::UpdateSlotStates;
 use super::verdict::noun;
 use super::{explain, replace};
 use crate::base::draft::Draft;
+use crate::queries::replacements::needs_promotion;
 use crate::queries::targets::have_moved;
 
 /// Returns the number of slots to start updating now, and updates the status accordingly.
@@ -19,7 +20,7 @@ pub(super) fn batch(
     survey: &UpdateSlotStates<'_>,
 ) -> usize {
     let room = canary_limit(config, status, survey).min(survey.stale.len());
-    if room == 0 && survey.waiting.is_empty() {
+    if (room == 0 || status.state == UpdateState::Canary) && survey.waiting.is_empty() {
         finish_stage(draft, service, config, status, survey);
         return 0;
     }
@@ -105,21 +106,28 @@ fn first_batch_limit(
 /// Handles an update with no slots left to start. After the last monitor period, the update
 /// completes or its canaries wait for promotion.
 fn finish_stage(draft: &mut Draft<'_>, service: &Service, config: UpdateConfig, status: &mut UpdateStatus, survey: &UpdateSlotStates<'_>) {
-    if status.state == UpdateState::Canary && !survey.stale.is_empty() {
-        return;
-    }
+    let is_held = needs_promotion(draft, service, status) || !survey.stale.is_empty();
     match survey.watched_until {
-        Some(at) => draft.wake(at, service.id),
-        None if bug!(CompletionForgotten) => {}
-        None if survey.stale.is_empty() => complete(draft.now, draft, service, config, status, survey),
-        None => {
-            status.state = UpdateState::Canary;
-            let next = if config.judge.is_some() && status.verdict.is_none() { "analyzed" } else { "promoted" };
-            status.message = format!("{} of {} tasks updated: waiting to be {next}", survey.taken, status.places);
-            if draft.view.spec(service.id, status.base).is_some_and(|earlier| have_moved(earlier, &service.spec)) {
-                status.message += "; until then they get no traffic, because they have another target port";
+        // Scaling changes the counts. A verdict or a tolerated failure has a message of its own.
+        _ if status.state == UpdateState::Canary && is_held => {
+            if status.verdict.is_none() && status.failed == 0 {
+                await_promotion(draft, service, config, status, survey);
             }
         }
+        Some(at) => draft.wake(at, service.id),
+        None if bug!(CompletionForgotten) => {}
+        None if is_held => await_promotion(draft, service, config, status, survey),
+        None => complete(draft.now, draft, service, config, status, survey),
+    }
+}
+
+fn await_promotion(draft: &Draft<'_>, service: &Service, config: UpdateConfig, status: &mut UpdateStatus, survey: &UpdateSlotStates<'_>) {
+    status.state = UpdateState::Canary;
+    let next = if config.judge.is_some() && status.verdict.is_none() { "analyzed" } else { "promoted" };
+    let total = service.spec.mode.tasks().unwrap_or(status.places);
+    status.message = format!("{} of {total} tasks updated: waiting to be {next}", survey.taken);
+    if draft.view.spec(service.id, status.base).is_some_and(|earlier| have_moved(earlier, &service.spec)) {
+        status.message += "; until then they get no traffic, because they have another target port";
     }
 }
 

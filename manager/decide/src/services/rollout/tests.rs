@@ -6,6 +6,7 @@ mod deadline;
 mod failures;
 mod leaders;
 mod nodes;
+mod sleep;
 mod user_actions;
 
 use std::sync::Arc;

@@ -69,12 +69,13 @@ fn scaling_does_not_promote() {
 }
 
 #[test]
-fn scaling_down_keeps_an_old_replica_and_scaling_up_restores_a_canary() {
+fn scaling_down_keeps_an_old_replica_and_scaling_up_restores_both_versions() {
     let (mut bed, web) = with_canaries(3, 2);
-    for (replicas, versions) in [(2, (1, 1)), (1, (1, 0)), (3, (2, 1))] {
+    for (replicas, versions) in [(2, (1, 1)), (1, (1, 0)), (3, (2, 1)), (0, (0, 0)), (1, (1, 0)), (0, (0, 0)), (3, (2, 1))] {
         bed.update(web, |spec| spec.mode = ServiceMode::Replicated { replicas });
         bed.settle();
         assert_eq!((running(&bed, web, "web:1").len(), running(&bed, web, "web:2").len()), versions);
+        assert_eq!(status(&bed, web).message, format!("{} of {replicas} tasks updated: waiting to be promoted", versions.1));
         assert_eq!(state(&bed, web), Some(UpdateState::Canary));
     }
     control_update(&mut bed, web, RolloutAction::Promote);
@@ -105,4 +106,16 @@ fn neither_the_loss_of_a_node_nor_scaling_adds_canaries() {
     control_update(&mut bed, web, RolloutAction::Promote);
     bed.settle();
     assert_eq!(running(&bed, web, "web:2").len(), 5);
+}
+
+#[test]
+fn a_rollback_skips_the_releases_that_only_canaries_have_run() {
+    let (mut bed, web) = with_canaries(3, 1);
+    image(&mut bed, web, "web:3");
+    bed.settle();
+    bed.update(web, |spec| drop(spec.labels.insert("team".to_owned(), "shop".to_owned())));
+    bed.settle();
+    let view = bed.view();
+    let to = crate::planning::revision::find(&view, view.service(web).unwrap(), 0).unwrap();
+    assert_eq!(view.spec(web, to).unwrap().task.container.image, "web:1");
 }
