@@ -18,14 +18,22 @@ pub(super) fn conditions(view: &View, now: Timestamp) -> Vec<Condition> {
 }
 
 /// A slow command is not a failure, so this opens no alert before the operation has failed.
-pub(super) fn stalled(StalledCommand { volume, setting, since, deadline }: &StalledCommand, now: Timestamp) -> Condition {
-    let summary = format!("the `{setting}` of volume {volume} has shown no progress for {}", age(*since, now));
-    let details = [
-        format!("It fails in {}, and the operations that wait for it continue then.", age(now, *deadline)),
-        "A change of the command in `x-backup` ends it at once.".to_owned(),
-    ];
-    let advice = "if it hangs, correct the command in `x-backup`, then run: cluster deploy";
-    Condition::new(Rule::BackupFailed, ("volume", volume), summary).topic("stall").details(details).next(advice)
+pub(super) fn stalled(stall: &StalledCommand, now: Timestamp) -> Condition {
+    let BackupProblem { what, fix, .. } = stall.describe(now);
+    Condition::new(Rule::BackupFailed, ("volume", &stall.volume), what).topic("stall").next(fix)
+}
+
+impl StalledCommand {
+    /// Returns the problem.
+    #[must_use]
+    pub fn describe(&self, now: Timestamp) -> BackupProblem {
+        let (Self { volume, setting, .. }, lasted, left) = (self, age(self.since, now), age(now, self.deadline));
+        BackupProblem {
+            what: format!("the `{setting}` of volume {volume} has shown no progress for {lasted}, and times out in {left}"),
+            fix: "if it hangs, correct it in `x-backup`, then run: cluster deploy".to_owned(),
+            concern: None,
+        }
+    }
 }
 
 fn condition(view: &View, BackupProblem { what, fix, concern }: BackupProblem, now: Timestamp) -> Option<Condition> {

@@ -54,8 +54,14 @@ async fn capture(
         let is_repaired = repair::after_failure(run, &location, plan.node).await;
         writers.push(Writer { reads_everything: is_repaired, ..location.write(run, Some(plan.node), false).await? });
     }
-    let source = match &plan.dump {
-        Some((task, command)) => Source::Dump(pb::CommandJob { task: task.to_string(), command: command.clone() }),
+    // The command or its task may have changed during the wait for the repository.
+    let (planned, dumped) = (run.view(), plan.volumes.first().map(|(named, _)| named).filter(|_| plan.dump.is_some()));
+    let source = match dumped {
+        Some(named) => {
+            let dump = plan_capture(&planned, target, named.id).map_err(failed)?.dump;
+            let (task, command) = dump.ok_or_else(|| failed("the service has stopped, or no longer has a dump command"))?;
+            Source::Dump(pb::CommandJob { task: task.to_string(), command })
+        }
         None => Source::Volumes(pb::VolumeSource {
             names: plan.volumes.iter().map(|(named, _)| named.name.clone()).collect(),
             max_pause_ms: plan.max_pause.map_or(0, |limit| u64::try_from(limit.as_millis()).unwrap_or(u64::MAX)),
@@ -66,8 +72,8 @@ async fn capture(
     };
     inventory::check_generations(&run.control.core, &Vec::from_iter(plan.volumes.iter().map(|(named, _)| named.id))).await?;
     let stored = store(run, plan.node, writers, source, Bytes::new());
-    let backups = match plan.volumes.first().filter(|_| plan.dump.is_some()) {
-        Some((named, _)) => stall::watch(run, (&named.key(), "dump.command"), stored).await?,
+    let backups = match dumped {
+        Some(named) => stall::watch(run, &planned, (&named.key(), "dump.command"), stored).await?,
         None => stored.await?,
     };
     if versions() != before {

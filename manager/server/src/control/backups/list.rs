@@ -8,6 +8,7 @@ use cluster_decide::queries::backup_policy::{Policies, is_eligible};
 use cluster_decide::queries::backups::{self, per_node_subjects, repositories_of};
 use cluster_decide::storage::backup;
 use cluster_state::View;
+use cluster_types::alert::{Rule, Severity};
 use cluster_types::backup::{Repository, Subject};
 use cluster_types::{Named, NamedKind};
 
@@ -75,7 +76,14 @@ pub(crate) async fn problems(
             .to_owned(),
         ..pb::BackupProblem::default()
     });
-    let problems = problems.chain(newer_host).collect();
+    let stalls = Vec::from_iter(core.readings().stalls.values().map(|stall| stall.describe(core.clock.now())));
+    let stalls = stalls.into_iter().take(MAX_PROBLEMS).map(|backup::BackupProblem { what, fix, .. }| pb::BackupProblem {
+        what,
+        fix,
+        rule: Rule::BackupFailed.word().to_owned(),
+        severity: Severity::Warning.word().to_owned(),
+    });
+    let problems = stalls.chain(problems).chain(newer_host).collect();
     Ok((pb::ListBackupProblemsResponse { problems }, freshness))
 }
 

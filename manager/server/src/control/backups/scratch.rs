@@ -36,13 +36,14 @@ pub(super) async fn fill(run: &Run, node: NodeId, backups: &[SelectedBackup]) ->
         run.propose(vec![Change::Create(Object::Named(Arc::clone(&volume)))]).await?;
         let source = [(&reader.opened, selected.backup.id.as_str())];
         if selected.backup.method.is_dump() {
-            let (service, command) = dump_loader(&run.view(), selected).map_err(failed)?;
+            let planned = run.view();
+            let (service, command) = dump_loader(&planned, selected).map_err(failed)?;
             let part = run.part();
             let trial =
                 RunningTrial::start(&part, &service, node, &BTreeMap::from([(selected.name().to_owned(), volume.name.clone())])).await?;
             trial.settle().await?;
             let loaded = tokio::select! {
-                loaded = stall::watch(&part, (selected.key(), "dump.restore"), trial.execute(command, &source)) => loaded,
+                loaded = stall::watch(&part, &planned, (selected.key(), "dump.restore"), trial.execute(command, &source)) => loaded,
                 error = until_disk_is_full(run, node) => Err(error),
             };
             loaded.map_err(|error| failed(format!("the dump cannot be loaded: {}", error.message)))?;

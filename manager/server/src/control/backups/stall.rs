@@ -6,6 +6,7 @@ use std::time::Duration;
 use cluster_api::ApiError;
 use cluster_decide::queries::backup_policy::Policies;
 use cluster_decide::reports::alerts::StalledCommand;
+use cluster_state::View;
 use cluster_types::NamedKind;
 use cluster_types::backup::DumpCommands;
 
@@ -25,27 +26,35 @@ impl Drop for Listing<'_> {
     }
 }
 
-/// Performs `work`, which runs the command with the key `setting` in the `x-backup` of a volume.
+/// Performs `work`, which runs the command that the `x-backup` of a volume had under the key `setting` in `planned`.
 pub(super) async fn watch<T>(
     run: &Run,
+    planned: &View,
     (volume, setting): (&str, &'static str),
     work: impl Future<Output = Result<T, ApiError>>,
 ) -> Result<T, ApiError> {
     run.activity(format!("running the `{setting}` of volume {volume}"));
     tokio::select! {
         outcome = work => outcome,
-        () = until_corrected(run, volume, setting) => Err(failed(format!("the `{setting}` showed no progress, and was then changed"))),
+        () = until_corrected(run, planned, volume, setting) => {
+            Err(failed(format!("the `{setting}` showed no progress, and was then changed")))
+        }
     }
 }
 
-async fn until_corrected(run: &Run, volume: &str, setting: &'static str) {
-    let (core, original) = (&run.control.core, commands(run, volume));
+/// Returns whether the user has changed the commands of a volume since `planned`.
+pub(super) fn is_corrected(run: &Run, planned: &View, volume: &str) -> bool {
+    commands(planned, volume) != commands(&run.view(), volume)
+}
+
+async fn until_corrected(run: &Run, planned: &View, volume: &str, setting: &'static str) {
+    let core = &run.control.core;
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
         let since = run.progressed();
         let _listing = Listing(run);
         while run.progressed() == since && core.clock.now().since(since) >= GRACE_PERIOD {
-            if commands(run, volume) != original {
+            if is_corrected(run, planned, volume) {
                 return;
             }
             let stall = StalledCommand { volume: volume.to_owned(), setting, since, deadline: since.plus(STALL_TIMEOUT) };
@@ -55,8 +64,7 @@ async fn until_corrected(run: &Run, volume: &str, setting: &'static str) {
     }
 }
 
-fn commands(run: &Run, volume: &str) -> Option<(Option<DumpCommands>, Option<Vec<String>>)> {
-    let view = run.view();
-    let settings = Policies::of(&view).volume(view.named_by_name(NamedKind::Volume, volume)?).settings;
+fn commands(view: &View, volume: &str) -> Option<(Option<DumpCommands>, Option<Vec<String>>)> {
+    let settings = Policies::of(view).volume(view.named_by_name(NamedKind::Volume, volume)?).settings;
     Some((settings.dump, settings.verify_command))
 }

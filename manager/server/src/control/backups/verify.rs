@@ -2,6 +2,7 @@
 
 use cluster_api::ApiError;
 use cluster_decide::storage::backup::{SelectedBackup, TestPlan, plan_test};
+use cluster_state::View;
 use cluster_types::backup::{Operation, RepositoryStep, Verification};
 use cluster_types::{NodeState, Task};
 
@@ -17,10 +18,12 @@ pub(super) async fn verify(run: &Run, selected: &SelectedBackup) -> Result<(), A
     let location = Location::from(selected);
     let outcome = async {
         let spare = inventory::spare_bytes(&run.control.core).await;
-        let plan = plan_test(&run.view(), run.control.core.clock.now(), selected, &spare).map_err(failed)?;
+        let planned = run.view();
+        let plan = plan_test(&planned, run.control.core.clock.now(), selected, &spare).map_err(failed)?;
         let filled = scratch::fill(run, plan.node, &plan.backups).await?;
-        let proved = exercise(run, &plan, &filled).await;
-        if proved.is_err() {
+        let proved = exercise(run, &planned, &plan, &filled).await;
+        // The failure of a command that the user has replaced says nothing about the backup.
+        if proved.is_err() && !stall::is_corrected(run, &planned, selected.key()) {
             record_rejection(run, &plan, &filled).await;
         }
         let summary = format!("restored on {}; {}", hostname(&run.view(), plan.node), proved?);
@@ -49,7 +52,7 @@ async fn record_rejection(run: &Run, plan: &TestPlan, filled: &[scratch::Scratch
 }
 
 /// Runs the service on the restored data, and returns a description of what that proved.
-async fn exercise(run: &Run, plan: &TestPlan, filled: &[scratch::Scratch]) -> Result<String, ApiError> {
+async fn exercise(run: &Run, planned: &View, plan: &TestPlan, filled: &[scratch::Scratch]) -> Result<String, ApiError> {
     let service = match &plan.service {
         Ok(service) => service,
         Err(reason) => return Ok(format!("no container was started, because {reason}")),
@@ -65,7 +68,7 @@ async fn exercise(run: &Run, plan: &TestPlan, filled: &[scratch::Scratch]) -> Re
     }
     match &plan.command {
         Some(Ok(command)) => {
-            let executed = stall::watch(run, (plan.backups[0].key(), "verify_command"), trial.execute(command.clone(), &[])).await;
+            let executed = stall::watch(run, planned, (plan.backups[0].key(), "verify_command"), trial.execute(command.clone(), &[])).await;
             executed.map_err(|error| failed(format!("`verify_command` failed: {}", error.message)))?;
             proved.push_str(", and `verify_command` succeeded");
         }

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use cluster_lab::Lab;
 use cluster_lab::project::Project;
+use cluster_lab::{Lab, binary};
 
 use super::{MANUAL, backups};
 
@@ -19,15 +19,19 @@ fn a_command_that_hangs_is_a_problem_until_a_deploy_corrects_it() {
         project.run_ok(&lab, "m1", "deploy");
     };
     let status = || lab.run_ok("m1", &["status"]).out;
-    deploy("sleep 9999");
+    deploy("false");
     lab.create_hosts_target("m1", MANUAL);
+    lab.until("an earlier failure is listed", || status().contains("the last backup of volume app_dumped").then_some(()));
+    deploy("sleep 9999");
     for words in
         ["`dump.command` of volume app_dumped has shown no progress", "`verify_command` of volume app_tested has shown no progress"]
     {
-        lab.until_after(Duration::from_secs(60), words, || status().contains(words).then_some(()));
+        lab.until_after(Duration::from_secs(120), words, || status().contains(words).then_some(()));
     }
+    let mut queued = lab.spawn_program("m1", &binary().to_string_lossy(), &["volume", "backup", "app_dumped"]);
     deploy("true");
-    lab.until_after(Duration::from_secs(30), "both operations succeed", || {
+    assert!(lab.until("the queued backup ends", || queued.try_wait().unwrap()).success());
+    lab.until_after(Duration::from_secs(120), "both operations succeed", || {
         let is_tested = backups(&lab, "m1", "app_tested").iter().any(|backup| backup["VerifiedAt"].is_string());
         (is_tested && !backups(&lab, "m1", "app_dumped").is_empty()).then_some(())
     });
