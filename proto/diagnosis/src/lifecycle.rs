@@ -116,8 +116,9 @@ pub(crate) fn update(snapshot: &Snapshot, service: &ServiceFacts) -> Option<Find
         }
         ServiceState::Canary if service.tasks().all(|task| !task.should_run() || task.spec_version <= update.base) => {
             let summary = format!("The update of {name} is waiting for promotion, but scaling down has removed its canaries.");
+            let replicas = service.counts.desired.max(1) + 1;
             report(FindingKind::Canary, Severity::Waiting, summary)
-                .with_step("add a replica, which becomes a canary", format!("cluster service scale {name}={}", service.counts.desired + 1))
+                .with_step("add a replica, which becomes a canary", format!("cluster service scale {name}={replicas}"))
                 .with_step("or return to the previous revision", rollback)
         }
         ServiceState::Canary => {

@@ -78,7 +78,9 @@ fn reconcile(draft: &mut Draft<'_>, service: &Service) {
     survey.settle_stranded();
     survey.sort();
     if status.places == 0 {
-        status.places = survey.remaining_slots();
+        // An update that supersedes canaries needs a promotion too, however far the service was scaled down.
+        let superseded = service.update.as_ref().filter(|_| service.holds_canaries());
+        status.places = survey.remaining_slots().max(superseded.map_or(0, |update| update.places));
     }
     match verdict::evaluate(draft, service, config, &mut status, &mut survey) {
         RolloutVerdict::RollBack { to, why } => roll_back(draft, service, to, why),

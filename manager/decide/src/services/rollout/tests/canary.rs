@@ -119,3 +119,16 @@ fn a_rollback_skips_the_releases_that_only_canaries_have_run() {
     let to = crate::planning::revision::find(&view, view.service(web).unwrap(), 0).unwrap();
     assert_eq!(view.spec(web, to).unwrap().task.container.image, "web:1");
 }
+
+#[test]
+fn an_update_at_zero_replicas_continues_the_canary_stage() {
+    let (mut bed, web) = with_canaries(3, 1);
+    bed.update(web, |spec| spec.mode = ServiceMode::Replicated { replicas: 0 });
+    bed.settle();
+    image(&mut bed, web, "web:3");
+    bed.settle();
+    bed.update(web, |spec| spec.mode = ServiceMode::Replicated { replicas: 3 });
+    bed.settle();
+    assert_eq!(["web:1", "web:2", "web:3"].map(|image| running(&bed, web, image).len()), [2, 0, 1]);
+    assert_eq!(state(&bed, web), Some(UpdateState::Canary));
+}
