@@ -1,8 +1,10 @@
 //! Selects the revision that a service rolls back to. Called by the control API before it proposes
 //! the rollback.
 
+use std::sync::Arc;
+
 use cluster_state::View;
-use cluster_types::{Revision, Service, ServiceSpec, UpdateState, Version};
+use cluster_types::{Dependency, DependencyCondition, Revision, Service, ServiceSpec, UpdateState, Version};
 
 /// Returns the spec version of a revision. Number 0 selects the newest revision that differs from
 /// the current spec in more than the task count, and is not a release that only canaries have run.
@@ -26,6 +28,18 @@ pub fn find(view: &View, service: &Service, number: u64) -> Option<Version> {
         number => newest_first.find(|revision| revision.number == number),
     };
     found.map(|revision| revision.spec_version)
+}
+
+/// Returns a service whose new release waits for a job. If the job were rolled back, its earlier version would
+/// complete and start that release, for example without its migration.
+#[must_use]
+pub fn waiting_release<'v>(view: &'v View, job: &Service) -> Option<&'v Arc<Service>> {
+    let is_gate = |it: &Dependency| it.service == job.spec.name && it.condition == DependencyCondition::Completed;
+    view.services().filter(|service| service.spec.depends_on.iter().any(is_gate)).find(|service| {
+        let update = service.update.as_ref().filter(|update| !update.state.is_completed() && !update.state.is_rollback());
+        let mut pending = view.tasks_of_service(service.id).filter(|task| task.should_run() && task.node.is_none());
+        update.is_some_and(|update| pending.any(|task| task.spec_version > update.base))
+    })
 }
 
 /// Returns whether the paused update changes the container spec, and so is more than a restart.

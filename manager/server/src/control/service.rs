@@ -91,12 +91,20 @@ pub(super) async fn roll_back(
     if view.request(key.request()).is_none() {
         let to = find_revision(&view, service, request.to)?;
         by.authorize(&view, [Some(&service.spec), view.spec(id, to)].into_iter().flatten().map(|spec| Target::Service(spec)))?;
+        check_no_release_waits(&view, service)?;
         let step = ServiceStep::RollBack { from: service.spec_version, to, author: by.author(request.message)? };
         let warnings = view.spec(id, to).map(|spec| removal_warnings(&view, Some(service), spec)).unwrap_or_default();
         let view = core.propose(key, vec![Change::Service(id, step)]).await?;
         return Ok(pb::RollBackServiceResponse { service: Some(current_message(&view, id)?), warnings });
     }
     Ok(pb::RollBackServiceResponse { service: Some(current_message(&view, id)?), warnings: Vec::new() })
+}
+
+fn check_no_release_waits(view: &View, job: &Service) -> Result<(), ApiError> {
+    let Some(other) = revision::waiting_release(view, job).map(|service| &service.spec.name) else { return Ok(()) };
+    let message =
+        format!("cannot roll back `{}`: its earlier version would start the update of `{other}` that waits for it", job.spec.name);
+    Err(ApiError::precondition(message).hint(format!("roll that back first: cluster service rollback {other}")))
 }
 
 fn find_revision(view: &View, service: &Service, number: u64) -> Result<Version, ApiError> {

@@ -62,5 +62,7 @@ fn a_sleeping_service_keeps_serving_after_a_failed_migration() {
         until_asleep();
         assert_eq!((deploy("false", round), served_round().as_str()), (7, "1"));
     }
+    let refused = lab.try_run("m1", &["service", "rollback", "app-migrate"]);
+    assert!(refused.code != 0 && refused.err.contains("cluster service rollback app-web"), "{refused:?}");
     assert_eq!((deploy("true", 2), served_round().as_str()), (0, "2"));
 }
