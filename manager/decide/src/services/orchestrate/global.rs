@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cluster_types::{Node, NodeId, ObjectKey, Service};
+use cluster_types::{Node, NodeId, ObjectKey, Service, Version};
 
 use crate::base::constraint;
 use crate::base::draft::{Draft, NewTask};
@@ -24,7 +24,11 @@ pub(super) fn reconcile(draft: &mut Draft<'_>, service: &Service, only: Option<&
         match filled.get(&node.id) {
             Some(slot) if !is_eligible(service, &node) => stop_tasks(draft, *slot, &node),
             None if is_eligible(service, &node) && node.is_schedulable() => {
-                let version = versions.next().unwrap_or(service.spec_version);
+                // The version from before the canaries may have constraints that exclude this node.
+                let fits = |version: &Version| {
+                    draft.view.spec(service.id, *version).is_some_and(|spec| constraint::is_eligible(&node, &spec.task.placement))
+                };
+                let version = versions.next().filter(fits).unwrap_or(service.spec_version);
                 draft.create_with_spec(service, version, NewTask { node: Some(node.id), ..NewTask::running() });
             }
             Some(_) | None => {}
