@@ -17,7 +17,7 @@ mod tests;
 use std::sync::Arc;
 
 use cluster_client::{NetworkView, spec_json};
-use cluster_types::{ServiceSpec, UpdateConfig};
+use cluster_types::{Service, ServiceSpec, UpdateConfig};
 use serde_json::{Value, json};
 
 use super::fields::{self, Parsed, list_fields};
@@ -80,6 +80,13 @@ pub(super) fn read(body: &Value, old: Option<&ServiceSpec>, networks: &[NetworkV
     extensions::apply_labels(old, &mut spec)?;
     let warnings = [("kept in the spec but ignored", idle), ("unknown fields were dropped", unknown)];
     Ok((spec, warnings.iter().filter(|(_, all)| !all.is_empty()).map(|(what, all)| format!("{what}: {}", list_fields(all))).collect()))
+}
+
+/// Continues a canary stage if an update keeps the image of the canaries, which all replicas would otherwise get.
+pub(super) fn keep_canaries(service: &Service, spec: &mut ServiceSpec) {
+    if service.holds_canaries() && spec.task.container.image == service.spec.task.container.image {
+        spec.update = spec.update.with_canaries_of(service.spec.update);
+    }
 }
 
 /// Replaces the names in the deprecated top-level `Networks` with IDs, which Docker returns.

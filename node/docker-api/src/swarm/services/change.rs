@@ -54,7 +54,8 @@ pub(in crate::swarm) async fn update(engine: &Arc<Engine>, mut call: Call) -> Ap
 
 async fn replace(engine: &Engine, service: &Service, body: &Value, credentials: &str) -> Result<Value, ApiError> {
     let client = &engine.client;
-    let (spec, mut warnings) = spec::read(body, Some(&service.spec), cache::snapshot(engine).await?.networks().await?)?;
+    let (mut spec, mut warnings) = spec::read(body, Some(&service.spec), cache::snapshot(engine).await?.networks().await?)?;
+    spec::keep_canaries(service, &mut spec);
     warnings.extend(login::store_credentials(client, credentials, &spec.task.container.image).await);
     let (reference, expect, request_id) = (service.id.to_string(), service.meta.version.0, request_id());
     let request =

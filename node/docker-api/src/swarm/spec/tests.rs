@@ -134,3 +134,19 @@ fn a_named_generic_resource_counts_as_one_and_is_returned_as_sent() {
     assert_eq!((spec.task.generic["gpu"], spec.task.generic["mpi"], warnings.len()), (2, 1, 1));
     assert_eq!(to_json(&spec)["TaskTemplate"]["Resources"]["Reservations"]["GenericResources"], resources);
 }
+
+#[test]
+fn only_a_new_image_ends_a_canary_stage() {
+    use cluster_types::{Author, ServiceId, UpdateState, UpdateStatus};
+    let mut old = native();
+    old.update.canary = 1;
+    for (state, key, value, canary) in
+        [(UpdateState::Canary, "User", "www", 1), (UpdateState::Canary, "Image", "web:2", 0), (UpdateState::Completed, "User", "www", 0)]
+    {
+        let update = Some(UpdateStatus { state, ..UpdateStatus::default() });
+        let service = Service { update, ..Service::new(ServiceId::from_bits(1), old.clone(), Author::default()) };
+        let mut spec = updated(&old, |json| json["TaskTemplate"]["ContainerSpec"][key] = json!(value));
+        keep_canaries(&service, &mut spec);
+        assert_eq!(spec.update.canary, canary, "{state:?} {key}");
+    }
+}
