@@ -1,6 +1,6 @@
 //! Follows a service's problem to the other service that causes it.
 
-use cluster_types::{Cause, DependencyCondition, Task, stack_of};
+use cluster_types::{Cause, DependencyCondition, Task, UpdateState, stack_of};
 
 use crate::replicas::Replica;
 use crate::{Attention, Diagnosis, Finding, FindingKind, Focus, Health, ServiceFacts, Severity, Snapshot, diagnose_within};
@@ -57,6 +57,10 @@ pub(crate) fn follow(replica: &Replica<'_>, mut finding: Finding, dependents: &[
         (finding.severity, finding.attention) = (Severity::Failing, Attention::Alert);
     } else if root.severity == Severity::Failing {
         (finding.severity, finding.attention) = (Severity::Failing, root.attention);
+    }
+    let is_updated = service.service.update.as_ref().is_some_and(|update| update.state == UpdateState::Updating && update.base.0 > 0);
+    if is_updated && root.kind == FindingKind::JobFailed {
+        finding = finding.with_step("to serve without the job, return to the previous revision", service.rollback_command());
     }
     Finding { root_cause: Some(Box::new(root)), ..finding }
 }

@@ -44,8 +44,10 @@ fn describe_run(snapshot: &Snapshot, service: &ServiceFacts, status: &JobStatus)
         ServiceState::Running => {
             let summary = format!("The job {name} has been running for {}.", snapshot.since(status.started));
             let log_task = snapshot.serving(service).next().map(|task| task.id);
+            let retried = last_failure(snapshot, service, |task| task.iteration == status.iteration);
             Finding { log_task, ..report(FindingKind::JobRunning, Severity::Waiting, summary) }
                 .with_evidence([progress])
+                .with_evidence(retried.map(|failure| format!("A task of this run has failed: {}", failure.summary)))
                 .with_step("follow the logs", format!("cluster service logs --follow {name}"))
         }
         ServiceState::Scheduled => {

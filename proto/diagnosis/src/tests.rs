@@ -172,7 +172,9 @@ fn a_dependency_chain_is_followed_to_its_root_cause() {
     let finding = cluster.assert_cause(FindingKind::Dependency, summary);
     let root = finding.root_cause.unwrap();
     assert_eq!(root.summary, "The job migrate failed and will not be retried: migrate.1 ended with exit code 3 on n1.");
-    assert_eq!((finding.severity, root.output.as_str()), (Severity::Failing, "boom\n"));
+    assert_eq!((finding.severity, root.output.as_str(), finding.next.len()), (Severity::Failing, "boom\n", 0));
+    cluster.stored(0).update = Some(UpdateStatus { state: UpdateState::Updating, base: Version(1), ..UpdateStatus::default() });
+    assert_eq!(cluster.findings()[0].next[0].command, "cluster service rollback web");
 }
 
 #[test]
@@ -324,6 +326,18 @@ fn a_job_is_reported_by_its_last_run() {
     cluster.assert_cause(FindingKind::JobScheduled, "The job web is scheduled: its next run is due in 2 hours.");
     cluster.end_job(0, 0, next);
     cluster.assert_cause(FindingKind::JobFailed, "The last run of the job web failed, and the next one is due in 2 hours.");
+}
+
+#[test]
+fn a_job_that_is_being_retried_shows_why_it_failed() {
+    let mut cluster = cluster();
+    cluster.end_job(0, 0, None);
+    cluster.stored(0).job.as_mut().unwrap().ended = None;
+    cluster.add_crash(0, 3).iteration = 1;
+    cluster.add_task(0, TaskState::Running).iteration = 1;
+    let finding = cluster.findings().remove(0);
+    assert_eq!(finding.kind, FindingKind::JobRunning);
+    assert_eq!(finding.evidence[1], "A task of this run has failed: web.1 ended with exit code 3 on n1.");
 }
 
 #[test]
