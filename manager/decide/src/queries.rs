@@ -5,6 +5,7 @@ pub mod backups;
 pub mod companions;
 pub mod file_copies;
 pub(crate) mod holds;
+pub(crate) mod job_order;
 pub(crate) mod parents;
 pub(crate) mod replacements;
 pub mod routes;

@@ -22,7 +22,7 @@ pub(crate) struct Rollback {
     /// Service name or ID
     #[arg(value_name = "SERVICE")]
     service: String,
-    /// Revision to restore, as listed by `cluster service history` [default: the previous revision]
+    /// Revision to restore, as listed by `cluster service history` [default: the previous revision, skipping unpromoted canaries and failed migrations]
     #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(u64).range(1..))]
     to: Option<u64>,
     #[command(flatten)]

@@ -6,8 +6,11 @@ use std::sync::Arc;
 use cluster_state::View;
 use cluster_types::{Dependency, DependencyCondition, Revision, Service, ServiceSpec, UpdateState, Version};
 
+use crate::queries::job_order::needs_unfinished_run;
+
 /// Returns the spec version of a revision. Number 0 selects the newest revision that differs from
-/// the current spec in more than the task count, and is not a release that only canaries have run.
+/// the current spec in more than the task count, and is not a release that only canaries have run. It prefers one
+/// that does not wait for a job.
 #[must_use]
 pub fn find(view: &View, service: &Service, number: u64) -> Option<Version> {
     let differs = |revision: &&Revision| {
@@ -22,9 +25,11 @@ pub fn find(view: &View, service: &Service, number: u64) -> Option<Version> {
             spec != *service.spec
         })
     };
+    let waits_for_job =
+        |revision: &&Revision| view.spec(service.id, revision.spec_version).is_some_and(|spec| needs_unfinished_run(view, service, spec));
     let mut newest_first = service.history.iter().rev();
     let found = match number {
-        0 => newest_first.filter(|revision| !service.is_unpromoted(revision)).find(differs),
+        0 => newest_first.filter(|revision| !service.is_unpromoted(revision)).filter(differs).min_by_key(waits_for_job),
         number => newest_first.find(|revision| revision.number == number),
     };
     found.map(|revision| revision.spec_version)

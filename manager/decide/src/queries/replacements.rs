@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use cluster_types::{Cause, JobRun, Service, ServiceId, ServiceSpec, Task, TaskState, UpdateState, UpdateStatus, Version};
+use cluster_types::{Cause, Service, Task, TaskState, UpdateState, UpdateStatus, Version};
 
+use super::job_order::{is_past_job, required_jobs};
 use crate::base::draft::Draft;
 use crate::base::node_loss::is_lost;
 use crate::base::stale::needs_restart;
@@ -18,29 +19,24 @@ pub(crate) fn awaits_dependency(draft: &Draft<'_>, task: &Arc<Task>) -> bool {
     task.node.is_none() && task.should_run() && matches!(draft.view.with_pending_reason(task).status.cause(), Some(Cause::Dependency(_)))
 }
 
-/// Returns whether a spec of an autoscaled Compose service was released after a job had completed. A later run of
-/// that job then holds up only the next release, because this one must still wake up and follow its load.
-pub(crate) fn is_past_job(draft: &Draft<'_>, service: ServiceId, spec: &ServiceSpec, job: &Service) -> bool {
-    let Some(service) = draft.service(service).filter(|_| spec.compose().is_some() && spec.autoscale().is_some()) else { return false };
-    let released = match &service.update {
-        Some(update) if update.state.is_completed() || update.state.is_rollback() => Some(update.target),
-        Some(update) => Some(update.base),
-        None => service.history.first().map(|revision| revision.spec_version),
-    };
-    let has_completed = |run: &JobRun| run.outcome == JobRun::COMPLETED && run.ended >= service.meta.created;
-    released.and_then(|version| draft.view.spec(service.id, version)).is_some_and(|released| !needs_restart(released, spec))
-        && job.job.iter().flat_map(|status| &status.runs).any(has_completed)
+/// Returns whether an update is running, but one of its tasks that are newer than a version waits for a dependency.
+fn is_blocked(draft: &Draft<'_>, service: &Service, version: Version) -> bool {
+    service.update.as_ref().is_some_and(|update| update.state == UpdateState::Updating)
+        && service.spec.dependencies().next().is_some()
+        && draft.view.tasks_of_service(service.id).any(|task| task.spec_version > version && awaits_dependency(draft, task))
+}
+
+/// Returns whether the version before an update can get new replicas while the update waits for a job.
+pub(crate) fn can_start_old(draft: &Draft<'_>, service: &Service, status: &UpdateStatus) -> bool {
+    let Some(old) = draft.view.spec(service.id, status.base) else { return false };
+    required_jobs(draft.view, old).any(|job| is_past_job(draft.view, service, old, job))
 }
 
 /// Returns the spec version for the task that replaces one that has crashed, has lost its node or must move. It
 /// is the old version while an update must not advance, and while the new version could not start.
 pub(crate) fn replacement_version(draft: &Draft<'_>, service: &Service, of: &Task) -> Version {
-    let is_new = |task: &&Arc<Task>| task.spec_version > of.spec_version && service.spec.dependencies().next().is_some();
-    let is_blocked = || {
-        let is_running = service.update.as_ref().is_some_and(|update| update.state == UpdateState::Updating);
-        is_running && draft.view.tasks_of_service(service.id).filter(is_new).any(|task| awaits_dependency(draft, task))
-    };
-    if service.holds_canaries() || is_blocked() { of.spec_version } else { service.replacement_version(of) }
+    let keeps_version = service.holds_canaries() || is_blocked(draft, service, of.spec_version);
+    if keeps_version { of.spec_version } else { service.replacement_version(of) }
 }
 
 /// Returns whether an update to other containers began with more replicas than canaries, and has been neither
@@ -53,14 +49,16 @@ pub(crate) fn needs_promotion(draft: &Draft<'_>, service: &Service, status: &Upd
 }
 
 /// Returns the spec versions for the replicas that are added. More replicas must not mean more canaries. If scaling
-/// down has removed one of the two versions, the old one returns first, and then one canary.
+/// down has removed one of the two versions, the old one returns first, and then one canary. While the new version
+/// waits for a job, only the old one can take the load.
 pub(crate) fn added_versions(draft: &Draft<'_>, service: &Service) -> impl Iterator<Item = Version> + use<> {
     let update = service.update.as_ref().filter(|_| service.holds_canaries());
     let wanted = update.iter().flat_map(|_| draft.view.tasks_of_service(service.id)).filter(|task| task.should_run());
     let (old, new): (Vec<_>, Vec<_>) = wanted.map(|task| task.spec_version).partition(|version| Some(*version) <= update.map(|it| it.base));
     let base = update.filter(|update| old.is_empty() && needs_promotion(draft, service, update)).map(|update| update.base);
     let lacks_canary = new.is_empty() && update.is_some_and(|update| update.state == UpdateState::Canary);
-    let others = std::iter::repeat(old.into_iter().max().or(base).unwrap_or(service.spec_version));
+    let blocked = service.update.as_ref().filter(|update| is_blocked(draft, service, update.base) && can_start_old(draft, service, update));
+    let others = std::iter::repeat(old.into_iter().max().or(base).or(blocked.map(|update| update.base)).unwrap_or(service.spec_version));
     base.into_iter().chain(lacks_canary.then_some(service.spec_version)).chain(others)
 }
 

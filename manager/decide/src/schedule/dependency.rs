@@ -1,6 +1,6 @@
 //! Service dependencies (`depends_on` in compose files), which must be satisfied before a task is
 //! scheduled. They are checked for every new task, except for the restarts of a Compose service and for
-//! the replicas that autoscaling adds to a released version. Running tasks are not affected.
+//! the replicas that autoscaling adds to an earlier version. Running tasks are not affected.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::base::draft::Draft;
 use crate::base::node_loss::is_lost;
 use crate::base::obstacle::Obstacle;
 use crate::base::stale::needs_restart;
-use crate::queries::replacements::is_past_job;
+use crate::queries::job_order::is_past_job;
 
 /// How long a node that has returned may take to report which of its containers have died meanwhile.
 const REPORT_TIME: Duration = Duration::from_secs(5);
@@ -28,7 +28,10 @@ pub(super) fn unmet(draft: &Draft<'_>, dependent: ServiceId, spec: &ServiceSpec)
         let must_be_up = dependency.condition == DependencyCondition::Healthy || spec.mode.is_job();
         let is_known = |task: &Task| !must_be_up || task.status.state == TaskState::Complete || is_report_current(draft, task);
         let holds = draft.tasks_of(id).iter().any(|task| satisfies(draft, &service, task, dependency.condition) && is_known(task));
-        let is_past = || dependency.condition == DependencyCondition::Completed && is_past_job(draft, dependent, spec, &service);
+        let is_past = || {
+            dependency.condition == DependencyCondition::Completed
+                && draft.service(dependent).is_some_and(|dependent| is_past_job(draft.view, &dependent, spec, &service))
+        };
         (!holds && !is_past()).then(|| obstacle(waiting_reason(dependency)))
     })
 }

@@ -3,12 +3,12 @@
 
 use std::sync::Arc;
 
-use cluster_types::{DependencyCondition, Service, Task, UpdateConfig, UpdateOrder, UpdateStatus};
+use cluster_types::{Service, Task, UpdateConfig, UpdateOrder, UpdateStatus};
 
 use super::replace::why_stop_first;
 use crate::base::draft::{Draft, NewTask};
 use crate::base::slots::{Slot, Slots};
-use crate::queries::replacements::{awaits_dependency, is_past_job};
+use crate::queries::replacements::{awaits_dependency, can_start_old};
 
 /// Starts the old version beside the service's only task, if that is new and waits for a job. The update stops the
 /// old version as usual, so both must be able to run at once.
@@ -29,10 +29,4 @@ fn waits_alone(draft: &Draft<'_>, slot: Slot<'_>, status: &UpdateStatus) -> bool
     let (Some(new), None) = (wanted.next(), wanted.next()) else { return false };
     let was_tried = |old: &Arc<Task>| old.spec_version <= status.base && old.meta.created >= new.meta.created;
     new.spec_version > status.base && awaits_dependency(draft, new) && !slot.0.iter().any(was_tried)
-}
-
-fn can_start_old(draft: &Draft<'_>, service: &Service, status: &UpdateStatus) -> bool {
-    let Some(old) = draft.view.spec(service.id, status.base) else { return false };
-    let jobs = old.depends_on.iter().filter(|dependency| dependency.condition == DependencyCondition::Completed);
-    jobs.filter_map(|dependency| draft.view.service_by_name(&dependency.service)).any(|job| is_past_job(draft, service.id, old, job))
 }

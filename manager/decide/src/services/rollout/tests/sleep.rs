@@ -53,3 +53,52 @@ fn the_old_version_serves_until_the_migration_of_the_new_one_has_completed() {
     assert!(all_run(&bed, web, "web:2", 1));
     assert_eq!(state(&bed, web), Some(UpdateState::Completed));
 }
+
+/// Deploys an image together with a migration that fails.
+fn deploy_with_failed_migration(bed: &mut Testbed, web: ServiceId, job: ServiceId, name: &str) {
+    bed.advance(Duration::from_secs(1));
+    [job, web].into_iter().for_each(|service| image(bed, service, name));
+    end_run(bed, job, TaskState::Failed);
+}
+
+/// Rolls back to a revision, wakes the service up, and counts the replicas of each image.
+fn roll_back_and_wake(bed: &mut Testbed, web: ServiceId, number: u64) -> [usize; 3] {
+    let view = bed.view();
+    let service = view.service(web).unwrap();
+    let to = crate::planning::revision::find(&view, service, number).unwrap();
+    bed.apply(vec![Change::Service(web, ServiceStep::RollBack { from: service.spec_version, to, author: Author::default() })]);
+    bed.pass();
+    bed.apply(Vec::from_iter(wake(&bed.view(), "web")));
+    bed.settle();
+    ["web:1", "web:2", "web:3"].map(|image| running(bed, web, image).len())
+}
+
+#[test]
+fn a_rollback_never_starts_a_release_whose_migration_has_failed() {
+    for (number, expected) in [(0, [1, 0, 0]), (1, [1, 0, 0]), (2, [0, 0, 0])] {
+        let (mut bed, web, job) = asleep(true);
+        deploy_with_failed_migration(&mut bed, web, job, "web:2");
+        deploy_with_failed_migration(&mut bed, web, job, "web:3");
+        assert_eq!(roll_back_and_wake(&mut bed, web, number), expected, "revision {number}");
+    }
+}
+
+#[test]
+fn undoing_a_rollback_does_not_skip_the_migration() {
+    let (mut bed, web, job) = asleep(true);
+    deploy_with_failed_migration(&mut bed, web, job, "web:2");
+    assert_eq!(roll_back_and_wake(&mut bed, web, 0), [1, 0, 0]);
+    assert_eq!(roll_back_and_wake(&mut bed, web, 0), [1, 0, 0]);
+    assert_eq!(state(&bed, web), Some(UpdateState::RollbackPaused));
+}
+
+#[test]
+fn a_replica_that_is_added_behind_a_failed_migration_runs_the_old_version() {
+    let (mut bed, web, job) = asleep(true);
+    bed.apply(Vec::from_iter(wake(&bed.view(), "web")));
+    bed.settle();
+    deploy_with_failed_migration(&mut bed, web, job, "web:2");
+    bed.update(web, |spec| spec.mode = ServiceMode::Replicated { replicas: 2 });
+    run_until(&mut bed, |bed| running(bed, web, "web:1").len() == 2);
+    assert_eq!((running(&bed, web, "web:2").len(), state(&bed, web)), (0, Some(UpdateState::Updating)));
+}
