@@ -59,7 +59,7 @@ pub fn overview(view: &View, readings: &Readings, now: Timestamp) -> Vec<(Proble
 fn conditions(view: &View, readings: &Readings, now: Timestamp) -> Vec<Condition> {
     let mut all = nodes::conditions(view, readings, now);
     all.extend(services::conditions(view, readings, now));
-    all.extend(backups::conditions(view, now));
+    all.extend(backups::conditions(view, readings, now));
     all.extend(routing::certificate_conditions(view, now));
     all
 }

@@ -9,12 +9,20 @@ use cluster_types::{NamedId, NamedKind, NodeState, Timestamp};
 
 use super::condition::{Condition, minutes};
 use super::nodes::down_key;
-use super::readings::StalledCommand;
+use super::readings::{Readings, StalledCommand};
 use crate::base::age::age;
 use crate::storage::backup::{BackupProblem, Concern, Coverage, urgent_problems};
 
-pub(super) fn conditions(view: &View, now: Timestamp) -> Vec<Condition> {
-    urgent_problems(view, &Coverage::of(view)).into_iter().filter_map(|problem| condition(view, problem, now)).collect()
+pub(super) fn conditions(view: &View, readings: &Readings, now: Timestamp) -> Vec<Condition> {
+    let describe = |problem: BackupProblem| {
+        let stall = match &problem.concern {
+            Some(Concern::Overdue(_, Subject::Volume(key))) => readings.stalls.values().find(|stall| stall.volume == *key),
+            _ => None,
+        };
+        let explain = |condition: Condition, BackupProblem { what, fix, .. }| condition.details([what]).next(fix);
+        Some(stall.map(|stall| stall.describe(now)).into_iter().fold(condition(view, problem, now)?, explain))
+    };
+    urgent_problems(view, &Coverage::of(view)).into_iter().filter_map(describe).collect()
 }
 
 /// A slow command is not a failure, so this opens no alert before the operation has failed.

@@ -26,6 +26,8 @@ const PROGRESS_BUFFER: usize = 8;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a backup process may work without any progress, which usually means that a command hangs.
 pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(3_600);
+/// The amount of data that counts as progress. A command that waits in a loop prints less than this.
+const MIN_PROGRESS_BYTES: u64 = 64 << 10;
 
 /// The messages of an operation for its client.
 pub(crate) type ProgressStream = BoxStream<'static, Result<pb::BackupProgress, Status>>;
@@ -37,6 +39,8 @@ pub(super) struct Run {
     client: Option<mpsc::Sender<Result<pb::BackupProgress, Status>>>,
     /// The time of the last progress, in milliseconds.
     progressed: AtomicU64,
+    /// The number of bytes that the activity had processed by then.
+    done: AtomicU64,
 }
 
 /// Runs an operation for as long as its client is connected and this manager is the leader.
@@ -62,7 +66,13 @@ where
 impl Run {
     /// Begins an operation without a client.
     pub(super) fn new(control: &ControlService) -> Self {
-        Self { control: control.clone(), guard: MoveGuard::begin(&control.moves), client: None, progressed: AtomicU64::default() }
+        Self {
+            control: control.clone(),
+            guard: MoveGuard::begin(&control.moves),
+            client: None,
+            progressed: AtomicU64::default(),
+            done: AtomicU64::default(),
+        }
     }
 
     /// Begins a part of this operation that has scratch objects of its own.
@@ -95,16 +105,24 @@ impl Run {
 
     /// Tells the client what is happening now, unless the client is slow.
     pub(super) fn activity(&self, activity: impl Into<String>) {
+        self.record_progress(0);
         self.progress(pb::ProcessProgress { activity: activity.into(), done: 0, total: 0 });
     }
 
-    /// Returns when the operation last began an activity or reported progress.
+    /// Returns when the operation last began an activity or processed [`MIN_PROGRESS_BYTES`].
     pub(super) fn progressed(&self) -> Timestamp {
         Timestamp(self.progressed.load(Ordering::Relaxed))
     }
 
-    fn progress(&self, pb::ProcessProgress { activity, done, total }: pb::ProcessProgress) {
+    fn record_progress(&self, done: u64) {
         self.progressed.store(self.control.core.clock.now().0, Ordering::Relaxed);
+        self.done.store(done, Ordering::Relaxed);
+    }
+
+    fn progress(&self, pb::ProcessProgress { activity, done, total }: pb::ProcessProgress) {
+        if done.abs_diff(self.done.load(Ordering::Relaxed)) >= MIN_PROGRESS_BYTES {
+            self.record_progress(done);
+        }
         if let Some(client) = &self.client {
             let _ = client.try_send(Ok(pb::BackupProgress { activity, done, total, ..Default::default() }));
         }

@@ -36,9 +36,7 @@ pub(super) async fn watch<T>(
     run.activity(format!("running the `{setting}` of volume {volume}"));
     tokio::select! {
         outcome = work => outcome,
-        () = until_corrected(run, planned, volume, setting) => {
-            Err(failed(format!("the `{setting}` showed no progress, and was then changed")))
-        }
+        reason = until_given_up(run, planned, volume, setting) => Err(failed(format!("the `{setting}` showed no progress{reason}"))),
     }
 }
 
@@ -47,7 +45,8 @@ pub(super) fn is_corrected(run: &Run, planned: &View, volume: &str) -> bool {
     commands(planned, volume) != commands(&run.view(), volume)
 }
 
-async fn until_corrected(run: &Run, planned: &View, volume: &str, setting: &'static str) {
+/// Returns the end of the sentence that says why the command is given up.
+async fn until_given_up(run: &Run, planned: &View, volume: &str, setting: &'static str) -> String {
     let core = &run.control.core;
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
@@ -55,7 +54,10 @@ async fn until_corrected(run: &Run, planned: &View, volume: &str, setting: &'sta
         let _listing = Listing(run);
         while run.progressed() == since && core.clock.now().since(since) >= GRACE_PERIOD {
             if is_corrected(run, planned, volume) {
-                return;
+                return ", and was then changed or removed".to_owned();
+            }
+            if core.clock.now().since(since) >= STALL_TIMEOUT {
+                return format!(" for {} minutes", STALL_TIMEOUT.as_secs() / 60);
             }
             let stall = StalledCommand { volume: volume.to_owned(), setting, since, deadline: since.plus(STALL_TIMEOUT) };
             core.readings().stalls.insert(run.id(), stall);

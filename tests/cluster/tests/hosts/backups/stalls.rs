@@ -22,7 +22,7 @@ fn a_command_that_hangs_is_a_problem_until_a_deploy_corrects_it() {
     deploy("false");
     lab.create_hosts_target("m1", MANUAL);
     lab.until("an earlier failure is listed", || status().contains("the last backup of volume app_dumped").then_some(()));
-    deploy("sleep 9999");
+    deploy("while sleep 1; do echo no response; done");
     for words in
         ["`dump.command` of volume app_dumped has shown no progress", "`verify_command` of volume app_tested has shown no progress"]
     {
