@@ -71,11 +71,13 @@ impl Problems {
             Ok(Rule::NodeNetwork) => self.failing_nodes().contains(&problem.name.as_str()),
             _ => self.backups.iter().any(|backup| backup.rule == problem.rule),
         };
-        let mut rows = Vec::new();
+        let (mut rows, mut lacks_details) = (Vec::new(), false);
         for (index, problem) in listed.problems.iter().take(LISTED_PROBLEMS).filter(|problem| !has_own_warning(problem)).enumerate() {
             rows.push((problem.severity.as_str(), format!("{} (next: {})", problem.summary, problem.next)));
             rows.extend(problem.details.iter().filter(|_| index < DETAILED_PROBLEMS).map(|detail| ("", format!("- {detail}"))));
+            lacks_details |= index >= DETAILED_PROBLEMS && !problem.details.is_empty();
         }
+        rows.extend(lacks_details.then(|| ("", "some details are left out (next: cluster status --format json)".to_owned())));
         let more = listed.total.saturating_sub(LISTED_PROBLEMS as u64);
         rows.extend((more > 0).then(|| ("", format!("and {more} more (next: cluster status --format json)"))));
         rows
