@@ -6,7 +6,7 @@ use std::sync::Arc;
 use cluster_state::View;
 use cluster_types::{Dependency, DependencyCondition, Revision, Service, ServiceSpec, UpdateState, Version};
 
-use crate::queries::job_order::needs_unfinished_run;
+use crate::queries::job_order::{awaited_job, follows_load};
 
 /// Returns the spec version of a revision. Number 0 selects the newest revision that differs from
 /// the current spec in more than the task count, and is not a release that only canaries have run. It prefers one
@@ -26,13 +26,20 @@ pub fn find(view: &View, service: &Service, number: u64) -> Option<Version> {
         })
     };
     let waits_for_job =
-        |revision: &&Revision| view.spec(service.id, revision.spec_version).is_some_and(|spec| needs_unfinished_run(view, service, spec));
+        |revision: &&Revision| view.spec(service.id, revision.spec_version).is_some_and(|spec| awaited_job(view, service, spec).is_some());
     let mut newest_first = service.history.iter().rev();
     let found = match number {
         0 => newest_first.filter(|revision| !service.is_unpromoted(revision)).filter(differs).min_by_key(waits_for_job),
         number => newest_first.find(|revision| revision.number == number),
     };
     found.map(|revision| revision.spec_version)
+}
+
+/// Returns the job for which a rollback of an autoscaled service would wait. The service could then neither wake up
+/// nor grow.
+#[must_use]
+pub fn blocking_job<'v>(view: &'v View, service: &Service, to: Version) -> Option<&'v Service> {
+    awaited_job(view, service, view.spec(service.id, to).filter(|spec| follows_load(spec))?)
 }
 
 /// Returns a service whose new release waits for a job. If the job were rolled back, its earlier version would

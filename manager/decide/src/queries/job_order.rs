@@ -1,44 +1,64 @@
-//! Which versions of a service are older than the unfinished run of a job that they depend on. Such a version
-//! does not need that run, which may be the migration of a later release.
+//! Which versions of a service need the unfinished run of a job that they depend on. A version that was in force
+//! while the job was complete does not need it, because that run may be the migration of a later release.
+
+use std::ops::Range;
 
 use cluster_state::View;
-use cluster_types::{DependencyCondition, JobRun, Service, ServiceSpec, Timestamp};
+use cluster_types::{DependencyCondition, JobRun, JobStatus, Service, ServiceSpec, TaskState, Timestamp, Version};
 
 use crate::base::stale::needs_restart;
 
-/// Returns the jobs that must complete before a task with this spec starts.
+/// Returns the services that must complete before a task with this spec starts.
 pub(crate) fn required_jobs<'v>(view: &'v View, spec: &'v ServiceSpec) -> impl Iterator<Item = &'v Service> {
     let required = spec.depends_on.iter().filter(|dependency| dependency.condition == DependencyCondition::Completed);
     required.filter_map(|dependency| view.service_by_name(&dependency.service)).map(AsRef::as_ref)
 }
 
+/// Returns a job that has yet to complete for a version of a service.
+pub(crate) fn awaited_job<'v>(view: &'v View, service: &Service, spec: &'v ServiceSpec) -> Option<&'v Service> {
+    let has_completed = |job: &Service| {
+        let mut completed = view.tasks_of_service(job.id).filter(|task| task.status.state == TaskState::Complete);
+        completed.any(|task| view.spec_of(task).is_some_and(|ran| ran.task == job.spec.task))
+    };
+    required_jobs(view, spec).find(|job| job.job.is_some() && !has_completed(job) && !has_passed(view, service, spec, job))
+}
+
 /// Returns whether a version of an autoscaled Compose service starts although the last run of a job has not
 /// completed. It must still wake up and follow its load.
 pub(crate) fn is_past_job(view: &View, service: &Service, spec: &ServiceSpec, job: &Service) -> bool {
-    spec.compose().is_some() && spec.autoscale().is_some() && predates_last_runs(view, service, spec, job)
+    follows_load(spec) && has_passed(view, service, spec, job)
 }
 
-/// Returns whether a version was deployed together with a run of a job that has not completed, or after one.
-pub(crate) fn needs_unfinished_run(view: &View, service: &Service, spec: &ServiceSpec) -> bool {
-    let is_unfinished = |job: &&Service| job.job.as_ref().is_some_and(|status| status.is_running() || status.completed < status.wanted);
-    required_jobs(view, spec).filter(is_unfinished).any(|job| !predates_last_runs(view, service, spec, job))
+pub(crate) fn follows_load(spec: &ServiceSpec) -> bool {
+    spec.compose().is_some() && spec.autoscale().is_some()
 }
 
-/// Returns whether a service had the containers of a spec before a job moved on from an earlier run that completed.
-fn predates_last_runs(view: &View, service: &Service, spec: &ServiceSpec, job: &Service) -> bool {
-    let Some(limit) = superseded_at(view, job) else { return false };
-    let earlier = service.history.iter().filter(|revision| revision.at < limit);
-    earlier.filter_map(|revision| view.spec(service.id, revision.spec_version)).any(|old| !needs_restart(old, spec))
+/// Returns whether the containers of a spec have been free to start. A rollback shows that too, after the revision
+/// that it restored has left the history, because one that would wait is refused for a service that follows its load.
+fn has_passed(view: &View, service: &Service, spec: &ServiceSpec, job: &Service) -> bool {
+    let Some(status) = &job.job else { return false };
+    let is_same = |version: Version| view.spec(service.id, version).is_some_and(|other| !needs_restart(other, spec));
+    let periods = Vec::from_iter(status.runs.iter().filter_map(|run| completed_period(view, job, status, run)));
+    let was_free = service.history.iter().enumerate().any(|(index, revision)| {
+        let replaced = service.history.get(index + 1).map(|next| next.at);
+        let overlaps = |period: &Range<Timestamp>| revision.at < period.end && replaced.is_none_or(|at| at >= period.start);
+        let is_restored = revision.restores.is_some() && follows_load(spec) && !periods.is_empty();
+        (is_restored || periods.iter().any(overlaps)) && is_same(revision.spec_version)
+    });
+    let is_running = || view.tasks_of_service(service.id).any(|task| task.status.state == TaskState::Running && is_same(task.spec_version));
+    was_free || !periods.is_empty() && is_running()
 }
 
-/// Returns when a job was changed or started again after the last of its earlier runs that completed. Returns `None`
-/// if its histories do not reach back to such a run.
-fn superseded_at(view: &View, job: &Service) -> Option<Timestamp> {
-    let status = job.job.as_ref()?;
-    let completed = status.runs.iter().rfind(|run| run.outcome == JobRun::COMPLETED)?;
-    let next_run = status.runs.iter().find(|run| run.iteration > completed.iteration).map_or(status.started, |run| run.started);
-    let mut revisions = job.history.iter().filter_map(|revision| Some((revision.at, view.spec(job.id, revision.spec_version)?)));
-    let (_, ran) = revisions.clone().rfind(|(at, _)| *at <= completed.started)?;
-    let changed = revisions.find(|(at, spec)| *at > completed.started && spec.task != ran.task);
-    Some(changed.map_or(next_run, |(at, _)| at.min(next_run)))
+/// Returns the time from the completion of a run until the job was changed or started again. That time is empty
+/// if the job's histories no longer tell.
+fn completed_period(view: &View, job: &Service, status: &JobStatus, run: &JobRun) -> Option<Range<Timestamp>> {
+    let superseded = || {
+        let mut starts = status.runs.iter().map(|run| (run.iteration, run.started)).chain([(status.iteration, status.started)]);
+        let (_, next_run) = starts.find(|(iteration, _)| *iteration == run.iteration + 1)?;
+        let mut revisions = job.history.iter().filter_map(|revision| Some((revision.at, view.spec(job.id, revision.spec_version)?)));
+        let (_, ran) = revisions.clone().rfind(|(at, _)| *at <= run.started)?;
+        let changed = revisions.find(|(at, spec)| *at > run.started && spec.task != ran.task);
+        Some(changed.map_or(next_run, |(at, _)| at.min(next_run)))
+    };
+    (run.outcome == JobRun::COMPLETED).then(|| run.ended..superseded().unwrap_or(run.ended))
 }

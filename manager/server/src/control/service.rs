@@ -9,7 +9,7 @@ use cluster_decide::job_progress;
 use cluster_decide::networking::routes::labels;
 use cluster_decide::planning::influence::Target;
 use cluster_decide::planning::revision;
-use cluster_decide::services::counts;
+use cluster_decide::services::{autoscale, counts};
 use cluster_decide::storage::volume::rollbacks::removal_warnings;
 use cluster_decide::validate::{self, Problem};
 use cluster_state::View;
@@ -92,12 +92,31 @@ pub(super) async fn roll_back(
         let to = find_revision(&view, service, request.to)?;
         by.authorize(&view, [Some(&service.spec), view.spec(id, to)].into_iter().flatten().map(|spec| Target::Service(spec)))?;
         check_no_release_waits(&view, service)?;
-        let step = ServiceStep::RollBack { from: service.spec_version, to, author: by.author(request.message)? };
+        check_no_job_blocks(&view, service, to)?;
+        let author = by.author(request.message)?;
+        let step = ServiceStep::RollBack { from: wake_for(core, &view, service, to).await?, to, author };
         let warnings = view.spec(id, to).map(|spec| removal_warnings(&view, Some(service), spec)).unwrap_or_default();
         let view = core.propose(key, vec![Change::Service(id, step)]).await?;
         return Ok(pb::RollBackServiceResponse { service: Some(current_message(&view, id)?), warnings });
     }
     Ok(pb::RollBackServiceResponse { service: Some(current_message(&view, id)?), warnings: Vec::new() })
+}
+
+/// Gives a sleeping service a replica, so that a rollback to other containers shows whether they work. Returns
+/// the service's spec version after that.
+async fn wake_for(core: &Core, view: &View, service: &Service, to: Version) -> Result<Version, ApiError> {
+    let is_untried = view.spec(service.id, to).is_some_and(|spec| spec.task != service.spec.task);
+    let Some(wake) = autoscale::wake(view, &service.spec.name).filter(|_| is_untried) else { return Ok(service.spec_version) };
+    let view = core.propose(IdempotencyKey::random(), vec![wake]).await?;
+    Ok(view.service(service.id).map_or(service.spec_version, |woken| woken.spec_version))
+}
+
+fn check_no_job_blocks(view: &View, service: &Service, to: Version) -> Result<(), ApiError> {
+    let Some(job) = revision::blocking_job(view, service, to).map(|job| &job.spec.name) else { return Ok(()) };
+    let (name, number) = (&service.spec.name, service.revision_of(to));
+    let message = format!("cannot roll `{name}` back to revision {number}: it cannot start before the job `{job}` has completed");
+    Err(ApiError::precondition(message)
+        .hint(format!("correct the job and deploy again, or choose another revision: cluster service history {name}")))
 }
 
 fn check_no_release_waits(view: &View, job: &Service) -> Result<(), ApiError> {

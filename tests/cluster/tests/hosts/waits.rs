@@ -75,6 +75,32 @@ fn sleeping_services_wake_their_dependencies_and_get_safe_updates() {
     let failed = project.try_run(&lab, "m1", "deploy");
     assert!(failed.err.contains("E0305"), "{failed:?}");
     assert_eq!(status_of(&lab, "shop.test"), "200");
+    until_health(&lab, "app-shop", "sleeping");
+    let restored = lab.try_run("m1", &["service", "rollback", "app-shop"]);
+    assert_eq!(restored.code, 7, "a rollback to the release that crashes must start it: {restored:?}");
+    cluster(&lab, "service rollback app-shop");
+    assert_eq!(status_of(&lab, "shop.test"), "200");
+}
+
+#[test]
+fn a_sleeping_service_is_not_rolled_back_to_a_release_whose_migration_has_failed() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    let project = Project::new(&lab, "app");
+    let deploy = |release: u8, command: &str| {
+        let common = format!("image: web, environment: [RELEASE={release}]");
+        let shop = "x-route: 'http://shop.test', x-autoscale: 0..2, x-sleep-after: 4s";
+        let order = "depends_on: {migrate: {condition: service_completed_successfully}}";
+        let migrate = format!("migrate: {{{common}, command: '{command}', restart: 'no'}}");
+        project.write("compose.yaml", &format!("services:\n  {migrate}\n  shop: {{{common}, {shop}, {order}}}"));
+        project.try_run(&lab, "m1", "deploy").code
+    };
+    assert_eq!([deploy(1, "true"), deploy(2, "false"), deploy(3, "false")], [0, 7, 7]);
+    cluster(&lab, "service rollback app-shop");
+    until_health(&lab, "app-shop", "sleeping");
+    let refused = lab.try_run("m1", &["service", "rollback", "app-shop"]);
+    assert!(refused.code != 0 && refused.err.contains("before the job `app-migrate` has completed"), "{refused:?}");
+    assert_eq!(status_of(&lab, "shop.test"), "200");
+    assert_eq!(cluster(&lab, "exec app-shop sh -c 'echo $RELEASE'").trim(), "1");
 }
 
 #[test]

@@ -15,6 +15,7 @@ use super::{routing, thresholds};
 use crate::base::constraint::is_eligible;
 use crate::base::stale::needs_restart;
 use crate::queries::backups::repositories_of;
+use crate::queries::job_order::awaited_job;
 use crate::queries::targets::have_moved;
 use crate::queries::users::may_start_empty;
 use crate::schedule::TaskExplainer;
@@ -57,7 +58,8 @@ fn service_facts(view: &View, service: &Arc<Service>, readings: &Readings, now: 
     let mut observed = thresholds::findings(view, service, readings, now);
     observed.extend(routing::findings(view, service, now));
     if service.spec.mode.tasks() == Some(0) && service.spec.starts_on_request() {
-        observed.extend(volume_obstacle(view, &service.spec).or_else(|| placement_obstacle(view, &service.spec)));
+        let obstacle = volume_obstacle(view, &service.spec).or_else(|| placement_obstacle(view, &service.spec));
+        observed.extend(obstacle.or_else(|| job_obstacle(view, service)));
     }
     let (state, updated) = (ServiceState::of(service, counts), counts::updated_tasks(view, service));
     let activities = tasks.iter().filter_map(|task| Some((task.id, readings.activity(task.id)?))).collect();
@@ -104,6 +106,15 @@ fn placement_obstacle(view: &View, spec: &ServiceSpec) -> Option<Finding> {
             .with_step("see which nodes are down or drained", "cluster node ls")
             .with_step("show the constraints", format!("cluster service inspect --pretty {}", spec.name))
     })
+}
+
+/// Describes a sleeping service whose version waits for a job that has failed.
+fn job_obstacle(view: &View, service: &Service) -> Option<Finding> {
+    let has_failed = |job: &&Service| job.job.as_ref().is_some_and(|status| !status.is_running() && status.has_failed());
+    let (name, job) = (&service.spec.name, &awaited_job(view, service, &service.spec).filter(has_failed)?.spec.name);
+    let summary = format!("{name} is asleep and cannot start: it needs the job {job} to complete, but {job} has failed.");
+    let finding = Finding::new(FindingKind::Dependency, Severity::Failing, name, summary).with_attention(Attention::Problem);
+    Some(finding.with_step("see why the job has failed", format!("cluster why {job}")))
 }
 
 fn unusable_volume(view: &View, named: &Arc<Named>) -> Option<VolumeFacts> {

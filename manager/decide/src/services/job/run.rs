@@ -177,8 +177,11 @@ fn skip_run(draft: &mut Draft<'_>, service: &Service, status: &mut JobStatus, at
     }
 }
 
+/// The last run that completed stays, because it tells which versions of the dependent services may start.
 fn push_history(runs: &mut Vec<JobRun>, run: JobRun) {
     runs.push(run);
-    let superfluous = runs.len().saturating_sub(limits::JOB_RUN_HISTORY);
-    runs.drain(..superfluous);
+    if runs.len() > limits::JOB_RUN_HISTORY {
+        let last_completed = runs.iter().rposition(|run| run.outcome == JobRun::COMPLETED);
+        runs.remove(usize::from(last_completed == Some(0)));
+    }
 }

@@ -1,6 +1,7 @@
 //! Tests of a service that is scaled to zero, and that depends on a migration.
 
 use super::*;
+use crate::planning::revision;
 use crate::services::autoscale::wake;
 
 /// Returns a sleeping `web`, and a migration whose first run has completed if `is_migrated`.
@@ -61,13 +62,20 @@ fn deploy_with_failed_migration(bed: &mut Testbed, web: ServiceId, job: ServiceI
     end_run(bed, job, TaskState::Failed);
 }
 
-/// Rolls back to a revision, wakes the service up, and counts the replicas of each image.
-fn roll_back_and_wake(bed: &mut Testbed, web: ServiceId, number: u64) -> [usize; 3] {
+/// Rolls back to a revision. Returns false if that is refused.
+fn roll_back(bed: &mut Testbed, service: ServiceId, number: u64) -> bool {
     let view = bed.view();
-    let service = view.service(web).unwrap();
-    let to = crate::planning::revision::find(&view, service, number).unwrap();
-    bed.apply(vec![Change::Service(web, ServiceStep::RollBack { from: service.spec_version, to, author: Author::default() })]);
+    let stored = view.service(service).unwrap();
+    let to = revision::find(&view, stored, number).unwrap();
+    let step = ServiceStep::RollBack { from: stored.spec_version, to, author: Author::default() };
+    let is_allowed = revision::blocking_job(&view, stored, to).is_none();
+    bed.apply(Vec::from_iter(is_allowed.then_some(Change::Service(service, step))));
     bed.pass();
+    is_allowed
+}
+
+/// Wakes the service up, and counts the replicas of each image.
+fn woken(bed: &mut Testbed, web: ServiceId) -> [usize; 3] {
     bed.apply(Vec::from_iter(wake(&bed.view(), "web")));
     bed.settle();
     ["web:1", "web:2", "web:3"].map(|image| running(bed, web, image).len())
@@ -75,21 +83,50 @@ fn roll_back_and_wake(bed: &mut Testbed, web: ServiceId, number: u64) -> [usize;
 
 #[test]
 fn a_rollback_never_starts_a_release_whose_migration_has_failed() {
-    for (number, expected) in [(0, [1, 0, 0]), (1, [1, 0, 0]), (2, [0, 0, 0])] {
+    for number in [0, 1] {
         let (mut bed, web, job) = asleep(true);
         deploy_with_failed_migration(&mut bed, web, job, "web:2");
         deploy_with_failed_migration(&mut bed, web, job, "web:3");
-        assert_eq!(roll_back_and_wake(&mut bed, web, number), expected, "revision {number}");
+        assert!(!roll_back(&mut bed, web, 2));
+        assert!(roll_back(&mut bed, web, number));
+        assert!(!roll_back(&mut bed, web, 0), "the rollback cannot be undone");
+        assert_eq!(woken(&mut bed, web), [1, 0, 0]);
     }
 }
 
 #[test]
-fn undoing_a_rollback_does_not_skip_the_migration() {
+fn the_old_version_wakes_up_however_often_the_migration_has_failed() {
+    for is_deployed in [false, true] {
+        let (mut bed, web, job) = asleep(true);
+        for _ in 0..limits::JOB_RUN_HISTORY.max(limits::REVISION_HISTORY) + 2 {
+            if is_deployed {
+                bed.update(job, |spec| spec.task.force_update += 1);
+                deploy_with_failed_migration(&mut bed, web, job, "web:2");
+                assert!(roll_back(&mut bed, web, 0));
+            } else {
+                migrate(&mut bed, job, TaskState::Failed);
+            }
+        }
+        assert!(bed.problems(bed.now).iter().all(|problem| problem.name != "web"));
+        assert_eq!(woken(&mut bed, web), [1, 0, 0]);
+    }
+}
+
+#[test]
+fn a_release_that_is_deployed_again_still_needs_its_migration() {
     let (mut bed, web, job) = asleep(true);
     deploy_with_failed_migration(&mut bed, web, job, "web:2");
-    assert_eq!(roll_back_and_wake(&mut bed, web, 0), [1, 0, 0]);
-    assert_eq!(roll_back_and_wake(&mut bed, web, 0), [1, 0, 0]);
-    assert_eq!(state(&bed, web), Some(UpdateState::RollbackPaused));
+    assert!(roll_back(&mut bed, web, 0) && roll_back(&mut bed, job, 0));
+    end_run(&mut bed, job, TaskState::Complete);
+    deploy_with_failed_migration(&mut bed, web, job, "web:2");
+    assert_eq!(woken(&mut bed, web)[1], 0);
+}
+
+#[test]
+fn a_sleeping_version_that_needs_a_failed_job_is_a_problem() {
+    let (bed, _, _) = asleep(false);
+    let problems = bed.problems(bed.now);
+    assert!(problems.iter().any(|it| it.details[0].contains("web is asleep and cannot start: it needs the job migrate")), "{problems:?}");
 }
 
 #[test]
