@@ -48,7 +48,7 @@ pub fn overview(view: &View, readings: &Readings, now: Timestamp) -> Vec<(Proble
         Condition::new(Rule::HistoryStopped, ("cluster", "history"), format!("the leader cannot record the history: {reason}"))
             .next("cluster top")
     }));
-    all.extend(readings.stalls.values().map(|stall| backups::stalled(stall, now)));
+    all.extend(readings.stalled_commands().map(|stall| backups::stalled(stall, now)));
     let mut problems =
         Vec::from_iter(condition::by_cause(&all).values().map(|group| (condition::merge(group), condition::affected(group))));
     problems.sort_by_key(|(problem, _)| (std::cmp::Reverse(problem.severity), problem.rule));

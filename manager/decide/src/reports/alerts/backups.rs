@@ -15,14 +15,25 @@ use crate::storage::backup::{BackupProblem, Concern, Coverage, urgent_problems};
 
 pub(super) fn conditions(view: &View, readings: &Readings, now: Timestamp) -> Vec<Condition> {
     let describe = |problem: BackupProblem| {
-        let stall = match &problem.concern {
-            Some(Concern::Overdue(_, Subject::Volume(key))) => readings.stalls.values().find(|stall| stall.volume == *key),
-            _ => None,
-        };
+        let cause = readings.cause_of(&problem, now);
         let explain = |condition: Condition, BackupProblem { what, fix, .. }| condition.details([what]).next(fix);
-        Some(stall.map(|stall| stall.describe(now)).into_iter().fold(condition(view, problem, now)?, explain))
+        Some(cause.into_iter().fold(condition(view, problem, now)?, explain))
     };
     urgent_problems(view, &Coverage::of(view)).into_iter().filter_map(describe).collect()
+}
+
+impl Readings {
+    /// Returns the commands that show no progress.
+    pub fn stalled_commands(&self) -> impl Iterator<Item = &StalledCommand> {
+        self.stalls.values().filter(|stall| stall.deadline.is_some())
+    }
+
+    /// Describes the command that keeps an overdue backup from ending.
+    #[must_use]
+    pub fn cause_of(&self, problem: &BackupProblem, now: Timestamp) -> Option<BackupProblem> {
+        let Some(Concern::Overdue(_, Subject::Volume(key))) = &problem.concern else { return None };
+        self.stalls.values().find(|stall| stall.volume == *key).map(|stall| stall.describe(now))
+    }
 }
 
 /// A slow command is not a failure, so this opens no alert before the operation has failed.
@@ -35,9 +46,13 @@ impl StalledCommand {
     /// Returns the problem.
     #[must_use]
     pub fn describe(&self, now: Timestamp) -> BackupProblem {
-        let (Self { volume, setting, .. }, lasted, left) = (self, age(self.since, now), age(now, self.deadline));
+        let (Self { volume, setting, .. }, lasted) = (self, age(self.since, now));
+        let state = match self.deadline {
+            Some(deadline) => format!("has shown no progress for {lasted}, and times out in {}", age(now, deadline)),
+            None => format!("has been running for {lasted}"),
+        };
         BackupProblem {
-            what: format!("the `{setting}` of volume {volume} has shown no progress for {lasted}, and times out in {left}"),
+            what: format!("the `{setting}` of volume {volume} {state}"),
             fix: "if it hangs, correct it in `x-backup`, then run: cluster deploy".to_owned(),
             concern: None,
         }

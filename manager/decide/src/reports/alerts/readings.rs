@@ -81,17 +81,18 @@ impl RouteRecord {
     }
 }
 
-/// A user's command that holds up a backup, a restore or a restore test, because it shows no progress.
+/// A user's command that holds up a backup, a restore or a restore test, because it shows no progress or
+/// does not end.
 #[derive(Debug, Clone)]
 pub struct StalledCommand {
     /// The key of the volume.
     pub volume: String,
     /// The key of the command in `x-backup`.
     pub setting: &'static str,
-    /// The time of its last progress.
+    /// The time of its last progress, or of its start if it makes progress.
     pub since: Timestamp,
-    /// The time at which the operation fails.
-    pub deadline: Timestamp,
+    /// The time at which the operation fails, unless it makes progress. It is then a problem only if a backup is overdue.
+    pub deadline: Option<Timestamp>,
 }
 
 /// The recent measurements.

@@ -73,7 +73,7 @@ async fn capture(
     inventory::check_generations(&run.control.core, &Vec::from_iter(plan.volumes.iter().map(|(named, _)| named.id))).await?;
     let stored = store(run, plan.node, writers, source, Bytes::new());
     let backups = match dumped {
-        Some(named) => stall::watch(run, &planned, (&named.key(), "dump.command"), stored).await?,
+        Some(named) => stall::watch(run, &planned, (&named.key(), stall::DUMP_COMMAND), stored).await?,
         None => stored.await?,
     };
     if versions() != before {

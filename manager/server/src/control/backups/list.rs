@@ -64,7 +64,10 @@ pub(crate) async fn problems(
     const MAX_PROBLEMS: usize = 200;
     let (view, freshness) = core.read().await;
     let problems = backup::problems(&view).into_iter().take(MAX_PROBLEMS);
-    let problems = problems.map(|problem| {
+    let problems = problems.map(|mut problem| {
+        if let Some(cause) = core.readings().cause_of(&problem, core.clock.now()) {
+            (problem.what, problem.fix) = (format!("{}: {}", problem.what, cause.what), cause.fix);
+        }
         let words =
             problem.concern.map(|concern| concern.rule()).map(|(rule, severity)| (rule.word().to_owned(), severity.word().to_owned()));
         let (rule, severity) = words.unwrap_or_default();
@@ -76,7 +79,7 @@ pub(crate) async fn problems(
             .to_owned(),
         ..pb::BackupProblem::default()
     });
-    let stalls = Vec::from_iter(core.readings().stalls.values().map(|stall| stall.describe(core.clock.now())));
+    let stalls = Vec::from_iter(core.readings().stalled_commands().map(|stall| stall.describe(core.clock.now())));
     let stalls = stalls.into_iter().take(MAX_PROBLEMS).map(|backup::BackupProblem { what, fix, .. }| pb::BackupProblem {
         what,
         fix,

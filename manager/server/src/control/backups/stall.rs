@@ -15,6 +15,8 @@ use super::run::{Run, STALL_TIMEOUT};
 
 /// How long a command may show no progress before it is listed.
 const GRACE_PERIOD: Duration = Duration::from_secs(60);
+/// The setting of the one command that can make progress without end.
+pub(super) const DUMP_COMMAND: &str = "dump.command";
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Removes an operation from the list of stalled commands when it is dropped.
@@ -36,7 +38,7 @@ pub(super) async fn watch<T>(
     run.activity(format!("running the `{setting}` of volume {volume}"));
     tokio::select! {
         outcome = work => outcome,
-        reason = until_given_up(run, planned, volume, setting) => Err(failed(format!("the `{setting}` showed no progress{reason}"))),
+        reason = until_given_up(run, planned, volume, setting) => Err(failed(format!("the `{setting}` {reason}"))),
     }
 }
 
@@ -47,23 +49,32 @@ pub(super) fn is_corrected(run: &Run, planned: &View, volume: &str) -> bool {
 
 /// Returns the end of the sentence that says why the command is given up.
 async fn until_given_up(run: &Run, planned: &View, volume: &str, setting: &'static str) -> String {
-    let core = &run.control.core;
+    let (core, _listing) = (&run.control.core, Listing(run));
+    let started = core.clock.now();
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
-        let since = run.progressed();
-        let _listing = Listing(run);
-        while run.progressed() == since && core.clock.now().since(since) >= GRACE_PERIOD {
-            if is_corrected(run, planned, volume) {
-                return ", and was then changed or removed".to_owned();
-            }
-            if core.clock.now().since(since) >= STALL_TIMEOUT {
-                return format!(" for {} minutes", STALL_TIMEOUT.as_secs() / 60);
-            }
-            let stall = StalledCommand { volume: volume.to_owned(), setting, since, deadline: since.plus(STALL_TIMEOUT) };
-            core.readings().stalls.insert(run.id(), stall);
-            tokio::time::sleep(CHECK_INTERVAL).await;
+        let (now, progressed) = (core.clock.now(), run.progressed());
+        let is_stalled = now.since(progressed) >= GRACE_PERIOD;
+        let is_long_dump = setting == DUMP_COMMAND && now.since(started) >= GRACE_PERIOD;
+        if is_stalled && is_corrected(run, planned, volume) {
+            return "showed no progress, and was then changed or removed".to_owned();
         }
+        if is_long_dump && dump_command(planned, volume) != dump_command(&run.view(), volume) {
+            return "was changed or removed before it had ended".to_owned();
+        }
+        if now.since(progressed) >= STALL_TIMEOUT {
+            return format!("showed no progress for {} minutes", STALL_TIMEOUT.as_secs() / 60);
+        }
+        let (since, deadline) = if is_stalled { (progressed, Some(progressed.plus(STALL_TIMEOUT))) } else { (started, None) };
+        match is_stalled || is_long_dump {
+            true => core.readings().stalls.insert(run.id(), StalledCommand { volume: volume.to_owned(), setting, since, deadline }),
+            false => core.readings().stalls.remove(&run.id()),
+        };
     }
+}
+
+fn dump_command(view: &View, volume: &str) -> Option<Vec<String>> {
+    Some(commands(view, volume)?.0?.command)
 }
 
 fn commands(view: &View, volume: &str) -> Option<(Option<DumpCommands>, Option<Vec<String>>)> {
