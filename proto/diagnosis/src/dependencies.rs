@@ -59,7 +59,8 @@ pub(crate) fn follow(replica: &Replica<'_>, mut finding: Finding, dependents: &[
         (finding.severity, finding.attention) = (Severity::Failing, root.attention);
     }
     let is_updated = service.service.update.as_ref().is_some_and(|update| update.state == UpdateState::Updating && update.base.0 > 0);
-    if is_updated && root.kind == FindingKind::JobFailed {
+    let is_down = || root.kind == FindingKind::JobRunning && snapshot.serving(service).next().is_none();
+    if is_updated && (root.kind == FindingKind::JobFailed || is_down()) {
         finding = finding.with_step("to serve without the job, return to the previous revision", service.rollback_command());
     }
     Finding { root_cause: Some(Box::new(root)), ..finding }
@@ -91,6 +92,15 @@ pub(crate) fn attribute(snapshot: &Snapshot, service: &ServiceFacts, diagnosis: 
             |root: Box<Finding>| format!("Its clients may fail all the same: it needs {}, which {}.", root.service, root.kind.predicate());
         healthy.evidence.extend(dependency().map(risk));
     }
+    let required = service.spec().depends_on.iter().filter(|dependency| dependency.condition == DependencyCondition::Healthy);
+    if diagnosis.health == Health::Sleeping
+        && service.spec().mode.tasks() == Some(0)
+        && let Some(root) = required.filter_map(|dependency| snapshot.service(&dependency.service)).find_map(outage)
+    {
+        diagnosis.findings.retain(|finding| finding.kind != FindingKind::ScaledToZero);
+        diagnosis.findings.insert(0, cannot_wake(service, root));
+        diagnosis.health = Health::Degraded;
+    }
     for finding in diagnosis.findings.iter_mut().filter(|finding| finding.severity == Severity::Failing) {
         finding.root_cause = match finding.kind {
             Crashing | Exited | JobFailed | LogPattern | NotReady | Unhealthy | UpdatePaused => dependency(),
@@ -105,6 +115,12 @@ pub(crate) fn attribute(snapshot: &Snapshot, service: &ServiceFacts, diagnosis: 
         let root = finding.root_cause.iter();
         finding.evidence.extend(root.map(|root| format!("The likely cause is that {} {}.", root.service, root.kind.predicate())));
     }
+}
+
+fn cannot_wake(service: &ServiceFacts, root: Box<Finding>) -> Finding {
+    let summary = format!("{} is asleep and cannot start: it needs {}, which {}.", service.name(), root.service, root.kind.predicate());
+    let finding = Finding::new(FindingKind::Dependency, Severity::Failing, service.name(), summary);
+    Finding { root_cause: Some(root), ..finding.with_attention(Attention::Problem) }
 }
 
 /// Returns whether a service may miss one that a user has stopped. It has been deployed without a neighbor that

@@ -126,7 +126,8 @@ impl Replica<'_> {
     }
 
     /// Makes a problem of a wait that lasts too long, whatever it is for. A silent node is marked as down
-    /// in time, a closed port has its own deadline, and a user has started the move of a volume.
+    /// in time, a closed port has its own deadline, and a user has started the move of a volume. A replica that has
+    /// run before is down while it waits for a dependency.
     fn limit_wait(&self, finding: Finding, outage: Option<Duration>) -> Finding {
         match finding.kind {
             FindingKind::NotReady if finding.severity == Severity::Failing && outage.is_some() => finding.with_attention(Attention::Alert),
@@ -135,6 +136,9 @@ impl Replica<'_> {
             kind if self.is_overdue() && ![FindingKind::PortClosed, FindingKind::VolumeMoving].contains(&kind) => {
                 let waited = format!("It has not started in {}, which is more than its progress deadline.", duration(self.age()));
                 Finding { severity: Severity::Failing, attention: Attention::Alert, ..finding }.with_detail(waited)
+            }
+            FindingKind::Dependency if outage >= Some(START_GRACE) && self.earlier.iter().any(|task| task.life.ran.is_some()) => {
+                Finding { severity: Severity::Failing, attention: Attention::Alert, ..finding }
             }
             _ if outage.is_some_and(|length| length.max(self.age()) >= START_GRACE) => finding.with_attention(Attention::Problem),
             _ => finding,

@@ -178,6 +178,37 @@ fn a_dependency_chain_is_followed_to_its_root_cause() {
 }
 
 #[test]
+fn a_replica_that_has_run_is_down_while_it_waits_for_a_running_job() {
+    let mut cluster = cluster();
+    cluster.add_service("migrate");
+    cluster.end_job(1, 0, None);
+    cluster.stored(1).job.as_mut().unwrap().ended = None;
+    cluster.add_task(1, TaskState::Running).iteration = 1;
+    cluster.stored(0).meta.created = ago(500);
+    cluster.node_mut(1).status.state = NodeState::Down;
+    Arc::make_mut(&mut cluster.services[1].tasks[0]).node = Some(node_id(2));
+    cluster.add_task(0, TaskState::Running).desired = DesiredState::Shutdown;
+    cluster.add_pending(0, "waits for service migrate to complete");
+    assert_eq!(cluster.diagnosis().health, Health::Starting);
+    Arc::make_mut(&mut cluster.services[0].tasks[0]).life.ran = Some(ago(400));
+    assert_eq!((cluster.diagnosis().health, cluster.findings()[0].attention), (Health::Down, Attention::Alert));
+}
+
+#[test]
+fn a_sleeping_service_cannot_start_while_a_dependency_that_must_be_healthy_is_down() {
+    let mut cluster = cluster();
+    cluster.add_service("db");
+    cluster.add_task(1, TaskState::Running);
+    cluster.spec(0).set_autoscale(Some("0..2".parse().unwrap()));
+    cluster.spec(0).mode = ServiceMode::Replicated { replicas: 0 };
+    cluster.spec(0).depends_on = vec![Dependency { service: "db".to_owned(), condition: DependencyCondition::Healthy }];
+    assert_eq!(cluster.diagnosis().health, Health::Sleeping);
+    cluster.node_mut(1).status.state = NodeState::Down;
+    let Diagnosis { health, findings, .. } = cluster.diagnosis();
+    assert_eq!((health, findings.len(), findings[0].root().service.as_str()), (Health::Degraded, 1, "db"));
+}
+
+#[test]
 fn a_dependency_cycle_ends_the_chain() {
     let mut cluster = cluster();
     cluster.add_service("api");

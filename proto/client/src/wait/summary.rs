@@ -177,7 +177,8 @@ pub(super) fn paused(name: &str, update: &UpdateStatus, step: &ProgressUpdate) -
     };
     let all: Vec<String> = step.ended.iter().chain(&step.pending).cloned().collect();
     let failure = Failure::new("E0306", format!("{name} {}: {}", step.describe_count(), update.message)).exit(exit);
-    let back = if update.state.is_rollback() { String::new() } else { format!("     or roll back: cluster service rollback {name}") };
+    let back =
+        format!("     or {}: cluster service rollback {name}", if update.state.is_rollback() { "undo the rollback" } else { "roll back" });
     with_causes(failure, &all)
         .fix(format!("continue: cluster rollout resume {name}{back}"))
         .note("The update is paused. Tasks that it has already stopped are not restored.")
