@@ -6,7 +6,7 @@ use std::sync::Arc;
 use cluster_state::View;
 use cluster_types::{Dependency, DependencyCondition, Revision, Service, ServiceSpec, UpdateState, Version};
 
-use crate::queries::job_order::{awaited_job, follows_load};
+use crate::queries::job_order::{awaited_job, follows_load, reverted_job};
 
 /// Returns the spec version of a revision. Number 0 selects the newest revision that differs from
 /// the current spec in more than the task count, and is not a release that only canaries have run. It prefers one
@@ -35,11 +35,13 @@ pub fn find(view: &View, service: &Service, number: u64) -> Option<Version> {
     found.map(|revision| revision.spec_version)
 }
 
-/// Returns the job for which a rollback of an autoscaled service would wait. The service could then neither wake up
-/// nor grow.
+/// Returns a job without which a rollback must not start. Either it has been rolled back before it completed for that
+/// revision, or an autoscaled service would wait for it, and could then neither wake up nor grow.
 #[must_use]
 pub fn blocking_job<'v>(view: &'v View, service: &Service, to: Version) -> Option<&'v Service> {
-    awaited_job(view, service, view.spec(service.id, to).filter(|spec| follows_load(spec))?)
+    let revision = service.history.iter().find(|revision| revision.spec_version == to && revision.restores.is_none());
+    let awaited = || awaited_job(view, service, view.spec(service.id, to).filter(|spec| follows_load(spec))?);
+    revision.and_then(|revision| reverted_job(view, service, revision)).or_else(awaited)
 }
 
 /// Returns a service whose new release waits for a job. If the job were rolled back, its earlier version would

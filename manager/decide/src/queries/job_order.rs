@@ -4,7 +4,7 @@
 use std::ops::Range;
 
 use cluster_state::View;
-use cluster_types::{DependencyCondition, JobRun, JobStatus, Service, ServiceSpec, TaskState, Timestamp, Version};
+use cluster_types::{DependencyCondition, JobRun, JobStatus, Revision, Service, ServiceSpec, TaskState, Timestamp, Version};
 
 use crate::base::stale::needs_restart;
 
@@ -21,6 +21,23 @@ pub(crate) fn awaited_job<'v>(view: &'v View, service: &Service, spec: &'v Servi
         completed.any(|task| view.spec_of(task).is_some_and(|ran| ran.task == job.spec.task))
     };
     required_jobs(view, spec).find(|job| job.job.is_some() && !has_completed(job) && !has_passed(view, service, spec, job))
+}
+
+/// Returns a job that was deployed with a revision, never completed in that version, and has returned to an earlier
+/// one. That one satisfies the dependency, although it does not do what the revision needs.
+pub(crate) fn reverted_job<'v>(view: &'v View, service: &Service, revision: &Revision) -> Option<&'v Service> {
+    required_jobs(view, view.spec(service.id, revision.spec_version)?).find(|job| {
+        let container_of = |revision: &Revision| view.spec(job.id, revision.spec_version).map(|spec| &spec.task.container);
+        let container_at = |at: Timestamp| job.history.iter().rfind(|revision| revision.at <= at).and_then(container_of);
+        let (needed, current) = (container_at(revision.at), Some(&job.spec.task.container));
+        let runs = job.job.iter().flat_map(|status| &status.runs).filter(|run| run.iteration > 0 && container_at(run.started) == needed);
+        let mut runs = runs.peekable();
+        needed.is_some()
+            && needed != current
+            && job.history.iter().any(|earlier| earlier.at < revision.at && container_of(earlier) == current)
+            && runs.peek().is_some()
+            && runs.all(|run| run.outcome != JobRun::COMPLETED)
+    })
 }
 
 /// Returns whether a version of an autoscaled Compose service starts although the last run of a job has not

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cluster_types::{Cause, Service, Task, TaskState, UpdateState, UpdateStatus, Version};
+use cluster_types::{Cause, DesiredState, Service, Task, TaskState, UpdateState, UpdateStatus, Version};
 
 use super::job_order::{is_past_job, required_jobs};
 use crate::base::draft::Draft;
@@ -37,6 +37,16 @@ pub(crate) fn can_start_old(draft: &Draft<'_>, service: &Service, status: &Updat
 pub(crate) fn replacement_version(draft: &Draft<'_>, service: &Service, of: &Task) -> Version {
     let keeps_version = service.holds_canaries() || is_blocked(draft, service, of.spec_version);
     if keeps_version { of.spec_version } else { service.replacement_version(of) }
+}
+
+/// Returns whether a task of a running update cannot take over from an old one, because it waits for a dependency.
+/// The old one is then replaced beside it, unless both could end up writing to one volume.
+pub(crate) fn is_blocked_successor(draft: &Draft<'_>, service: &Service, (task, old): (&Arc<Task>, &Task)) -> bool {
+    let is_safe = || task.desired == DesiredState::Ready || service.spec.task.container.writable_volumes().next().is_none();
+    task.spec_version > old.spec_version
+        && awaits_dependency(draft, task)
+        && is_safe()
+        && replacement_version(draft, service, old) == old.spec_version
 }
 
 /// Returns whether an update to other containers began with more replicas than canaries, and has been neither

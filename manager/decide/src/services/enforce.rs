@@ -1,7 +1,7 @@
 //! Evicts tasks from nodes that can no longer run them: nodes that are down, removed or drained,
 //! and nodes that no longer satisfy a task's constraints, reservations or generic resources.
 //!
-//! This step only stops tasks; `orchestrate` replaces them without a restart delay. Paused nodes
+//! This step stops tasks, and `orchestrate` fills their slots without a restart delay. Paused nodes
 //! keep their tasks. Replicas on a reachable drained node are left to [`crate::services::migration`]. A task on
 //! a down node stays for as long as its service's `on_node_lost` policy allows, and is unaffected
 //! if the node returns in time. A replica that fits on no other node also stays. A task whose
@@ -13,8 +13,9 @@ use std::sync::Arc;
 use cluster_types::{Availability, Node, NodeId, NodeState, ObjectKey, Reservation, Service, ServiceMode, Task, TaskState};
 
 use crate::base::constraint;
-use crate::base::draft::Draft;
+use crate::base::draft::{Draft, NewTask};
 use crate::base::node_loss::replacement_time;
+use crate::queries::replacements::is_blocked_successor;
 use crate::schedule::{RescheduleCheck, RetainedInstances};
 
 /// Reconciles each node that changed or whose timer expired.
@@ -94,11 +95,21 @@ fn evict_tasks(draft: &mut Draft<'_>, node: NodeId, tasks: &[Arc<Task>], why: &s
     let mut moved = 0;
     let gone = draft.node(node).is_none();
     for task in tasks.iter().filter(|task| is_live(task) || is_abandoned(task, gone)) {
+        replace_beside_successor(draft, task);
         draft.stop(task);
         moved += 1;
     }
     if moved > 0 {
         draft.note(ObjectKey::Node(node), format!("the node {why}: replacing {moved} tasks"));
+    }
+}
+
+/// Replaces a replica whose slot has only one other task, which cannot take over. `orchestrate` sees a filled slot.
+fn replace_beside_successor(draft: &mut Draft<'_>, task: &Task) {
+    let Some(service) = draft.service(task.service).filter(|service| service.update.is_some() && task.slot > 0) else { return };
+    let others = Vec::from_iter(draft.view.tasks_of_slot(service.id, task.slot).filter(|other| other.id != task.id && is_live(other)));
+    if matches!(others[..], [new] if is_blocked_successor(draft, &service, (new, task))) {
+        draft.create_with_spec(&service, task.spec_version, NewTask { slot: task.slot, ..NewTask::running() });
     }
 }
 

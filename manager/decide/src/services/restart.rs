@@ -17,7 +17,7 @@ use cluster_types::{Change, DesiredState, ObjectKey, RestartCondition, Service, 
 use crate::base::constraint;
 use crate::base::draft::{Draft, NewTask};
 use crate::base::slots::{Slot, SlotKey};
-use crate::queries::replacements::{awaits_dependency, replacement_version};
+use crate::queries::replacements::{is_blocked_successor, replacement_version};
 
 /// Reconciles each service that changed or has a restart delay pending.
 pub(crate) fn step(draft: &mut Draft<'_>) {
@@ -70,16 +70,6 @@ fn restart_slot(draft: &mut Draft<'_>, service: &Service, slot: Slot<'_>, room: 
             replace(draft, service, last);
         }
     }
-}
-
-/// Returns whether a task of a running update cannot take over from an old one, because it waits for a dependency.
-/// The old one then restarts beside it, unless both could end up writing to one volume.
-fn is_blocked_successor(draft: &Draft<'_>, service: &Service, (task, old): (&Arc<Task>, &Task)) -> bool {
-    let is_safe = || task.desired == DesiredState::Ready || service.spec.task.container.writable_volumes().next().is_none();
-    task.spec_version > old.spec_version
-        && awaits_dependency(draft, task)
-        && is_safe()
-        && replacement_version(draft, service, old) == old.spec_version
 }
 
 /// Returns whether the policy allows a restart. It is evaluated at the time of the exit, so a

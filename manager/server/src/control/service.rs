@@ -114,7 +114,7 @@ async fn wake_for(core: &Core, view: &View, service: &Service, to: Version) -> R
 fn check_no_job_blocks(view: &View, service: &Service, to: Version) -> Result<(), ApiError> {
     let Some(job) = revision::blocking_job(view, service, to).map(|job| &job.spec.name) else { return Ok(()) };
     let (name, number) = (&service.spec.name, service.revision_of(to));
-    let message = format!("cannot roll `{name}` back to revision {number}: it cannot start before the job `{job}` has completed");
+    let message = format!("cannot roll `{name}` back to revision {number}: the job `{job}` has not completed for that revision");
     Err(ApiError::precondition(message)
         .hint(format!("correct the job and deploy again, or choose another revision: cluster service history {name}")))
 }

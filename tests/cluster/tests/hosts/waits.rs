@@ -98,8 +98,31 @@ fn a_sleeping_service_is_not_rolled_back_to_a_release_whose_migration_has_failed
     cluster(&lab, "service rollback app-shop");
     until_health(&lab, "app-shop", "sleeping");
     let refused = lab.try_run("m1", &["service", "rollback", "app-shop"]);
-    assert!(refused.code != 0 && refused.err.contains("before the job `app-migrate` has completed"), "{refused:?}");
+    assert!(refused.code != 0 && refused.err.contains("the job `app-migrate` has not completed"), "{refused:?}");
     assert_eq!(status_of(&lab, "shop.test"), "200");
+    assert_eq!(cluster(&lab, "exec app-shop sh -c 'echo $RELEASE'").trim(), "1");
+}
+
+#[test]
+fn the_old_version_survives_its_host_behind_a_failed_migration_and_stays_after_a_rollback() {
+    let mut lab = Lab::cluster(&["m1"], &["w1", "w2"]);
+    let project = Project::new(&lab, "app");
+    let deploy = |release: u8, command: &str| {
+        let common = format!("image: web, environment: [RELEASE={release}]");
+        let shop = "x-route: 'http://shop.test', deploy: {placement: {constraints: [node.role==worker]}}";
+        let order = "depends_on: {migrate: {condition: service_completed_successfully}}";
+        let migrate = format!("migrate: {{{common}, command: '{command}', restart: 'no'}}");
+        project.write("compose.yaml", &format!("services:\n  {migrate}\n  shop: {{{common}, {shop}, {order}}}"));
+        project.try_run(&lab, "m1", "deploy").code
+    };
+    cluster(&lab, "update --node-timeout 10s");
+    assert_eq!([deploy(1, "true"), deploy(2, "false")], [0, 7]);
+    let host = lab.running("m1", "app-shop")[0]["Node"].as_str().unwrap().to_owned();
+    lab.power_off(&host);
+    lab.until("the old version runs elsewhere", || lab.running("m1", "app-shop").iter().any(|task| task["Node"] != *host).then_some(()));
+    project.run_ok(&lab, "m1", "stack rollback --yes app");
+    let refused = lab.try_run("m1", &["service", "rollback", "app-shop"]);
+    assert!(refused.code != 0 && refused.err.contains("the job `app-migrate` has not completed"), "{refused:?}");
     assert_eq!(cluster(&lab, "exec app-shop sh -c 'echo $RELEASE'").trim(), "1");
 }
 

@@ -118,6 +118,7 @@ fn a_release_that_is_deployed_again_still_needs_its_migration() {
     deploy_with_failed_migration(&mut bed, web, job, "web:2");
     assert!(roll_back(&mut bed, web, 0) && roll_back(&mut bed, job, 0));
     end_run(&mut bed, job, TaskState::Complete);
+    assert!(!roll_back(&mut bed, web, 0), "the job's earlier version does not count");
     deploy_with_failed_migration(&mut bed, web, job, "web:2");
     assert_eq!(woken(&mut bed, web)[1], 0);
 }
@@ -138,4 +139,26 @@ fn a_replica_that_is_added_behind_a_failed_migration_runs_the_old_version() {
     bed.update(web, |spec| spec.mode = ServiceMode::Replicated { replicas: 2 });
     run_until(&mut bed, |bed| running(bed, web, "web:1").len() == 2);
     assert_eq!((running(&bed, web, "web:2").len(), state(&bed, web)), (0, Some(UpdateState::Updating)));
+}
+
+#[test]
+fn the_old_version_is_replaced_after_each_loss_of_its_node_while_the_update_waits() {
+    for order in [UpdateOrder::StartFirst, UpdateOrder::StopFirst] {
+        let (mut bed, mut web) = (Testbed::new(3), spec("web", 1));
+        (web.task.container.compose, web.update.order) = (Some(Box::default()), order);
+        let web = bed.create(1, web);
+        bed.settle();
+        bed.update(web, |spec| {
+            spec.task.container.image = "web:2".to_owned();
+            spec.depends_on = vec![Dependency { service: "migrate".to_owned(), condition: DependencyCondition::Completed }];
+        });
+        run_until(&mut bed, |bed| bed.wanted(web).len() == 2);
+        for _ in 0..2 {
+            bed.pass();
+            let node = running(&bed, web, "web:1").iter().find(|task| task.should_run()).unwrap().node;
+            bed.set_node(node.unwrap().bits(), NodeState::Down);
+            run_until(&mut bed, |bed| bed.wanted(web).iter().any(|task| task.status.is_serving() && task.node != node));
+        }
+        assert_eq!((bed.wanted(web).len(), running(&bed, web, "web:2").len(), state(&bed, web)), (2, 0, Some(UpdateState::Updating)));
+    }
 }
