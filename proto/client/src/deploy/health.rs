@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use cluster_compose::stack::Stack;
 use cluster_diagnosis::FindingKind;
-use cluster_types::{ServiceState, TaskId, TaskState, Timestamp};
+use cluster_types::{ContainerSpec, ServiceSpec, ServiceState, TaskId, TaskState, Timestamp};
 
 use super::aftermath;
 use crate::wait::progress::{BACKGROUND_PERIOD, WaitGoal};
@@ -25,7 +25,7 @@ pub(super) type Changed = BTreeMap<String, BTreeSet<TaskId>>;
 /// services that became unhealthy in the meantime.
 ///
 /// A service with tasks on a node that has a network failure is unhealthy, even though its tasks
-/// are running.
+/// are running. One that another change has given other containers meanwhile fails the deploy.
 pub(super) async fn await_healthy(
     client: &Client,
     stack: &Stack,
@@ -33,11 +33,31 @@ pub(super) async fn await_healthy(
     timeout: Option<Duration>,
     observer: WaitObserver<'_>,
 ) -> Result<(), Failure> {
+    let deployed = services_of(client, stack).await?;
     await_tasks(client, stack, changed, timeout, observer).await?;
-    let is_cut_off = |view: &ServiceView| view.has_failing_node() && stack.services.iter().any(|service| service.spec.name == view.name());
-    let Some(view) = client.all::<ServiceView>().await?.into_iter().find(is_cut_off) else { return Ok(()) };
+    let current = services_of(client, stack).await?;
+    let is_replaced =
+        |view: &&ServiceView| deployed.iter().any(|old| old.name() == view.name() && is_other_release(old.spec(), view.spec()));
+    if let Some(name) = current.iter().find(is_replaced).map(ServiceView::name) {
+        let failure =
+            Failure::new("E0305", format!("{name} does not run this release, because a rollback or another change has replaced it"));
+        return Err(failure.exit(Exit::RolledBack).fix(format!("see who changed it: cluster service history {name}")));
+    }
+    let Some(view) = current.iter().find(|view| view.has_failing_node()) else { return Ok(()) };
     let failure = Failure::new("E0301", format!("{} is deployed, but has tasks on a node with a network failure", view.name()));
     Err(view.warnings().fold(failure, Failure::cause).exit(Exit::Tasks).fix("find the cause: cluster doctor NODE"))
+}
+
+async fn services_of(client: &Client, stack: &Stack) -> Result<Vec<ServiceView>, Failure> {
+    let mut views = client.all::<ServiceView>().await?;
+    views.retain(|view| stack.services.iter().any(|service| service.spec.name == view.name()));
+    Ok(views)
+}
+
+/// Scaling, a restart and a new version of a secret or config leave the release as it is.
+fn is_other_release(deployed: &ServiceSpec, current: &ServiceSpec) -> bool {
+    let (deployed, current) = (&deployed.task.container, &current.task.container);
+    ContainerSpec { values: deployed.values.clone(), ..current.clone() } != *deployed
 }
 
 async fn await_tasks(

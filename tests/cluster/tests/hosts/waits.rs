@@ -104,6 +104,28 @@ fn a_sleeping_service_is_not_rolled_back_to_a_release_whose_migration_has_failed
 }
 
 #[test]
+fn a_waiting_deploy_fails_if_the_stack_is_rolled_back() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    let project = Project::new(&lab, "app");
+    let write = |release: u8, command: &str| {
+        let common = format!("image: web, stop_grace_period: 1s, environment: [RELEASE={release}]");
+        let order = "depends_on: {migrate: {condition: service_completed_successfully}}";
+        let migrate = format!("migrate: {{{common}, command: '{command}', restart: 'no'}}");
+        project.write("compose.yaml", &format!("services:\n  {migrate}\n  shop: {{{common}, {order}}}"));
+    };
+    write(1, "true");
+    project.run_ok(&lab, "m1", "deploy");
+    write(2, "sleep 9999");
+    let undone = std::thread::scope(|scope| {
+        let deploy = scope.spawn(|| project.try_run(&lab, "m1", "deploy"));
+        lab.until("the migration runs", || (!lab.running("m1", "app-migrate").is_empty()).then_some(()));
+        project.run_ok(&lab, "m1", "stack rollback --yes app");
+        deploy.join().unwrap()
+    });
+    assert!(undone.code == 8 && undone.err.contains("does not run this release"), "{undone:?}");
+}
+
+#[test]
 fn the_old_version_survives_its_host_behind_a_failed_migration_and_stays_after_a_rollback() {
     let mut lab = Lab::cluster(&["m1"], &["w1", "w2"]);
     let project = Project::new(&lab, "app");
