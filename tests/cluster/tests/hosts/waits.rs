@@ -15,6 +15,14 @@ fn status_of(lab: &Lab, host: &str) -> String {
     lab.shell("m1", &format!("curl -s -o /dev/null -w '%{{http_code}}' -H 'Host: {host}' http://127.0.0.1/")).out
 }
 
+/// Writes a file in which `shop` waits for a migration that runs `command`. `shop` has the further keys in `settings`.
+fn write_release(project: &Project, release: u8, command: &str, settings: &str) {
+    let common = format!("image: web, stop_grace_period: 1s, environment: [RELEASE={release}]");
+    let order = "depends_on: {migrate: {condition: service_completed_successfully}}";
+    let migrate = format!("migrate: {{{common}, command: '{command}', restart: 'no'}}");
+    project.write("compose.yaml", &format!("services:\n  {migrate}\n  shop: {{{common}, {order}, {settings}}}"));
+}
+
 #[test]
 fn a_deploy_during_an_outage_updates_the_replicas_that_run() {
     let mut lab = Lab::cluster(&["m1"], &["w1", "w2"]);
@@ -87,11 +95,7 @@ fn a_sleeping_service_is_not_rolled_back_to_a_release_whose_migration_has_failed
     let lab = Lab::cluster(&["m1"], &[]);
     let project = Project::new(&lab, "app");
     let deploy = |release: u8, command: &str| {
-        let common = format!("image: web, environment: [RELEASE={release}]");
-        let shop = "x-route: 'http://shop.test', x-autoscale: 0..2, x-sleep-after: 4s";
-        let order = "depends_on: {migrate: {condition: service_completed_successfully}}";
-        let migrate = format!("migrate: {{{common}, command: '{command}', restart: 'no'}}");
-        project.write("compose.yaml", &format!("services:\n  {migrate}\n  shop: {{{common}, {shop}, {order}}}"));
+        write_release(&project, release, command, "x-route: 'http://shop.test', x-autoscale: 0..2, x-sleep-after: 4s");
         project.try_run(&lab, "m1", "deploy").code
     };
     assert_eq!([deploy(1, "true"), deploy(2, "false"), deploy(3, "false")], [0, 7, 7]);
@@ -107,15 +111,9 @@ fn a_sleeping_service_is_not_rolled_back_to_a_release_whose_migration_has_failed
 fn a_waiting_deploy_fails_if_the_stack_is_rolled_back() {
     let lab = Lab::cluster(&["m1"], &[]);
     let project = Project::new(&lab, "app");
-    let write = |release: u8, command: &str| {
-        let common = format!("image: web, stop_grace_period: 1s, environment: [RELEASE={release}]");
-        let order = "depends_on: {migrate: {condition: service_completed_successfully}}";
-        let migrate = format!("migrate: {{{common}, command: '{command}', restart: 'no'}}");
-        project.write("compose.yaml", &format!("services:\n  {migrate}\n  shop: {{{common}, {order}}}"));
-    };
-    write(1, "true");
+    write_release(&project, 1, "true", "");
     project.run_ok(&lab, "m1", "deploy");
-    write(2, "sleep 9999");
+    write_release(&project, 2, "sleep 9999", "");
     let undone = std::thread::scope(|scope| {
         let deploy = scope.spawn(|| project.try_run(&lab, "m1", "deploy"));
         lab.until("the migration runs", || (!lab.running("m1", "app-migrate").is_empty()).then_some(()));
@@ -130,11 +128,7 @@ fn the_old_version_survives_its_host_behind_a_failed_migration_and_stays_after_a
     let mut lab = Lab::cluster(&["m1"], &["w1", "w2"]);
     let project = Project::new(&lab, "app");
     let deploy = |release: u8, command: &str| {
-        let common = format!("image: web, environment: [RELEASE={release}]");
-        let shop = "x-route: 'http://shop.test', deploy: {placement: {constraints: [node.role==worker]}}";
-        let order = "depends_on: {migrate: {condition: service_completed_successfully}}";
-        let migrate = format!("migrate: {{{common}, command: '{command}', restart: 'no'}}");
-        project.write("compose.yaml", &format!("services:\n  {migrate}\n  shop: {{{common}, {shop}, {order}}}"));
+        write_release(&project, release, command, "x-route: 'http://shop.test', deploy: {placement: {constraints: [node.role==worker]}}");
         project.try_run(&lab, "m1", "deploy").code
     };
     cluster(&lab, "update --node-timeout 10s");
