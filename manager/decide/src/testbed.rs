@@ -170,6 +170,14 @@ impl Testbed {
         id
     }
 
+    /// Creates a volume whose data is on a node.
+    pub(crate) fn create_volume(&mut self, number: u128, name: &str, node: u128) {
+        let content = NamedContent::Volume(Volume { node: Some(node_id(node)), ..Volume::default() });
+        let (id, name) = (NamedId::from_bits(3_000_000 + number), name.to_owned());
+        let named = Named { meta: Meta::default(), id, name, labels: BTreeMap::new(), author: Author::default(), content };
+        self.apply(vec![Change::Create(Object::Named(Arc::new(named)))]);
+    }
+
     pub(crate) fn view(&self) -> View {
         self.state.view()
     }

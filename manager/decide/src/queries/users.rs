@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use cluster_state::View;
 use cluster_types::compose::upload::COPY_LABEL;
-use cluster_types::{Author, Named, Node, NodeId, NodeLossPolicy, Service, ServiceId, ServiceSpec, Task};
+use cluster_types::{Author, Named, Node, NodeId, NodeLossPolicy, Service, ServiceId, ServiceSpec, Task, Volume};
 
 use crate::base::template::{self, TemplateContext};
 
@@ -25,6 +25,24 @@ pub fn may_use_volume(view: &View, spec: &ServiceSpec, name: &str) -> bool {
 /// Returns the services that can mount the volume `name`, whether or not they have tasks.
 pub fn services_using<'v>(view: &'v View, name: &str) -> impl Iterator<Item = &'v Arc<Service>> {
     view.services().filter(move |service| may_use_volume(view, &service.spec, name))
+}
+
+/// Returns whether a service has no task now, but gets one without a user's action: it sleeps, or it is a scheduled
+/// job between its runs. No pending task can show that it would be unable to start.
+pub(crate) fn is_awaiting_start(service: &Service) -> bool {
+    let spec = &service.spec;
+    match spec.schedule {
+        Some(_) => spec.mode.tasks().is_some_and(|tasks| tasks > 0) && service.job.as_ref().is_none_or(|job| !job.is_running()),
+        None => spec.mode.tasks() == Some(0) && spec.starts_on_request(),
+    }
+}
+
+/// Returns the volumes that bind all tasks of a service to a node, each with that node.
+pub(crate) fn bound_volumes<'v>(view: &'v View, spec: &'v ServiceSpec) -> impl Iterator<Item = (&'v Named, &'v Volume, &'v Node)> {
+    spec.task.container.volumes().flat_map(|mount| view.volumes_named(&mount.name)).filter_map(|named| {
+        let volume = named.content.volume().filter(|it| !it.each_node && it.options.is_empty())?;
+        Some((&**named, volume, &**view.node(volume.node?)?))
+    })
 }
 
 /// Returns whether any task of a service could write to the volume `name`.

@@ -55,6 +55,20 @@ pub fn overview(view: &View, readings: &Readings, now: Timestamp) -> Vec<(Proble
     problems
 }
 
+/// Returns the problem of an open alert with its current cause and advice. `current` is the [`overview`].
+#[must_use]
+pub fn as_of_now(announced: &Problem, current: &[(Problem, BTreeMap<String, FindingKind>)]) -> Problem {
+    if let Some((problem, _)) = current.iter().find(|(problem, _)| problem.key == announced.key) {
+        return Problem { severity: announced.severity, ..problem.clone() };
+    }
+    let is_part_of_another = current.iter().any(|(_, affected)| affected.contains_key(&announced.name));
+    let recovery = "This problem is no longer detected. The alert is resolved unless it returns soon.".to_owned();
+    Problem {
+        details: (!is_part_of_another).then_some(recovery).into_iter().chain(announced.details.clone()).collect(),
+        ..announced.clone()
+    }
+}
+
 /// Evaluates the rules that can open alerts.
 fn conditions(view: &View, readings: &Readings, now: Timestamp) -> Vec<Condition> {
     let mut all = nodes::conditions(view, readings, now);

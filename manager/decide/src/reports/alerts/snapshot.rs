@@ -7,7 +7,7 @@ use cluster_diagnosis::{Attention, Finding, FindingKind, Origin, ServiceFacts, S
 use cluster_state::View;
 use cluster_types::backup::Subject;
 use cluster_types::{
-    Availability, Named, NamedKind, NodeState, Service, ServiceId, ServiceSpec, ServiceState, Task, Timestamp, Version, stack_of,
+    Availability, Named, NamedKind, Node, NodeState, Service, ServiceId, ServiceSpec, ServiceState, Task, Timestamp, Version, stack_of,
 };
 
 use super::readings::Readings;
@@ -17,7 +17,7 @@ use crate::base::stale::needs_restart;
 use crate::queries::backups::repositories_of;
 use crate::queries::job_order::awaited_job;
 use crate::queries::targets::have_moved;
-use crate::queries::users::may_start_empty;
+use crate::queries::users::{bound_volumes, is_awaiting_start, may_start_empty};
 use crate::schedule::TaskExplainer;
 use crate::services::counts;
 use crate::storage::backup::volume_problems::{is_unreachable, remedy};
@@ -57,9 +57,9 @@ fn service_facts(view: &View, service: &Arc<Service>, readings: &Readings, now: 
     let (moved, served) = (outdated.iter().copied().filter(has_moved).collect(), readings.served_ports(service.id));
     let mut observed = thresholds::findings(view, service, readings, now);
     observed.extend(routing::findings(view, service, now));
-    if service.spec.mode.tasks() == Some(0) && service.spec.starts_on_request() {
+    if is_awaiting_start(service) {
         let obstacle = volume_obstacle(view, &service.spec).or_else(|| placement_obstacle(view, &service.spec));
-        observed.extend(obstacle.or_else(|| job_obstacle(view, service)));
+        observed.extend(obstacle.or_else(|| job_obstacle(view, service).filter(|_| !service.spec.mode.is_job())));
     }
     let (state, updated) = (ServiceState::of(service, counts), counts::updated_tasks(view, service));
     let activities = tasks.iter().filter_map(|task| Some((task.id, readings.activity(task.id)?))).collect();
@@ -76,33 +76,44 @@ pub fn inspected_tasks<'v>(view: &'v View, service: &Service) -> impl Iterator<I
     tasks.filter(|task| task.should_run() && task.status.is_serving()).map(Arc::as_ref)
 }
 
-/// Describes a volume that will keep a sleeping service from starting. It has no task that could show this.
+/// Reports that the next task of a sleeping service or a scheduled job will be unable to start.
+fn cannot_start(kind: FindingKind, spec: &ServiceSpec, reason: &str) -> Finding {
+    let name = &spec.name;
+    let subject = if spec.mode.is_job() { format!("The next run of the job {name}") } else { format!("{name} is asleep and") };
+    Finding::new(kind, Severity::Failing, name, format!("{subject} cannot start: {reason}.")).with_attention(Attention::Problem)
+}
+
+/// Describes a volume that will keep the next task from starting.
 fn volume_obstacle(view: &View, spec: &ServiceSpec) -> Option<Finding> {
-    spec.task.container.volumes().flat_map(|mount| view.volumes_named(&mount.name)).find_map(|named| {
-        let volume = named.content.volume().filter(|it| !it.each_node && it.options.is_empty() && it.moving.is_none())?;
-        let node = view.node(volume.node?)?;
-        let (host, is_down) = (&node.description.hostname, node.status.state == NodeState::Down);
-        let report = |state: &str| {
-            let summary = format!("{} is asleep and cannot start: its volume {} is on {host}, which is {state}.", spec.name, named.name);
-            Finding::new(FindingKind::VolumeUnavailable, Severity::Failing, &spec.name, summary).with_attention(Attention::Problem)
-        };
-        if is_down {
+    bound_volumes(view, spec).filter(|(_, volume, _)| volume.moving.is_none()).find_map(|(named, _, node)| {
+        let (name, host) = (&named.name, &node.description.hostname);
+        let report =
+            |state: &str| cannot_start(FindingKind::VolumeUnavailable, spec, &format!("its volume {name} is on {host}, which {state}"));
+        if node.status.state == NodeState::Down {
             let finding =
-                Finding { origin: Some(Origin::NodeDown(host.clone())), next: Vec::from_iter(remedy(view, named)), ..report("down") };
-            return (!may_start_empty(view, spec, &named.name)).then_some(finding);
+                Finding { origin: Some(Origin::NodeDown(host.clone())), next: Vec::from_iter(remedy(view, named)), ..report("is down") };
+            (!may_start_empty(view, spec, name)).then_some(finding)
+        } else if node.spec.availability == Availability::Drain {
+            let finding = report("is drained").with_step("move the volumes", format!("cluster node drain --move-volumes {host}"));
+            Some(finding.with_step("or end the drain", format!("cluster node update --availability active {host}")))
+        } else {
+            let target = usable_node(view, spec).filter(|_| !is_eligible(node, &spec.task.placement))?;
+            let command = format!("cluster volume move --to {} {name}", target.description.hostname);
+            Some(report("does not satisfy its placement constraints").with_step("move the volume", command))
         }
-        (node.spec.availability == Availability::Drain)
-            .then(|| report("drained").with_step("move the volumes", format!("cluster node drain --move-volumes {host}")))
     })
 }
 
-/// Describes a sleeping service whose constraints leave it no node to start on.
-fn placement_obstacle(view: &View, spec: &ServiceSpec) -> Option<Finding> {
+/// Returns an active node that satisfies the constraints of a service.
+fn usable_node<'v>(view: &'v View, spec: &ServiceSpec) -> Option<&'v Arc<Node>> {
     let mut active = view.nodes().filter(|node| node.status.state != NodeState::Down && node.spec.availability == Availability::Active);
-    (!active.any(|node| is_eligible(node, &spec.task.placement))).then(|| {
-        let summary = format!("{} is asleep and cannot start: no active node satisfies its placement constraints.", spec.name);
-        Finding::new(FindingKind::Unschedulable, Severity::Failing, &spec.name, summary)
-            .with_attention(Attention::Problem)
+    active.find(|node| is_eligible(node, &spec.task.placement))
+}
+
+/// Describes constraints that leave the next task no node to start on.
+fn placement_obstacle(view: &View, spec: &ServiceSpec) -> Option<Finding> {
+    usable_node(view, spec).is_none().then(|| {
+        cannot_start(FindingKind::Unschedulable, spec, "no active node satisfies its placement constraints")
             .with_step("see which nodes are down or drained", "cluster node ls")
             .with_step("show the constraints", format!("cluster service inspect --pretty {}", spec.name))
     })
@@ -111,9 +122,9 @@ fn placement_obstacle(view: &View, spec: &ServiceSpec) -> Option<Finding> {
 /// Describes a sleeping service whose version waits for a job that has failed.
 fn job_obstacle(view: &View, service: &Service) -> Option<Finding> {
     let has_failed = |job: &&Service| job.job.as_ref().is_some_and(|status| !status.is_running() && status.has_failed());
-    let (name, job) = (&service.spec.name, &awaited_job(view, service, &service.spec).filter(has_failed)?.spec.name);
-    let summary = format!("{name} is asleep and cannot start: it needs the job {job} to complete, but {job} has failed.");
-    let finding = Finding::new(FindingKind::Dependency, Severity::Failing, name, summary).with_attention(Attention::Problem);
+    let job = &awaited_job(view, service, &service.spec).filter(has_failed)?.spec.name;
+    let finding =
+        cannot_start(FindingKind::Dependency, &service.spec, &format!("it needs the job {job} to complete, but {job} has failed"));
     Some(finding.with_step("see why the job has failed", format!("cluster why {job}")))
 }
 

@@ -407,3 +407,32 @@ fn a_sleeping_service_without_a_node_to_start_on_is_a_problem() {
     let problems = cluster.problems();
     assert!(format!("{problems:?}").contains("web is asleep and cannot start"), "{problems:?}");
 }
+
+#[test]
+fn a_scheduled_job_whose_volume_is_on_an_unsuitable_node_is_a_problem_before_its_next_run() {
+    let mut bed = Testbed::new(2);
+    let mut spec = crate::testbed::with_volume("report", "data");
+    spec.mode = ServiceMode::ReplicatedJob { max_concurrent: 1, total: 1 };
+    spec.schedule = Some(Schedule { cron: "0 23 * * *".to_owned(), time_zone: "UTC".to_owned(), overlap: OverlapPolicy::Forbid });
+    bed.create_volume(1, "data", 1);
+    let job = bed.create(1, spec);
+    bed.settle();
+    assert_eq!(bed.problems(bed.now), []);
+    bed.update(job, |spec| on_node(spec, 2));
+    bed.settle();
+    let problems = bed.problems(bed.now);
+    assert!(
+        problems[0].details[0].starts_with("The next run of the job report cannot start: its volume data is on node-1"),
+        "{problems:?}"
+    );
+    assert_eq!(problems[0].next, "cluster volume move --to node-2 data");
+}
+
+#[test]
+fn an_open_alert_says_when_its_problem_has_ended() {
+    let mut bed = Testbed::new(2);
+    bed.set_node(2, NodeState::Down);
+    let during = overview(&bed.view(), &Readings::default(), bed.now);
+    assert_eq!(as_of_now(&during[0].0, &during), during[0].0);
+    assert!(as_of_now(&during[0].0, &[]).details[0].starts_with("This problem is no longer detected"));
+}

@@ -4,9 +4,11 @@
 use std::sync::Arc;
 
 use cluster_state::View;
-use cluster_types::{Named, NamedContent, NamedId, Node, NodeId, NodeState, Task, Timestamp, Volume};
+use cluster_types::{Named, NamedContent, NamedId, Node, NodeId, NodeState, ServiceSpec, Task, Timestamp, Volume};
 
+use crate::base::constraint::is_eligible;
 use crate::queries::file_copies;
+use crate::queries::users::{bound_volumes, is_awaiting_start, services_using};
 use crate::queries::volumes::hostname;
 use crate::schedule::{FilterFailure, failure_after_volume_move};
 
@@ -28,7 +30,9 @@ pub fn find_blocker(view: &View, now: Timestamp, volumes: &[Arc<Named>], to: &No
         fix: "check the nodes: cluster node ls".to_owned(),
     });
     let stays = || volumes.iter().find_map(|named| volume_blocker(view, named, to.id));
-    closed.or_else(stays).or_else(|| tasks_using(view, volumes).find_map(|task| task_blocker(view, now, task, &names, to.id)))
+    let of_tasks = || tasks_using(view, volumes).find_map(|task| task_blocker(view, now, task, &names, to.id));
+    let idle = || names.iter().flat_map(|name| services_using(view, name)).filter(|service| is_awaiting_start(service));
+    closed.or_else(stays).or_else(of_tasks).or_else(|| idle().find_map(|service| idle_blocker(view, &service.spec, &names, to)))
 }
 
 /// Returns the tasks that currently use any of the volumes.
@@ -115,6 +119,22 @@ fn task_blocker(view: &View, now: Timestamp, task: &Task, names: &[&str], to: No
     })
 }
 
+/// Returns why a service that has no task now could not start after the move.
+fn idle_blocker(view: &View, spec: &ServiceSpec, names: &[&str], to: &Node) -> Option<MoveBlocker> {
+    let (name, host) = (&spec.name, &to.description.hostname);
+    if !is_eligible(to, &spec.task.placement) {
+        return Some(MoveBlocker {
+            why: format!("{name} uses the volume and could no longer start: {host} does not satisfy its placement constraints"),
+            fix: format!("choose another node, or change the constraints first: cluster service inspect --pretty {name}"),
+        });
+    }
+    let (other, _, node) = bound_volumes(view, spec).find(|(other, _, node)| node.id != to.id && !names.contains(&other.name.as_str()))?;
+    Some(MoveBlocker {
+        why: format!("{name} also uses volume {}, which is on {}", other.name, node.description.hostname),
+        fix: format!("move them together: cluster volume move {} {} --to {host}", names.join(" "), other.name),
+    })
+}
+
 fn state(state: NodeState) -> &'static str {
     match state {
         NodeState::Unknown => "not connected yet",
@@ -129,7 +149,7 @@ mod tests {
     use cluster_types::*;
 
     use super::*;
-    use crate::testbed::{Testbed, node_id, spec};
+    use crate::testbed::{Testbed, node_id, spec, with_volume};
 
     #[test]
     fn blockers_of_a_volume_move_are_reported_before_any_task_stops() {
@@ -160,5 +180,26 @@ mod tests {
         assert_eq!(why(&bed, &["data", "logs"], to), Some(refused));
         bed.set_node(to.bits(), NodeState::Down);
         assert_eq!(why(&bed, &["data", "logs"], to), Some(format!("{there} is down")));
+    }
+
+    #[test]
+    fn a_move_must_not_strand_a_scheduled_job_between_its_runs() {
+        let mut bed = Testbed::new(3);
+        let mut spec = with_volume("report", "data");
+        spec.task.container.mounts.push(Mount { target: "/logs".to_owned(), ..with_volume("", "logs").task.container.mounts[0].clone() });
+        spec.mode = ServiceMode::ReplicatedJob { max_concurrent: 1, total: 1 };
+        spec.schedule = Some(Schedule { cron: "0 23 * * *".to_owned(), time_zone: "UTC".to_owned(), overlap: OverlapPolicy::Forbid });
+        spec.task.placement.constraints = vec!["node.hostname!=node-3".parse().unwrap()];
+        bed.create(1, spec);
+        bed.create_volume(1, "data", 1);
+        bed.create_volume(2, "logs", 1);
+        bed.settle();
+        let why = |names: &[&str], to| {
+            let view = bed.view();
+            let volumes: Vec<Arc<Named>> = names.iter().flat_map(|name| view.volumes_named(name).cloned()).collect();
+            find_blocker(&view, bed.now, &volumes, view.node(node_id(to)).unwrap()).map(|found| found.why).unwrap_or_default()
+        };
+        assert_eq!([why(&["data", "logs"], 2), why(&["data"], 2)], ["", "report also uses volume logs, which is on node-1"]);
+        assert!(why(&["data", "logs"], 3).ends_with("node-3 does not satisfy its placement constraints"));
     }
 }

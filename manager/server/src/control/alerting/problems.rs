@@ -5,7 +5,6 @@ use std::cell::LazyCell;
 use cluster_api::{ApiError, pb};
 use cluster_decide::reports::alerts;
 use cluster_types::NamedKind;
-use cluster_types::alert::Problem;
 
 use crate::control::named;
 use crate::core::{Core, Freshness};
@@ -37,9 +36,8 @@ pub(super) async fn list_alerts(core: &Core, request: pb::ListNamedRequest) -> R
         let stored = view.named_by_name(NamedKind::Alert, &item.name).and_then(|named| named.content.alert());
         if let (Some(pb::named::Content::Alert(alert)), Some(stored)) = (&mut item.content, stored) {
             alert.is_silenced = alerts::is_silenced(&view, &stored.problem, now);
-            let found = stored.resolved.is_none().then(|| current.iter().find(|(problem, _)| problem.key == stored.problem.key));
-            if let Some((problem, _)) = found.flatten() {
-                alert.problem = Some(Problem { severity: stored.problem.severity, ..problem.clone() }.into());
+            if stored.resolved.is_none() {
+                alert.problem = Some(alerts::as_of_now(&stored.problem, &current).into());
             }
         }
     }
