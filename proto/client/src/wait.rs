@@ -82,6 +82,11 @@ pub async fn wait(client: &Client, goals: Vec<WaitGoal>, timeout: Option<Duratio
     Ok(())
 }
 
+/// Returns the error for a service that no longer exists.
+pub(crate) fn removed(name: &str) -> Failure {
+    Failure::new("E0304", format!("{name} was removed before it was ready")).exit(Exit::NotFound)
+}
+
 /// Formats a warning about a service as one line.
 pub fn service_warning(name: &str, warning: &str) -> String {
     format!("warning: {name}: {}", warning.lines().collect::<Vec<_>>().join("; "))
@@ -111,11 +116,11 @@ impl Waiter<'_> {
         result.map(drop)
     }
 
-    /// Returns whether the service has recovered or has been removed.
+    /// Returns whether the service has recovered or has been removed. Scaling it to zero is no recovery.
     async fn has_changed(mut self) -> bool {
         let (name, elapsed) = (self.progress.name().to_owned(), self.started.elapsed());
         match self.poll(&name, elapsed).await {
-            Ok(step) => matches!(step.verdict, WaitOutcome::Reached | WaitOutcome::Finished(..)),
+            Ok(step) => step.verdict == WaitOutcome::Reached && step.goal > 0 || matches!(step.verdict, WaitOutcome::Finished(..)),
             Err(failure) => failure.exit == Exit::NotFound,
         }
     }
@@ -175,9 +180,7 @@ impl Waiter<'_> {
                 })
             }
             Err(failure) if failure.exit == Exit::Unavailable => Ok(self.progress.observe_unavailable(&failure)),
-            Err(failure) if failure.exit == Exit::NotFound => {
-                Err(Failure::new("E0304", format!("{name} was removed before it was ready")).exit(Exit::NotFound))
-            }
+            Err(failure) if failure.exit == Exit::NotFound => Err(removed(name)),
             Err(failure) => Err(failure),
         }
     }

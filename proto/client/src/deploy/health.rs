@@ -11,7 +11,7 @@ use cluster_types::{ContainerSpec, ServiceSpec, ServiceState, TaskId, TaskState,
 
 use super::aftermath;
 use crate::wait::progress::{BACKGROUND_PERIOD, WaitGoal};
-use crate::wait::{WaitEvent, WaitObserver, wait};
+use crate::wait::{WaitEvent, WaitObserver, removed, wait};
 use crate::{Client, Exit, Failure, ServiceView, TaskView};
 
 /// How long the replacement for a failed task must run before it counts as healthy.
@@ -25,7 +25,7 @@ pub(super) type Changed = BTreeMap<String, BTreeSet<TaskId>>;
 /// services that became unhealthy in the meantime.
 ///
 /// A service with tasks on a node that has a network failure is unhealthy, even though its tasks
-/// are running. One that another change has given other containers meanwhile fails the deploy.
+/// are running. One that another change has given other containers, routes or ports meanwhile fails the deploy.
 pub(super) async fn await_healthy(
     client: &Client,
     stack: &Stack,
@@ -56,8 +56,8 @@ async fn services_of(client: &Client, stack: &Stack) -> Result<Vec<ServiceView>,
 
 /// Scaling, a restart and a new version of a secret or config leave the release as it is.
 fn is_other_release(deployed: &ServiceSpec, current: &ServiceSpec) -> bool {
-    let (deployed, current) = (&deployed.task.container, &current.task.container);
-    ContainerSpec { values: deployed.values.clone(), ..current.clone() } != *deployed
+    let container = ContainerSpec { values: deployed.task.container.values.clone(), ..current.task.container.clone() };
+    (&container, &current.routes, &current.ports) != (&deployed.task.container, &deployed.routes, &deployed.ports)
 }
 
 async fn await_tasks(
@@ -107,7 +107,7 @@ async fn goals(client: &Client, stack: &Stack, mut changed: Changed, awaited: &B
         let (name, background) = (service.spec.name.clone(), service.is_background_job);
         let view = match views.remove(&name) {
             Some(view) => view,
-            None => client.one::<ServiceView>(&name).await?,
+            None => client.one(&name).await.map_err(|failure| if failure.exit == Exit::NotFound { removed(&name) } else { failure })?,
         };
         let version = view.service.spec_version;
         if let Some(ended) = changed.remove(&name) {

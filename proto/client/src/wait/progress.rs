@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use cluster_types::outcome::RECONCILE_GRACE_PERIOD;
-use cluster_types::{RolloutOutcome, RolloutReport, RolloutScope, Task, TaskId, TaskState, Timestamp, UpdateState, Version};
+use cluster_types::{Cause, RolloutOutcome, RolloutReport, RolloutScope, Task, TaskId, TaskState, Timestamp, UpdateState, Version};
 
 use super::{service_warning as warning, summary};
 use crate::{Failure, ServiceView, TaskView, format_elapsed, rfc3339};
@@ -59,6 +59,10 @@ pub struct Progress {
     stuck: Option<Duration>,
     /// Whether a dependency of this service is still being waited for.
     waits: bool,
+    /// Whether all tasks without a node were waiting for a dependency in the last poll.
+    awaits_dependency: bool,
+    /// Whether the change had tasks to start, and had not succeeded, when the service last had replicas.
+    is_untested: bool,
     /// The elapsed time since which all desired tasks have been serving while no update has started
     /// for this change.
     idle: Option<Duration>,
@@ -156,6 +160,8 @@ impl Progress {
             ran: BTreeMap::new(),
             stuck: None,
             waits: false,
+            awaits_dependency: false,
+            is_untested: false,
             idle: None,
             counted: None,
             in_background: None,
@@ -234,6 +240,11 @@ impl Progress {
             ProgressUpdate { running, goal, unit, old, lines, warnings, now, remark, pending, ended, wrote, ..ProgressUpdate::default() };
         let is_stuck = report.outcome == RolloutOutcome::Unschedulable && !self.waits;
         self.stuck = is_stuck.then(|| self.stuck.unwrap_or(elapsed));
+        let mut unplaced = wanted.iter().map(|view| &view.task.status).filter(|status| status.placement_error().is_some());
+        self.awaits_dependency = unplaced.all(|status| matches!(status.cause(), Some(Cause::Dependency(_))));
+        if goal > 0 {
+            self.is_untested = self.goal.floor.is_some() && report.outcome != RolloutOutcome::Succeeded;
+        }
         step.verdict = self.verdict(service, report, &step, elapsed).unwrap_or_default();
         self.blind = false;
         step
@@ -268,6 +279,9 @@ impl Progress {
                     format!("{name} is still running, and continues in the background"),
                     Some("note: it is not restarted when it exits; to keep it running, set `restart: always`".to_owned()),
                 )
+            }
+            RolloutOutcome::Succeeded if self.is_untested && view.spec().mode.tasks() == Some(0) && !view.spec().starts_on_request() => {
+                WaitOutcome::Failed(summary::untested(name))
             }
             RolloutOutcome::Succeeded => WaitOutcome::Reached,
             RolloutOutcome::Failing => WaitOutcome::Failed(summary::failing(name, step)),
@@ -307,7 +321,7 @@ impl Progress {
     /// timeout.
     pub fn timeout_failure(&self, step: &ProgressUpdate, elapsed: Duration) -> Failure {
         let name = &self.goal.name;
-        if !step.pending.is_empty() {
+        if !step.pending.is_empty() && !self.awaits_dependency {
             summary::unplaceable(name, (step.running, step.goal), &step.pending)
         } else if !step.ended.is_empty() {
             summary::failing(name, step)

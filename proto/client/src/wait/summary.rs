@@ -129,6 +129,14 @@ pub(super) fn without_canary(name: &str) -> Failure {
         .fix(format!("see the cause and the next step: cluster why {name}"))
 }
 
+/// Returns the error for a service that was scaled to zero before its new tasks had proved that they work.
+pub(super) fn untested(name: &str) -> Failure {
+    Failure::new("E0301", format!("{name} was scaled to zero before its new version had become healthy"))
+        .exit(Exit::Tasks)
+        .fix(format!("return to the version that worked: cluster service rollback {name}"))
+        .note("The change is still in effect. If you scale the service up, it runs the new version, and is not rolled back automatically.")
+}
+
 /// Returns the error for tasks that keep failing.
 pub(super) fn failing(name: &str, step: &ProgressUpdate) -> Failure {
     tasks_failed(name, step).note("The change is still in effect, and the managers keep retrying.")

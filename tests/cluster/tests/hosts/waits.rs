@@ -185,3 +185,32 @@ fn the_advice_about_the_volume_of_a_sleeping_service_works() {
     cluster(&lab, stop);
     assert_eq!(lab.list("m1", &["service", "ls"])[0]["Health"], "stopped");
 }
+
+#[test]
+fn a_waiting_deploy_does_not_succeed_if_its_service_is_stopped_or_a_route_is_replaced() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    let project = Project::new(&lab, "app");
+    let write = |command: &str| {
+        let web = format!("web: {{image: web, stop_grace_period: 1s, x-route: 'http://web.test', command: [sh, -c, '{command}']}}");
+        project.write("compose.yaml", &format!("services:\n  api: {{image: web, x-route: 'http://api.test'}}\n  {web}"));
+    };
+    let deploy_during = |interfere: &dyn Fn()| {
+        std::thread::scope(|scope| {
+            let deploy = scope.spawn(|| project.try_run(&lab, "m1", "deploy"));
+            lab.until_running("m1", "app-web", 2);
+            interfere();
+            deploy.join().unwrap()
+        })
+    };
+    write("exec serve");
+    project.run_ok(&lab, "m1", "deploy");
+    write("until [ -e /tmp/go ]; do sleep 0.2; done; exec serve");
+    let replaced = deploy_during(&|| {
+        cluster(&lab, "service update --route-add http://other.test app-api");
+        cluster(&lab, "exec --all app-web sh -c 'mkdir -p /tmp; touch /tmp/go'");
+    });
+    assert!(replaced.code == 8 && replaced.err.contains("app-api does not run this release"), "{replaced:?}");
+    write("sleep 9999");
+    let stopped = deploy_during(&|| drop(cluster(&lab, "scale app-web=0")));
+    assert!(stopped.code == 7 && stopped.err.contains("app-web was scaled to zero"), "{stopped:?}");
+}
