@@ -92,10 +92,14 @@ pub(crate) fn attribute(snapshot: &Snapshot, service: &ServiceFacts, diagnosis: 
             |root: Box<Finding>| format!("Its clients may fail all the same: it needs {}, which {}.", root.service, root.kind.predicate());
         healthy.evidence.extend(dependency().map(risk));
     }
-    let required = service.spec().depends_on.iter().filter(|dependency| dependency.condition == DependencyCondition::Healthy);
+    // A service that is down may still have a task that counts as started, but one that is stopped has none.
+    let required = service.spec().depends_on.iter().filter_map(|dependency| {
+        let other = snapshot.service(&dependency.service)?;
+        (dependency.condition == DependencyCondition::Healthy || other.spec().mode.tasks() == Some(0)).then_some(other)
+    });
     if diagnosis.health == Health::Sleeping
         && service.spec().mode.tasks() == Some(0)
-        && let Some(root) = required.filter_map(|dependency| snapshot.service(&dependency.service)).find_map(outage)
+        && let Some(root) = required.into_iter().find_map(outage)
     {
         diagnosis.findings.retain(|finding| finding.kind != FindingKind::ScaledToZero);
         diagnosis.findings.insert(0, cannot_wake(service, root));

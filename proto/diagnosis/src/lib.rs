@@ -111,6 +111,10 @@ fn diagnose_within(snapshot: &Snapshot, service: &ServiceFacts, focus: &Focus, d
         findings.extend(lifecycle::update(snapshot, service));
     }
     findings.extend(traffic::findings(snapshot, service, focus));
+    // A request does not start a sleeping service that has one of these obstacles.
+    if findings.iter().any(|it| matches!(it.kind, FindingKind::VolumeUnavailable | FindingKind::Unschedulable | FindingKind::Dependency)) {
+        findings.retain(|finding| finding.kind != FindingKind::ScaledToZero);
+    }
     // A long wait is the cause of an outage as soon as clients suffer from it.
     if available == 0 && findings.iter().any(|finding| finding.kind == FindingKind::RequestsFailing) {
         for wait in findings.iter_mut().filter(|finding| (finding.severity, finding.attention) == (Severity::Waiting, Attention::Problem)) {

@@ -90,12 +90,17 @@ fn volume_obstacle(view: &View, spec: &ServiceSpec) -> Option<Finding> {
         let report =
             |state: &str| cannot_start(FindingKind::VolumeUnavailable, spec, &format!("its volume {name} is on {host}, which {state}"));
         if node.status.state == NodeState::Down {
-            let finding =
-                Finding { origin: Some(Origin::NodeDown(host.clone())), next: Vec::from_iter(remedy(view, named)), ..report("is down") };
+            let mut finding = report("is down").with_step(format!("start {host}, or check whether it is back"), "cluster node ls");
+            finding.origin = Some(Origin::NodeDown(host.clone()));
+            finding.next.splice(0..0, remedy(view, named));
             (!may_start_empty(view, spec, name)).then_some(finding)
         } else if node.spec.availability == Availability::Drain {
             let finding = report("is drained").with_step("move the volumes", format!("cluster node drain --move-volumes {host}"));
             Some(finding.with_step("or end the drain", format!("cluster node update --availability active {host}")))
+        } else if node.spec.availability == Availability::Pause {
+            Some(
+                report("is paused").with_step("let the node take tasks again", format!("cluster node update --availability active {host}")),
+            )
         } else {
             let target = usable_node(view, spec).filter(|_| !is_eligible(node, &spec.task.placement))?;
             let command = format!("cluster volume move --to {} {name}", target.description.hostname);

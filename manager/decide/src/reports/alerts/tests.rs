@@ -436,3 +436,22 @@ fn an_open_alert_says_when_its_problem_has_ended() {
     assert_eq!(as_of_now(&during[0].0, &during), during[0].0);
     assert!(as_of_now(&during[0].0, &[]).details[0].starts_with("This problem is no longer detected"));
 }
+
+#[test]
+fn a_sleeping_service_with_a_volume_on_a_paused_node_or_a_stopped_dependency_is_a_problem() {
+    let (mut bed, mut web) = (Testbed::new(2), crate::testbed::with_volume("web", "data"));
+    with_route(&mut web);
+    web.set_autoscale(Some("0..2".parse().unwrap()));
+    web.mode = ServiceMode::Replicated { replicas: 0 };
+    web.depends_on = vec![Dependency { service: "db".to_owned(), condition: DependencyCondition::Started }];
+    bed.create_volume(1, "data", 1);
+    let (_, db) = (bed.create(1, web), bed.create(2, spec("db", 1)));
+    bed.settle();
+    assert_eq!(bed.problems(bed.now), []);
+    bed.update_node(1, |node| node.availability = Availability::Pause);
+    assert_eq!(bed.problems(bed.now)[0].next, "cluster node update --availability active node-1");
+    bed.update_node(1, |node| node.availability = Availability::Active);
+    bed.update(db, |spec| spec.mode = ServiceMode::Replicated { replicas: 0 });
+    bed.settle();
+    assert_eq!(bed.problems(bed.now)[0].next, "cluster service scale db=1");
+}
