@@ -56,7 +56,7 @@ pub use place::place;
 pub(crate) use replace_check::fits_instead;
 pub(crate) use reschedule_check::RescheduleCheck;
 pub use service_stats::ServiceStats;
-pub use why::{Explanation, NodeExplanation, NodeVerdict, Score, SpreadLevel, Subject, failure_after_volume_move, why};
+pub use why::{Explanation, NodeExplanation, NodeVerdict, Score, SpreadLevel, Subject, failure_after_volume_move, wait_after_stop, why};
 
 /// The minimum interval between updates of an unschedulable reason. A reason includes free amounts,
 /// which change with every task that starts or stops.

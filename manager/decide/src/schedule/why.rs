@@ -11,7 +11,6 @@ use cluster_state::View;
 use cluster_types::{BlockOwner, NetworkId, NodeId, ServiceId, ServiceSpec, Task, TaskId, TaskState, Timestamp, Version};
 
 use super::filters::{FilterFailure, TaskRequirements};
-use super::is_pending;
 use super::node_set::{NodeCapacity, NodeSet};
 use super::place::ranks;
 use super::rank::free_share;
@@ -19,6 +18,7 @@ use super::service_stats::ServiceStats;
 use super::spread::{Branches, SortKey};
 use super::suggestions::suggest;
 use super::volumes::{PlacedVolumes, TaskVolumes};
+use super::{dependency, is_pending};
 use crate::Dirty;
 use crate::base::constraint;
 use crate::base::draft::Draft;
@@ -155,6 +155,14 @@ pub fn failure_after_volume_move(view: &View, now: Timestamp, task: &Task, volum
     let (fleet, stats) = case.load_nodes(&draft);
     let place = fleet.find(node)?;
     case.demand.first_failure(&fleet.rooms[place], case.count(stats.tasks[place]))
+}
+
+/// Returns the dependency that the replacement of a task would wait for if the task were stopped now.
+#[must_use]
+pub fn wait_after_stop(view: &View, now: Timestamp, task: &Task) -> Option<String> {
+    let (spec, dirty) = (&view.service(task.service)?.spec, Dirty::default());
+    let draft = Draft::new(view, now, 0, &dirty);
+    dependency::unmet(&draft, task.service, spec).filter(|_| !dependency::is_restart(&draft, spec, task)).map(|obstacle| obstacle.text)
 }
 
 impl NodeExplanation {

@@ -10,7 +10,7 @@ use crate::base::constraint::is_eligible;
 use crate::queries::file_copies;
 use crate::queries::users::{bound_volumes, is_awaiting_start, services_using};
 use crate::queries::volumes::hostname;
-use crate::schedule::{FilterFailure, failure_after_volume_move};
+use crate::schedule::{FilterFailure, failure_after_volume_move, wait_after_stop};
 
 /// The reason why a move is impossible, and a remedy.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -100,6 +100,12 @@ fn task_blocker(view: &View, now: Timestamp, task: &Task, names: &[&str], to: No
             task.node.map(|node| hostname(view, node)).unwrap_or_default()
         );
         return Some(MoveBlocker { why, fix: format!("remove the service first: cluster service rm {}", spec.name) });
+    }
+    if let Some(wait) = wait_after_stop(view, now, task) {
+        return Some(MoveBlocker {
+            why: format!("{name} uses the volume, and would not start again after the move: its replacement {wait}"),
+            fix: format!("end that wait first, or roll back an update that is waiting: cluster why {}", spec.name),
+        });
     }
     Some(match failure_after_volume_move(view, now, task, names, to)? {
         FilterFailure::Volume { volume, place } => MoveBlocker {
@@ -201,5 +207,25 @@ mod tests {
         };
         assert_eq!([why(&["data", "logs"], 2), why(&["data"], 2)], ["", "report also uses volume logs, which is on node-1"]);
         assert!(why(&["data", "logs"], 3).ends_with("node-3 does not satisfy its placement constraints"));
+    }
+
+    #[test]
+    fn a_move_must_not_stop_a_task_whose_replacement_waits_for_a_job() {
+        let mut bed = Testbed::new(2);
+        bed.create_volume(1, "data", 1);
+        let app = bed.create(1, with_volume("app", "data"));
+        bed.settle();
+        let why = |bed: &Testbed| {
+            let view = bed.view();
+            find_blocker(&view, bed.now, &Vec::from_iter(view.volumes_named("data").cloned()), view.node(node_id(2)).unwrap())
+                .map(|it| it.why)
+        };
+        assert_eq!(why(&bed), None);
+        bed.update(app, |spec| {
+            spec.task.container.image = "web:2".to_owned();
+            spec.depends_on = vec![Dependency { service: "migrate".to_owned(), condition: DependencyCondition::Completed }];
+        });
+        bed.pass();
+        assert!(why(&bed).unwrap().starts_with("app.1 uses the volume, and would not start again after the move"), "{:?}", why(&bed));
     }
 }
