@@ -512,7 +512,7 @@ fn drain_progress_reports_moving_and_unmovable_tasks() {
     error[E0307]: n1 still has 2 tasks after 1 m 0 s
       cause: web.2: cannot move: n2: 1 GiB short
              web.3: waiting for its turn
-      fix:   keep waiting: cluster node drain n1     or cancel the drain: cluster node update --availability active n1
+      fix:   make room on another node, then keep waiting: cluster node drain n1     or cancel the drain: cluster node update --availability active n1
       The drain continues in the background, and no new tasks are scheduled on the node.
     ");
     let step = drain.observe(

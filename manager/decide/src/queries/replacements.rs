@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use cluster_types::{Cause, DesiredState, Service, Task, TaskState, UpdateState, UpdateStatus, Version};
+use cluster_state::View;
+use cluster_types::{Cause, DesiredState, Service, ServiceMode, Task, TaskState, UpdateState, UpdateStatus, Version};
 
 use super::job_order::{is_past_job, required_jobs};
 use crate::base::draft::Draft;
@@ -81,6 +82,12 @@ pub(crate) fn must_move(draft: &Draft<'_>, task: &Task) -> bool {
     // there before trying to move it again.
     let comes_back = || task.status.state < TaskState::Running && draft.view.has_canceled_volume_move(task);
     is_asked && is_live(task) && task.holds_resources() && !comes_back() && !is_lost(task.node.and_then(|node| draft.node(node)))
+}
+
+/// Returns whether a task of a job is at work on a volume that keeps it on its node.
+pub(crate) fn is_pinned_job(view: &View, task: &Task) -> bool {
+    let is_job = view.spec_of(task).is_some_and(|spec| matches!(spec.mode, ServiceMode::ReplicatedJob { .. }));
+    is_job && is_live(task) && task.status.state >= TaskState::Starting && view.pinning_volume(task).is_some()
 }
 
 pub(crate) fn is_live(task: &Task) -> bool {

@@ -15,7 +15,7 @@ use cluster_types::{Availability, Node, NodeId, NodeState, ObjectKey, Reservatio
 use crate::base::constraint;
 use crate::base::draft::{Draft, NewTask};
 use crate::base::node_loss::replacement_time;
-use crate::queries::replacements::is_blocked_successor;
+use crate::queries::replacements::{is_blocked_successor, is_pinned_job};
 use crate::schedule::{RescheduleCheck, RetainedInstances};
 
 /// Reconciles each node that changed or whose timer expired.
@@ -115,6 +115,7 @@ fn replace_beside_successor(draft: &mut Draft<'_>, task: &Task) {
 
 /// Stops the tasks on a drained node, except replicas. The `migration` step stops those after it
 /// has started their replacements. Global services stop last, because the other tasks may rely on them.
+/// A job that could not run elsewhere may finish, up to the drain's deadline.
 fn evict_from_drained_node(draft: &mut Draft<'_>, node: &Node, tasks: &[Arc<Task>]) {
     let moves = |draft: &Draft<'_>, task: &Task| {
         is_live(task) && draft.service(task.service).is_none_or(|service| matches!(service.spec.mode, ServiceMode::Replicated { .. }))
@@ -125,6 +126,13 @@ fn evict_from_drained_node(draft: &mut Draft<'_>, node: &Node, tasks: &[Arc<Task
     let stays = |task: &mut Arc<Task>| is_occupied && is_global(task) && is_live(task) && task.status.state == TaskState::Running;
     if others.extract_if(.., stays).count() > 0 {
         draft.recheck_node(node.id);
+    }
+    let deadline = node.spec.drain.deadline;
+    let may_finish = |task: &mut Arc<Task>| is_pinned_job(draft.view, task) && deadline.is_none_or(|at| at > draft.now);
+    if others.extract_if(.., may_finish).count() > 0
+        && let Some(at) = deadline
+    {
+        draft.wake_node(at, node.id);
     }
     evict_tasks(draft, node.id, &others, "is drained");
     replicas.iter().for_each(|task| draft.touch(task.service));

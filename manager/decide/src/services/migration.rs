@@ -107,6 +107,8 @@ fn reconcile_slot<'a>(draft: &mut Draft<'_>, service: &Service, staleness: &mut 
         draft.wake(at, service.id);
     }
     match staying.last() {
+        // The task of an update may wait for its dependency for long, and must not hold up the other slots.
+        Some(new) if is_parked && new.spec_version > replacement_version(draft, service, kept) => SlotMigration::Idle,
         Some(replacement) if !cancel_stuck_rebalance(draft, kept, replacement) => SlotMigration::InFlight,
         Some(_) => SlotMigration::Idle,
         None => SlotMigration::Pending(slot, kept),

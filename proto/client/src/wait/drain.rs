@@ -22,6 +22,8 @@ pub struct DrainProgress {
     blocked_since: Option<Duration>,
     /// A task that a volume keeps on the node.
     pinned: Option<Task>,
+    /// A service whose task stays because its replacement waits for a dependency.
+    waiting: Option<String>,
     /// Whether the caller moves the volumes of such tasks.
     moves_volumes: bool,
 }
@@ -29,7 +31,15 @@ pub struct DrainProgress {
 impl DrainProgress {
     /// Starts tracking the drain of a node.
     pub fn new(node: NodeId, hostname: &str, moves_volumes: bool) -> Self {
-        Self { node, hostname: hostname.to_owned(), places: BTreeMap::new(), blocked_since: None, pinned: None, moves_volumes }
+        Self {
+            node,
+            hostname: hostname.to_owned(),
+            places: BTreeMap::new(),
+            blocked_since: None,
+            pinned: None,
+            waiting: None,
+            moves_volumes,
+        }
     }
 
     /// Records a poll of the tasks of the affected services. `stuck` maps task names to the reason
@@ -39,9 +49,17 @@ impl DrainProgress {
         let left: BTreeMap<String, String> =
             tasks.iter().filter(here).map(|view| (view.name(), self.move_status(view, tasks, stuck))).collect();
         let replicas = || tasks.iter().filter(here).filter(|view| view.task.slot > 0);
-        let is_blocked = replicas().next().is_some() && replicas().all(|view| obstacle(view, tasks).is_some());
+        // A replica without a replacement waits for its turn, which does not come while another one is blocked.
+        let is_queued = |view: &TaskView| tasks.iter().filter(|other| same_slot(other, view) && other.task.should_run()).eq([view]);
+        let has_blocked =
+            |view: &TaskView| replicas().any(|other| other.task.service == view.task.service && obstacle(other, tasks).is_some());
+        let is_stuck = |view: &TaskView| obstacle(view, tasks).is_some() || is_queued(view) && has_blocked(view);
+        let is_blocked = replicas().next().is_some() && replicas().all(is_stuck);
         self.blocked_since = is_blocked.then(|| self.blocked_since.unwrap_or(elapsed));
         self.pinned = replicas().find(|view| matches!(obstacle(view, tasks), Some(Cause::Volume(_)))).map(|view| view.task.clone());
+        let waits = |other: &TaskView| other.task.should_run() && matches!(other.task.status.cause(), Some(Cause::Dependency(_)));
+        let waiting = replicas().find(|view| tasks.iter().any(|other| same_slot(other, view) && waits(other)));
+        self.waiting = waiting.map(|view| view.service_name.clone());
         let mut lines = Vec::new();
         for (place, how) in &left {
             let before = self.places.insert(place.clone(), Some(how.clone()));
@@ -85,8 +103,10 @@ impl DrainProgress {
             (None, Some(_)) => "make room on another node, then keep waiting: cluster node drain",
             (None, None) => "keep waiting: cluster node drain",
         };
+        let advice =
+            self.waiting.iter().map(|name| format!("find out whether the wait of {name} will end, and what to do: cluster why {name}"));
         left.into_iter()
-            .fold(failure, Failure::cause)
+            .fold(advice.fold(failure, Failure::fix), Failure::cause)
             .fix(format!("{next} {0}     or cancel the drain: cluster node update --availability active {0}", self.hostname))
             .note("The drain continues in the background, and no new tasks are scheduled on the node.")
     }

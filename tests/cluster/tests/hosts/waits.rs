@@ -214,3 +214,19 @@ fn a_waiting_deploy_does_not_succeed_if_its_service_is_stopped_or_a_route_is_rep
     let stopped = deploy_during(&|| drop(cluster(&lab, "scale app-web=0")));
     assert!(stopped.code == 7 && stopped.err.contains("app-web was scaled to zero"), "{stopped:?}");
 }
+
+#[test]
+fn a_drain_lets_a_job_with_a_volume_finish_and_fails_early_if_the_first_replica_cannot_move() {
+    let lab = Lab::cluster(&["m1"], &["w1"]);
+    cluster(&lab, "volume create --node w1 data");
+    cluster(&lab, "service create --name shop --replicas 2 --constraint node.hostname==w1 web");
+    let work = "sh -c 'echo start >>/data/log; until [ -e /data/go ]; do sleep 0.2; done'";
+    cluster(&lab, &format!("service create -d --name import --mode replicated-job --mount src=data,dst=/data web {work}"));
+    lab.until_running("m1", "import", 1);
+    let waiting = lab.try_run("m1", &["node", "drain", "--timeout", "3s", "w1"]);
+    assert!(waiting.err.contains("import.1: cannot move: it is a job that uses volume data"), "{waiting:?}");
+    assert_eq!(cluster(&lab, "exec import cat /data/log"), "start\n");
+    drop(lab.try_run("m1", &["exec", "import", "touch", "/data/go"]));
+    let blocked = lab.try_run("m1", &["node", "drain", "--timeout", "1h", "w1"]);
+    assert!(blocked.err.contains("w1 still has 2 tasks") && blocked.err.contains("make room"), "{blocked:?}");
+}

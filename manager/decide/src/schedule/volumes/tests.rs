@@ -284,7 +284,7 @@ fn a_job_does_not_return_to_a_drained_node() {
     let (to, id) = (node_id(3 - home.bits()), RequestId::from_bits(7));
     bed.update_node(home.bits(), |spec| spec.availability = Availability::Drain);
     bed.settle();
-    assert_eq!(nodes_by_slot(&bed, db), BTreeMap::new());
+    assert_eq!(nodes_by_slot(&bed, db)[&1], home, "the drain lets it finish, but a move stops it");
     step(&mut bed, "data", VolumeStep::Leave(VolumeMove { id, to, is_restore: false }));
     bed.settle();
     step(&mut bed, "data", VolumeStep::Stay(id));

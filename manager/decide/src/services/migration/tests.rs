@@ -320,3 +320,36 @@ fn an_update_that_arrives_with_a_drain_still_starts_if_the_drain_is_canceled() {
     assert_eq!(bed.view().service(web).unwrap().update.as_ref().map(|update| update.state), Some(UpdateState::Paused));
     assert_eq!((bed.wanted(web).len(), serving(&bed, web)), (1, 1));
 }
+
+#[test]
+fn a_running_job_with_a_volume_stays_on_a_drained_node_until_it_ends_or_the_deadline_passes() {
+    let mut bed = Testbed::new(2);
+    bed.create_volume(1, "data", 1);
+    let mode = ServiceMode::ReplicatedJob { max_concurrent: 1, total: 1 };
+    let job = bed.create(1, ServiceSpec { mode, ..crate::testbed::with_volume("import", "data") });
+    bed.settle();
+    drain(&mut bed, 1);
+    bed.settle();
+    assert_eq!((serving(&bed, job), progress(&bed, 1).cannot_move.len()), (1, 1));
+    let deadline = bed.now.plus(Duration::from_secs(60));
+    drain_until(&mut bed, 1, 1, Some(deadline));
+    bed.settle_checked(|bed| assert!(bed.now >= deadline || serving(bed, job) == 1));
+    assert_eq!(progress(&bed, 1).left, 0);
+}
+
+#[test]
+fn a_replica_whose_update_is_stuck_does_not_keep_the_others_on_a_drained_node() {
+    let mut bed = Testbed::new(1);
+    let web = bed.create(1, spec("web", 3));
+    bed.settle();
+    bed.apply(vec![Change::Create(Object::Node(Arc::new(node(2))))]);
+    bed.update(web, |spec| {
+        (spec.update.order, spec.task.container.image) = (UpdateOrder::StartFirst, "web:2".to_owned());
+        spec.depends_on = vec![Dependency { service: "migrate".to_owned(), condition: DependencyCondition::Completed }];
+    });
+    bed.pass();
+    bed.pass();
+    drain(&mut bed, 1);
+    bed.settle_checked(|bed| assert!(serving(bed, web) >= 3));
+    assert!(bed.running(web).get(&2).is_some_and(|moved| *moved >= 2), "{:?}", bed.running(web));
+}
