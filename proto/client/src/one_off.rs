@@ -7,11 +7,12 @@ use std::time::Duration;
 
 use cluster_api::pb;
 use cluster_types::{
-    FormatVersion, HealthSpec, HealthTest, MountKind, NodeLossPolicy, NodeState, ONE_OFF_LABEL, RestartCondition, RestartPolicy,
+    Cause, FormatVersion, HealthSpec, HealthTest, MountKind, NodeLossPolicy, NodeState, ONE_OFF_LABEL, RestartCondition, RestartPolicy,
     ServiceMode, ServiceSpec, TaskState, VolumeMount, limits,
 };
 use tokio::time::Instant;
 
+use crate::diagnose::{Finding, FindingKind, Severity, findings_of};
 use crate::wait::{ChangeWatcher, POLL_INTERVAL};
 use crate::{Client, Exit, Failure, NodeView, ServiceView, TaskView, call_with_timeout, request_id, service_from_response};
 
@@ -113,7 +114,8 @@ pub async fn wait_for_container(
         };
         let newest = tasks.into_iter().max_by_key(|view| view.task.meta.created);
         let current = newest.as_ref().map(TaskView::error).unwrap_or_default();
-        let lacks_node = newest.as_ref().and_then(|view| view.task.status.cause()).is_some_and(|cause| !cause.is_wait());
+        let cause = newest.as_ref().and_then(|view| view.task.status.cause());
+        let lacks_node = cause.as_ref().is_some_and(|cause| !cause.is_wait());
         match newest {
             Some(view) if view.task.status.state == TaskState::Running => return Ok(view),
             Some(view) if view.task.status.state > TaskState::Running => {
@@ -130,12 +132,34 @@ pub async fn wait_for_container(
         if lacks_node && since.elapsed() >= SCHEDULING_TIMEOUT {
             return Err(Failure::new("E0302", format!("{name} cannot be scheduled on any node")).exit(Exit::Placement).cause(reason));
         }
+        if matches!(cause, Some(Cause::Dependency(_))) {
+            check_dependencies(client, name).await?;
+        }
         if timeout.is_some_and(|timeout| started.elapsed() >= timeout) {
             let failure = Failure::new("E0303", format!("timed out: {name} has not started")).exit(Exit::Timeout);
             return Err(failure.fix("wait longer with --timeout, or ignore the dependencies with --no-deps"));
         }
         changes.next(Instant::now() + POLL_INTERVAL).await;
     }
+}
+
+/// Fails if the job waits for a dependency that nothing will start again.
+async fn check_dependencies(client: &Client, name: &str) -> Result<(), Failure> {
+    use FindingKind::{JobFailed, Missing, ScaledToZero};
+    let findings = findings_of(&client.for_supplementary_reads(), name).await.unwrap_or_default();
+    let is_final = |it: &&Finding| it.severity == Severity::Failing && matches!(it.root().kind, JobFailed | Missing | ScaledToZero);
+    let Some(root) = findings.iter().filter(|it| it.kind == FindingKind::Dependency).find(is_final).map(Finding::root) else {
+        return Ok(());
+    };
+    // A job is reported as failed until its next run has succeeded.
+    if root.kind == JobFailed
+        && !client.one::<ServiceView>(&root.service).await.is_ok_and(|view| view.service.job.is_some_and(|job| !job.is_running()))
+    {
+        return Ok(());
+    }
+    let failure = Failure::new("E0301", format!("{name} cannot start: it needs {}, which {}", root.service, root.kind.predicate()));
+    let fix = format!("find out what to do: cluster why {}     or ignore the dependencies with --no-deps", root.service);
+    Err(failure.exit(Exit::Tasks).cause(root.summary.clone()).fix(fix))
 }
 
 /// Returns a warning if the container has another copy of a writable file than its service's tasks.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use cluster_api::pb;
 use cluster_client::spec::value;
-use cluster_client::{Client, Exit, Failure, NodeView, TaskView};
+use cluster_client::{Client, Exit, Failure, NodeView, ServiceView, TaskView};
 use cluster_types::ServiceId;
 use tokio::time::Instant;
 
@@ -105,6 +105,7 @@ impl DrainNode {
                         report.done(end, next.as_deref());
                         let advice = "their services cannot start until you end the drain or move them; see `cluster status`";
                         super::remaining_volumes::warn(client, node.node.id, hostname, advice).await;
+                        warn_about_problems(client, &services).await;
                         return Ok(());
                     }
                     if let Some(task) = drain.pinned_task() {
@@ -126,6 +127,16 @@ impl DrainNode {
             }
             let next = Instant::now() + POLL_INTERVAL;
             changes.next(end.map_or(next, |end| end.min(next))).await;
+        }
+    }
+}
+
+/// Prints the problems of the services that had tasks on the node. An empty node does not show that they run elsewhere.
+async fn warn_about_problems(client: &Client, services: &BTreeSet<ServiceId>) {
+    let views = client.for_supplementary_reads().all::<ServiceView>().await.unwrap_or_default();
+    for view in views.iter().filter(|view| services.contains(&view.service.id)) {
+        if let Some(problem) = view.problem() {
+            print::status(&format!("warning: {} is at {}/{}: {problem}", view.name(), view.running, view.desired_tasks()));
         }
     }
 }

@@ -103,11 +103,12 @@ impl DrainProgress {
             (None, Some(_)) => "make room on another node, then keep waiting: cluster node drain",
             (None, None) => "keep waiting: cluster node drain",
         };
+        let flag = if self.moves_volumes && self.pinned.is_none() { " --move-volumes" } else { "" };
         let advice =
             self.waiting.iter().map(|name| format!("find out whether the wait of {name} will end, and what to do: cluster why {name}"));
         left.into_iter()
             .fold(advice.fold(failure, Failure::fix), Failure::cause)
-            .fix(format!("{next} {0}     or cancel the drain: cluster node update --availability active {0}", self.hostname))
+            .fix(format!("{next}{flag} {0}     or cancel the drain: cluster node update --availability active {0}", self.hostname))
             .note("The drain continues in the background, and no new tasks are scheduled on the node.")
     }
 

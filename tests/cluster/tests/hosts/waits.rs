@@ -230,3 +230,21 @@ fn a_drain_lets_a_job_with_a_volume_finish_and_fails_early_if_the_first_replica_
     let blocked = lab.try_run("m1", &["node", "drain", "--timeout", "1h", "w1"]);
     assert!(blocked.err.contains("w1 still has 2 tasks") && blocked.err.contains("make room"), "{blocked:?}");
 }
+
+#[test]
+fn run_and_drain_name_the_failed_migration_that_holds_a_service_back() {
+    let lab = Lab::cluster(&["m1"], &["w1"]);
+    let project = Project::new(&lab, "app");
+    cluster(&lab, "node update --availability pause m1");
+    let deploy = |release: u8, command: &str| {
+        write_release(&project, release, command, "volumes: ['data:/data']}\nvolumes: {data: null");
+        project.try_run(&lab, "m1", "deploy").code
+    };
+    assert_eq!([deploy(1, "true"), deploy(2, "false")], [0, 7]);
+    let refused = project.try_run(&lab, "m1", "run --timeout 1h shop true");
+    assert!(refused.err.contains("it needs app-migrate, which has failed") && refused.err.contains("--no-deps"), "{refused:?}");
+    project.run_ok(&lab, "m1", "run --no-deps shop true");
+    cluster(&lab, "node update --availability active m1");
+    let drained = lab.try_run("m1", &["node", "drain", "--move-volumes", "--deadline", "3s", "w1"]);
+    assert!(drained.err.contains("warning: app-shop is at 0/1") && drained.err.contains("app-migrate"), "{drained:?}");
+}
