@@ -248,3 +248,17 @@ fn run_and_drain_name_the_failed_migration_that_holds_a_service_back() {
     let drained = lab.try_run("m1", &["node", "drain", "--move-volumes", "--deadline", "3s", "w1"]);
     assert!(drained.err.contains("warning: app-shop is at 0/1") && drained.err.contains("app-migrate"), "{drained:?}");
 }
+
+#[test]
+fn run_does_not_wait_for_a_dependency_that_is_stopped() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    let project = Project::new(&lab, "app");
+    project
+        .write("compose.yaml", "services:\n  db: {image: web, restart: always}\n  shop: {image: web, restart: always, depends_on: [db]}");
+    project.run_ok(&lab, "m1", "deploy");
+    cluster(&lab, "scale app-db=0");
+    for service in ["shop", "app-shop"] {
+        let refused = project.try_run(&lab, "m1", &format!("run --timeout 30s {service} true"));
+        assert!(refused.err.contains("E0301") && refused.err.contains("it needs app-db"), "{refused:?}");
+    }
+}
