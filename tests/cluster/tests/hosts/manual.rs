@@ -1,4 +1,4 @@
-//! Runs the examples of the README and the getting-started page as they are written, on fresh hosts.
+//! Runs the examples of the README, the tutorial and the guides as they are written, on fresh hosts.
 //!
 //! All `sh` blocks of a page run in order in one shell, which stops at the first failure. A block
 //! after `<!-- not run: REASON -->` is skipped, and a block after `<!-- file: NAME -->` is written
@@ -13,7 +13,8 @@ use cluster_lab::{CommandOutput, Lab};
 
 const HOSTS: [&str; 3] = ["h1", "h2", "h3"];
 
-/// Serves the image archive `$1` as `nginx:1.27` and `nginx:1.28` from a registry on port 5000.
+/// Serves the image archive `$1` as `nginx:1.27`, `nginx:1.28` and, with a `pg_isready` that always succeeds, as
+/// `postgres:17`, from a registry on port 5000.
 const SERVE_MIRROR: &str = r#"
 mkdir /run/mirror && cd /run/mirror
 echo '{version: 0.1, storage: {filesystem: {rootdirectory: /run/mirror/data}}, http: {addr: ":5000"}}' >registry.yml
@@ -33,7 +34,36 @@ for tag in 1.27 1.28; do
     curl -fsS -X PUT -H 'Content-Type: application/vnd.oci.image.manifest.v1+json' "$repository/manifests/$tag" \
         --data "{\"schemaVersion\":2,\"config\":$(descriptor config config.v1+json),\"layers\":[$(descriptor layer.tar layer.v1.tar)]}"
 done
+repository=http://127.0.0.1:5000/v2/library/postgres
+printf '#!/bin/sh\n' | install -D /dev/stdin tools/bin/pg_isready
+tar -C tools -cf tools.tar bin
+jq ".rootfs.diff_ids += [\"$(digest tools.tar)\"]" "$original" >config
+for file in layer.tar tools.tar config; do upload "$file"; done
+layers="$(descriptor layer.tar layer.v1.tar),$(descriptor tools.tar layer.v1.tar)"
+curl -fsS -X PUT -H 'Content-Type: application/vnd.oci.image.manifest.v1+json' "$repository/manifests/17" \
+    --data "{\"schemaVersion\":2,\"config\":$(descriptor config config.v1+json),\"layers\":[$layers]}"
 "#;
+
+/// What the reader of the guides already has: an application, and the archive of its database's volume.
+const APPLICATION: &str = r#"
+```sh
+printf 'FROM nginx:1.27\nCOPY migrate /migrate\n' >Dockerfile
+printf '#!/bin/sh\necho "$DATABASE_URL" | grep -q "^postgres://postgres:[a-z0-9-][a-z0-9-]*@db/"\n' >migrate
+chmod +x migrate
+mkdir ../old-volume && echo 'order 1' >../old-volume/orders && tar -C ../old-volume -cf shop_data.tar .
+```
+"#;
+
+/// Stores the variables of the production guide in a new cluster. Of the managers that the CI guide names, only
+/// the first is running.
+const SMALL_CLUSTER: &str = "
+```sh
+cluster init root@10.0.0.1
+export CLUSTER_HOST=ssh://root@10.0.0.1
+cluster env import --plain SITE_URL .env
+rm .env
+```
+";
 
 /// Converts the examples of a Markdown page to one shell script.
 fn script(page: &str) -> String {
@@ -90,7 +120,7 @@ fn run_examples(page: &str) -> (Lab, CommandOutput) {
 #[test]
 fn the_readme_examples_work() {
     let (lab, ran) = run_examples(&read_page("README.md"));
-    assert_eq!((lab.list("h1", &["node", "ls"]).len(), lab.running("h1", "web").len()), (3, 5), "{ran:?}");
+    assert_eq!((lab.list("h1", &["node", "ls"]).len(), lab.running("h1", "shop-web").len()), (3, 5), "{ran:?}");
 }
 
 #[test]
@@ -104,6 +134,29 @@ fn the_getting_started_examples_work() {
     assert!(ran.err.contains(&format!("error[{}]", promised("reports error `"))), "{ran:?}");
     assert!(ran.out.contains(&format!("exit code {}\n", promised("exits with code "))), "{ran:?}");
     assert_eq!(lab.run_ok("h1", &["service", "ls", "-q"]).out, "", "the last example removes all services");
+}
+
+#[test]
+fn the_production_guide_works() {
+    let (lab, ran) = run_examples(&[APPLICATION, &read_page("docs/production.md")].concat());
+    let stored = lab.run_ok("h1", &["exec", "shop-db", "sh", "-c", "cat /var/lib/postgresql/data/orders; echo $POSTGRES_PASSWORD"]);
+    assert_eq!(stored.out, "order 1\nthe-current-password\n", "{ran:?}");
+    assert_eq!(lab.running("h1", "shop-web").len(), 2, "{ran:?}");
+    assert!(!lab.list("h1", &["volume", "backups", "shop_data"]).is_empty(), "{ran:?}");
+}
+
+#[test]
+fn the_ci_guide_works() {
+    let production = read_page("docs/production.md");
+    let (files, _) = production.split_once("## Create the cluster").expect("the guide begins with its files");
+    let (lab, ran) = run_examples(&[APPLICATION, files, SMALL_CLUSTER, &read_page("docs/ci.md")].concat());
+    assert!(ran.out.contains("https://shop-pr-42.preview.example.com"), "the preview has no URL: {ran:?}");
+
+    let stacks = Vec::from_iter(lab.list("h1", &["stack", "ls"]).into_iter().map(|stack| stack["Name"].clone()));
+    assert_eq!(stacks, ["shop", "shop-staging"], "the preview is gone");
+    let image = |stack: &str| lab.list("h1", &["history", "-p", stack])[0]["Images"][format!("{stack}-web")].clone();
+    assert!(image("shop").is_string(), "{ran:?}");
+    assert_eq!(image("shop"), image("shop-staging"));
 }
 
 #[test]
