@@ -1,7 +1,8 @@
 //! Compiles the `.proto` files without `protoc`, and generates the authorization and RPC routing
 //! tables.
 //!
-//! The build fails if a method has no `allow` option. It also fails if a `Control` method has no
+//! The build fails if a method has no `allow` option, or if a method for readers or deployers has no
+//! `limited` option. It also fails if a `Control` method has no
 //! `place` option, which selects the manager that handles the method, or if that option does not
 //! suit the method (see `check_rpc_target`).
 
@@ -11,7 +12,7 @@ use std::path::PathBuf;
 
 use prost_reflect::{DescriptorPool, MethodDescriptor, Value};
 
-const FILES: [&str; 16] = [
+const FILES: [&str; 17] = [
     "options",
     "backup",
     "backup_process",
@@ -28,10 +29,12 @@ const FILES: [&str; 16] = [
     "overlay",
     "requests",
     "scaling",
+    "stacks",
 ];
 
 /// The messages that contain a key or a secret. `src/redact.rs` implements `Debug` for them.
-const REDACTED_MESSAGES: [&str; 17] = [
+const REDACTED_MESSAGES: [&str; 18] = [
+    "SetVariablesRequest",
     "AddChannelRequest",
     "BackupTargetSettings",
     "JobRepository",
@@ -58,6 +61,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     compiler.include_imports(true).open_files(&files)?;
     let out = PathBuf::from(std::env::var("OUT_DIR")?);
     std::fs::write(out.join("callers.rs"), callers(&compiler.descriptor_pool())?)?;
+    std::fs::write(out.join("limited.rs"), limited_rules(&compiler.descriptor_pool())?)?;
     std::fs::write(out.join("places.rs"), rpc_targets(&compiler.descriptor_pool())?)?;
     std::fs::write(out.join("messages.rs"), wire_messages(&compiler.descriptor_pool()))?;
     // Use `Bytes`, so that relayed data is not copied at each hop and network views are not copied
@@ -106,6 +110,29 @@ fn callers(pool: &DescriptorPool) -> Result<String, Box<dyn std::error::Error>> 
             let callers: Vec<String> = numbers.iter().map(|number| caller(*number)).collect::<Result<_, _>>()?;
             writeln!(source, "    (\"/{}/{}\", &[{}]),", service.full_name(), method.name(), callers.join(", "))?;
         }
+    }
+    source.push_str("]\n");
+    Ok(source)
+}
+
+/// Generates the table from method path to its rule for tokens that are limited to stacks, as Rust source.
+fn limited_rules(pool: &DescriptorPool) -> Result<String, Box<dyn std::error::Error>> {
+    let option = |name: &str| pool.get_extension_by_name(&format!("cluster.v1.{name}")).ok_or(format!("options.proto has no `{name}`"));
+    let (allow, limited, mut source) = (option("allow")?, option("limited")?, String::from("&[\n"));
+    for method in pool.services().flat_map(|service| service.methods().collect::<Vec<_>>()) {
+        let options = method.options();
+        let is_for_tokens =
+            options.get_extension(&allow).as_list().unwrap_or(&[]).iter().any(|it| matches!(it.as_enum_number(), Some(6 | 7)));
+        let rule = match options.get_extension(&limited).as_enum_number() {
+            Some(1) => "Refused",
+            Some(2) => "OwnStacks",
+            Some(3) => "NoStacks",
+            _ if is_for_tokens => {
+                return Err(format!("{} has no rule for limited tokens: add `option (limited)`", method.full_name()).into());
+            }
+            _ => continue,
+        };
+        writeln!(source, "    (\"/{}/{}\", Limited::{rule}),", method.parent_service().full_name(), method.name())?;
     }
     source.push_str("]\n");
     Ok(source)

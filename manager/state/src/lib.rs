@@ -18,6 +18,7 @@ mod invariants;
 mod network;
 mod node_usage;
 mod record;
+mod releases;
 mod removed_nodes;
 mod revisions;
 mod service;

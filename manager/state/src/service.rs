@@ -8,7 +8,8 @@
 use std::sync::Arc;
 
 use cluster_types::{
-    Author, JobStatus, Revision, RolloutAction, Scaling, Service, ServiceSpec, ServiceStep, UpdateState, UpdateStatus, Version, limits,
+    Author, JobStatus, Revision, RolloutAction, Scaling, Service, ServiceSpec, ServiceStep, UpdateConfig, UpdateState, UpdateStatus,
+    Version, limits,
 };
 
 use crate::revisions::Revisions;
@@ -34,8 +35,14 @@ pub(crate) fn step(service: &mut Service, step: &ServiceStep, revisions: &Revisi
         }
         ServiceStep::Renew { object, number, author } => {
             let spec = Arc::new(spec_with_version(service, *object, *number)?);
+            let was_restored = service.is_restored_job();
             update_spec(service, &spec, author, stamp)?;
+            // The earlier version of a migration may be unable to run on the current data.
+            if was_restored {
+                skip_run(service, stamp);
+            }
         }
+        ServiceStep::Restored { is_undo, runs } => mark_restored(service, revisions, (*is_undo, *runs), stamp)?,
         ServiceStep::Judge { target, verdict, promotes } => {
             check_current(service, *target)?;
             apply_canary_verdict(service, verdict, *promotes, stamp)?;
@@ -141,13 +148,47 @@ fn roll_back(service: &mut Service, to: Version, spec: &Arc<ServiceSpec>, author
     }
     let (left, config) = (service.spec_version, service.spec.rollback);
     add_revision(service, &spec, author, Some(restores), stamp)?;
-    let why = if author.message.is_empty() { String::new() } else { format!(": {}", author.message) };
+    start_rollback(service, Some(restores), (left, config), stamp);
+    Ok(())
+}
+
+/// Records that the current revision is the return to an earlier spec, which need not be in the history.
+fn mark_restored(service: &mut Service, revisions: &Revisions, (is_undo, runs): (bool, bool), stamp: Stamp) -> Result<(), String> {
+    if service.spec_version != stamp.index {
+        return Err("its spec was not changed by this log entry".to_owned());
+    }
+    if service.spec.mode.is_job() && service.spec.schedule.is_none() && !runs {
+        skip_run(service, stamp);
+    }
+    let earlier = service.history.iter().rev().skip(1).filter_map(|it| Some((it, revisions.get(service.id, it.spec_version)?)));
+    let restores = earlier.clone().find(|(_, spec)| !spec.is_other_release(&service.spec)).map(|(revision, _)| revision.number);
+    let left = earlier.map(|(revision, spec)| (revision.spec_version, spec.rollback)).next();
+    // Scaling adds no revision.
+    let Some(revision) = service.history.last_mut().filter(|revision| revision.scaled.is_none()) else { return Ok(()) };
+    revision.restores = restores;
+    if let Some(left) = left.filter(|_| is_undo && !service.spec.mode.is_job()) {
+        start_rollback(service, restores, left, stamp);
+    }
+    Ok(())
+}
+
+/// Ends the current run of a job, and starts none for its current spec.
+fn skip_run(service: &mut Service, stamp: Stamp) {
+    let job = service.job.get_or_insert_default();
+    (job.cause, job.is_restored, job.next) = (service.spec_version.0, true, None);
+    job.ended.get_or_insert(stamp.at);
+}
+
+/// Starts the rollback from the spec version `left`, with the rollback settings of that spec.
+fn start_rollback(service: &mut Service, restores: Option<u64>, (left, config): (Version, UpdateConfig), stamp: Stamp) {
+    let why = if service.author.message.is_empty() { String::new() } else { format!(": {}", service.author.message) };
+    let target = restores.map_or_else(|| "an earlier release".to_owned(), |number| format!("revision {number}"));
     service.update = Some(UpdateStatus {
         state: UpdateState::RollbackStarted,
         target: service.spec_version,
         started: stamp.at,
         not_before: Some(stamp.at),
-        message: format!("rolling back to revision {restores}{why}"),
+        message: format!("rolling back to {target}{why}"),
         progressed: stamp.at,
         base: left,
         config: Some(config),
@@ -156,7 +197,6 @@ fn roll_back(service: &mut Service, to: Version, spec: &Arc<ServiceSpec>, author
         last_action: stamp.index,
         ..UpdateStatus::default()
     });
-    Ok(())
 }
 
 fn apply_rollout_action(service: &mut Service, rollout_action: RolloutAction, stamp: Stamp) -> Result<(), String> {
@@ -214,6 +254,9 @@ fn check_job_progress(service: &Service, job: &JobStatus) -> Result<(), String> 
     let found = service.job.clone().unwrap_or_default();
     if job.iteration < found.iteration {
         return Err(format!("run {} has already started; cannot go back to run {}", found.iteration, job.iteration));
+    }
+    if found.is_restored && job.cause < found.cause {
+        return Err("the job was restored after this status was computed".to_owned());
     }
     let settled = |job: &JobStatus| job.settled.count_to(u64::MAX);
     if job.iteration == found.iteration && (settled(job) < settled(&found) || (job.ended.is_none() && found.ended.is_some())) {

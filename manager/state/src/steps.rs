@@ -126,10 +126,10 @@ pub(crate) fn update_named(named: &mut Named, new: &Named) -> Result<(), String>
     if (new.content.kind(), &new.name) != (named.content.kind(), &named.name) {
         return Err("its name and kind cannot be changed".to_owned());
     }
-    // An update never replaces the content of a secret, config or volume. Secret and config
+    // An update never replaces the content of a secret, config, volume or release. Secret and config
     // versions are written by separate steps and must be kept while they are in use.
     let content = match &named.content {
-        NamedContent::Value(_) | NamedContent::Volume(_) => named.content.clone(),
+        NamedContent::Value(_) | NamedContent::Volume(_) | NamedContent::Release(_) => named.content.clone(),
         NamedContent::Token(_)
         | NamedContent::Manifest(_)
         | NamedContent::Tag(_)
@@ -140,6 +140,7 @@ pub(crate) fn update_named(named: &mut Named, new: &Named) -> Result<(), String>
         | NamedContent::Channel(_)
         | NamedContent::Alert(_)
         | NamedContent::Silence(_)
+        | NamedContent::Preview(_)
         | NamedContent::BackupTarget(_)
         | NamedContent::BackupRepository(_) => new.content.clone(),
     };

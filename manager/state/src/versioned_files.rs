@@ -74,6 +74,7 @@ impl State {
     fn is_version_referenced(&self, object: NamedId, number: u64) -> bool {
         let names = |spec: &ServiceSpec| spec.task.container.values.iter().any(|mount| (mount.object, mount.number) == (object, number));
         self.revisions.iter().any(|(_, revision)| names(&revision.spec))
+            || self.releases().flat_map(|release| release.specs()).any(|spec| names(spec))
     }
 
     /// Applies one step to a named object.
@@ -88,6 +89,7 @@ impl State {
                 self.check_move(id, step)?;
                 return self.named.change(stamp, id, |named| apply_move_step(named, step));
             }
+            NamedStep::Release(step) => return self.step_release(stamp, id, step),
             NamedStep::Repository(step) => {
                 return self.named.change(stamp, id, |named| match &mut named.content {
                     NamedContent::BackupRepository(repository) => repository.step(step, stamp.at),

@@ -277,7 +277,7 @@ impl View {
         let cluster = self.cluster().map_or(FormatVersion::FIRST, |cluster| cluster.format());
         let networks = self.networks().map(|network| network.format());
         let nodes = self.nodes().map(|node| node.format());
-        self.services().map(|service| service.spec.format()).chain(networks).chain(nodes).fold(named.max(cluster), FormatVersion::max)
+        self.services().map(|service| service.format()).chain(networks).chain(nodes).fold(named.max(cluster), FormatVersion::max)
     }
 
     /// Returns whether data in `format` may be stored, which requires that every node can read it.
@@ -368,9 +368,9 @@ impl View {
         self.state.revisions.get(service, version)
     }
 
-    /// Returns all stored specs: current specs, rollback targets and the specs of existing tasks.
+    /// Returns all stored specs: current specs, those of revisions and releases, and those of existing tasks.
     pub fn specs(&self) -> impl Iterator<Item = &Arc<ServiceSpec>> {
-        self.state.revisions.iter().map(|(_, revision)| &revision.spec)
+        self.state.revisions.iter().map(|(_, revision)| &revision.spec).chain(self.state.releases().flat_map(|release| release.specs()))
     }
 
     /// Returns the spec that a task was created from. It always exists for a task in this view.

@@ -5,6 +5,8 @@
 
 use cluster_types::{AccessLevel, Role};
 
+use crate::pb::Limited;
+
 /// The kind of a caller, determined from its certificate, its access token or the socket that it
 /// used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -63,6 +65,16 @@ pub const TABLE: &[(&str, &[CallerKind])] = include!(concat!(env!("OUT_DIR"), "/
 pub fn is_allowed(path: &str, caller: CallerKind) -> bool {
     let callers = TABLE.iter().find(|(known, _)| *known == path).map_or(&[] as &[CallerKind], |(_, callers)| *callers);
     callers.iter().any(|least| caller.includes(*least))
+}
+
+/// The rule for a token that is limited to stacks, for every method that readers or deployers may call.
+pub const LIMITED_TABLE: &[(&str, Limited)] = include!(concat!(env!("OUT_DIR"), "/limited.rs"));
+
+/// Returns whether a token that is limited to stacks may call the method at `path`, if its role allows that.
+#[must_use]
+pub fn is_allowed_if_limited(path: &str) -> bool {
+    let rule = LIMITED_TABLE.iter().find(|(known, _)| *known == path);
+    rule.map_or_else(|| is_allowed(path, CallerKind::Anyone), |(_, rule)| *rule != Limited::Refused)
 }
 
 /// Returns whether this version has a method at `path`. A newer version may have more methods.

@@ -28,6 +28,7 @@ mod outcome;
 mod overlay;
 mod packed_endpoints;
 mod placement;
+mod release;
 mod rollout;
 mod route;
 mod service;

@@ -21,6 +21,7 @@ pub mod flow_control;
 mod history_point;
 pub mod identity;
 pub mod incoming;
+pub mod mask;
 pub mod merge;
 mod peer_path;
 mod redact;

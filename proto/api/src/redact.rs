@@ -17,7 +17,7 @@ macro_rules! redacted_debug {
 
 redacted_debug!(InitResponse, UnlockRequest, UpdateClusterResponse, GetUnlockKeyResponse);
 redacted_debug!(CreateValueRequest, WriteValueRequest, NodeValue, Hello, SetLoginRequest, FindLoginResponse);
-redacted_debug!(ImportCertificateRequest, SetIssuerRequest, AddChannelRequest);
+redacted_debug!(ImportCertificateRequest, SetIssuerRequest, AddChannelRequest, SetVariablesRequest);
 redacted_debug!(BackupTargetSettings, JobRepository, JobResult, OpenJob);
 
 #[cfg(test)]

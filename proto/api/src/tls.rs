@@ -33,6 +33,8 @@ pub(crate) use trust::Trust;
 
 /// The interval of the HTTP/2 pings that detect half-open connections.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
+/// The delay between the attempts at the managers in a list of addresses.
+const ATTEMPT_DELAY: Duration = Duration::from_millis(200);
 
 /// How long a channel waits for an unresponsive manager.
 #[derive(Debug, Clone, Copy)]
@@ -121,14 +123,37 @@ fn pinned_config(root_digest: [u8; 32]) -> Result<ClientConfig, InvalidCredentia
 }
 
 fn channel(address: &str, config: ClientConfig, timeouts: Timeouts) -> Result<Channel, InvalidCredentials> {
-    let endpoint = Endpoint::from_shared(format!("http://{address}"))
-        .map_err(|_| InvalidCredentials(format!("invalid address `{address}`: expected HOST:PORT")))?
+    let parse = |address: &str| {
+        Endpoint::from_shared(format!("http://{address}"))
+            .map_err(|_| InvalidCredentials(format!("invalid address `{address}`: expected HOST:PORT")))
+    };
+    let uris = address.split(',').map(|address| Ok(parse(address)?.uri().clone())).collect::<Result<Arc<[Uri]>, _>>()?;
+    let endpoint = parse(address.split(',').next().unwrap_or_default())?
         .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
         .keep_alive_timeout(timeouts.keepalive)
         .keep_alive_while_idle(false);
     let endpoint = flow_control::with_large_windows(endpoint);
     let connector = TlsConnector::from(Arc::new(config));
-    Ok(endpoint.connect_with_connector_lazy(tower::service_fn(move |uri: Uri| open(connector.clone(), uri, timeouts.connect))))
+    Ok(endpoint
+        .connect_with_connector_lazy(tower::service_fn(move |_: Uri| open_any(connector.clone(), Arc::clone(&uris), timeouts.connect))))
+}
+
+/// Connects to the first of several managers that accepts. Each starts a little after the one before it.
+async fn open_any(
+    connector: TlsConnector,
+    uris: Arc<[Uri]>,
+    timeout: Duration,
+) -> std::io::Result<TokioIo<tokio_rustls::client::TlsStream<TcpStream>>> {
+    let attempts = (0..).zip(uris.iter().cloned()).map(|(place, uri)| {
+        let connector = connector.clone();
+        Box::pin(async move {
+            if place > 0 {
+                tokio::time::sleep(ATTEMPT_DELAY * place).await;
+            }
+            open(connector, uri, timeout).await
+        })
+    });
+    futures::future::select_ok(Vec::from_iter(attempts)).await.map(|(stream, _)| stream)
 }
 
 async fn open(

@@ -68,6 +68,20 @@ pub struct TokenRecord {
     pub digest: [u8; 32],
     /// The expiry time, or `None` if the token never expires.
     pub expires: Option<Timestamp>,
+    /// The part of the cluster to which the token is limited, if it is.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub limits: Option<TokenLimits>,
+}
+
+/// The stacks and host names to which a token is limited.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct TokenLimits {
+    /// The patterns of the stacks; see [`crate::stack::matches_pattern`].
+    pub stacks: Vec<String>,
+    /// The host names that the token may route. `*.example.com` stands for all names below that domain.
+    /// If there are none, it may route any name that no other stack has.
+    pub domains: Vec<String>,
 }
 
 /// Omits the digest, which is long and not useful in logs.

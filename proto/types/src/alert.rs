@@ -142,4 +142,6 @@ pub struct Notification {
     pub dashboard: Option<String>,
     /// The alerts with their IDs. A test message has none.
     pub alerts: Vec<(NamedId, Alert)>,
+    /// The release whose result the message reports instead.
+    pub release: Option<std::sync::Arc<crate::Named>>,
 }

@@ -179,6 +179,14 @@ pub enum ServiceStep {
         /// Whether the canaries are promoted.
         promotes: bool,
     },
+    /// Marks the spec that the same log entry has written as the return to an earlier one. Rejected if
+    /// that entry has not written the spec.
+    Restored {
+        /// Whether the tasks are replaced with the rollback settings, and without an analysis.
+        is_undo: bool,
+        /// Whether a job runs. Otherwise it counts as complete.
+        runs: bool,
+    },
 }
 
 /// A change to one field of a network.
@@ -219,6 +227,8 @@ pub enum NamedStep {
     Move(VolumeStep),
     /// Changes the record of a backup repository.
     Repository(crate::backup::RepositoryStep),
+    /// Changes a release.
+    Release(crate::release::ReleaseStep),
 }
 
 /// The reason that a change was not applied.

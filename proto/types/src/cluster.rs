@@ -61,6 +61,9 @@ pub struct Cluster {
     /// root. With these, an access token that pins a former root can verify the managers.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ca_lineage: Vec<String>,
+    /// The number of releases that each stack keeps, if it is not the default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kept_releases: Option<u32>,
 }
 
 impl Cluster {

@@ -10,7 +10,7 @@ use crate::backup::Bucket;
 use crate::volume::plugin;
 use crate::{
     Change, Cluster, Mount, MountKind, Named, NamedContent, NamedStep, Network, NetworkStep, Node, NodeLossPolicy, NodeStep, Object,
-    ObjectKey, ServiceSpec, ServiceStep, TaskStep,
+    ObjectKey, Service, ServiceSpec, ServiceStep, TaskStep,
 };
 
 /// The newest format that a binary supports, or the format that some data requires.
@@ -73,8 +73,10 @@ impl FormatVersion {
     pub const RUN_TIMEOUT: Self = Self(22);
     /// The open traffic ports in task statuses, which older versions ignore.
     pub const LISTENING_PORTS: Self = Self(23);
+    /// Releases, previews, stored variables, and the tokens and channels that are limited to stacks.
+    pub const RELEASES: Self = Self(24);
     /// The newest format that this binary supports.
-    pub const NEWEST: Self = Self::LISTENING_PORTS;
+    pub const NEWEST: Self = Self::RELEASES;
 
     /// Returns whether this is the format that all binaries support.
     #[must_use]
@@ -90,6 +92,7 @@ impl Change {
         match self {
             Self::Create(object) | Self::Update { object, .. } => object.format(),
             Self::Remove { key: ObjectKey::Named(_), .. } => FormatVersion::NAMED,
+            Self::Named(_, NamedStep::Release(_)) | Self::Service(_, ServiceStep::Restored { .. }) => FormatVersion::RELEASES,
             Self::Named(_, NamedStep::Repository(step)) => step.format(),
             Self::Named(_, NamedStep::Move(step)) => step.format(),
             Self::Node(_, NodeStep::FoundVolumes(_)) => FormatVersion::GENERATIONS,
@@ -114,7 +117,7 @@ impl Object {
     pub fn format(&self) -> FormatVersion {
         match self {
             Self::Named(named) => named.format(),
-            Self::Service(service) => service.spec.format(),
+            Self::Service(service) => service.format(),
             Self::Cluster(cluster) => cluster.format(),
             Self::Network(network) => network.format(),
             Self::Node(node) => node.format(),
@@ -140,6 +143,9 @@ impl Named {
     #[must_use]
     pub fn format(&self) -> FormatVersion {
         match &self.content {
+            NamedContent::Release(_) | NamedContent::Preview(_) => FormatVersion::RELEASES,
+            NamedContent::Token(token) if token.limits.is_some() => FormatVersion::RELEASES,
+            NamedContent::Channel(channel) if channel.has_selection() => FormatVersion::RELEASES,
             NamedContent::Token(_) => FormatVersion::NAMED,
             NamedContent::Value(_) => FormatVersion::SECRETS,
             NamedContent::Alert(alert) if alert.problem.rule == crate::alert::Rule::ScalingStopped => FormatVersion::SCALING,
@@ -169,6 +175,7 @@ impl Cluster {
     #[must_use]
     pub fn format(&self) -> FormatVersion {
         match (self.node_timeout, &self.encryption) {
+            _ if self.kept_releases.is_some() => FormatVersion::RELEASES,
             _ if self.overlay.is_some() || self.ipv6 || self.manager_policy.is_some() => FormatVersion::TUNNELS,
             _ if self.ca_rotation.is_some() || !self.ca_lineage.is_empty() => FormatVersion::TUNNELS,
             _ if self.docker_settings.is_some() => FormatVersion::COMPOSE,
@@ -176,6 +183,14 @@ impl Cluster {
             (None, Some(_)) => FormatVersion::ENCRYPTION,
             (None, None) => FormatVersion::FIRST,
         }
+    }
+}
+
+impl Service {
+    /// Returns the format that a node must support to read this service.
+    #[must_use]
+    pub fn format(&self) -> FormatVersion {
+        if self.job.as_ref().is_some_and(|job| job.is_restored) { FormatVersion::RELEASES } else { self.spec.format() }
     }
 }
 
@@ -187,6 +202,7 @@ impl ServiceSpec {
         let has_volume = container.mounts.iter().any(|mount| matches!(mount.kind, MountKind::Volume(_)));
         let asks = self.task.sidecar_of().is_some() || self.task.networks.iter().any(|attachment| attachment.address.is_some());
         let words = [
+            (container.has_variables(), FormatVersion::RELEASES),
             (container.uploads().any(|(_, upload)| upload.overwrite_ms > 0), FormatVersion::GENERATIONS),
             (self.is_elastic(), FormatVersion::SCALING),
             (matches!(self.task.on_node_lost, NodeLossPolicy::Restore { .. }), FormatVersion::BACKUPS),

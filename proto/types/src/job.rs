@@ -58,6 +58,10 @@ pub struct JobStatus {
     /// Because these slots are recorded here, their tasks can be removed.
     #[serde(default)]
     pub settled: SlotRanges,
+    /// Whether a rollback has restored the job's spec without running it. The job then counts as
+    /// complete, whatever became of its last run.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_restored: bool,
 }
 
 impl JobStatus {
@@ -71,6 +75,7 @@ impl JobStatus {
     #[must_use]
     pub fn has_failed(&self) -> bool {
         match self.ended {
+            _ if self.is_restored => false,
             Some(_) => self.iteration > 0 && self.completed < self.wanted,
             None => self.runs.iter().rfind(|run| run.iteration > 0).is_some_and(|run| run.outcome == "failed"),
         }

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::alert::{Alert, Channel, Silence};
 use crate::backup::{BackupTarget, Repository};
+use crate::release::{Preview, Release};
 use crate::{
     Author, Certificate, FileKind, Issuer, Manifest, Meta, NamedId, RegistryCredentials, RoutingConfig, Tag, TokenRecord, VersionedFile,
     Volume,
@@ -63,6 +64,10 @@ pub enum NamedContent {
     Alert(Box<Alert>),
     /// A suppression of notifications.
     Silence(Silence),
+    /// A release of a stack.
+    Release(Box<Release>),
+    /// The record of a temporary stack.
+    Preview(Preview),
 }
 
 /// The kinds of named objects.
@@ -96,6 +101,10 @@ pub enum NamedKind {
     Alert,
     /// Silences.
     Silence,
+    /// Releases.
+    Release,
+    /// Previews.
+    Preview,
 }
 
 impl NamedContent {
@@ -117,6 +126,8 @@ impl NamedContent {
             Self::Channel(_) => NamedKind::Channel,
             Self::Alert(_) => NamedKind::Alert,
             Self::Silence(_) => NamedKind::Silence,
+            Self::Release(_) => NamedKind::Release,
+            Self::Preview(_) => NamedKind::Preview,
         }
     }
 }
@@ -151,6 +162,8 @@ only! {
     "Returns the channel" channel Channel(Channel);
     "Returns the alert" alert Alert(Alert);
     "Returns the silence" silence Silence(Silence);
+    "Returns the release" release Release(Release);
+    "Returns the preview" preview Preview(Preview);
 }
 
 impl Named {
@@ -187,6 +200,8 @@ impl NamedKind {
             Self::Channel => "channel",
             Self::Alert => "alert",
             Self::Silence => "silence",
+            Self::Release => "release",
+            Self::Preview => "preview",
         }
     }
 }

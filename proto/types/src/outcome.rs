@@ -190,6 +190,9 @@ impl Rollout<'_> {
         let Some(job) = self.service.job.as_ref().filter(|job| job.cause >= self.scope.version.0) else {
             return Some(RolloutOutcome::InProgress);
         };
+        if job.is_restored && self.scope.run.is_none() {
+            return Some(RolloutOutcome::JobCompleted);
+        }
         if self.service.spec.schedule.is_some() && self.scope.run.is_none() {
             return Some(if job.next.is_some() { RolloutOutcome::JobScheduled } else { RolloutOutcome::InProgress });
         }

@@ -314,6 +314,8 @@ impl Author {
     pub const ROLLOUT: &str = "rollout";
     /// The author of the rollback after a failed canary analysis.
     pub const CANARY_ANALYSIS: &str = "judge";
+    /// The author of the rollback of a service because another one of its release has failed.
+    pub const RELEASE: &str = "release";
 
     /// Returns whether the cluster made the change in order to undo a failed update.
     #[must_use]

@@ -81,6 +81,12 @@ impl Service {
         self.history.iter().find(|revision| revision.spec_version >= version).map_or(0, |revision| revision.number)
     }
 
+    /// Returns whether the service is a job whose current spec was restored without a run.
+    #[must_use]
+    pub fn is_restored_job(&self) -> bool {
+        self.job.as_ref().is_some_and(|job| job.is_restored && job.cause >= self.spec_version.0)
+    }
+
     /// Returns whether the canaries are waiting for the result of the leader's analysis.
     #[must_use]
     pub fn awaits_canary_analysis(&self) -> bool {

@@ -73,7 +73,7 @@ impl ServiceState {
 
     fn of_job(service: &Service, (completed, required): (u64, u64)) -> Self {
         let Some(job) = &service.job else { return Self::Waiting };
-        let failed = job.iteration > 0 && completed < required;
+        let failed = job.iteration > 0 && completed < required && !job.is_restored;
         match (job.ended.is_some(), job.next.is_some()) {
             _ if job.is_running() => Self::Running,
             (true, true) if failed => Self::FailedScheduled,
@@ -126,6 +126,7 @@ impl Service {
     #[must_use]
     pub fn completions(&self, completed: u64, required: u64) -> (u64, u64) {
         match self.spec.mode {
+            _ if self.is_restored_job() => (required, required),
             ServiceMode::ReplicatedJob { total, .. } if self.job.as_ref().is_none_or(|job| job.iteration == 0) => (completed, total),
             _ => (completed, required),
         }

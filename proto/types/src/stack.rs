@@ -36,3 +36,28 @@ pub fn obsolete_in(labels: &BTreeMap<String, String>) -> Option<&str> {
 /// The label of a one-off container and its job. It holds the name of the service that they were
 /// derived from. The node runs the command of such a container only once a client has attached.
 pub const ONE_OFF_LABEL: &str = "cluster.one-off";
+
+/// The label of a one-off job that names the stack from which it was started.
+pub const ONE_OFF_STACK_LABEL: &str = "cluster.one-off.stack";
+
+/// Returns whether a pattern matches a stack. A pattern is a name, or the start of one followed by `*`.
+#[must_use]
+pub fn matches_pattern(pattern: &str, stack: &str) -> bool {
+    pattern.strip_suffix('*').map_or(pattern == stack, |start| stack.starts_with(start))
+}
+
+/// Checks a pattern for stacks.
+///
+/// # Errors
+/// Returns what is wrong with it.
+pub fn check_pattern(pattern: &str) -> Result<(), String> {
+    let start = pattern.strip_suffix('*').unwrap_or(pattern);
+    let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-_".contains(&byte);
+    if (1..=crate::limits::MAX_NAME_LENGTH).contains(&start.len()) && start.bytes().all(is_allowed) {
+        return Ok(());
+    }
+    Err(format!(
+        "`{:.70}` is not a stack or a pattern: use a name such as staging, or its start and *, such as pr-*",
+        pattern.escape_debug().to_string()
+    ))
+}

@@ -199,3 +199,41 @@ fn the_listening_ports_of_a_container_keep_their_stored_encoding() {
     assert_eq!(bytes, fs::read(cluster_golden::golden_paths("listening-ports").remove(0)).unwrap());
     assert_eq!(codec::read::<ContainerStatus>(&bytes).unwrap(), status);
 }
+
+#[test]
+fn releases_previews_and_limited_tokens_keep_their_stored_encoding() {
+    use cluster_types::release::*;
+    use cluster_types::{NamedContent, NamedId, NetworkId, ServiceSpec, ServiceStep, Timestamp, TokenLimits, Version};
+    let (names, id) = (std::collections::BTreeSet::from(["web".to_owned()]), NamedId::from_bits(1));
+    let spec = std::sync::Arc::new(ServiceSpec { name: "web".into(), ..Default::default() });
+    let (service, reason, notes) = ("web".into(), "it exits".into(), vec!["A job has run.".into()]);
+    let result = ReleaseResult { state: ReleaseState::Undone, service, reason, notes, returned: (names.clone(), Version(8)) };
+    let release = Release {
+        stack: "shop".into(),
+        number: 2,
+        origin: Origin::Promotion("staging".into(), 5),
+        commit: "abc".into(),
+        traits: Traits { own_updates: names.clone(), background: names.clone(), public_variables: names.clone() },
+        may_undo: true,
+        interrupted: names.clone(),
+        services: [("web".into(), spec.clone())].into(),
+        changed: [("web".into(), ChangedService { before: Some(spec), since: Version(7) })].into(),
+        networks: vec![(NetworkId::from_bits(2), Default::default())],
+        configs: vec![KeptConfig { object: id, number: 1, is_template: false, data: b"text".to_vec().into() }],
+        result: result.clone(),
+        decided: Version(9),
+    };
+    let preview = Preview { project: "shop".into(), expires: Timestamp(3), is_closing: true };
+    let (decide, record) = (ReleaseStep::Decide { decided: Version(7), result }, ReleaseStep::Record { previous: Some((id, names)) });
+    let stored = (
+        vec![NamedContent::Release(Box::new(release)), NamedContent::Preview(preview)],
+        vec![ReleaseStep::Begin, record, decide, ReleaseStep::Keep(id)],
+        vec![Origin::Deploy, Origin::Rollback(1), Origin::Variables(vec!["KEY".into()])],
+        ServiceStep::Restored { is_undo: true, runs: false },
+        TokenLimits { stacks: vec!["pr-*".into()], domains: vec!["*.test".into()] },
+    );
+    let mut bytes = Vec::new();
+    codec::write(&mut bytes, &stored).unwrap();
+    assert_eq!(bytes, fs::read(cluster_golden::golden_paths("releases").remove(0)).unwrap());
+    assert_eq!(stored, codec::read(&bytes).unwrap());
+}

@@ -57,7 +57,7 @@ pub(super) fn network(number: u128, prefix: u8) -> Arc<Network> {
 }
 
 pub(super) fn token(number: u128, name: &str, expires: u64) -> Arc<Named> {
-    let permit = TokenRecord { access: AccessLevel::Read, digest: [7; 32], expires: Some(Timestamp(expires)) };
+    let permit = TokenRecord { access: AccessLevel::Read, digest: [7; 32], expires: Some(Timestamp(expires)), limits: None };
     let (name, content) = (name.to_owned(), NamedContent::Token(permit));
     let (id, labels, author) = (NamedId::from_bits(number), BTreeMap::new(), Author::default());
     Arc::new(Named { meta: Meta::default(), id, name, labels, author, content })
@@ -111,6 +111,7 @@ pub(super) fn cluster(number: u128) -> Arc<Cluster> {
         manager_policy: None,
         ca_rotation: None,
         ca_lineage: Vec::new(),
+        kept_releases: None,
     })
 }
 

@@ -43,6 +43,12 @@ impl From<&Channel> for pb::NotificationChannel {
             includes_output: channel.includes_output,
             failure: channel.failure.as_ref().map(|failure| failure.reason.clone()).unwrap_or_default(),
             failing_since_ms: channel.failure.as_ref().map(|failure| failure.since.0),
+            stacks: channel.stacks.clone(),
+            events: [(!channel.omits_alerts).then_some("alert"), channel.releases_after.map(|_| "deploy")]
+                .into_iter()
+                .flatten()
+                .map(str::to_owned)
+                .collect(),
         }
     }
 }

@@ -57,6 +57,7 @@ impl From<&JobStatus> for pb::JobStatus {
             runs: job.runs.iter().map(Into::into).collect(),
             wanted: job.wanted,
             completed: job.completed,
+            is_restored: job.is_restored,
         }
     }
 }
@@ -75,6 +76,7 @@ impl TryFrom<pb::JobStatus> for JobStatus {
             wanted: job.wanted,
             completed: job.completed,
             settled: SlotRanges::default(),
+            is_restored: job.is_restored,
         })
     }
 }

@@ -40,7 +40,8 @@ impl From<&NamedContent> for pb::named::Content {
     fn from(content: &NamedContent) -> Self {
         match content {
             NamedContent::Token(permit) => {
-                Self::Token(pb::Permit { access: pb::Access::from(permit.access).into(), expires_ms: permit.expires.map(|at| at.0) })
+                let (expires_ms, limits) = (permit.expires.map(|at| at.0), permit.limits.as_ref().map(Into::into));
+                Self::Token(pb::Permit { access: pb::Access::from(permit.access).into(), expires_ms, limits })
             }
             NamedContent::Value(values) => Self::Value(values.into()),
             NamedContent::Volume(volume) => Self::Volume(volume.into()),
@@ -57,6 +58,8 @@ impl From<&NamedContent> for pb::named::Content {
             NamedContent::Channel(channel) => Self::Channel((&**channel).into()),
             NamedContent::Alert(alert) => Self::Alert((&**alert).into()),
             NamedContent::Silence(silence) => Self::Silence(silence.into()),
+            NamedContent::Release(release) => Self::Release((&**release).into()),
+            NamedContent::Preview(preview) => Self::Preview(preview.into()),
         }
     }
 }
@@ -68,7 +71,8 @@ impl TryFrom<pb::named::Content> for NamedContent {
         match content {
             pb::named::Content::Token(permit) => {
                 let access = variant::<pb::Access, _>("access", permit.access)?;
-                Ok(Self::Token(TokenRecord { access, digest: [0; 32], expires: optional_timestamp(permit.expires_ms) }))
+                let (expires, limits) = (optional_timestamp(permit.expires_ms), permit.limits.map(Into::into));
+                Ok(Self::Token(TokenRecord { access, digest: [0; 32], expires, limits }))
             }
             pb::named::Content::Value(values) => Ok(Self::Value(values.try_into()?)),
             pb::named::Content::Volume(volume) => Ok(Self::Volume(volume.try_into()?)),
@@ -81,9 +85,11 @@ impl TryFrom<pb::named::Content> for NamedContent {
             pb::named::Content::Certificate(certificate) => Ok(Self::Certificate(Box::new(certificate.into()))),
             pb::named::Content::Issuer(issuer) => Ok(Self::Issuer(Box::new(issuer.try_into()?))),
             pb::named::Content::Routing(routing) => Ok(Self::Routing(routing.try_into()?)),
-            pb::named::Content::Channel(_) | pb::named::Content::Alert(_) | pb::named::Content::Silence(_) => {
-                Err(FieldError::new("content", "is only a description of the stored object"))
-            }
+            pb::named::Content::Channel(_)
+            | pb::named::Content::Alert(_)
+            | pb::named::Content::Silence(_)
+            | pb::named::Content::Release(_)
+            | pb::named::Content::Preview(_) => Err(FieldError::new("content", "is only a description of the stored object")),
             pb::named::Content::BackupTarget(_) | pb::named::Content::BackupRepository(_) => {
                 Err(FieldError::new("content", "is incomplete without its keys, which are never sent"))
             }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Severity;
 use crate::route::words;
-use crate::{Payload, Timestamp};
+use crate::{Payload, Timestamp, Version};
 
 /// The protocol of a channel.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -50,6 +50,16 @@ pub struct Channel {
     pub includes_output: bool,
     /// Set while deliveries fail.
     pub failure: Option<DeliveryFailure>,
+    /// The patterns of the stacks that the channel is about. If there are none, it is about the whole
+    /// cluster except for previews.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stacks: Vec<String>,
+    /// Whether the channel receives no alerts.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub omits_alerts: bool,
+    /// Set if the channel receives the results of releases. It has those up to this log index.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub releases_after: Option<Version>,
 }
 
 /// A series of failed deliveries.
@@ -81,6 +91,12 @@ impl Channel {
     /// Returns whether the channel receives alerts of a severity.
     #[must_use]
     pub fn receives(&self, severity: Severity) -> bool {
-        self.kind != ChannelKind::Heartbeat && severity >= self.min_severity
+        self.kind != ChannelKind::Heartbeat && !self.omits_alerts && severity >= self.min_severity
+    }
+
+    /// Returns whether the channel receives anything other than all alerts of its severity.
+    #[must_use]
+    pub fn has_selection(&self) -> bool {
+        !self.stacks.is_empty() || self.omits_alerts || self.releases_after.is_some()
     }
 }

@@ -3,8 +3,9 @@
 //! The managers send a changed list as one text, which cannot be split reliably. The changes of the
 //! environment and of the hooks are therefore computed again from the two specs.
 
-use cluster_api::pb;
-use cluster_types::{Hook, ServiceSpec};
+use cluster_types::{Hook, ServiceSpec, variable};
+
+use crate::pb;
 
 const MASK: &str = "***";
 const ENV_FIELD: &str = "task.container.env";
@@ -88,6 +89,10 @@ fn env_change(old: &[String], new: &[String], is_private: &impl Fn(&str) -> bool
 
 fn mask_variable(variable: &str, is_private: &impl Fn(&str) -> bool) -> String {
     let Some((name, value)) = variable.split_once('=').filter(|(_, value)| !value.is_empty()) else { return variable.to_owned() };
+    // The placeholder of a stored variable is no secret.
+    if variable::names_in(value).next().is_some_and(|stored| variable::placeholder(stored) == value) {
+        return variable.to_owned();
+    }
     // A connection string names its secret, as in `host=db password=x` or `?token=x`.
     let has_secret_parameter =
         value.split(['?', '&', ';', ' ', ',']).filter_map(|part| part.split_once('=')).any(|(name, _)| is_secret_name(name));

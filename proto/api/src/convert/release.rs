@@ -1,0 +1,43 @@
+//! Conversions for releases, previews and the limits of tokens.
+
+use cluster_types::TokenLimits;
+use cluster_types::release::{Preview, Release};
+
+use crate::pb;
+
+impl From<&Release> for pb::Release {
+    fn from(release: &Release) -> Self {
+        Self {
+            stack: release.stack.clone(),
+            number: release.number,
+            origin: release.origin.to_string(),
+            commit: release.commit.clone(),
+            state: release.result.state.word().to_owned(),
+            service: release.result.service.clone(),
+            reason: release.result.reason.clone(),
+            notes: release.result.notes.clone(),
+            images: release.services.iter().map(|(name, spec)| (name.clone(), spec.task.container.image.clone())).collect(),
+            changed: release.changed.keys().cloned().collect(),
+            may_undo: release.may_undo,
+            background: release.traits.background.iter().cloned().collect(),
+        }
+    }
+}
+
+impl From<&Preview> for pb::Preview {
+    fn from(preview: &Preview) -> Self {
+        Self { project: preview.project.clone(), expires_ms: preview.expires.0, is_closing: preview.is_closing }
+    }
+}
+
+impl From<&TokenLimits> for pb::TokenLimits {
+    fn from(limits: &TokenLimits) -> Self {
+        Self { stacks: limits.stacks.clone(), domains: limits.domains.clone() }
+    }
+}
+
+impl From<pb::TokenLimits> for TokenLimits {
+    fn from(pb::TokenLimits { stacks, domains }: pb::TokenLimits) -> Self {
+        Self { stacks, domains }
+    }
+}
