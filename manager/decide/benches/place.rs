@@ -177,6 +177,7 @@ fn cluster_objects() -> Vec<Change> {
         manager_policy: None,
         ca_rotation: None,
         ca_lineage: Vec::new(),
+        kept_releases: None,
     };
     let spec = NetworkSpec { name: DEFAULT_NETWORK_NAME.to_owned(), ..NetworkSpec::default() };
     let subnet = network.default_network().expect("the standard pool has one");

@@ -2,8 +2,11 @@
 
 pub mod influence;
 pub mod preview;
+pub mod release;
 pub mod resubmission;
 pub mod revision;
+pub mod scope;
 pub(crate) mod scratch;
 pub mod stack;
+pub mod temporary_stack;
 pub mod what_if;

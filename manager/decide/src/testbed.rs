@@ -102,6 +102,7 @@ pub(crate) fn cluster() -> Cluster {
         manager_policy: None,
         ca_rotation: None,
         ca_lineage: Vec::new(),
+        kept_releases: None,
     }
 }
 

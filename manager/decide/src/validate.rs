@@ -40,7 +40,8 @@ use self::syntax::Quoted;
 use crate::queries::backup_policy::check_service_label;
 
 pub use self::references::service_in_cluster;
-pub(crate) use self::routes::{check_route as route, host as route_host};
+pub(crate) use self::routes::check_route as route;
+pub use self::routes::host as route_host;
 
 /// One validation error.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -96,8 +97,10 @@ pub fn named(object: &Named) -> Vec<Problem> {
 pub fn content(called: &str, content: &NamedContent) -> Vec<Problem> {
     let mut problems = Problems::default();
     match content {
-        NamedContent::BackupRepository(_) | NamedContent::Alert(_) | NamedContent::Silence(_) => {}
-        NamedContent::Token(_) | NamedContent::BackupTarget(_) | NamedContent::Channel(_) => name(&mut problems, "name", called),
+        NamedContent::BackupRepository(_) | NamedContent::Alert(_) | NamedContent::Silence(_) | NamedContent::Release(_) => {}
+        NamedContent::Token(_) | NamedContent::BackupTarget(_) | NamedContent::Channel(_) | NamedContent::Preview(_) => {
+            name(&mut problems, "name", called)
+        }
         NamedContent::Value(_) => versioned_files::name(&mut problems, called),
         NamedContent::Manifest(manifest) => images::manifest(&mut problems, called, manifest),
         NamedContent::Tag(_) => images::name(&mut problems, called),

@@ -1,12 +1,13 @@
 //! The JSON that each kind of HTTP channel receives.
 
-use cluster_types::NamedId;
 use cluster_types::alert::{Alert, Channel, ChannelKind, Notification, Severity};
+use cluster_types::release::{Release, ReleaseState};
+use cluster_types::{Named, NamedId};
 use reqwest::Url;
 use serde_json::{Value, json};
 
 use crate::destination::{ntfy_topic, parameter};
-use crate::text::{Text, link, shorten, time};
+use crate::text::{Text, link, release, shorten, time};
 
 const DISCORD_MAX_BYTES: usize = 2_000;
 /// A length that Slack, Telegram and ntfy all accept.
@@ -42,7 +43,8 @@ pub(crate) fn body(channel: &Channel, url: &Url, notification: &Notification) ->
             json!({ "topic": ntfy_topic(url), "title": text.title, "message": shorten(&text.body, CHAT_MAX_BYTES), "priority": priority, "tags": [tag] })
         }
         ChannelKind::Webhook => json!({
-            "type": if notification.alerts.is_empty() { "test" } else { "alerts" },
+            "type": if notification.release.is_some() { "release" } else if notification.alerts.is_empty() { "test" } else { "alerts" },
+            "release": release(notification).map(|(named, release)| release_json(named, release)),
             "id": notification.id,
             "cluster": notification.cluster,
             "title": text.title,
@@ -53,9 +55,26 @@ pub(crate) fn body(channel: &Channel, url: &Url, notification: &Notification) ->
     })
 }
 
-/// Returns the highest severity of the open alerts.
+/// Returns the highest severity of the open alerts. A failed release counts as a warning.
 fn severity(notification: &Notification) -> Option<Severity> {
-    notification.alerts.iter().filter(|(_, alert)| alert.resolved.is_none()).map(|(_, alert)| alert.problem.severity).max()
+    let has_failed = release(notification).is_some_and(|(_, release)| release.result.state != ReleaseState::Succeeded);
+    let open = notification.alerts.iter().filter(|(_, alert)| alert.resolved.is_none()).map(|(_, alert)| alert.problem.severity);
+    open.chain(has_failed.then_some(Severity::Warning)).max()
+}
+
+fn release_json(named: &Named, release: &Release) -> Value {
+    json!({
+        "stack": release.stack,
+        "number": release.number,
+        "origin": release.origin.to_string(),
+        "commit": release.commit,
+        "author": named.author.by,
+        "message": named.author.message,
+        "state": release.result.state.word(),
+        "service": release.result.service,
+        "reason": release.result.reason,
+        "notes": release.result.notes,
+    })
 }
 
 fn alert_json(id: NamedId, alert: &Alert, includes_output: bool) -> Value {

@@ -19,6 +19,7 @@ fn notification() -> Notification {
         cluster: "lab".to_owned(),
         dashboard: None,
         alerts: vec![(NamedId::from_bits(1), Alert::new(problem, Timestamp(0)))],
+        release: None,
     }
 }
 

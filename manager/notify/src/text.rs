@@ -1,7 +1,8 @@
 //! The title and the body of a message, as plain text.
 
-use cluster_types::Timestamp;
 use cluster_types::alert::{Alert, Notification};
+use cluster_types::release::{Release, ReleaseState};
+use cluster_types::{Named, Timestamp};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 /// Chat services give `_` a meaning, so it is escaped too.
@@ -17,6 +18,7 @@ pub(crate) struct Text {
 impl Text {
     pub(crate) fn of(notification: &Notification, includes_output: bool) -> Self {
         let (title, mut lines) = match notification.alerts.as_slice() {
+            _ if let Some((named, release)) = release(notification) => describe_release(named, release),
             [] => ("Test: notifications work".to_owned(), vec!["Alerts from this cluster will arrive here.".to_owned()]),
             [(_, alert)] => (headline(alert), describe(alert, includes_output)),
             alerts => {
@@ -38,12 +40,29 @@ impl Text {
 /// Returns the address of the dashboard's page for the object of a message, or for all alerts.
 pub(crate) fn link(notification: &Notification) -> Option<String> {
     let page = match notification.alerts.as_slice() {
+        _ if let Some((_, release)) = release(notification) => format!("stacks/{}", utf8_percent_encode(&release.stack, ESCAPED_IN_LINKS)),
         [(_, Alert { problem, .. })] if ["service", "node", "volume"].contains(&problem.kind.as_str()) => {
             format!("{}s/{}", problem.kind, utf8_percent_encode(&problem.name, ESCAPED_IN_LINKS))
         }
         _ => "alerts".to_owned(),
     };
     Some(format!("{}/#/{page}", notification.dashboard.as_ref()?))
+}
+
+/// Returns the release whose result a message reports.
+pub(crate) fn release(notification: &Notification) -> Option<(&Named, &Release)> {
+    notification.release.as_deref().and_then(|named| Some((named, named.content.release()?)))
+}
+
+fn describe_release(named: &Named, release: &Release) -> (String, Vec<String>) {
+    let (stack, result) = (&release.stack, &release.result);
+    let facts =
+        [("Message", named.author.message.as_str()), ("Commit", &release.commit), ("Failed", &result.service), ("Reason", &result.reason)];
+    let mut lines = vec![format!("A {} by {}.", release.origin, named.author.by)];
+    lines.extend(facts.iter().filter(|(_, text)| !text.is_empty()).map(|(label, text)| format!("{label}: {text}")));
+    lines.extend(result.notes.iter().map(|note| format!("- {note}")));
+    lines.extend((result.state != ReleaseState::Succeeded).then(|| format!("Next: cluster history -p {stack} {}", release.number)));
+    (format!("{}: release {} of {stack}", result.state.word().to_uppercase(), release.number), lines)
 }
 
 fn headline(alert: &Alert) -> String {

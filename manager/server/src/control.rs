@@ -38,6 +38,7 @@ mod routing;
 mod scale;
 mod service;
 mod stack;
+mod stacks;
 mod task;
 mod token;
 mod usage;

@@ -14,6 +14,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use cluster_api::authz::MAX_ANONYMOUS_REQUEST_BYTES;
 use cluster_api::caller::FORWARDED_HEADER;
+use cluster_api::callers::is_allowed_if_limited;
 use cluster_api::pb::GetRootRequest;
 use cluster_api::pb::ca_client::CaClient;
 use cluster_api::rpc_routing::{RpcTarget, rpc_target};
@@ -33,6 +34,7 @@ use tower::Service;
 
 use crate::core::{Core, LeaderLocation};
 use crate::request::{IdempotencyKey, REQUEST_HEADER};
+use crate::scope;
 
 /// How long a request waits for a leader. Including the last attempt, it ends within 2 s.
 const LEADER_WAIT_TIMEOUT: Duration = Duration::from_millis(1_500);
@@ -85,17 +87,23 @@ where
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         let place = rpc_target(request.uri().path());
+        let caller = caller(&request);
+        let limits = caller.token.and_then(|_| scope::limits_of(&self.core.raft.view(), caller));
+        if limits.is_some() && !is_allowed_if_limited(request.uri().path()) {
+            let refusal = ApiError::denied("this request concerns the whole cluster, and the token is limited to some stacks");
+            return Box::pin(std::future::ready(Ok(Status::from(refusal).into_http())));
+        }
         if place == RpcTarget::Here {
-            return Box::pin(self.inner.call(request));
+            return Box::pin(scope::within(limits, self.inner.call(request)));
         }
         let (inner, core) = (self.inner.clone(), Arc::clone(&self.core));
-        Box::pin(async move {
+        Box::pin(scope::within(limits, async move {
             let answer = match BufferedRequest::read(request).await {
                 Ok(held) => held.send_with_retries(place, &core, inner).await,
                 Err(status) => Err(status),
             };
             Ok(answer.unwrap_or_else(Status::into_http))
-        })
+        }))
     }
 }
 

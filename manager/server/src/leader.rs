@@ -148,7 +148,7 @@ async fn lead(control: &ControlService, number: u64, search: Duration) -> TermEn
 
 fn spawn_leader_tasks(control: &ControlService, term: &LeaderTerm, search: Duration) -> JoinSet<()> {
     let (core, tidier, archiver, searcher) = (&control.core, control.clone(), control.clone(), control.clone());
-    let mut parts = JoinSet::new();
+    let (mut parts, releaser) = (JoinSet::new(), control.clone());
     let [decider, router, reporter, members, looker, orderer, judge, sampler, alerter, rotator, scaler] =
         std::array::from_fn(|_| Arc::clone(core));
     let listening = Arc::new(StallDetector::new(term.since));
@@ -164,6 +164,7 @@ fn spawn_leader_tasks(control: &ControlService, term: &LeaderTerm, search: Durat
     parts.spawn(boxed(async move { membership::reconcile_members(&members).await }));
     parts.spawn(boxed(async move { tidier.clean_up_volumes().await }));
     parts.spawn(boxed(async move { archiver.run_backups().await }));
+    parts.spawn(boxed(async move { releaser.run_releases().await }));
     parts.spawn(boxed(async move { acme::run(&orderer).await }));
     parts.spawn(boxed(async move { canary_analysis::run(&judge).await }));
     parts.spawn(boxed(async move { sampling::run(&sampler).await }));

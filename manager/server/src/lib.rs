@@ -18,7 +18,7 @@
 //!    to nodes. `event_history`: recent events.
 //! 7. `sessions`: the connected agents. `pending_requests`: the requests sent to them. `config`:
 //!    the manager's settings.
-//! 8. `authors`, `clock`, `dial`, `node_description` and `request`; `prober` and `tag_resolver`,
+//! 8. `authors`, `clock`, `dial`, `node_description`, `request` and `scope`; `prober` and `tag_resolver`,
 //!    which the daemon implements; `metrics`.
 //!
 //! This crate makes no decisions. The state is in Raft, and the history is in `cluster-history`.
@@ -47,6 +47,7 @@ mod prober;
 mod relay;
 mod reports;
 mod request;
+mod scope;
 mod sessions;
 mod tag_resolver;
 mod usage;

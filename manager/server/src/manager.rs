@@ -13,6 +13,7 @@ use cluster_api::pb::control_server::ControlServer;
 use cluster_api::pb::dispatcher_server::DispatcherServer;
 use cluster_api::pb::history_server::HistoryServer;
 use cluster_api::pb::images_server::ImagesServer;
+use cluster_api::pb::stacks_server::StacksServer;
 use cluster_async::compile_once;
 use cluster_raft::Raft;
 use cluster_types::limits::MAX_MESSAGE_BYTES;
@@ -100,10 +101,12 @@ impl Manager {
         let images = ImagesServer::new(self.control.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES);
         let history = HistoryServer::new(self.control.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES);
         let alerting = AlertingServer::new(self.control.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES);
+        let stacks = StacksServer::new(self.control.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES);
         Routes::new(Forward::new(&self.core, control))
             .add_service(Forward::new(&self.core, images))
             .add_service(Forward::new(&self.core, history))
             .add_service(Forward::new(&self.core, alerting))
+            .add_service(Forward::new(&self.core, stacks))
     }
 
     /// Returns the lookup that the authorization layer uses to check callers against the cluster

@@ -9,6 +9,7 @@ mod anonymous;
 mod baseline;
 mod compose;
 mod obsolete;
+mod restore;
 mod retry;
 pub(crate) mod routes;
 mod uploads;
@@ -20,8 +21,8 @@ use cluster_state::{State, View};
 use cluster_types::compose::dns_label;
 use cluster_types::{
     Author, Change, Entry, EntryMode, FileKind, FileMount, IdStream, Meta, Mount, MountKind, Named, NamedAttachment, NamedContent,
-    NamedStep, Network, NetworkAttachment, NetworkSpec, Object, ObjectKey, Rejection, RequestId, Service, ServiceMode, ServiceSpec,
-    VersionedFile, bug,
+    NamedStep, Network, NetworkAttachment, NetworkSpec, Object, ObjectKey, Rejection, RequestId, STACK_LABEL, Service, ServiceMode,
+    ServiceSpec, VersionedFile, bug,
 };
 
 use crate::base::stack_objects::belongs_to;
@@ -31,6 +32,8 @@ use crate::planning::preview::{FieldChange, changes};
 use crate::validate::{self, Problem};
 
 pub use self::baseline::Baseline;
+pub(crate) use self::compose::stores_data;
+pub(crate) use self::restore::{Restoration, SecretVersions, restore};
 
 pub use anonymous::ephemeral_paths;
 pub use uploads::locate_uploads;
@@ -83,6 +86,10 @@ pub struct StackService {
     /// The services whose anonymous volumes this service mounts too, each with whether the mounts
     /// are read-only.
     pub volumes_from: BTreeMap<String, bool>,
+    /// Whether the stack's files can build the image, even if this deploy does not.
+    pub has_build: bool,
+    /// Whether the service is a job that nothing waits for, and that may never exit.
+    pub is_background: bool,
 }
 
 /// The changes that a deploy makes.
@@ -95,6 +102,16 @@ pub struct Plan {
     pub steps: Vec<PlanStep>,
     /// Whether the last changes mark or unmark objects as obsolete.
     pub changes_marks: bool,
+}
+
+impl Plan {
+    /// Returns the services that the plan creates or updates.
+    pub fn services(&self) -> impl Iterator<Item = &Arc<Service>> {
+        self.changes.iter().filter_map(|change| match change {
+            Change::Create(Object::Service(service)) | Change::Update { object: Object::Service(service), .. } => Some(service),
+            _ => None,
+        })
+    }
 }
 
 /// A change to one object.
@@ -124,8 +141,7 @@ pub enum StepAction {
 /// Plans the changes that reach the desired state. The plan is empty if the stack is up to date.
 /// `seed` generates the IDs of new objects.
 pub fn plan(view: &View, desired: &StackSpec, author: &Author, seed: u128) -> Result<Plan, Vec<Problem>> {
-    let mut draft =
-        StackDraft { stack: &desired.name, state: view.fork(), ids: IdStream::new(0, seed), plan: Plan::default(), problems: Vec::new() };
+    let mut draft = StackDraft::new(view, &desired.name, IdStream::new(0, seed));
     for spec in &desired.networks {
         draft.network(spec);
     }
@@ -164,15 +180,20 @@ fn is_recreated(old: &ServiceSpec, new: &ServiceSpec) -> bool {
 /// Returns the state as it will be after the named secrets and configs are written, and the steps
 /// that write them. All names are validated first, so that none is written if a later one is
 /// invalid.
-pub fn with_versioned_files(view: &View, values: &[(FileKind, String)], seed: u128) -> Result<(View, Vec<PlanStep>), Vec<Problem>> {
-    let mut draft = StackDraft { stack: "", state: view.fork(), ids: IdStream::new(1, seed), plan: Plan::default(), problems: Vec::new() };
+pub fn with_versioned_files(
+    view: &View,
+    stack: &str,
+    values: &[(FileKind, String)],
+    seed: u128,
+) -> Result<(View, Vec<PlanStep>), Vec<Problem>> {
+    let mut draft = StackDraft::new(view, stack, IdStream::new(1, seed));
     for (kind, name) in values {
         let known = draft.state.view().named_by_name((*kind).into(), name).cloned();
         let (id, newest) = match known.as_deref() {
             Some(named) => (named.id, named.latest_version()),
             None => {
                 let content = NamedContent::Value(VersionedFile { kind: *kind, is_template: false, versions: Vec::new() });
-                let (id, labels, author) = (draft.ids.next_id(), Default::default(), Author::default());
+                let (id, labels, author) = (draft.ids.next_id(), [(STACK_LABEL.to_owned(), stack.to_owned())].into(), Author::default());
                 let named = Named { meta: Meta::default(), id, name: name.clone(), labels, author, content };
                 if !draft.record_problems(name, validate::named(&named)) {
                     continue;
@@ -201,7 +222,11 @@ struct StackDraft<'a> {
     problems: Vec<Problem>,
 }
 
-impl StackDraft<'_> {
+impl<'a> StackDraft<'a> {
+    fn new(view: &View, stack: &'a str, ids: IdStream) -> Self {
+        Self { stack, state: view.fork(), ids, plan: Plan::default(), problems: Vec::new() }
+    }
+
     fn push(&mut self, change: Change, name: String, action: StepAction) {
         let (key, index) = (change.key(), self.state.index().0 + 1);
         let known = |state: &State| match key {
@@ -262,18 +287,7 @@ impl StackDraft<'_> {
     /// ports.
     fn validate_references(&mut self) {
         let view = self.state.view();
-        for service in self
-            .plan
-            .changes
-            .iter()
-            .filter_map(|change| match change {
-                Change::Create(Object::Service(service)) | Change::Update { object: Object::Service(service), .. } => {
-                    Some(Arc::clone(service))
-                }
-                _ => None,
-            })
-            .collect::<Vec<_>>()
-        {
+        for service in Vec::from_iter(self.plan.services().cloned()) {
             self.record_problems(&service.spec.name, validate::service_in_cluster(&view, &service.spec, Some(service.id)));
         }
     }
@@ -313,6 +327,12 @@ impl StackDraft<'_> {
             spec.task.force_update += 1;
         }
         crate::services::autoscale::keep_count(old.as_ref().map(|old| &*old.spec), &mut spec);
+        self.write_service(old, spec, author);
+    }
+
+    /// Creates or updates a service, unless it has that spec already.
+    fn write_service(&mut self, old: Option<Arc<Service>>, spec: ServiceSpec, author: &Author) {
+        let (view, name) = (self.state.view(), &spec.name.clone());
         let problems = old.as_ref().map_or_else(|| validate::service(&spec), |old| validate::update(&old.spec, &spec));
         if !self.record_problems(name, problems) {
             return;

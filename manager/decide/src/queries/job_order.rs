@@ -18,7 +18,7 @@ pub(crate) fn required_jobs<'v>(view: &'v View, spec: &'v ServiceSpec) -> impl I
 pub(crate) fn awaited_job<'v>(view: &'v View, service: &Service, spec: &'v ServiceSpec) -> Option<&'v Service> {
     let has_completed = |job: &Service| {
         let mut completed = view.tasks_of_service(job.id).filter(|task| task.status.state == TaskState::Complete);
-        completed.any(|task| view.spec_of(task).is_some_and(|ran| ran.task == job.spec.task))
+        job.is_restored_job() || completed.any(|task| view.spec_of(task).is_some_and(|ran| ran.task == job.spec.task))
     };
     required_jobs(view, spec).find(|job| job.job.is_some() && !has_completed(job) && !has_passed(view, service, spec, job))
 }

@@ -7,6 +7,7 @@
 //! replicated state, so a new leader continues where the previous one stopped.
 
 mod alerter;
+mod audience;
 mod backups;
 mod condition;
 mod nodes;

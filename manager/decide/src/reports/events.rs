@@ -14,6 +14,7 @@ mod cluster;
 mod names;
 mod network;
 mod node;
+mod release;
 mod service;
 mod tag;
 mod task;
@@ -40,6 +41,8 @@ pub const TYPES: &[&str] = &[
     "login",
     "network",
     "node",
+    "preview",
+    "release",
     "secret",
     "service",
     "silence",
@@ -144,6 +147,11 @@ impl UserEvent {
                 }
                 NamedContent::Channel(_) | NamedContent::Alert(_) | NamedContent::Silence(_) => {
                     alert::describe(named, before.and_then(Object::object), is_gone)
+                }
+                NamedContent::Release(it) => (it.stack.clone(), release::describe(named, before.and_then(Object::object), is_gone)),
+                NamedContent::Preview(it) => {
+                    let before = before.and_then(Object::object).and_then(|named| named.content.preview());
+                    (named.name.clone(), release::describe_preview(it, before, is_gone))
                 }
                 NamedContent::Tag(tag) => (named.name.clone(), tag::describe(tag, before.is_none(), is_gone)),
                 NamedContent::Volume(volume) => {

@@ -32,7 +32,7 @@ pub(super) fn unmet(draft: &Draft<'_>, dependent: ServiceId, spec: &ServiceSpec)
             dependency.condition == DependencyCondition::Completed
                 && draft.service(dependent).is_some_and(|dependent| is_past_job(draft.view, &dependent, spec, &service))
         };
-        (!holds && !is_past()).then(|| obstacle(waiting_reason(dependency)))
+        (!holds && !service.is_restored_job() && !is_past()).then(|| obstacle(waiting_reason(dependency)))
     })
 }
 

@@ -142,6 +142,10 @@ pub struct JobProgress {
 #[must_use]
 pub fn job_progress(view: &View, service: &Service) -> Option<JobProgress> {
     let status = service.job.as_ref()?;
+    if service.is_restored_job() {
+        let wanted = if let ServiceMode::ReplicatedJob { total, .. } = service.spec.mode { total } else { status.wanted };
+        return Some(JobProgress { completed: wanted, running: 0, wanted });
+    }
     let mut progress = JobProgress { completed: status.completed, running: 0, wanted: status.wanted };
     for task in view.tasks_of_service(service.id).filter(|task| task.should_run() && task.iteration == status.iteration) {
         match task.status.state {

@@ -13,6 +13,7 @@ use cluster_types::{Change, Network, ObjectKey, Service, ServiceMode, obsolete_i
 
 use crate::base::draft::Draft;
 use crate::base::stack_objects::{belongs_to, candidates, labels, uses};
+use crate::queries::releases;
 
 pub(crate) fn step(draft: &mut Draft<'_>) {
     if !draft.is_pruning_due() {
@@ -26,10 +27,11 @@ pub(crate) fn step(draft: &mut Draft<'_>) {
         // removal produces no event.
         draft.recheck_pruning();
         let is_occupied = |network| has_addresses(view, network) || draft.changes_blocks(key);
-        if object.network().is_some_and(is_occupied) || is_needed(draft, key, stack) {
+        if object.network().is_some_and(is_occupied) || is_needed(draft, key, stack) || releases::is_needed_for_undo(view, stack, key) {
             continue;
         }
         draft.note(key, format!("removing the object, because it is no longer part of stack {stack}"));
+        object.object().into_iter().flat_map(|named| releases::keep_config(view, named.id)).for_each(|change| draft.push(change));
         // The version check protects an object that a concurrent deploy has added back.
         draft.push(Change::Remove { key, expect: Some(object.meta().version) });
     }
@@ -58,7 +60,8 @@ fn is_needed(draft: &Draft<'_>, key: ObjectKey, stack: &str) -> bool {
 fn has_converged(view: &View, service: &Service) -> bool {
     if service.spec.mode.is_job() {
         let job = service.job.as_ref().filter(|job| job.cause >= service.spec_version.0);
-        return service.spec.schedule.is_some() || job.is_some_and(|job| job.ended.is_some() && job.completed >= job.wanted);
+        return service.spec.schedule.is_some()
+            || job.is_some_and(|job| job.is_restored || job.ended.is_some() && job.completed >= job.wanted);
     }
     let wanted = || view.tasks_of_service(service.id).filter(|task| task.should_run());
     let replicas = if let ServiceMode::Replicated { replicas } = service.spec.mode { replicas } else { 0 };

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use cluster_state::View;
 use cluster_types::{
     Author, Blob, Change, ImageRef, Manifest, Meta, Named, NamedContent, NamedId, NamedKind, Node, NodeId, NodeState, Object, ObjectKey,
-    ServiceSpec, Tag, bug, is_blob_holder,
+    STACK_LABEL, ServiceSpec, Tag, bug, is_blob_holder, stack_of,
 };
 
 pub use overview::{TagOverview, overview};
@@ -30,6 +30,8 @@ pub struct ManifestPush {
     pub digest: String,
     /// The manifest's metadata, including the blobs that it references.
     pub manifest: Manifest,
+    /// The stack that has built the image, or empty if none has.
+    pub stack: String,
 }
 
 /// The actor on whose authority an image is changed.
@@ -59,9 +61,9 @@ pub fn publish(
     author: &Author,
     mut next: impl FnMut() -> NamedId,
 ) -> Result<Vec<Change>, NotOwnerError> {
-    let named = |id, name, content| {
-        let (labels, author) = (BTreeMap::new(), author.clone());
-        Arc::new(Named { meta: Meta::default(), id, name, labels, author, content })
+    let named = |id, name, content: NamedContent| {
+        let builder = (content.tag().is_some() && !asked.stack.is_empty()).then(|| (STACK_LABEL.to_owned(), asked.stack.clone()));
+        Arc::new(Named { meta: Meta::default(), id, name, labels: builder.into_iter().collect(), author: author.clone(), content })
     };
     let name = format!("{}@{}", asked.repository, asked.digest);
     let node = if let ImageActor::Node(node) = word { Some(node) } else { None };
@@ -112,7 +114,8 @@ fn merge_manifest(known: &Named, said: Manifest, word: ImageActor) -> Option<Man
 /// Returns whether a tag needs no update. A user's push of the same digest still updates a node's
 /// tag, to mark it verified.
 fn is_tag_current(old: &Named, asked: &ManifestPush, word: ImageActor) -> bool {
-    old.content.tag().is_some_and(|tag| tag.digest == asked.digest && (tag.node.is_none() || word != ImageActor::User))
+    let has_builder = asked.stack.is_empty() || stack_of(&old.labels) == Some(&asked.stack);
+    has_builder && old.content.tag().is_some_and(|tag| tag.digest == asked.digest && (tag.node.is_none() || word != ImageActor::User))
 }
 
 fn may_change(named: &Named, word: ImageActor) -> bool {

@@ -79,7 +79,10 @@ fn middleware(middleware: &Middleware) -> Result<(), String> {
     }
 }
 
-pub(crate) fn host(host: &str) -> Result<(), String> {
+///
+/// # Errors
+/// Returns what is wrong with it.
+pub fn host(host: &str) -> Result<(), String> {
     let is_host = host.len() <= MAX_HOST_CHARS && host.strip_prefix("*.").unwrap_or(host).split('.').all(is_dns_label);
     ensure(is_host, || format!("{} is not a valid DNS name: use a-z, 0-9 and -, with `*` only as the first label", Quoted(host)))
 }

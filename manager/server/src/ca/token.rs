@@ -97,6 +97,7 @@ mod tests {
             manager_policy: None,
             ca_rotation: None,
             ca_lineage: Vec::new(),
+            kept_releases: None,
         }
     }
 

@@ -6,11 +6,13 @@ use std::fmt;
 use cluster_api::callers::CallerKind;
 use cluster_api::{ApiError, Caller, FieldError};
 use cluster_decide::planning::influence::{Protected, Target};
+use cluster_decide::planning::scope::Scope;
 use cluster_state::View;
 use cluster_types::{Author, limits};
 use tonic::{Request, Status};
 
 use crate::core::Core;
+use crate::scope::{self, Limits};
 
 /// The authenticated caller of a request.
 #[derive(Clone)]
@@ -18,6 +20,7 @@ pub(crate) struct Requester {
     caller: Caller,
     /// The name of the caller's access token, if it used one.
     token: Option<String>,
+    limits: Limits,
 }
 
 impl Requester {
@@ -25,7 +28,12 @@ impl Requester {
         let caller = Caller::from_request(request)?;
         let view = core.raft.view();
         let name = |token| view.named(token).map_or_else(|| "(removed)".to_owned(), |named| named.name.clone());
-        Ok(Self { caller, token: caller.token.map(name) })
+        Ok(Self { caller, token: caller.token.map(name), limits: scope::limits_of(&view, caller) })
+    }
+
+    /// Returns the requester of what the leader does by itself.
+    pub(crate) fn leader() -> Self {
+        Self { caller: Caller::OPERATOR, token: None, limits: None }
     }
 
     /// Returns the author to record for the caller's change.
@@ -42,12 +50,19 @@ impl Requester {
         self.token.as_ref().map_or_else(|| "operator".to_owned(), |name| format!("token {name}"))
     }
 
-    /// Rejects a request if the caller has the deploy role and control over any of the request's
-    /// targets leads to host access, which would give the caller operator privileges.
+    /// Rejects a request if one of its targets is outside the caller's stacks, or if the caller has the deploy
+    /// role and control over a target leads to host access, which would give the caller operator privileges.
     pub(crate) fn authorize<'a>(&self, view: &View, targets: impl IntoIterator<Item = Target<'a>>) -> Result<(), ApiError> {
         if self.caller.kind != CallerKind::Deployer {
             return Ok(());
         }
+        let (targets, own) = (Vec::from_iter(targets), Scope::new(view, self.limits.clone()));
+        let foreign = targets.iter().find_map(|target| match *target {
+            Target::Service(spec) => (!own.has_spec(spec)).then(|| format!("service {} is not part of its stacks", spec.name)),
+            Target::Volume(name) => (!own.has_volume(name)).then(|| format!("volume {name} is not part of its stacks")),
+            Target::Tag(name) => (!own.has_object("image", name)).then(|| format!("image {name} is not named after one of its stacks")),
+        });
+        foreign.map_or(Ok(()), |reason| Err(scope::denied(&reason)))?;
         let protected = Protected::of(view);
         self.authorize_host_access(targets.into_iter().find_map(|target| protected.host_access(target)))
     }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use cluster_api::{ApiError, FieldError, pb};
 use cluster_decide::nodes::liveness;
 use cluster_state::View;
+use cluster_types::release::{DEFAULT_KEPT_RELEASES, MAX_KEPT_RELEASES};
 use cluster_types::{Change, Cluster, EncryptionConfig, JoinSecrets, Object, Role, UnlockKey, limits};
 
 use crate::ca;
@@ -44,6 +45,8 @@ pub(super) async fn get(core: &Core, _: pb::GetClusterRequest) -> Result<(pb::Ge
         manager_timeout_ms: cluster.manager_policy.map_or(0, |policy| u64::try_from(policy.replace_after.as_millis()).unwrap_or(u64::MAX)),
         eligible_managers: count(cluster_decide::nodes::membership::replacement::eligible(&view).count()),
         supports_scaling: true,
+        kept_releases: cluster_decide::queries::releases::kept_count(&view),
+        limits: crate::scope::limits().as_deref().map(Into::into),
         format: cluster_types::FormatVersion::NEWEST.0,
         ca_rotation: ca::rotation::progress(core, &view, cluster).unwrap_or_default(),
     };
@@ -75,6 +78,12 @@ pub(super) async fn update(
             return Err(FieldError::new("docker_settings", format!("must be at most {} bytes", limits::MAX_SPEC_BYTES)).into());
         }
         wanted.docker_settings = Some(settings.clone()).filter(|settings| !settings.is_empty());
+    }
+    if let Some(count) = request.kept_releases {
+        if !(2..=MAX_KEPT_RELEASES).contains(&count) {
+            return Err(FieldError::new("kept_releases", format!("{count} is out of range: use 2 to {MAX_KEPT_RELEASES}")).into());
+        }
+        wanted.kept_releases = Some(count).filter(|count| *count != DEFAULT_KEPT_RELEASES);
     }
     wanted.ipv6 = request.ipv6.unwrap_or(wanted.ipv6);
     settings::update_overlay(&view, &mut wanted, &request, core.clock.now())?;

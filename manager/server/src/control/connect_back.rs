@@ -98,6 +98,7 @@ pub(super) async fn request_connect_back(
         by.authorize(&view, [Target::Service(&service.spec)])?;
         core.reports.push_change(wake);
     }
+    limit_to_stacks(&view, by, &mut relay_request)?;
     let (node, reached) = match relay_request.what {
         Some(What::Upgrade(_) | What::Talk(_)) => {
             by.authorize_daemon_access()?;
@@ -131,6 +132,21 @@ pub(super) async fn request_connect_back(
     }
     let what = format!("{} runs on {}, which is not connected", reached.task_name, reached.node_hostname);
     Err(ApiError::unavailable(what).hint("try again in a moment, or choose another task from `cluster service ps`"))
+}
+
+/// Keeps a limited token from what other stacks have on a node: their images, their build cache and their disk usage.
+fn limit_to_stacks(view: &View, by: &Requester, relay_request: &mut pb::Errand) -> Result<(), ApiError> {
+    let own = crate::scope::of(view);
+    match &mut relay_request.what {
+        Some(What::Build(build)) if own.is_limited() => {
+            *build = pb::Build { cache: by.name(), hidden_repositories: own.hidden_repositories() }
+        }
+        Some(What::ShowDisk(_) | What::Commit(_)) if own.is_limited() => {
+            return Err(crate::scope::denied("this request concerns a whole node"));
+        }
+        _ => {}
+    }
+    Ok(())
 }
 
 /// Sends a relay request from the leader itself to a node, and waits for it to complete.

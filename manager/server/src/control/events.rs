@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use cluster_api::pb::events_request::Since;
 use cluster_api::{ApiError, FieldError, pb};
+use cluster_decide::planning::scope::Scope;
 use cluster_decide::reports::events;
 use cluster_types::Timestamp;
 use futures::StreamExt as _;
@@ -20,6 +21,7 @@ use tonic::Status;
 use self::stored::StoredEvents;
 use crate::core::{Core, Freshness, LeaderLocation, LeaderTerm};
 use crate::event_history::{EventCursor, EventHistory, EventPage};
+use crate::scope::{self, Limits};
 
 /// The number of filtered-out events after which the client is sent its new cursor anyway.
 const MAX_SKIPPED_EVENTS: usize = 256;
@@ -51,6 +53,7 @@ pub(super) async fn open(
         until: request.until_ms.map(Timestamp),
         is_over: request.past_only,
         filter,
+        limits: scope::limits(),
     };
     let first = pb::EventsResponse { place: Some(reader.place.into()), ..pb::EventsResponse::default() };
     let rest = futures::stream::unfold(Some(reader), async |reader| reader?.next().await);
@@ -88,6 +91,7 @@ struct EventReader {
     /// Whether the stream ends after the recorded events, because the requested time range is over.
     is_over: bool,
     filter: pb::EventFilter,
+    limits: Limits,
 }
 
 type NextResponse = Option<(Result<pb::EventsResponse, Status>, Option<EventReader>)>;
@@ -105,7 +109,7 @@ impl EventReader {
             let (total, in_time) =
                 (events.len(), events.iter().take_while(|event| self.until.is_none_or(|until| event.at_ms <= until.0)).count());
             events.truncate(in_time);
-            events.retain(|event| matches_filter(&self.filter, event));
+            self.retain_wanted(&mut events);
             self.is_over |= in_time < total;
             unwanted += in_time - events.len();
             if missed.is_some() || !events.is_empty() || unwanted >= MAX_SKIPPED_EVENTS {
@@ -121,6 +125,12 @@ impl EventReader {
                 return Some((Err(status), None));
             }
         }
+    }
+
+    fn retain_wanted(&self, events: &mut Vec<pb::Event>) {
+        let view = self.core.raft.view();
+        let own = Scope::new(&view, self.limits.clone());
+        events.retain(|event| matches_filter(&self.filter, event) && own.has_object(&event.r#type, &event.name));
     }
 
     /// Returns the next events, and the end of the gap before them if there is one.

@@ -22,7 +22,9 @@ pub(super) async fn explain(core: &Arc<Core>, request: pb::ExplainRequest) -> Re
     let subject = match reference::service_or_task(&view, &request.reference) {
         Ok(ServiceOrTask::Service(service)) => Subject::Service(service.id),
         Ok(ServiceOrTask::Task(task)) => Subject::Task(task.id),
-        Err(error) => Subject::Service(routes::service_for(&view, &request.reference).ok_or(error)?.id),
+        Err(error) => Subject::Service(
+            routes::service_for(&view, &request.reference).filter(|it| crate::scope::of(&view).has_spec(&it.spec)).ok_or(error)?.id,
+        ),
     };
     let table = why(&view, core.clock.now(), subject).ok_or_else(|| ApiError::not_found("service", &request.reference))?;
     let service = view.service(table.service).ok_or_else(|| ApiError::not_found("service", &request.reference))?;

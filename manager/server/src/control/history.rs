@@ -2,6 +2,7 @@
 
 use cluster_api::pb::history_server::History;
 use cluster_api::{ApiError, FieldError, pb};
+use cluster_decide::planning::scope::Scope;
 use futures::stream::BoxStream;
 use tonic::{Request, Response, Status};
 
@@ -16,9 +17,13 @@ impl History for ControlService {
     type QueryStream = BoxStream<'static, Result<pb::Series, Status>>;
 
     async fn query(&self, request: Request<pb::HistoryRequest>) -> Result<Response<Self::QueryStream>, Status> {
-        let (request, now, (_, freshness)) = (request.into_inner(), self.core.clock.wall(), self.core.read().await);
+        let (request, now, (view, freshness)) = (request.into_inner(), self.core.clock.wall(), self.core.read().await);
         validate(&request).map_err(ApiError::from)?;
-        let series = read_in_background(&self.core, move |history, send| history.query(&request, now)?.into_iter().try_for_each(send))?;
+        let limits = crate::scope::limits();
+        let series = read_in_background(&self.core, move |history, send| {
+            let own = Scope::new(&view, limits);
+            history.query(&request, now)?.into_iter().filter(|series| is_visible(&own, request.kind(), &series.name)).try_for_each(send)
+        })?;
         Ok(response_with_freshness((series, freshness)))
     }
 
@@ -26,6 +31,15 @@ impl History for ControlService {
 
     async fn fetch(&self, request: Request<pb::FetchHistoryRequest>) -> Result<Response<Self::FetchStream>, Status> {
         Ok(Response::new(read_in_background(&self.core, move |history, send| history.missing(request.get_ref(), send))?))
+    }
+}
+
+fn is_visible(own: &Scope<'_>, kind: pb::SeriesKind, name: &str) -> bool {
+    match kind {
+        pb::SeriesKind::Node => true,
+        pb::SeriesKind::Service => own.has_object("service", name),
+        pb::SeriesKind::Replica => own.has_object("task", name),
+        pb::SeriesKind::Route => own.has_route(name),
     }
 }
 

@@ -13,6 +13,7 @@ use cluster_api::pb::list_own_images_request::What;
 use cluster_api::status::{ApiError, code};
 use cluster_api::{ApiErrorKind, Caller, FieldError, pb};
 use cluster_decide::planning::influence::Target;
+use cluster_decide::planning::scope::repository_of;
 use cluster_decide::storage::images::{self, ImageActor, ManifestPush, ManifestRef, NotOwnerError, TagOverview};
 use cluster_decide::validate;
 use cluster_state::View;
@@ -23,6 +24,7 @@ use super::caller::Requester;
 use super::{ControlService, named, page, response_with_freshness};
 use crate::core::Core;
 use crate::request::IdempotencyKey;
+use crate::scope;
 
 /// How many times a change is retried after a conflict with a concurrent write.
 const MAX_CONFLICT_RETRIES: u32 = 5;
@@ -34,6 +36,7 @@ impl Images for ControlService {
     async fn find_image(&self, request: Request<pb::FindImageRequest>) -> Result<Response<pb::FindImageResponse>, Status> {
         let pb::FindImageRequest { repository, tag, digest, vouched } = request.into_inner();
         let (view, freshness) = self.core.read().await;
+        check_readable(&view, &repository)?;
         let find = if vouched { images::find_verified } else { images::find };
         let manifest = find(&view, &repository, &tag_or_digest(tag, digest)?).map(Into::into);
         Ok(response_with_freshness((pb::FindImageResponse { manifest }, freshness)))
@@ -41,12 +44,19 @@ impl Images for ControlService {
 
     async fn list_own_images(&self, request: Request<pb::ListOwnImagesRequest>) -> Result<Response<pb::ListOwnImagesResponse>, Status> {
         let (view, freshness) = self.core.read().await;
+        check_readable(&view, &request.get_ref().repository)?;
         Ok(response_with_freshness((list(&view, request.get_ref()), freshness)))
     }
 
     async fn show_images(&self, _: Request<pb::ShowImagesRequest>) -> Result<Response<pb::ShowImagesResponse>, Status> {
         let (view, freshness) = self.core.read().await;
-        let images = images::overview(&view).map(|kept| image_summary(&kept)).collect();
+        let own = scope::of(&view);
+        let visible = images::overview(&view).filter(|kept| own.may_read_repository(repository_of(&kept.tag.name)));
+        let images = visible.map(|mut kept| {
+            kept.services.retain(|service| own.has_spec(&service.spec));
+            image_summary(&kept)
+        });
+        let images = images.collect();
         Ok(response_with_freshness((pb::ShowImagesResponse { images }, freshness)))
     }
 
@@ -111,6 +121,7 @@ impl Images for ControlService {
         let key = IdempotencyKey::from_header("WithdrawImage", request.metadata());
         let pb::WithdrawImageRequest { repository, tag, digest, .. } = request.into_inner();
         let wanted = tag_or_digest(tag, digest)?;
+        check_readable(&self.core.raft.view(), &repository)?;
         let decide = |view: &View| authorize_tags(&by, view, images::delete(view, &repository, &wanted, word));
         let found = propose_with_retry(&self.core, key, decide).await?;
         tracing::info!(target: "audit", method = "WithdrawImage", caller = %by, repository, found, "images");
@@ -143,6 +154,10 @@ impl Images for ControlService {
         let missing = review.missing.iter().take(MAX_MISSING_BLOBS).map(Into::into).collect();
         Ok(Response::new(pb::ReviewContentResponse { missing, unneeded: review.unneeded, foreign: review.foreign }))
     }
+}
+
+fn check_readable(view: &View, repository: &str) -> Result<(), ApiError> {
+    if scope::of(view).may_read_repository(repository) { Ok(()) } else { Err(scope::denied("the image belongs to another stack")) }
 }
 
 fn image_summary(kept: &TagOverview<'_>) -> pb::KeptImage {
@@ -234,7 +249,7 @@ fn publication(request: pb::PublishImageRequest) -> Result<ManifestPush, FieldEr
     // Ignore any origin in the request. Managers download content from an image's origin, so only a
     // manager may set it.
     let manifest = Manifest { origin: None, ..manifest };
-    Ok(ManifestPush { repository: request.repository, tags: request.tags, digest: request.digest, manifest })
+    Ok(ManifestPush { repository: request.repository, tags: request.tags, digest: request.digest, manifest, stack: request.stack })
 }
 
 fn list(view: &View, request: &pb::ListOwnImagesRequest) -> pb::ListOwnImagesResponse {
@@ -257,7 +272,8 @@ fn list(view: &View, request: &pb::ListOwnImagesRequest) -> pb::ListOwnImagesRes
     // Callers look up manifests by blob to get the blob's size. A node may have misreported that
     // size, so return only verified manifests if there are any.
     let is_settled = !request.content.is_empty() && all().any(images::is_verified);
-    let all = all().filter(|named| !is_settled || images::is_verified(named));
+    let own = scope::of(view);
+    let all = all().filter(|named| (!is_settled || images::is_verified(named)) && own.may_read_repository(repository_of(&named.name)));
     let page = page::first_page(all.map(|named| (named.name.clone(), pb::Named::from(named))));
     let more = !page.next.is_empty() || page.items.len() > most;
     let items = page.items.into_iter().take(most).collect();
@@ -275,7 +291,8 @@ fn repositories(view: &View, after: &str, most: usize) -> pb::ListOwnImagesRespo
         Some(manifest.name.split('@').next()?.to_owned())
     };
     let first = if after.is_empty() { next(&String::new()) } else { next(&after.to_owned()) };
-    let mut names = std::iter::successors(first, next);
+    let own = scope::of(view);
+    let mut names = std::iter::successors(first, next).filter(|name| own.may_read_repository(name));
     let repositories: Vec<String> = names.by_ref().take(most.min(cluster_types::limits::MAX_PAGE_OBJECTS)).collect();
     pb::ListOwnImagesResponse { items: Vec::new(), more: names.next().is_some(), repositories }
 }

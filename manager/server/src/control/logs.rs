@@ -15,6 +15,7 @@ use super::reference::{self, ServiceOrTask};
 use crate::core::Core;
 use crate::history;
 use crate::logs::{LogBroker, LogQuery, LogStream, TaskSelector, has_container};
+use crate::scope;
 
 /// The longest name, such as `db`, with which some ID is likely to start.
 const MAX_ACCIDENTAL_PREFIX: usize = 4;
@@ -72,7 +73,12 @@ fn sources(view: &View, request: &pb::LogsRequest, removed: &BTreeSet<String>) -
                 query.of.extend(of);
                 query.tasks.extend(tasks);
             }
-            Err(error) if error.kind == ApiErrorKind::NotFound && text.len() <= MAX_NAME_LENGTH && !text.contains('.') => {
+            Err(error)
+                if error.kind == ApiErrorKind::NotFound
+                    && text.len() <= MAX_NAME_LENGTH
+                    && !text.contains('.')
+                    && scope::of(view).has_service_or_stack(text) =>
+            {
                 query.archives.push(text.clone());
                 first_unknown.get_or_insert(error);
             }
@@ -103,7 +109,7 @@ fn routed_services(view: &View, of: &[TaskSelector], text: &str) -> Result<Vec<S
 /// an id prefix.
 fn resolve_target(view: &View, text: &str) -> Result<(Vec<TaskSelector>, Vec<TaskId>), ApiError> {
     let stack: Vec<&Arc<Service>> = view.services().filter(|service| belongs_to(service, text)).collect();
-    if !stack.is_empty() && view.service_by_name(text).is_none() {
+    if !stack.is_empty() && view.service_by_name(text).is_none() && scope::of(view).has_stack(text) {
         return Ok(service_targets(view, &stack));
     }
     match reference::service_or_task(view, text)? {

@@ -81,7 +81,7 @@ pub(super) async fn list(
     let (view, freshness) = core.read().await;
     let message = |named: &Arc<Named>| (named.name.clone(), pb::Named::from(&**named));
     let page = if request.reference.is_empty() {
-        page::first_page(view.named_of(kind, &request.page_token).map(message))
+        page::first_page(reference::all_named(&view, kind, &request.page_token).map(message))
     } else {
         page::first_page(std::iter::once(message(reference::named(&view, kind, &request.reference)?)))
     };

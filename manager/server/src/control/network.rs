@@ -117,7 +117,8 @@ pub(super) async fn list(core: &Core, request: pb::ListNetworksRequest) -> Resul
     let (view, freshness) = core.read().await;
     let message = |network: &Arc<Network>| (network.id, network_message(&view, network));
     let page = if request.reference.is_empty() {
-        page::first_page(view.networks().skip_while(|network| after.is_some_and(|after| network.id <= after)).map(message))
+        let (rest, own) = (view.networks().skip_while(|network| after.is_some_and(|after| network.id <= after)), crate::scope::of(&view));
+        page::first_page(rest.filter(|network| own.has_network(network)).map(message))
     } else {
         page::first_page(std::iter::once(message(reference::network(&view, &request.reference)?)))
     };

@@ -108,5 +108,10 @@ fn updated_spec(spec: &NodeSpec, request: &pb::UpdateNodeRequest) -> Result<Node
 /// Builds the API message for a node, with its leader and reachability status, which are not in the
 /// replicated state.
 fn node_message(node: &Node, managers: &ManagerPresence) -> pb::Node {
-    pb::Node { leader: managers.leader == Some(node.id), reachable: managers.present.contains(&node.id), ..node.into() }
+    let mut message = pb::Node { leader: managers.leader == Some(node.id), reachable: managers.present.contains(&node.id), ..node.into() };
+    if crate::scope::limits().is_some() {
+        message.found_volumes.clear();
+        message.description.iter_mut().for_each(|description| description.standalone = None);
+    }
+    message
 }

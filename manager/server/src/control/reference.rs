@@ -1,13 +1,15 @@
 //! Resolves a user's reference to an object: an id, a name or an id prefix.
 //!
 //! As in Docker, a full id takes precedence over a name, and a name over a prefix. An ambiguous
-//! reference is an error that lists the candidates.
+//! reference is an error that lists the candidates. An object outside the caller's scope does not exist for it.
 
 use std::sync::Arc;
 
 use cluster_api::status::{ApiError, ApiErrorKind, code};
 use cluster_state::View;
 use cluster_types::{Named, NamedContent, NamedKind, Network, Node, NodeState, Service, Task, TaskId};
+
+use crate::scope;
 
 /// The maximum number of candidates listed for an ambiguous reference.
 const MAX_CANDIDATES: usize = 5;
@@ -18,9 +20,11 @@ const MAX_REFERENCE_CHARS: usize = 128;
 pub(crate) fn service<'v>(view: &'v View, reference: &str) -> Result<&'v Arc<Service>, ApiError> {
     let reference = Reference { noun: "service", text: reference };
     let whole = reference.text.parse().ok().and_then(|id| view.service(id)).or_else(|| view.service_by_name(reference.text));
-    match whole {
+    let own = scope::of(view);
+    let is_own = |service: &&Arc<Service>| own.has_spec(&service.spec);
+    match whole.filter(is_own) {
         Some(service) => Ok(service),
-        None => reference.single_match(view.services_by_prefix(reference.prefix()?), |service| service.id.short()),
+        None => reference.single_match(view.services_by_prefix(reference.prefix()?).filter(is_own), |service| service.id.short()),
     }
 }
 
@@ -29,9 +33,10 @@ pub(crate) fn network<'v>(view: &'v View, reference: &str) -> Result<&'v Arc<Net
     let reference = Reference { noun: "network", text: reference };
     let whole = reference.text.parse().ok().and_then(|id| view.network(id)).or_else(|| view.network_by_name(reference.text));
     let candidate = |network: &Arc<Network>| format!("{} ({})", network.id.short(), network.spec.name);
-    match whole {
+    let own = scope::of(view);
+    match whole.filter(|network| own.has_network(network)) {
         Some(network) => Ok(network),
-        None => reference.single_match(view.networks_by_prefix(reference.prefix()?), candidate),
+        None => reference.single_match(view.networks_by_prefix(reference.prefix()?).filter(|it| own.has_network(it)), candidate),
     }
 }
 
@@ -39,23 +44,34 @@ pub(crate) fn network<'v>(view: &'v View, reference: &str) -> Result<&'v Arc<Net
 pub(crate) fn named<'v>(view: &'v View, kind: NamedKind, text: &str) -> Result<&'v Arc<Named>, ApiError> {
     let reference = Reference { noun: kind.noun(), text };
     let by_id = || text.parse().ok().and_then(|id| view.named(id)).filter(|named| named.content.kind() == kind);
-    match by_id().or_else(|| view.named_by_name(kind, text)) {
+    let own = scope::of(view);
+    let is_visible = |named: &&Arc<Named>| kind == NamedKind::BackupTarget || own.has_named(named);
+    match by_id().or_else(|| view.named_by_name(kind, text)).filter(is_visible) {
         Some(named) => Ok(named),
-        None => reference
-            .single_match(view.named_by_prefix(kind, reference.prefix()?), |named| format!("{} ({})", named.id.short(), named.name)),
+        None => reference.single_match(view.named_by_prefix(kind, reference.prefix()?).filter(is_visible), |named| {
+            format!("{} ({})", named.id.short(), named.name)
+        }),
     }
+}
+
+/// Returns the named objects of a kind that the caller may see, from a page token on.
+pub(crate) fn all_named<'v>(view: &'v View, kind: NamedKind, after: &str) -> impl Iterator<Item = &'v Arc<Named>> + use<'v> {
+    let own = scope::of(view);
+    view.named_of(kind, after).filter(move |named| kind == NamedKind::BackupTarget || own.has_named(named))
 }
 
 /// Finds a volume by name, id or unique id prefix. The form `data@w1` selects the volume `data` on
 /// node `w1`. For a per-node volume, this picks that node's instance. Any other volume matches only
 /// if its data is on that node.
 pub(crate) fn volume<'v>(view: &'v View, text: &str) -> Result<&'v Arc<Named>, ApiError> {
+    let own = scope::of(view);
+    let volumes = |name| view.volumes_named(name).filter(|named| own.has_named(named));
     if let Some((name, host)) = text.split_once('@') {
         let node = node(view, host)?.id;
         let is_there = |named: &&Arc<Named>| matches!(&named.content, NamedContent::Volume(volume) if volume.node == Some(node));
-        return view.volumes_named(name).find(is_there).ok_or_else(|| ApiError::not_found("volume", text));
+        return volumes(name).find(is_there).ok_or_else(|| ApiError::not_found("volume", text));
     }
-    let found: Vec<&Arc<Named>> = view.volumes_named(text).take(2).collect();
+    let found: Vec<&Arc<Named>> = volumes(text).take(2).collect();
     match found.as_slice() {
         [] => named(view, NamedKind::Volume, text).map_err(|error| mention_standalone_volume(view, text, error)),
         [one] => Ok(one),
@@ -68,6 +84,9 @@ pub(crate) fn volume<'v>(view: &'v View, text: &str) -> Result<&'v Arc<Named>, A
 
 /// Explains why a volume that `cluster volume ls` lists is not found.
 pub(crate) fn mention_standalone_volume(view: &View, name: &str, error: ApiError) -> ApiError {
+    if !scope::of(view).has_name(name) {
+        return error;
+    }
     if let Some(host) = view.nodes().find(|node| node.found_volumes.contains(name)).map(|node| &node.description.hostname) {
         return error.hint(format!("{host} has data under that name; to manage it, first run: cluster volume create --node {host} {name}"));
     }
@@ -105,9 +124,10 @@ pub(crate) fn unambiguous_node<'v>(view: &'v View, reference: &str) -> Result<&'
 pub(crate) fn task<'v>(view: &'v View, reference: &str) -> Result<&'v Arc<Task>, ApiError> {
     let reference = Reference { noun: "task", text: reference };
     let whole = reference.text.parse().ok().and_then(|id: TaskId| view.task(id)).or_else(|| task_by_name(view, reference.text));
-    match whole {
+    let own = scope::of(view);
+    match whole.filter(|task| own.has_task(task)) {
         Some(task) => Ok(task),
-        None => reference.single_match(view.tasks_by_prefix(reference.prefix()?), |task| task.id.short()),
+        None => reference.single_match(view.tasks_by_prefix(reference.prefix()?).filter(|task| own.has_task(task)), |task| task.id.short()),
     }
 }
 

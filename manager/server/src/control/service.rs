@@ -178,7 +178,7 @@ pub(super) async fn remove(
 pub(super) async fn list(core: &Core, request: pb::ListServicesRequest) -> Result<(pb::ListServicesResponse, Freshness), ApiError> {
     let after = page::parse_token::<ServiceId>(&request.page_token)?;
     let (view, freshness) = core.read().await;
-    let conflicts = Conflicts::of(&view);
+    let (conflicts, own) = (Conflicts::of(&view), crate::scope::of(&view));
     let only = reference::service(&view, &request.reference).ok().filter(|_| !request.reference.is_empty());
     let snapshot = request.with_health.then(|| diagnosis::snapshot(core, &view, only));
     let message = |service: &Arc<Service>| {
@@ -186,8 +186,9 @@ pub(super) async fn list(core: &Core, request: pb::ListServicesRequest) -> Resul
         (service.id, pb::Service { health, ..service_message(&view, service, &conflicts) })
     };
     let page = if request.reference.is_empty() {
-        page::first_page(view.services().skip_while(|service| after.is_some_and(|after| service.id <= after)).map(message))
-    } else if let Some(service) = at_spec_version(&view, &request.reference) {
+        let rest = view.services().skip_while(|service| after.is_some_and(|after| service.id <= after));
+        page::first_page(rest.filter(|service| own.has_spec(&service.spec)).map(message))
+    } else if let Some(service) = at_spec_version(&view, &request.reference).filter(|service| own.has_spec(&service.spec)) {
         page::first_page(std::iter::once((service.id, (&service).into())))
     } else {
         page::first_page(std::iter::once(message(reference::service(&view, &request.reference)?)))
@@ -243,6 +244,8 @@ pub(super) fn check_spec(view: &View, spec: &mut ServiceSpec, of: Option<&Servic
     if spec.compose().is_none() {
         spec.task.container.compose = of.and_then(|service| service.spec.task.container.compose.clone());
     }
+    // Check the scope before the validation, whose errors name other services.
+    crate::scope::of(view).check_spec(spec).map_err(|reason| crate::scope::denied(&reason))?;
     let has_traefik_labels = spec.labels.keys().chain(spec.task.container.labels.keys()).any(|key| key.starts_with("traefik."));
     let notes = if has_traefik_labels { blocking::run(|| labels::apply(view, spec)) } else { labels::apply(view, spec) };
     let check = || of.map_or_else(|| validate::service(spec), |service| validate::update(&service.spec, spec));

@@ -2,23 +2,29 @@
 //! computes the changes. Secrets and configs are written beforehand, and the services refer to
 //! their latest versions.
 
+mod options;
+pub(super) mod outcome;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_api::status::{ApiError, ApiErrorKind, code};
 use cluster_api::{FieldError, pb};
 use cluster_decide::base::stack_objects::belongs_to;
 use cluster_decide::planning::influence::Target;
-use cluster_decide::planning::stack::{self, Baseline, Plan, PlanStep, StackService, StackSpec, StepAction};
+use cluster_decide::planning::stack::{self, Baseline, StackService, StackSpec};
 use cluster_decide::storage::images;
 use cluster_decide::validate::Problem;
 use cluster_state::View;
 use cluster_types::{FileKind, ImageRef, NamedAttachment, NetworkSpec, STACK_LABEL, Service, Version};
 
+use self::options::Options;
+use self::outcome::{Outcome, step_message};
 use super::caller::Requester;
 use super::pin::pin_stack;
-use super::{blocking, image_volumes, named, network, preview, service};
+use super::{blocking, image_volumes, named, network, service};
 use crate::core::Core;
 use crate::request::IdempotencyKey;
+use crate::scope;
 
 /// The maximum number of services named in an error.
 const MAX_SERVICES_IN_ERROR: usize = 10;
@@ -35,21 +41,25 @@ pub(super) async fn deploy(
     if request.name.is_empty() {
         return Err(FieldError::new("name", "is missing").into());
     }
-    let view = core.read_current().await?;
-    let baseline = Baseline::of(&view, &request.name);
+    let (view, name, seed) = (core.read_current().await?, &request.name, key.request().bits());
+    scope::check_stack(&view, name)?;
+    let baseline = Baseline::of(&view, name);
     if is_applied(&view, key) {
-        return Ok(deploy_response(baseline, &Plan::default(), Vec::new()));
+        return Ok(Outcome::applied(&view, key).into_response(baseline));
     }
-    let author = by.author(request.message.clone())?;
+    let (author, options) = (by.author(request.message.clone())?, Options::parse(&view, &request)?);
     let seen = Baseline { index: Version(request.seen), revisions: request.seen_revisions.clone().into_iter().collect() };
     let decide = |view: &View, desired: &StackSpec| {
-        check_unchanged(view, &request.name, &seen)?;
+        check_unchanged(view, name, &seen)?;
         authorize(by, view, desired)?;
-        blocking::run(|| stack::plan(view, desired, &author, key.request().bits())).map_err(validation_error)
+        options.check_name(view, desired)?;
+        let plan = blocking::run(|| stack::plan(view, desired, &author, seed)).map_err(validation_error)?;
+        options.record(view, desired, plan, &author, (core.clock.now(), seed))
     };
-    let (view, written) = stack::with_versioned_files(&view, &planned_files(&request)?, key.request().bits()).map_err(validation_error)?;
+    let (view, written) = stack::with_versioned_files(&view, name, &planned_files(&request)?, seed).map_err(validation_error)?;
     let mut desired = parse_request(&view, &request)?;
     let mut warnings = blocking::run(|| desired.apply_labels(&view));
+    warnings.extend(options.prepare(&view, &mut desired)?);
     // Validate first, so that an invalid request causes no registry lookups.
     decide(&view, &desired)?;
     let unbuilt = unbuilt_images(&view, &request, &desired);
@@ -58,15 +68,23 @@ pub(super) async fn deploy(
     warnings.extend(image_volumes::inspect(core, &mut desired, &unbuilt).await);
     warnings.extend(desired.name_volumes(&view));
     warnings.extend(desired.complete_services(&view).map_err(validation_error)?);
-    let mut plan =
-        if request.plan_only { decide(&view, &desired)? } else { apply(core, key, &request.name, |view| decide(view, &desired)).await? };
-    plan.steps.splice(0..0, written);
-    Ok(deploy_response(baseline, &plan, warnings))
+    if options.is_preview() {
+        desired.mark_preview_volumes();
+    }
+    let mut outcome =
+        if request.plan_only { decide(&view, &desired)? } else { apply(core, key, name, |view| decide(view, &desired)).await? };
+    outcome.steps.splice(0..0, written.iter().map(step_message));
+    outcome.warnings.extend(warnings);
+    Ok(outcome.into_response(baseline))
 }
 
-/// Plans against the latest state and proposes the plan. Returns an empty plan if the request has
-/// already been applied.
-async fn apply(core: &Core, key: IdempotencyKey, name: &str, decide: impl Fn(&View) -> Result<Plan, ApiError>) -> Result<Plan, ApiError> {
+/// Plans against the latest state and proposes the plan. Returns no steps if the request has already been applied.
+pub(super) async fn apply(
+    core: &Core,
+    key: IdempotencyKey,
+    name: &str,
+    decide: impl Fn(&View) -> Result<Outcome, ApiError>,
+) -> Result<Outcome, ApiError> {
     // Registry lookups are slow, so another deploy of the stack may have run meanwhile. Serialize
     // deploys and plan again, because two independent plans would produce a mix of both stacks.
     let _turn = core.deploys.lock().await;
@@ -74,18 +92,22 @@ async fn apply(core: &Core, key: IdempotencyKey, name: &str, decide: impl Fn(&Vi
     loop {
         let view = core.read_after_writes().await?;
         if is_applied(&view, key) {
-            return Ok(Plan::default());
+            return Ok(Outcome::applied(&view, key));
         }
-        let plan = decide(&view)?;
-        if plan.changes.is_empty() {
-            return Ok(plan);
+        let outcome = decide(&view)?;
+        if outcome.plan.changes.is_empty() {
+            return Ok(outcome);
         }
-        let Err(error) = core.propose(key.for_attempt(attempt), plan.changes.clone()).await else { return Ok(plan) };
+        let Err(error) = core.propose(key.for_attempt(attempt), outcome.plan.changes.clone()).await else { return Ok(outcome) };
+        let current = core.read_current().await?;
+        if is_applied(&current, key) {
+            return Ok(outcome);
+        }
         // Report a conflict if a service was changed after the state was read.
-        check_unchanged(&*core.read_current().await?, name, &Baseline::of(&view, name))?;
+        check_unchanged(&current, name, &Baseline::of(&view, name))?;
         attempt += 1;
-        // Retry after a conflict. The plan may change an object's pruning mark, and the leader loop
-        // may have changed or pruned that object in the meantime.
+        // Retry after a conflict. The leader may have given the last release its result, or may have changed or
+        // pruned an object whose pruning mark the plan changes.
         if attempt == MAX_ATTEMPTS || !matches!(error.kind, ApiErrorKind::Conflict | ApiErrorKind::NotFound) {
             return Err(error);
         }
@@ -93,7 +115,7 @@ async fn apply(core: &Core, key: IdempotencyKey, name: &str, decide: impl Fn(&Vi
 }
 
 /// Returns whether any attempt of the request has taken effect.
-fn is_applied(view: &View, key: IdempotencyKey) -> bool {
+pub(super) fn is_applied(view: &View, key: IdempotencyKey) -> bool {
     let mut attempts = (0..MAX_ATTEMPTS).filter_map(|attempt| view.request(key.for_attempt(attempt).request()));
     attempts.any(|outcomes| outcomes.iter().all(Result::is_ok))
 }
@@ -154,7 +176,7 @@ fn parse_files(field: &str, values: &[pb::StackValue]) -> Result<Vec<(FileKind, 
 
 /// Checks that the stack has not changed since `seen`, so that a deploy applies exactly the
 /// plan that the user reviewed.
-fn check_unchanged(view: &View, name: &str, seen: &Baseline) -> Result<(), ApiError> {
+pub(super) fn check_unchanged(view: &View, name: &str, seen: &Baseline) -> Result<(), ApiError> {
     let changed = if seen.index == Version::default() { Vec::new() } else { seen.changed_services(view, name) };
     let changed: Vec<&str> = changed.iter().map(String::as_str).collect();
     let Some(changed) = network::join_truncated(&changed, MAX_SERVICES_IN_ERROR) else { return Ok(()) };
@@ -174,7 +196,8 @@ fn parse_request(view: &View, request: &pb::DeployStackRequest) -> Result<StackS
         spec.labels.extend(labels.clone());
         let networks = wanted.networks.iter().cloned().map(NamedAttachment::try_from).collect::<Result<_, _>>()?;
         let (has_default_update, volumes_from) = (wanted.default_update, wanted.volumes_from.clone().into_iter().collect());
-        Ok(StackService { spec, networks, keeps_scale: wanted.keep_scale, image_volumes: None, has_default_update, volumes_from })
+        let (keeps_scale, has_build, is_background) = (wanted.keep_scale, wanted.has_build, wanted.is_background);
+        Ok(StackService { spec, networks, keeps_scale, image_volumes: None, has_default_update, volumes_from, has_build, is_background })
     };
     Ok(StackSpec {
         name: request.name.clone(),
@@ -184,24 +207,4 @@ fn parse_request(view: &View, request: &pb::DeployStackRequest) -> Result<StackS
         kept_services: request.keep_services.clone(),
         prune_except: request.prune.as_ref().map(|prune| parse_files("prune.keep.kind", &prune.keep)).transpose()?,
     })
-}
-
-fn deploy_response(baseline: Baseline, plan: &Plan, warnings: Vec<String>) -> pb::DeployStackResponse {
-    pb::DeployStackResponse {
-        steps: plan.steps.iter().map(step_message).collect(),
-        index: baseline.index.0,
-        revisions: baseline.revisions.into_iter().collect(),
-        warnings,
-        changes_pruning: plan.changes_marks,
-        knows_compose_options: true,
-    }
-}
-
-fn step_message(step: &PlanStep) -> pb::StackStep {
-    let (action, fields) = match &step.action {
-        StepAction::Create => (pb::stack_step::Deed::Create, Vec::new()),
-        StepAction::Update(fields) => (pb::stack_step::Deed::Update, fields.iter().map(preview::field_change_message).collect()),
-        StepAction::Remove => (pb::stack_step::Deed::Remove, Vec::new()),
-    };
-    pb::StackStep { deed: action.into(), noun: step.noun.to_owned(), name: step.name.clone(), fields }
 }

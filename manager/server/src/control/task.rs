@@ -21,7 +21,8 @@ pub(super) async fn list(core: &Core, request: pb::ListTasksRequest) -> Result<(
         None => candidate_tasks(&view, service, node),
     };
     tasks.retain(|task| service.is_none_or(|id| task.service == id) && node.is_none_or(|id| task.node == Some(id)));
-    tasks.retain(|task| after.is_none_or(|after| task.id > after));
+    let own = crate::scope::of(&view);
+    tasks.retain(|task| after.is_none_or(|after| task.id > after) && own.has_task(task));
     let mut explainer = TaskExplainer::new(&view);
     let page = page::first_page(tasks.into_iter().map(|task| (task.id, task_message(&view, &explainer.explain(task)))));
     Ok((pb::ListTasksResponse { tasks: page.items, next_page_token: page.next }, freshness))

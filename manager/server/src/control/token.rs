@@ -4,7 +4,9 @@
 use std::time::Duration;
 
 use cluster_api::{ApiError, FieldError, pb};
-use cluster_types::{AccessToken, NamedContent, NamedKind, Timestamp, TokenRecord, limits};
+use cluster_decide::validate;
+use cluster_types::stack::check_pattern;
+use cluster_types::{AccessLevel, AccessToken, NamedContent, NamedKind, Timestamp, TokenLimits, TokenRecord, limits};
 use sha2::{Digest as _, Sha256};
 
 use super::caller::Requester;
@@ -13,6 +15,9 @@ use crate::ca;
 use crate::core::{Core, Freshness, require_cluster};
 use crate::identities;
 use crate::request::IdempotencyKey;
+
+/// The most stacks, and the most domains, that a token can be limited to.
+const MAX_PATTERNS: usize = 32;
 
 /// Creates a token and returns its text. Only a digest of the secret is stored.
 pub(super) async fn create(
@@ -31,12 +36,29 @@ pub(super) async fn create(
     let secret = derive_secret(&authority.key, key);
     let ca_digest = ca::digest(&authority.certificate).map_err(|error| ApiError::internal(error.to_string()))?;
     let expires = life.map(|life| Timestamp(core.clock.wall().0.saturating_add(u64::try_from(life.as_millis()).unwrap_or(u64::MAX))));
-    let permit = TokenRecord { access, digest: identities::digest(secret), expires };
+    let permit = TokenRecord { access, digest: identities::digest(secret), expires, limits: parse_limits(access, request.limits)? };
     let token = named::create(core, key, &request.name, by.author(String::new())?, NamedContent::Token(permit)).await?;
     // Run a read barrier. It tells the other managers that the token is committed, before the
     // token's holder can contact them.
     core.read_current().await?;
     Ok(pb::CreateTokenResponse { token: Some(token), text: AccessToken { access, ca_digest, secret }.to_string() })
+}
+
+fn parse_limits(access: AccessLevel, limits: Option<pb::TokenLimits>) -> Result<Option<TokenLimits>, FieldError> {
+    let Some(mut limits) = limits.map(TokenLimits::from) else { return Ok(None) };
+    if access == AccessLevel::Operator {
+        return Err(FieldError::new("stacks", "cannot limit an operator, who controls the hosts: use the role deploy or read"));
+    }
+    if !(1..=MAX_PATTERNS).contains(&limits.stacks.len()) || limits.domains.len() > MAX_PATTERNS {
+        return Err(FieldError::new("stacks", format!("name 1 to {MAX_PATTERNS} stacks, and at most as many domains")));
+    }
+    limits.stacks.iter().try_for_each(|pattern| check_pattern(pattern)).map_err(|reason| FieldError::new("stacks", reason))?;
+    for domain in &mut limits.domains {
+        *domain = domain.trim_end_matches('.').to_ascii_lowercase();
+        let checked = if domain == "*" { Err("`*` is no limit: leave the domains out".to_owned()) } else { validate::route_host(domain) };
+        checked.map_err(|reason| FieldError::new("domains", reason))?;
+    }
+    Ok(Some(limits))
 }
 
 /// Derives the token's secret from the request id and the CA key, which only managers have. A

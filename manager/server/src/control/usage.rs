@@ -5,12 +5,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cluster_api::{ApiError, FieldError, pb};
+use cluster_decide::planning::scope::Scope;
 use cluster_state::View;
 use cluster_types::{NamedContent, NamedKind, NodeId, Task, TaskState};
+use futures::{StreamExt as _, TryStreamExt as _};
 use tonic::Status;
 
 use super::reference::{self, ServiceOrTask};
 use crate::core::Core;
+use crate::scope;
 use crate::usage::{self, UsageStream};
 
 /// The total length of the filters in a search for requests.
@@ -20,7 +23,21 @@ const MAX_SEARCH_BYTES: usize = 1_024;
 pub(super) async fn open(core: &Arc<Core>, request: &pb::UsageRequest) -> Result<UsageStream, Status> {
     core.term().ok_or_else(|| core.not_leader_error())?;
     let view = core.read_current().await?;
-    usage::query(core, queries_by_node(&view, request)?)
+    if let Some(search) = request.requests.as_ref().filter(|search| !scope::of(&view).has_service(&search.service)) {
+        return Err(ApiError::not_found("service", &format!("{:.70}", search.service)).into());
+    }
+    let (responses, limits) = (usage::query(core, queries_by_node(&view, request)?)?, scope::limits());
+    Ok(responses.map_ok(move |response| retain_own(response, &Scope::new(&view, limits.clone()))).boxed())
+}
+
+fn retain_own(mut response: pb::UsageResponse, own: &Scope<'_>) -> pb::UsageResponse {
+    if own.is_limited() {
+        response.tasks.retain(|task| own.has_service(&task.service_name));
+        response.volumes.retain(|volume| own.has_volume(&volume.name));
+        response.routes.retain(|route| own.has_service(&route.service));
+        response.loads.retain(|service, _| own.has_service(service));
+    }
+    response
 }
 
 /// Returns a query for each node that stores local volumes, with the names of those volumes.

@@ -95,6 +95,11 @@ pub(super) async fn remove(core: &Core, key: IdempotencyKey, request: pb::Remove
         if !users.is_empty() {
             return Err(in_use_error(kind, &named.name, &users));
         }
+        // The releases that need a config keep a copy, whichever stack they belong to.
+        let copies = cluster_decide::queries::releases::keep_config(&view, named.id);
+        if !copies.is_empty() {
+            crate::scope::within(None, core.propose(IdempotencyKey::random(), copies)).await?;
+        }
     }
     named::remove(core, key, kind.into(), pb::RemoveNamedRequest { reference: request.reference, request_id: String::new() }).await
 }
@@ -114,7 +119,7 @@ pub(super) async fn list(core: &Core, request: pb::ListValuesRequest) -> Result<
     let (view, freshness) = core.read().await;
     let item = |named: &Arc<Named>| (named.name.clone(), file_message(&view, named));
     let page = if request.reference.is_empty() {
-        page::first_page(view.named_of(kind, &request.page_token).map(item))
+        page::first_page(reference::all_named(&view, kind, &request.page_token).map(item))
     } else {
         page::first_page(std::iter::once(item(reference::named(&view, kind, &request.reference)?)))
     };
@@ -164,7 +169,9 @@ fn resolve_mount(view: &View, mount: &mut FileMount) -> Result<(), ApiError> {
     let noun = mount.kind.noun();
     let named = if mount.object == NamedId::from_bits(0) {
         let create = format!("create it first: cluster {noun} create {} FILE", mount.name);
-        reference::named(view, mount.kind.into(), &mount.name)
+        // A stack may have been given a file that is not its own. The check of the whole spec decides that.
+        view.named_by_name(mount.kind.into(), &mount.name)
+            .map_or_else(|| reference::named(view, mount.kind.into(), &mount.name), Ok)
             .map_err(|error| if error.kind == ApiErrorKind::NotFound { error.hint(create) } else { error })?
     } else {
         view.named(mount.object).ok_or_else(|| ApiError::not_found(noun, &mount.name))?

@@ -227,7 +227,7 @@ pub(super) async fn list(core: &Core, request: pb::ListNamedRequest) -> Result<(
     let policies = Policies::of(&view);
     let item = |named: &Arc<Named>| (named.key(), volume_message(&view, &policies, named));
     let page = if request.reference.is_empty() {
-        page::first_page(view.named_of(NamedKind::Volume, &request.page_token).map(item))
+        page::first_page(reference::all_named(&view, NamedKind::Volume, &request.page_token).map(item))
     } else {
         page::first_page(std::iter::once(item(reference::volume(&view, &request.reference)?)))
     };

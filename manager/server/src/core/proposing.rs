@@ -23,6 +23,7 @@ impl Core {
     /// Returns the first rejection, or the reason why the entry could not be committed.
     pub(crate) async fn propose(&self, key: IdempotencyKey, changes: Vec<Change>) -> Result<Arc<View>, ApiError> {
         check_format_supported(&self.raft.view(), changes.iter().map(Change::format).max().unwrap_or_default())?;
+        crate::scope::check_changes(&self.raft.view(), &changes)?;
         self.authors.register(key.request());
         let entry = Entry { request: key.request(), at: self.clock.now(), mode: EntryMode::Atomic, changes };
         let committed = match self.raft.propose(&entry).await {

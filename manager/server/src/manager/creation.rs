@@ -155,6 +155,7 @@ impl NewCluster {
             manager_policy: None,
             ca_rotation: None,
             ca_lineage: Vec::new(),
+            kept_releases: None,
         }
     }
 

@@ -21,7 +21,7 @@ pub(crate) fn channel(bed: &TestBed, token: &str) -> Channel {
 
 pub(crate) async fn token(bed: &TestBed, name: &str, access: pb::Access, life: Option<Duration>) -> Result<String, Status> {
     let life_ms = life.map(|life| u64::try_from(life.as_millis()).unwrap());
-    let request = pb::CreateTokenRequest { name: name.into(), access: access.into(), life_ms, request_id: name.into() };
+    let request = pb::CreateTokenRequest { name: name.into(), access: access.into(), life_ms, request_id: name.into(), limits: None };
     Ok(bed.control.clone().create_token(request).await?.into_inner().text)
 }
 
@@ -112,7 +112,7 @@ async fn a_build_for_a_token_needs_a_node_that_supports_it() {
     let old = cluster_types::NodeDescription { format: FormatVersion::SERVERS, ..description("old") };
     bed.join_as(&bed.token(cluster_types::Role::Worker).await, old).await.unwrap();
     let text = token(&bed, "ci", pb::Access::Deploy, None).await.unwrap();
-    let build = pb::Errand { reference: "old".into(), what: Some(What::Build(pb::Build {})) };
+    let build = pb::Errand { reference: "old".into(), what: Some(What::Build(pb::Build::default())) };
     let request = tokio_stream::once(pb::ToNode { item: Some(pb::to_node::Item::Errand(build)) });
     let refusal = control(&bed, &text).relay(request_with_token(&text, request)).await.unwrap_err();
     assert!(refusal.message().contains("older version of cluster, which cannot build"), "{refusal}");

@@ -211,8 +211,14 @@ async fn a_cluster_image_deploys_even_if_docker_hub_rejects_the_lookup() {
     let mut worker = ImagesClient::new(bed.channel(&bed.join("w1").await));
     for (repository, tags) in [("untagged", vec![]), ("built", vec!["1".to_owned()])] {
         let manifest = Some(pb::Manifest { size: 7, ..Default::default() });
-        let request =
-            pb::PublishImageRequest { repository: repository.to_owned(), tags, digest: digest('1'), manifest, by_operator: false };
+        let request = pb::PublishImageRequest {
+            repository: repository.to_owned(),
+            tags,
+            digest: digest('1'),
+            manifest,
+            by_operator: false,
+            stack: String::new(),
+        };
         worker.publish_image(request).await.unwrap();
         assert_eq!(deploy(&bed, &format!("{repository}:1"), None, false).await.unwrap().warnings.len(), 1);
     }

@@ -126,7 +126,8 @@ fn choose_update(StackService { spec, has_default_update, .. }: &mut StackServic
     }
 }
 
-fn stores_data(mount: &Mount) -> bool {
+/// Returns whether a container can leave data in a mount that its successor finds.
+pub(crate) fn stores_data(mount: &Mount) -> bool {
     let is_system = |source: &str| SYSTEM_PATHS.iter().any(|path| std::path::Path::new(source).starts_with(path));
     match &mount.kind {
         _ if mount.read_only => false,

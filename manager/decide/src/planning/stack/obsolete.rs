@@ -34,7 +34,7 @@ fn has_left(view: &View, desired: &StackSpec, object: &Object) -> bool {
 
 /// Returns the change that sets or clears the obsolete label, or `None` if the label is already
 /// correct.
-fn relabel(object: &Object, is_obsolete: bool) -> Option<Change> {
+pub(super) fn relabel(object: &Object, is_obsolete: bool) -> Option<Change> {
     let mut labels = labels(object).filter(|labels| labels.contains_key(OBSOLETE_LABEL) != is_obsolete)?.clone();
     if labels.remove(OBSOLETE_LABEL).is_none() {
         labels.insert(OBSOLETE_LABEL.to_owned(), "true".to_owned());

@@ -11,6 +11,7 @@ pub(super) fn is_needed(view: &View, service: &Service) -> bool {
     match &service.job {
         // A scheduled job runs again at its own time.
         Some(_) if service.spec.schedule.is_some() => false,
+        Some(_) if service.is_restored_job() => false,
         Some(job) if job.ended.is_some() => job.completed < job.wanted,
         // Restart a run whose unfinished tasks are all in a restart delay, because it could
         // otherwise wait for minutes. A run with an active task is never interrupted.

@@ -65,6 +65,7 @@ fn cluster() -> State {
         manager_policy: None,
         ca_rotation: None,
         ca_lineage: Vec::new(),
+        kept_releases: None,
     };
     apply(&mut state, 0, [Change::Create(Object::Cluster(cluster.into()))]);
     state
@@ -190,11 +191,11 @@ fn an_invalid_stack_reports_each_problem_by_name_and_produces_no_plan() {
 #[test]
 fn a_plan_can_reference_secrets_that_are_not_yet_written() {
     let state = cluster();
-    let (view, steps) = with_versioned_files(&state.view(), &[(FileKind::Secret, "db".to_owned())], 7).unwrap();
+    let (view, steps) = with_versioned_files(&state.view(), "shop", &[(FileKind::Secret, "db".to_owned())], 7).unwrap();
     assert_eq!(steps.iter().map(|step| (step.noun, step.action.clone())).collect::<Vec<_>>(), [("secret", StepAction::Create)]);
     assert_eq!(view.named_by_name(FileKind::Secret.into(), "db").map(|named| named.latest_version()), Some(1));
     assert!(state.view().named_by_name(FileKind::Secret.into(), "db").is_none());
-    let wrong = with_versioned_files(&state.view(), &[(FileKind::Secret, "db".to_owned()), (FileKind::Config, "x".repeat(64))], 7);
+    let wrong = with_versioned_files(&state.view(), "shop", &[(FileKind::Secret, "db".to_owned()), (FileKind::Config, "x".repeat(64))], 7);
     assert_eq!(wrong.map(|_| ()).unwrap_err().len(), 1);
 }
 

@@ -8,6 +8,7 @@ use cluster_state::View;
 use cluster_types::alert::{Alert, Problem, Rule, Severity};
 use cluster_types::{Author, Change, IdStream, Meta, Named, NamedContent, NamedId, NamedKind, Object, ObjectKey, Timestamp};
 
+use super::audience::Audience;
 use super::condition::{self, Condition, minutes};
 use super::outbox::Outbox;
 use super::readings::Readings;
@@ -58,7 +59,7 @@ impl Alerter {
         }
         let mut conditions = super::conditions(view, readings, now);
         conditions.retain(|condition| !condition.is_muted);
-        let mut due = self.due_problems(&conditions, now);
+        let (mut due, audience) = (self.due_problems(&conditions, now), Audience::of(view, &conditions));
         self.track_open_alerts(view, &conditions, readings, now);
         changes.extend(self.outbox.channel_changes(view, now));
         for (named, stored) in all(view) {
@@ -66,10 +67,10 @@ impl Alerter {
             if let Some(seen) = self.last_seen.get(&named.id) {
                 advance(&mut alert, due.remove(stored.problem.key.as_str()), *seen, now);
             }
-            changes.extend(replace(named, addressed(view, alert, now)));
+            changes.extend(replace(named, addressed(view, &audience, alert, now)));
         }
         let (mut ids, room) = (IdStream::new(0, seed), MAX_OPEN.saturating_sub(self.last_seen.len()));
-        changes.extend(due.into_values().take(room.min(MAX_CHANGES)).map(|due| open(view, ids.next_id(), due.problem, now)));
+        changes.extend(due.into_values().take(room.min(MAX_CHANGES)).map(|due| open(view, &audience, ids.next_id(), due.problem, now)));
         changes.truncate(MAX_CHANGES);
         changes
     }
@@ -121,22 +122,23 @@ fn advance(alert: &mut Alert, due: Option<DueProblem>, last_seen: Timestamp, now
 }
 
 /// Adds the channels that do not know of an open alert yet, such as new ones or all after a silence.
-fn addressed(view: &View, mut alert: Alert, now: Timestamp) -> NamedContent {
+fn addressed(view: &View, audience: &Audience<'_>, mut alert: Alert, now: Timestamp) -> NamedContent {
     alert.pending.retain(|channel| view.named(*channel).is_some());
     if alert.resolved.is_none() && is_silenced(view, &alert.problem, now) {
         alert.pending.retain(|channel| alert.notified.contains(channel));
     } else if alert.resolved.is_none() {
-        let receivers = channels(view).filter(|(_, channel)| channel.receives(alert.problem.severity)).map(|(named, _)| named.id);
-        alert.pending.extend(receivers.filter(|channel| !alert.notified.contains(channel)));
+        let receivers =
+            Vec::from_iter(channels(view).filter(|(_, channel)| audience.includes(channel, &alert.problem)).map(|(named, _)| named.id));
+        alert.pending.extend(receivers.into_iter().filter(|channel| !alert.notified.contains(channel)));
     }
     NamedContent::Alert(Box::new(alert))
 }
 
 /// Names are unique, so only one alert opens even if an earlier proposal is still on its way.
-fn open(view: &View, id: NamedId, problem: Problem, now: Timestamp) -> Change {
+fn open(view: &View, audience: &Audience<'_>, id: NamedId, problem: Problem, now: Timestamp) -> Change {
     let previous = all(view).filter(|(_, alert)| alert.problem.key == problem.key).filter_map(|(_, alert)| alert.resolved).max();
     let name = format!("{}@{}", problem.key, previous.unwrap_or_default().0);
-    let content = addressed(view, Alert::new(problem, now), now);
+    let content = addressed(view, audience, Alert::new(problem, now), now);
     Change::Create(Object::Named(Arc::new(Named {
         meta: Meta::default(),
         id,

@@ -5,15 +5,19 @@
 //! two, the next leader repeats the message with the same ID.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_state::View;
 use cluster_types::alert::{Alert, Channel, ChannelKind, DeliveryError, DeliveryFailure, Notification};
 use cluster_types::privileges::DASHBOARD_STACK;
-use cluster_types::{Change, Named, NamedContent, NamedId, Timestamp};
+use cluster_types::release::{Release, ReleaseState};
+use cluster_types::{Change, Named, NamedContent, NamedId, Timestamp, Version};
 
+use super::audience::follows;
 use super::condition::minutes;
 use super::{all, channels, is_silenced, replace};
+use crate::queries::releases::Stored;
 
 const HEARTBEAT_INTERVAL: Duration = minutes(1);
 /// The delay after the first failure. It doubles with each further failure.
@@ -47,8 +51,16 @@ impl Delivery {
             cluster,
             dashboard: dashboard(view),
             alerts,
+            release: None,
         };
         Self { channel_id, channel: channel.clone(), notification }
+    }
+
+    fn of_release(view: &View, channel: (NamedId, &Channel), (named, release): Stored<'_>) -> Self {
+        let mut delivery = Self::new(view, channel, Vec::new());
+        delivery.notification.id = format!("{:032x}", (channel.0.bits() ^ named.id.bits()).wrapping_add(release.decided.0.into()));
+        delivery.notification.release = Some(Arc::clone(named));
+        delivery
     }
 }
 
@@ -69,6 +81,8 @@ struct ChannelState {
     result: Option<Result<(), String>>,
     /// The last announcement of each alert that was delivered.
     receipts: BTreeMap<NamedId, u32>,
+    /// The log index of the last result of a release that was delivered.
+    last_release: Version,
 }
 
 /// The deliveries of one leader.
@@ -85,8 +99,12 @@ impl Outbox {
                 continue;
             }
             let alerts = next_alerts(view, named.id, state, now);
-            state.is_busy = !alerts.is_empty() || channel.kind == ChannelKind::Heartbeat;
-            deliveries.extend(state.is_busy.then(|| Delivery::new(view, (named.id, channel), alerts)));
+            let delivery = match !alerts.is_empty() || channel.kind == ChannelKind::Heartbeat {
+                true => Some(Delivery::new(view, (named.id, channel), alerts)),
+                false => next_release(view, channel, state).map(|release| Delivery::of_release(view, (named.id, channel), release)),
+            };
+            state.is_busy = delivery.is_some();
+            deliveries.extend(delivery);
         }
         deliveries
     }
@@ -102,6 +120,8 @@ impl Outbox {
         let delay = match &result {
             Ok(()) => {
                 state.receipts.extend(delivery.notification.alerts.iter().map(|(id, alert)| (*id, alert.announcements)));
+                let release = delivery.notification.release.as_ref().and_then(|named| named.content.release());
+                state.last_release = release.map_or(state.last_release, |release| release.decided);
                 state.failures = 0;
                 if is_heartbeat { HEARTBEAT_INTERVAL } else { Duration::ZERO }
             }
@@ -132,7 +152,7 @@ impl Outbox {
         self.0.retain(|id, _| view.named(*id).is_some());
         let change = |(id, state): (&NamedId, &mut ChannelState)| {
             state.receipts.retain(|alert, _| view.named(*alert).is_some());
-            let change = record_channel_status(view.named(*id)?, state.result.clone()?, now);
+            let change = record(view.named(*id)?, state.result.clone()?, state.last_release, now);
             state.result.take_if(|_| change.is_none());
             change
         };
@@ -153,11 +173,24 @@ fn next_alerts(view: &View, channel: NamedId, state: &ChannelState, now: Timesta
     waiting.into_iter().map(|(named, alert)| (named.id, alert.clone())).collect()
 }
 
+/// Returns the release with the oldest result that a channel has yet to receive.
+fn next_release<'v>(view: &'v View, channel: &Channel, state: &ChannelState) -> Option<Stored<'v>> {
+    let after = channel.releases_after?.max(state.last_release);
+    let has_result = |release: &Release| !release.result.state.is_open() && release.result.state != ReleaseState::Superseded;
+    let waiting = view.releases().filter(|(_, it)| it.decided > after && has_result(it) && follows(view, channel, &it.stack));
+    waiting.min_by_key(|(_, release)| release.decided)
+}
+
 /// Returns the change that records the result of a delivery in its channel, unless that is up to date.
 #[must_use]
 pub fn record_channel_status(named: &Named, result: Result<(), String>, now: Timestamp) -> Option<Change> {
+    record(named, result, Version::default(), now)
+}
+
+fn record(named: &Named, result: Result<(), String>, last_release: Version, now: Timestamp) -> Option<Change> {
     let channel = named.content.channel()?;
     let failure =
         result.err().map(|reason| DeliveryFailure { since: channel.failure.as_ref().map_or(now, |failure| failure.since), reason });
-    replace(named, NamedContent::Channel(Box::new(Channel { failure, ..channel.clone() })))
+    let releases_after = channel.releases_after.map(|index| index.max(last_release));
+    replace(named, NamedContent::Channel(Box::new(Channel { failure, releases_after, ..channel.clone() })))
 }

@@ -94,19 +94,15 @@ fn changed_dependency<'v>(view: &'v View, service: &Service, record: RouteRecord
     })
 }
 
-/// `stack rollback` undoes the last deploy of the stack, which may have changed only other services. It also runs
-/// the earlier version of each job in that deploy, which can damage data.
+/// A rollback of the stack undoes its last release, which may have changed only other services.
 fn undo_command(view: &View, service: &Service, release: &Release<'_>) -> String {
-    let (name, number) = (&service.spec.name, deploy_number(release.spec));
+    let name = &service.spec.name;
     let is_last_deploy = |stack: &&str| {
-        let members = view.services().filter(|other| stack_of(&other.spec.labels) == Some(stack));
-        let specs = members.flat_map(|other| other.history.iter().filter_map(|revision| view.spec(other.id, revision.spec_version)));
-        let mut of_deploy = specs.filter(|spec| deploy_number(spec) >= number);
-        let is_harmless = |spec: &ServiceSpec| spec.schedule.is_some() || !spec.mode.is_job() && !spec.may_complete();
-        number > deploy_number(release.previous_spec) && of_deploy.all(|spec| deploy_number(spec) == number && is_harmless(spec))
+        let last = crate::queries::releases::latest(view, stack).map(|(_, last)| last).filter(|last| !last.result.state.is_reverted());
+        last.and_then(|last| last.changed.get(name)).is_some_and(|changed| service.revision_of(changed.since) == release.revision.number)
     };
     match stack_of(&service.spec.labels).filter(is_last_deploy) {
-        Some(stack) => format!("cluster stack rollback {stack}"),
+        Some(stack) => format!("cluster rollback -p {stack}"),
         None if service.history.last() == Some(release.revision) => format!("cluster service rollback {name}"),
         None => format!("cluster service rollback --to {} {name}", release.previous.number),
     }

@@ -94,7 +94,7 @@ fn state(state: UpdateState) -> String {
 fn changed_run(service: &Service, before: &Service) -> Option<EventDetails> {
     let now = service.job.as_ref()?;
     let was_on = before.job.as_ref().is_none_or(|job| job.iteration < now.iteration || job.ended.is_none());
-    if now.ended.is_some() && was_on {
+    if now.ended.is_some() && was_on && !now.is_restored {
         let words = format!("run {} ended: {} of {} tasks completed", now.iteration, now.completed, now.wanted);
         return Some(EventDetails::new("update", words).with("run", now.iteration));
     }

@@ -58,7 +58,7 @@ fn spec_requires_run(service: &Service, before: Option<&Arc<ServiceSpec>>) -> bo
     let task = &service.spec.task;
     match (&service.spec.schedule, before) {
         (None, before) => {
-            let is_first = service.job.as_ref().is_none_or(|job| job.iteration == 0);
+            let is_first = service.job.as_ref().is_none_or(|job| job.iteration == 0 && !job.is_restored);
             is_first || before.is_none_or(|before| before.task != *task)
         }
         (Some(_), before) => before.is_some_and(|before| before.task.force_update != task.force_update),
@@ -157,6 +157,7 @@ fn begin(draft: &mut Draft<'_>, service: &Service, survey: &JobSlotStates, mut s
         wanted: required_completions(draft, service, &JobSlotStates::default()),
         completed: 0,
         settled: cluster_types::SlotRanges::default(),
+        is_restored: false,
         ..status
     }
 }

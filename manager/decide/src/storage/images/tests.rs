@@ -17,7 +17,7 @@ fn image(name: &str, number: u64) -> ManifestPush {
     let (repository, tag) = name.split_once(':').unwrap();
     let blobs = vec![Blob { digest: digest(number + 1), size: 10 }];
     let manifest = Manifest { size: 5, blobs, ..Manifest::default() };
-    ManifestPush { repository: repository.to_owned(), tags: vec![tag.to_owned()], digest: digest(number), manifest }
+    ManifestPush { repository: repository.to_owned(), tags: vec![tag.to_owned()], digest: digest(number), manifest, stack: String::new() }
 }
 
 /// Returns a cluster whose nodes all run a registry.
@@ -201,7 +201,8 @@ fn only_images_that_a_service_runs_are_mirrored() {
     }
     // Mirror the index that the service references. Its platform images may then be mirrored too.
     let manifest = Manifest { origin: Some("shop.example/web".to_owned()), ..image("x:1", 10).manifest };
-    let list = ManifestPush { repository: "shop.example/web".to_owned(), tags: Vec::new(), digest: digest(10), manifest };
+    let list =
+        ManifestPush { repository: "shop.example/web".to_owned(), tags: Vec::new(), digest: digest(10), manifest, stack: String::new() };
     push(&mut state, &list, ImageActor::User).unwrap();
     assert!(may(&state, &named(11, "shop.example/web")));
     assert!(!may(&state, &named(12, "shop.example/web")));

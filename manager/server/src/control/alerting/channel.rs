@@ -6,7 +6,8 @@ use cluster_decide::reports::alerts;
 use cluster_decide::validate;
 use cluster_state::View;
 use cluster_types::alert::{Channel, ChannelKind, Notification, Severity};
-use cluster_types::{FormatVersion, NamedContent, NamedKind};
+use cluster_types::stack::check_pattern;
+use cluster_types::{FormatVersion, NamedContent, NamedKind, Version};
 
 use crate::control::caller::Requester;
 use crate::control::{named, reference};
@@ -14,6 +15,7 @@ use crate::core::{Core, Freshness, check_format_supported};
 use crate::request::IdempotencyKey;
 
 const MAX_CHANNELS: usize = 32;
+const MAX_STACKS: usize = 32;
 const MAX_CA_BYTES: usize = 16 << 10;
 
 pub(super) async fn add(core: &Core, key: IdempotencyKey, by: &Requester, request: pb::AddChannelRequest) -> Result<pb::Named, ApiError> {
@@ -22,7 +24,10 @@ pub(super) async fn add(core: &Core, key: IdempotencyKey, by: &Requester, reques
         return Ok((&**added).into());
     }
     check_format_supported(&view, FormatVersion::MONITORING)?;
-    let channel = parse(&request)?;
+    let channel = select(parse(&request)?, &request, view.index())?;
+    if channel.has_selection() {
+        check_format_supported(&view, FormatVersion::RELEASES)?;
+    }
     let name = if request.name.is_empty() { unused_name(&view, channel.kind.word()) } else { request.name };
     let content = NamedContent::Channel(Box::new(channel.clone()));
     named::reject_problems(validate::content(&name, &content))?;
@@ -45,6 +50,25 @@ fn parse(request: &pb::AddChannelRequest) -> Result<Channel, FieldError> {
     };
     let signing_key = request.signing_key.iter().copied().filter(|_| channel.kind == ChannelKind::Webhook).collect::<Vec<_>>().into();
     Ok(Channel { signing_key, ca: request.ca.clone(), min_severity, includes_output: request.includes_output, ..channel })
+}
+
+/// Limits a channel to the requested stacks and kinds of events. It receives the releases that end after `now`.
+fn select(channel: Channel, request: &pb::AddChannelRequest, now: Version) -> Result<Channel, FieldError> {
+    let pb::AddChannelRequest { stacks, events, .. } = request;
+    if let Some(word) = events.iter().find(|word| !["alert", "deploy"].contains(&word.as_str())) {
+        return Err(FieldError::new("events", format!("`{:.40}` is unknown: use alert or deploy", word.escape_debug().to_string())));
+    }
+    if stacks.len() > MAX_STACKS || request.is_heartbeat && stacks.len() + events.len() > 0 {
+        return Err(FieldError::new("stacks", format!("a channel has at most {MAX_STACKS} stacks, and a heartbeat has none")));
+    }
+    stacks.iter().try_for_each(|pattern| check_pattern(pattern)).map_err(|reason| FieldError::new("stacks", reason))?;
+    let has = |word: &str| events.iter().any(|event| event == word);
+    Ok(Channel {
+        stacks: stacks.clone(),
+        omits_alerts: !events.is_empty() && !has("alert"),
+        releases_after: has("deploy").then_some(now),
+        ..channel
+    })
 }
 
 fn unused_name(view: &View, base: &str) -> String {
@@ -80,7 +104,7 @@ pub(super) async fn test(core: &Core, key: IdempotencyKey, request: pb::TestChan
 
 async fn send_test(core: &Core, key: IdempotencyKey, channel: &Channel) -> Result<(), String> {
     let cluster = core.raft.view().cluster().map(|cluster| cluster.name.clone()).unwrap_or_default();
-    let notification = Notification { id: key.request().to_string(), cluster, dashboard: None, alerts: Vec::new() };
+    let notification = Notification { id: key.request().to_string(), cluster, dashboard: None, alerts: Vec::new(), release: None };
     cluster_notify::send(channel, &notification, core.clock.wall()).await.map_err(|error| error.reason)
 }
 

@@ -5,6 +5,7 @@ use std::cell::LazyCell;
 use cluster_api::{ApiError, pb};
 use cluster_decide::reports::alerts;
 use cluster_types::NamedKind;
+use cluster_types::alert::Problem;
 
 use crate::control::named;
 use crate::core::{Core, Freshness};
@@ -19,10 +20,21 @@ pub(super) async fn list(core: &Core, _: pb::ListProblemsRequest) -> Result<(pb:
     let (view, freshness) = core.read().await;
     let outage =
         if freshness == Freshness::Stale || core.raft.progress().disk_full { Some(watchdog::describe_outage(core).await) } else { None };
+    let own = crate::scope::of(&view);
     let mut all = Vec::from_iter(outage.map(|outage| outage.problem().into()));
-    all.extend(alerts::overview(&view, &core.readings(), core.clock.now()).into_iter().map(|(problem, affected)| {
+    all.extend(alerts::overview(&view, &core.readings(), core.clock.now()).into_iter().filter_map(|(mut problem, mut affected)| {
+        affected.retain(|service, _| own.has_service(service));
+        if !own.has_object(&problem.kind, &problem.name) {
+            // The cause is outside the caller's stacks, and its description may name others that it affects.
+            let service = affected.keys().next()?;
+            let summary =
+                if problem.kind == "node" { problem.summary } else { format!("{service} is affected by a problem of another stack") };
+            let (kind, name) = ("service".to_owned(), service.clone());
+            let (key, next) = (format!("service/{name}"), format!("cluster why {name}"));
+            problem = Problem { key, kind, name, summary, details: Vec::new(), output: String::new(), next, ..problem };
+        }
         let affected = affected.into_iter().take(MAX_AFFECTED).map(|(service, cause)| (service, cause.as_str().to_owned())).collect();
-        pb::Problem { affected, ..problem.into() }
+        Some(pb::Problem { affected, ..problem.into() })
     }));
     Ok((pb::ListProblemsResponse { total: all.len() as u64, problems: all.into_iter().take(MAX_PROBLEMS).collect() }, freshness))
 }

@@ -41,7 +41,7 @@ fn check_target(view: &View, by: &Requester, target: &str) -> Result<(), ApiErro
     let is_other = target.is_empty()
         || view.nodes_by_hostname(target).next().is_some()
         || kinds.iter().any(|kind| view.named_by_name(*kind, target).is_some());
-    if !is_application && !is_other {
+    if !is_application && !is_other || !crate::scope::of(view).has_service_or_stack(target) {
         return Err(ApiError::not_found("service, stack, node, volume, backup target or certificate", target)
             .hint("use a name from: cluster alerts"));
     }

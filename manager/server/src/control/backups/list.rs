@@ -6,27 +6,33 @@ use std::sync::atomic::Ordering;
 use cluster_api::{ApiError, pb};
 use cluster_decide::queries::backup_policy::{Policies, is_eligible};
 use cluster_decide::queries::backups::{self, per_node_subjects, repositories_of};
-use cluster_decide::storage::backup;
+use cluster_decide::storage::backup::{self, Concern};
 use cluster_state::View;
 use cluster_types::alert::{Rule, Severity};
 use cluster_types::backup::{Repository, Subject};
 use cluster_types::{Named, NamedKind};
 
-use super::requests::find_subject;
+use super::requests::{check_visible, find_subject};
 use super::restore::NEWER_HOST;
 use crate::control::explain::hostname;
-use crate::control::{named, page};
+use crate::control::{named, page, reference};
 use crate::core::{Core, Freshness};
+use crate::scope;
 
 pub(crate) async fn targets(core: &Core, request: pb::ListNamedRequest) -> Result<(pb::ListNamedResponse, Freshness), ApiError> {
-    named::list(core, NamedKind::BackupTarget, request).await
+    let (mut page, freshness) = named::list(core, NamedKind::BackupTarget, request).await?;
+    for item in page.items.iter_mut().filter(|_| scope::limits().is_some()) {
+        if let Some(pb::named::Content::BackupTarget(target)) = &mut item.content {
+            (target.location, target.endpoint, target.region) = Default::default();
+        }
+    }
+    Ok((page, freshness))
 }
 
 pub(crate) async fn backups(core: &Core, request: pb::ListBackupsRequest) -> Result<(pb::ListBackupsResponse, Freshness), ApiError> {
     let (view, freshness) = core.read().await;
     let only = (!request.volume.is_empty()).then(|| subjects_named(&view, &request.volume)).transpose()?;
-    let records = view
-        .named_of(NamedKind::BackupRepository, &request.page_token)
+    let records = reference::all_named(&view, NamedKind::BackupRepository, &request.page_token)
         .filter_map(|named| Some((&named.name, named.content.repository()?)));
     let wanted = records.filter(|(_, stored)| only.as_ref().is_none_or(|subjects| subjects.contains(&stored.subject)));
     let page = page::first_page(wanted.filter_map(|(name, stored)| Some((name, message(&view, stored)?))));
@@ -35,6 +41,7 @@ pub(crate) async fn backups(core: &Core, request: pb::ListBackupsRequest) -> Res
 
 /// Returns the subject that a user has named, and those of per-node volumes with that name.
 fn subjects_named(view: &View, text: &str) -> Result<BTreeSet<Subject>, ApiError> {
+    check_visible(view, text)?;
     let mut subjects = per_node_subjects(view, text);
     match find_subject(view, text) {
         Ok((subject, volume)) if volume.is_some() || repositories_of(view, &subject).next().is_some() => subjects.extend([subject]),
@@ -63,7 +70,17 @@ pub(crate) async fn problems(
     /// Keeps the response well within the size of a message.
     const MAX_PROBLEMS: usize = 200;
     let (view, freshness) = core.read().await;
-    let problems = backup::problems(&view).into_iter().take(MAX_PROBLEMS);
+    let own = scope::of(&view);
+    let is_visible = |problem: &backup::BackupProblem| match &problem.concern {
+        Some(
+            Concern::MissingData(key)
+            | Concern::Shrunk(key)
+            | Concern::Failed(_, Subject::Volume(key), _)
+            | Concern::Overdue(_, Subject::Volume(key)),
+        ) => own.has_volume(key),
+        _ => !own.is_limited(),
+    };
+    let problems = backup::problems(&view).into_iter().filter(is_visible).take(MAX_PROBLEMS);
     let problems = problems.map(|mut problem| {
         if let Some(cause) = core.readings().cause_of(&problem, core.clock.now()) {
             (problem.what, problem.fix) = (format!("{}: {}", problem.what, cause.what), cause.fix);
@@ -80,11 +97,8 @@ pub(crate) async fn problems(
         ..pb::BackupProblem::default()
     });
     let stalls = Vec::from_iter(core.readings().stalled_commands().map(|stall| stall.describe(core.clock.now())));
-    let stalls = stalls.into_iter().take(MAX_PROBLEMS).map(|backup::BackupProblem { what, fix, .. }| pb::BackupProblem {
-        what,
-        fix,
-        rule: Rule::BackupFailed.word().to_owned(),
-        severity: Severity::Warning.word().to_owned(),
+    let stalls = stalls.into_iter().filter(is_visible).take(MAX_PROBLEMS).map(|backup::BackupProblem { what, fix, .. }| {
+        pb::BackupProblem { what, fix, rule: Rule::BackupFailed.word().to_owned(), severity: Severity::Warning.word().to_owned() }
     });
     let problems = stalls.chain(problems).chain(newer_host).collect();
     Ok((pb::ListBackupProblemsResponse { problems }, freshness))

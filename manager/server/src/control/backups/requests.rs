@@ -196,6 +196,21 @@ pub(super) fn find_subject(view: &View, text: &str) -> Result<(Subject, Option<N
     }
 }
 
+/// Fails for a volume outside the caller's stacks, even if only its backups are left.
+pub(super) fn check_visible(view: &View, text: &str) -> Result<(), ApiError> {
+    if crate::scope::of(view).has_volume(text) {
+        return Ok(());
+    }
+    // Anything else can only be an ID.
+    let is_name = view.named_of(NamedKind::BackupRepository, "").any(|named| {
+        named
+            .content
+            .repository()
+            .is_some_and(|stored| matches!(&stored.subject, Subject::Volume(key) if key.split('@').next() == text.split('@').next()))
+    });
+    reference::volume(view, text).and_then(|_| if is_name { Err(ApiError::not_found("volume", text)) } else { Ok(()) })
+}
+
 fn check_volume_name(name: &str) -> Result<(), ApiError> {
     named::reject_problems(validate::content(name, &NamedContent::Volume(Volume::default())))
 }
@@ -213,6 +228,7 @@ struct Selector {
 impl Selector {
     fn parse(view: &View, message: Option<pb::BackupSelector>) -> Result<Self, ApiError> {
         let message = required("backup", message)?;
+        check_visible(view, &message.volume)?;
         let (target, found) = (find_target(view, &message.target)?, find_subject(view, &message.volume));
         let choice = match message.choice {
             None => BackupChoice::Newest,

@@ -1,0 +1,88 @@
+//! Releases: recording each change to a stack, deciding its result, undoing it if it fails, and the
+//! changes that start from an earlier release or from another stack.
+//!
+//! A release is recorded in the log entry that changes its services, and is undone in one entry too. All
+//! progress is in the replicated state, so any leader continues where the last one stopped.
+
+mod compare;
+mod judge;
+mod progress;
+pub mod promotion;
+mod record;
+pub mod rollback;
+mod undo;
+pub mod variables;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use cluster_state::View;
+use cluster_types::release::{Origin, Traits};
+use cluster_types::{ImageRef, ServiceSpec};
+
+use super::stack::{Plan, stores_data};
+use crate::storage::images::is_cluster_built;
+
+pub use self::compare::compare;
+pub use self::judge::{Decision, Review, Suspicion, review};
+pub use self::record::{id_of, of_deploy, record};
+
+/// The description of a release that is about to be recorded.
+#[derive(Debug, Clone, Default)]
+pub struct NewRelease {
+    /// What creates it.
+    pub origin: Origin,
+    /// The commit of the deployed files.
+    pub commit: String,
+    /// What the Compose files say beyond the specs.
+    pub traits: Traits,
+    /// Whether the user wants it to be undone if it fails.
+    pub may_undo: bool,
+}
+
+/// The plan of a release, with what its user should know.
+#[derive(Debug, Clone, Default)]
+pub struct PlannedRelease {
+    /// The changes.
+    pub plan: Plan,
+    /// The release to record.
+    pub release: NewRelease,
+    /// Explanations.
+    pub notes: Vec<String>,
+    /// Risks.
+    pub warnings: Vec<String>,
+}
+
+/// Why a release cannot be planned.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Refusal {
+    /// Whether the cause is that a stack or a release does not exist.
+    pub is_missing: bool,
+    /// What is wrong.
+    pub what: String,
+    /// What to do.
+    pub hint: String,
+}
+
+impl Refusal {
+    pub(crate) fn new(what: String, hint: String) -> Self {
+        Self { is_missing: false, what, hint }
+    }
+
+    fn missing(what: String, stack: &str) -> Self {
+        Self { is_missing: true, what, hint: format!("list the releases: cluster history -p {stack}") }
+    }
+}
+
+/// Returns whether a service looks like a database: it stores data, has no route, and runs an image that is
+/// not the application's own. An earlier version of such a program may be unable to read the data of a later one.
+fn is_database(view: &View, spec: &ServiceSpec, stack: &BTreeMap<String, Arc<ServiceSpec>>) -> bool {
+    let has_data = |spec: &ServiceSpec| spec.task.container.mounts.iter().any(stores_data);
+    let image = |spec: &ServiceSpec| spec.task.container.image.parse::<ImageRef>().ok();
+    let Some(own) = image(spec).filter(|_| has_data(spec) && spec.routes.is_empty() && !spec.mode.is_job()) else { return false };
+    let is_site = |other: &Arc<ServiceSpec>| !other.routes.is_empty() && image(other).is_some_and(|it| it.repository == own.repository);
+    !own.digest.as_deref().is_some_and(|digest| is_cluster_built(view, &own, digest)) && !stack.values().any(is_site)
+}
+
+#[cfg(test)]
+pub(crate) mod tests;

@@ -1,0 +1,129 @@
+//! Adds the record of a release to a plan, ends the release before it, and removes those that are too old.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use cluster_state::View;
+use cluster_types::release::{Release, ReleaseResult, ReleaseState, ReleaseStep, Traits};
+use cluster_types::{
+    Author, Change, FormatVersion, IdStream, JobStatus, Meta, Named, NamedContent, NamedId, NamedStep, Object, ObjectKey, Service,
+    Timestamp,
+};
+
+use super::{NewRelease, progress};
+use crate::base::stack_objects::belongs_to;
+use crate::planning::stack::{Plan, StackService, StackSpec};
+use crate::queries::releases::{self, Stored};
+
+/// Returns the traits after a deploy. The services that it leaves alone keep theirs.
+#[must_use]
+pub fn of_deploy(view: &View, desired: &StackSpec, public_variables: BTreeSet<String>) -> Traits {
+    let earlier = releases::latest(view, &desired.name).map(|(_, release)| release.traits.clone()).unwrap_or_default();
+    let specs = || desired.services.iter().map(|service| &service.spec);
+    let merge = |earlier: BTreeSet<String>, has: fn(&StackService) -> bool| {
+        let is_kept =
+            |name: &String| specs().all(|spec| spec.name != *name) && view.service_by_name(name).is_some_and(|it| desired.keeps(it));
+        earlier.into_iter().filter(is_kept).chain(desired.services.iter().filter(|it| has(it)).map(|it| it.spec.name.clone())).collect()
+    };
+    let is_set = |name: &String| specs().flat_map(|spec| &spec.task.container.env).any(|it| it.split('=').next() == Some(name));
+    Traits {
+        own_updates: merge(earlier.own_updates, |service| !service.has_default_update),
+        background: merge(earlier.background, |service| service.is_background),
+        public_variables: earlier
+            .public_variables
+            .into_iter()
+            .filter(|name| desired.keeps_others && !is_set(name))
+            .chain(public_variables)
+            .collect(),
+    }
+}
+
+/// Records the release that `plan` makes of a stack, and returns its number. There is none if no service
+/// changes, unless the stack has no release yet, or if a node is too old. A stack without services has no releases.
+pub fn record(view: &View, stack: &str, plan: &mut Plan, new: &NewRelease, author: &Author, (now, seed): (Timestamp, u128)) -> Option<u64> {
+    let before = Vec::from_iter(view.services().filter(|service| belongs_to(service, stack)));
+    let is_touched = |service: &Service| plan.changes.iter().any(|change| change.key() == ObjectKey::Service(service.id));
+    let touched: BTreeSet<String> =
+        before.iter().copied().filter(|it| is_touched(it)).chain(plan.services()).map(|it| it.spec.name.clone()).collect();
+    let is_emptied = plan.services().next().is_none() && touched.len() == before.len();
+    let mut earlier = Vec::from_iter(view.releases_of(stack));
+    let mut first = if before.is_empty() || is_emptied { earlier.drain(..).map(|(named, _)| remove(named)).collect() } else { Vec::new() };
+    if is_emptied || !view.supports(FormatVersion::RELEASES) || touched.is_empty() && !earlier.is_empty() {
+        plan.changes.extend(first);
+        return None;
+    }
+    let last = earlier.last().copied();
+    let ending = last.and_then(|last| Some((last, ending(view, last, now)?)));
+    let state = ending.as_ref().map(|(_, result)| result.state).or(last.map(|(_, release)| release.result.state));
+    let has_worked = |(_, release): &Stored<'_>| release.may_undo || release.result.state == ReleaseState::Succeeded;
+    let has_fallback = !before.is_empty() && (last.is_none() || state == Some(ReleaseState::Succeeded) || earlier.iter().any(has_worked));
+    let is_running = |service: &&&Arc<Service>| service.job.as_ref().is_some_and(JobStatus::is_running);
+    let background = last.map_or(&new.traits.background, |(_, release)| &release.traits.background);
+    let release = Release {
+        stack: stack.to_owned(),
+        number: last.map_or(1, |(_, release)| release.number + 1),
+        origin: new.origin.clone(),
+        commit: new.commit.clone(),
+        traits: new.traits.clone(),
+        may_undo: new.may_undo && has_fallback,
+        interrupted: before.iter().filter(is_running).map(|it| it.spec.name.clone()).filter(|name| background.contains(name)).collect(),
+        ..Release::default()
+    };
+    let (id, number) = (id_of(seed), release.number);
+    let (name, content) = (Release::object_name(stack, number), NamedContent::Release(Box::new(release)));
+    let named = Named { meta: Meta::default(), id, name, labels: [].into(), author: author.clone(), content };
+    let step = |step| Change::Named(id, NamedStep::Release(step));
+    first.extend(ending.map(|(last, result)| decide(last, result)));
+    first.extend([Change::Create(Object::Named(Arc::new(named))), step(ReleaseStep::Begin)]);
+    plan.changes.splice(0..0, first);
+    plan.changes
+        .push(step(ReleaseStep::Record { previous: last.zip(state).map(|(last, state)| (last.0.id, unproven(last.1, state, &touched))) }));
+    plan.changes.extend(expired(view, &earlier));
+    Some(number)
+}
+
+/// Returns the ID of the release that [`record`] creates with a seed.
+#[must_use]
+pub fn id_of(seed: u128) -> NamedId {
+    IdStream::new(2, seed).next_id()
+}
+
+/// Returns the result of an open release that another one follows.
+fn ending(view: &View, stored: Stored<'_>, now: Timestamp) -> Option<ReleaseResult> {
+    let result = stored.1.result.clone();
+    match result.state {
+        ReleaseState::InProgress if progress::is_up(view, stored, now) => Some(ReleaseResult { state: ReleaseState::Succeeded, ..result }),
+        ReleaseState::InProgress => {
+            let reason = format!("release {} began before this one had a result", stored.1.number + 1);
+            Some(ReleaseResult { state: ReleaseState::Superseded, reason, ..result })
+        }
+        ReleaseState::Undoing => Some(ReleaseResult { state: ReleaseState::Undone, ..result }),
+        _ => None,
+    }
+}
+
+/// Returns the services for which an undoing must go back further than the previous release.
+fn unproven(previous: &Release, state: ReleaseState, touched: &BTreeSet<String>) -> BTreeSet<String> {
+    let is_unproven = |name: &String, has_earlier: bool| match state {
+        ReleaseState::Superseded => previous.result.state.is_open(),
+        ReleaseState::Failed => has_earlier && touched.contains(name),
+        _ => false,
+    };
+    previous.changed.iter().filter(|(name, changed)| is_unproven(name, changed.before.is_some())).map(|(name, _)| name.clone()).collect()
+}
+
+/// Removes the oldest releases. The last one that succeeded stays, however many have failed since.
+fn expired(view: &View, earlier: &[Stored<'_>]) -> Vec<Change> {
+    let count = (earlier.len() + 1).saturating_sub(releases::kept_count(view) as usize);
+    let good = earlier.iter().rposition(|(_, release)| matches!(release.result.state, ReleaseState::Succeeded));
+    earlier.iter().enumerate().take(count).filter(|(place, _)| Some(*place) != good).map(|(_, (named, _))| remove(named)).collect()
+}
+
+pub(super) fn remove(named: &Named) -> Change {
+    Change::Remove { key: ObjectKey::Named(named.id), expect: None }
+}
+
+/// Returns the change that sets the result of a release, unless another one has done so first.
+pub(super) fn decide((named, release): Stored<'_>, result: ReleaseResult) -> Change {
+    Change::Named(named.id, NamedStep::Release(ReleaseStep::Decide { decided: release.decided, result }))
+}

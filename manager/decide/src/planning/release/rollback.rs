@@ -1,0 +1,139 @@
+//! Plans the rollback of a whole stack that a user asks for.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use cluster_state::View;
+use cluster_types::compose::upload::is_upload_volume;
+use cluster_types::release::{Origin, Release, ReleaseState};
+use cluster_types::volume::is_node_local;
+use cluster_types::{Author, FileKind, NamedKind, ServiceSpec};
+
+use super::{NewRelease, PlannedRelease, Refusal, is_database};
+use crate::base::stack_objects::belongs_to;
+use crate::planning::stack::{Restoration, SecretVersions, restore};
+use crate::queries::releases;
+use crate::queries::users::may_expand_to;
+
+type Specs = BTreeMap<String, Option<Arc<ServiceSpec>>>;
+
+/// A request for a rollback.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Rollback {
+    /// The release to return to. Without it, the stack's last change is undone.
+    pub to: Option<u64>,
+    /// Whether the services get the versions of the secrets that they had.
+    pub restores_secrets: bool,
+    /// Whether the jobs whose specs change run again.
+    pub runs_jobs: bool,
+}
+
+/// Plans a rollback. The plan is empty if the stack is in that state already.
+///
+/// # Errors
+/// The release does not exist, or a volume or a secret that it needs is gone.
+pub fn plan(view: &View, stack: &str, request: Rollback, author: &Author, seed: u128) -> Result<PlannedRelease, Refusal> {
+    let (_, last) = releases::latest(view, stack).ok_or_else(|| Refusal::missing(format!("stack {stack} has no releases"), stack))?;
+    if request.to.is_none() && (last.result.state.is_reverted() || matches!(last.origin, Origin::Rollback(_))) {
+        let note = format!("the last deploy of {stack} has already been rolled back; to go back further, choose a release with --to");
+        return Ok(PlannedRelease { notes: vec![note], ..PlannedRelease::default() });
+    }
+    let (holder, target, specs) = match request.to {
+        Some(number) => whole_release(view, stack, number)?,
+        None => before_last(view, last)?,
+    };
+    check_volumes(view, &specs)?;
+    let is_server = |name: &&String| holder.traits.background.contains(*name) && last.interrupted.contains(*name);
+    let runs = specs.keys().filter(|name| request.runs_jobs || is_server(name) || is_serving_job(view, holder, name)).cloned().collect();
+    let secrets = if request.restores_secrets { SecretVersions::Earlier } else { SecretVersions::Current };
+    let wanted = Restoration { release: holder, specs, secrets, runs, is_undo: false };
+    let plan = restore(view, &wanted, |_| author.clone(), seed).map_err(|problems| {
+        let causes = Vec::from_iter(problems.iter().map(ToString::to_string)).join("; ");
+        Refusal::new(format!("{stack} cannot be rolled back: {causes}"), "correct that, or deploy the earlier Compose file".to_owned())
+    })?;
+    let release = NewRelease {
+        origin: Origin::Rollback(target.map_or(0, |target| target.number)),
+        commit: target.map(|target| target.commit.clone()).unwrap_or_default(),
+        traits: target.unwrap_or(last).traits.clone(),
+        may_undo: true,
+    };
+    let mut planned = PlannedRelease { plan, release, ..PlannedRelease::default() };
+    explain(view, &wanted, &mut planned);
+    let unproven = target.filter(|target| target.result.state != ReleaseState::Succeeded);
+    planned
+        .warnings
+        .extend(unproven.map(|it| format!("release {} has never succeeded: its result is `{}`", it.number, it.result.state.word())));
+    Ok(planned)
+}
+
+/// Returns a release twice, as the holder of the specs and as the target, with the specs for all services.
+fn whole_release<'v>(view: &'v View, stack: &str, number: u64) -> Result<(&'v Release, Option<&'v Release>, Specs), Refusal> {
+    let (_, target) =
+        releases::find(view, stack, number).ok_or_else(|| Refusal::missing(format!("stack {stack} has no release {number}"), stack))?;
+    let mut specs: Specs = view.services().filter(|it| belongs_to(it, stack)).map(|it| (it.spec.name.clone(), None)).collect();
+    specs.extend(target.services.iter().map(|(name, spec)| (name.clone(), Some(Arc::clone(spec)))));
+    Ok((target, Some(target), specs))
+}
+
+/// Returns the last release, the release whose state it has left if that is known, and the earlier specs of what it changed.
+fn before_last<'v>(view: &'v View, last: &'v Release) -> Result<(&'v Release, Option<&'v Release>, Specs), Refusal> {
+    let (stack, earlier) = (&last.stack, last.earlier_services());
+    if earlier.is_empty() || last.changed.is_empty() {
+        return Err(Refusal::missing(format!("the last deploy of {stack} has no earlier version to return to"), stack));
+    }
+    let is_same = |release: &Release| {
+        release.services.keys().eq(earlier.keys())
+            && release.services.values().zip(earlier.values()).all(|(one, other)| !one.is_other_release(other))
+    };
+    let candidates =
+        view.releases_of(stack).map(|(_, release)| release).filter(|it| it.number < last.number && !it.result.state.is_reverted());
+    let target = candidates.max_by_key(|release| (is_same(release), release.number));
+    Ok((last, target, last.changed.iter().map(|(name, changed)| (name.clone(), changed.before.clone())).collect()))
+}
+
+/// Returns whether a job that may never exit is running, and so is a server that the rollback must not stop.
+fn is_serving_job(view: &View, release: &Release, name: &str) -> bool {
+    release.traits.background.contains(name)
+        && view.service_by_name(name).and_then(|it| it.job.as_ref()).is_some_and(|job| job.is_running())
+}
+
+/// Refuses to start a service with an empty volume in place of one that was removed.
+fn check_volumes(view: &View, specs: &Specs) -> Result<(), Refusal> {
+    for spec in specs.values().flatten() {
+        let current = view.service_by_name(&spec.name);
+        let is_mounted = |name: &str| current.is_some_and(|it| it.spec.task.container.volumes().any(|volume| volume.name == name));
+        let exists = |name: &str| view.named_of(NamedKind::Volume, "").any(|named| may_expand_to(view, spec, name, &named.name));
+        let stored =
+            spec.task.container.volumes().filter(|it| !it.name.is_empty() && is_node_local(&it.options) && !is_upload_volume(&it.name));
+        if let Some(name) = stored.map(|volume| &volume.name).find(|name| !is_mounted(name) && !exists(name)) {
+            let hint = format!("restore it: cluster volume restore {name}     or start with an empty one: cluster volume create {name}");
+            return Err(Refusal::new(format!("{} cannot be rolled back, because its volume {name} no longer exists", spec.name), hint));
+        }
+    }
+    Ok(())
+}
+
+/// Says which jobs and secrets the rollback leaves alone, and warns about the downgrade of a database.
+fn explain(view: &View, wanted: &Restoration<'_>, planned: &mut PlannedRelease) {
+    let mut kept = std::collections::BTreeSet::new();
+    for earlier in wanted.specs.values().flatten() {
+        let (name, current) = (&earlier.name, view.service_by_name(&earlier.name));
+        let changed = planned.plan.services().find(|service| service.spec.name == *name);
+        let Some(spec) = changed.or(current).map(|service| &service.spec) else { continue };
+        let secrets = spec.task.container.values.iter().filter(|it| it.kind == FileKind::Secret);
+        let newer = secrets.filter(|it| earlier.task.container.values.iter().any(|old| old.name == it.name && old != *it));
+        kept.extend(newer.map(|it| it.variable().map_or_else(|| format!("the secret {}", it.name), |name| format!("the variable {name}"))));
+        if changed.is_some() && spec.mode.is_job() && spec.schedule.is_none() && !wanted.runs.contains(name) {
+            planned
+                .notes
+                .push(format!("the job {name} does not run again, and what it did to data is not undone; to run it, add --run-jobs"));
+        }
+        let is_downgraded = current.is_some_and(|current| current.spec.task.container.image != spec.task.container.image);
+        if is_downgraded && is_database(view, spec, &wanted.release.services) {
+            planned
+                .warnings
+                .push(format!("{name} gets an earlier image, which may be unable to read the data that the current one has written"));
+        }
+    }
+    planned.notes.extend(kept.into_iter().map(|what| format!("{what} keeps its current value; to restore the earlier one, add --secrets")));
+}

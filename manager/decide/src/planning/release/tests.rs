@@ -1,0 +1,188 @@
+//! Tests of the results of releases, of their undoing, and of rollbacks.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster_types::release::ReleaseState::{self, Failed, Succeeded, Superseded, UndoFailed, Undone};
+use cluster_types::*;
+
+use super::rollback::{self, Rollback};
+use super::variables::{self, VariableChange};
+use super::{NewRelease, PlannedRelease, of_deploy, promotion, record, review};
+use crate::planning::stack::{self, StackService, StackSpec};
+use crate::testbed::{Testbed, node, spec, with_volume};
+
+/// Returns a cluster that can store releases, and in which the image `broken` crashes.
+pub(crate) fn cluster() -> Testbed {
+    let mut bed = Testbed::new(0);
+    let mut node = node(1);
+    node.description.format = FormatVersion::NEWEST;
+    bed.apply(vec![Change::Create(Object::Node(Arc::new(node)))]);
+    bed.broken.insert("broken".to_owned());
+    bed
+}
+
+/// Returns a stack with a service for each name and image. `db` has a volume.
+pub(crate) fn stack_of_images(stack: &str, images: &[(&str, &str)]) -> StackSpec {
+    let service = |(key, image): &(&str, &str)| {
+        let name = format!("{stack}-{key}");
+        let mut spec = if *key == "db" { with_volume(&name, &format!("{stack}_data")) } else { spec(&name, 1) };
+        spec.labels.insert(STACK_LABEL.to_owned(), stack.to_owned());
+        (*image).clone_into(&mut spec.task.container.image);
+        let networks = vec![NamedAttachment { network: format!("{stack}-default"), aliases: Vec::new(), address: None }];
+        StackService { spec, networks, has_default_update: true, ..StackService::default() }
+    };
+    let labels = [(STACK_LABEL.to_owned(), stack.to_owned())].into();
+    let networks = vec![NetworkSpec { name: format!("{stack}-default"), labels, ..NetworkSpec::default() }];
+    StackSpec { name: stack.to_owned(), networks, services: images.iter().map(service).collect(), ..StackSpec::default() }
+}
+
+pub(crate) fn seed(bed: &Testbed) -> u128 {
+    u128::from(bed.view().index().0) << 64
+}
+
+fn begin(bed: &mut Testbed, stack: &str, mut planned: PlannedRelease) {
+    record(&bed.view(), stack, &mut planned.plan, &planned.release, &Author::default(), (bed.now, seed(bed)));
+    bed.apply(planned.plan.changes);
+}
+
+pub(crate) fn begin_deploy(bed: &mut Testbed, desired: &StackSpec) {
+    let (view, mut desired) = (bed.view(), desired.clone());
+    desired.complete_services(&view).unwrap();
+    let plan = stack::plan(&view, &desired, &Author::default(), seed(bed)).unwrap();
+    let release = NewRelease { traits: of_deploy(&view, &desired, [].into()), may_undo: true, ..NewRelease::default() };
+    begin(bed, &desired.name, PlannedRelease { plan, release, ..PlannedRelease::default() });
+}
+
+/// Runs the cluster and the reviews until no release is open.
+pub(crate) fn finish(bed: &mut Testbed) {
+    for _ in 0..2_000 {
+        bed.pass();
+        bed.agents();
+        review(&bed.view(), &[].into(), bed.now, seed(bed)).decisions.into_iter().for_each(|decision| bed.apply(decision.changes));
+        if bed.view().releases().all(|(_, release)| !release.result.state.is_open()) {
+            return;
+        }
+        bed.advance(Duration::from_millis(250));
+    }
+    panic!("a release has no result");
+}
+
+fn deploy(bed: &mut Testbed, images: &[(&str, &str)]) {
+    begin_deploy(bed, &stack_of_images("shop", images));
+    finish(bed);
+}
+
+fn roll_back(bed: &mut Testbed, to: Option<u64>) -> Result<(), String> {
+    let wanted = Rollback { to, ..Rollback::default() };
+    let planned = rollback::plan(&bed.view(), "shop", wanted, &Author::default(), seed(bed)).map_err(|refusal| refusal.what)?;
+    begin(bed, "shop", planned);
+    finish(bed);
+    Ok(())
+}
+
+fn results(bed: &Testbed) -> Vec<ReleaseState> {
+    bed.view().releases_of("shop").map(|(_, release)| release.result.state).collect()
+}
+
+/// Returns the images of the services, in the order of their names.
+fn images(bed: &Testbed) -> String {
+    let view = bed.view();
+    let all = std::collections::BTreeMap::from_iter(view.services().map(|it| (&it.spec.name, it.spec.task.container.image.as_str())));
+    Vec::from_iter(all.into_values()).join(" ")
+}
+
+#[test]
+fn an_undoing_returns_changed_services_removes_new_ones_and_creates_removed_ones() {
+    let mut bed = cluster();
+    deploy(&mut bed, &[("a", "a:1"), ("b", "b:1"), ("c", "c:1")]);
+    deploy(&mut bed, &[("a", "a:2"), ("b", "broken"), ("d", "d:2")]);
+    assert_eq!((results(&bed), images(&bed).as_str()), (vec![Succeeded, Undone], "a:1 b:1 c:1"));
+    roll_back(&mut bed, None).unwrap();
+    assert_eq!(results(&bed).len(), 2, "a rollback after an undoing must not go back further");
+}
+
+#[test]
+fn a_first_release_and_a_service_with_its_own_settings_stay_failed() {
+    let mut bed = cluster();
+    deploy(&mut bed, &[("a", "broken")]);
+    deploy(&mut bed, &[("a", "a:1"), ("b", "b:1")]);
+    let mut next = stack_of_images("shop", &[("a", "broken"), ("b", "b:2")]);
+    next.services[0].has_default_update = false;
+    (next.services[0].spec.update.failure_action, next.services[0].spec.update.monitor) = (FailureAction::Pause, Duration::from_secs(5));
+    begin_deploy(&mut bed, &next);
+    finish(&mut bed);
+    assert_eq!((results(&bed), images(&bed).as_str()), (vec![Failed, Succeeded, Failed], "broken b:2"));
+}
+
+#[test]
+fn an_undoing_skips_a_release_that_never_had_a_result() {
+    let mut bed = cluster();
+    deploy(&mut bed, &[("a", "a:1"), ("b", "b:1")]);
+    begin_deploy(&mut bed, &stack_of_images("shop", &[("a", "a:2"), ("b", "b:1")]));
+    deploy(&mut bed, &[("a", "a:2"), ("b", "broken")]);
+    assert_eq!((results(&bed), images(&bed).as_str()), (vec![Succeeded, Superseded, Undone], "a:1 b:1"));
+}
+
+#[test]
+fn an_undoing_that_does_not_work_says_so() {
+    let mut bed = cluster();
+    deploy(&mut bed, &[("a", "a:1"), ("b", "b:1")]);
+    bed.broken.insert("b:1".to_owned());
+    deploy(&mut bed, &[("a", "broken")]);
+    assert_eq!(results(&bed), [Succeeded, UndoFailed]);
+}
+
+#[test]
+fn a_database_that_has_run_a_new_image_keeps_it() {
+    let mut bed = cluster();
+    deploy(&mut bed, &[("db", "postgres:15"), ("web", "web:1")]);
+    let mut next = stack_of_images("shop", &[("db", "postgres:16"), ("web", "broken")]);
+    next.services[1].spec.depends_on.push(Dependency { service: "shop-db".to_owned(), condition: DependencyCondition::Healthy });
+    begin_deploy(&mut bed, &next);
+    finish(&mut bed);
+    assert_eq!((results(&bed), images(&bed).as_str()), (vec![Succeeded, Undone], "postgres:16 web:1"));
+}
+
+#[test]
+fn old_releases_expire_but_the_last_good_one_stays_and_comes_back() {
+    let mut bed = cluster();
+    deploy(&mut bed, &[("a", "a:1")]);
+    deploy(&mut bed, &[("a", "a:2"), ("b", "b:2")]);
+    (0..12).for_each(|_| deploy(&mut bed, &[("a", "broken"), ("b", "b:3")]));
+    let numbers = Vec::from_iter(bed.view().releases_of("shop").map(|(_, release)| release.number));
+    assert_eq!(numbers, Vec::from_iter([2].into_iter().chain(5..=14)));
+    assert_eq!(roll_back(&mut bed, Some(1)), Err("stack shop has no release 1".to_owned()));
+    deploy(&mut bed, &[("a", "a:4")]);
+    roll_back(&mut bed, Some(2)).unwrap();
+    assert_eq!(images(&bed), "a:2 b:2");
+    deploy(&mut bed, &[]);
+    assert_eq!(results(&bed), []);
+}
+
+#[test]
+fn a_promotion_takes_the_images_of_a_good_release_but_upgrades_no_database() {
+    let mut bed = cluster();
+    deploy(&mut bed, &[("db", "postgres:15"), ("web", "web:1")]);
+    for web in ["web:2", "broken"] {
+        begin_deploy(&mut bed, &stack_of_images("test", &[("db", "postgres:16"), ("web", web)]));
+        finish(&mut bed);
+    }
+    let view = bed.view();
+    assert!(promotion::source(&view, "test", 2).is_err());
+    begin(&mut bed, "shop", promotion::plan(&view, "shop", promotion::source(&view, "test", 0).unwrap(), &Author::default()).unwrap());
+    assert_eq!(images(&bed), "postgres:15 web:2 postgres:16 web:2");
+}
+
+#[test]
+fn variables_have_limits_and_no_refusal_repeats_a_value() {
+    let bed = cluster();
+    let plan = |name: &str, value: String| {
+        let change = VariableChange { values: [(name.to_owned(), value)].into(), ..VariableChange::default() };
+        variables::plan(&bed.view(), "shop", &change, &Author::default(), 1).map(|it| it.plan.changes.len()).map_err(|it| format!("{it:?}"))
+    };
+    assert_eq!(plan("KEY", "hunter2".to_owned()), Ok(2));
+    for refusal in [plan("1 KEY", "hunter2".to_owned()), plan("KEY", "hunter2\0".to_owned()), plan("KEY", "hunter2".repeat(100_000))] {
+        assert!(!refusal.unwrap_err().contains("hunter2"));
+    }
+}

@@ -1,0 +1,67 @@
+//! Plans the undoing of a failed release, and says what it cannot undo.
+
+use cluster_state::View;
+use cluster_types::release::{ChangedService, Origin, Release, ReleaseResult, ReleaseState};
+use cluster_types::{Author, Change, TaskState};
+
+use super::is_database;
+use super::progress::Progress;
+use super::record::decide;
+use crate::planning::stack::{Restoration, SecretVersions, restore};
+use crate::queries::releases::Stored;
+
+/// Returns the changes that give every service of a release its earlier spec, and that record `failure`.
+pub(super) fn plan(view: &View, stored: Stored<'_>, all: &[(&str, Progress)], mut failure: ReleaseResult, seed: u128) -> Vec<Change> {
+    let release = stored.1;
+    let has_started = |name: &str| all.iter().any(|(other, progress)| *other == name && (progress.is_up() || has_run(view, release, name)));
+    let is_held = |name: &String, changed: &ChangedService| {
+        *name != failure.service && has_started(name) && is_upgraded(view, release, name, changed)
+    };
+    let (held, returned): (Vec<_>, Vec<_>) = release.changed.iter().partition(|(name, changed)| is_held(name, changed));
+    let specs = returned.iter().map(|(name, changed)| ((*name).clone(), changed.before.clone())).collect();
+    let wanted = Restoration { release, specs, secrets: SecretVersions::Unrotated, runs: release.interrupted.clone(), is_undo: true };
+    let author = |name: &str| match name == failure.service {
+        true => Author { by: Author::ROLLOUT.to_owned(), message: failure.reason.clone() },
+        false => Author {
+            by: Author::RELEASE.to_owned(),
+            message: format!("release {} was undone, because {} failed", release.number, failure.service),
+        },
+    };
+    match restore(view, &wanted, author, seed) {
+        Ok(plan) => {
+            failure.notes = job_notes(view, release).chain(variable_note(release)).collect();
+            failure.notes.extend(held.iter().map(|(name, _)| {
+                format!("{name} keeps its new image, because the earlier one may be unable to read the data that it has written.")
+            }));
+            (failure.state, failure.returned) = (ReleaseState::Undoing, (wanted.specs.into_keys().collect(), view.index()));
+            plan.changes.into_iter().chain([decide(stored, failure)]).collect()
+        }
+        Err(problems) => {
+            failure.notes.extend(problems.iter().take(5).map(|problem| format!("It cannot be undone: {problem}.")));
+            vec![decide(stored, failure)]
+        }
+    }
+}
+
+/// Returns whether a release has given a database another image.
+fn is_upgraded(view: &View, release: &Release, name: &str, changed: &ChangedService) -> bool {
+    let specs = release.services.get(name).zip(changed.before.as_ref());
+    specs.is_some_and(|(new, old)| new.task.container.image != old.task.container.image && is_database(view, new, &release.services))
+}
+
+/// Returns whether a container of a service has run since the release changed it.
+fn has_run(view: &View, release: &Release, name: &str) -> bool {
+    let Some((service, changed)) = view.service_by_name(name).zip(release.changed.get(name)) else { return false };
+    let mut tasks = view.tasks_of_service(service.id).filter(|task| task.spec_version >= changed.since);
+    tasks.any(|task| task.life.ran.is_some() || matches!(task.status.state, TaskState::Complete | TaskState::Failed))
+}
+
+fn job_notes<'r>(view: &'r View, release: &'r Release) -> impl Iterator<Item = String> + 'r {
+    let jobs = release.services.values().filter(|spec| spec.mode.is_job() && has_run(view, release, &spec.name));
+    jobs.map(|spec| format!("The job {} has run, and what it did to data, such as a migration, is not undone.", spec.name))
+}
+
+fn variable_note(release: &Release) -> Option<String> {
+    let Origin::Variables(names) = &release.origin else { return None };
+    Some(format!("The new value of {} stays stored, and the next deploy uses it.", names.join(", ")))
+}

@@ -1,0 +1,189 @@
+//! Plans the return of services to the specs of a release. Their networks and configs are created again if
+//! they have been removed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use cluster_state::View;
+use cluster_types::release::Release;
+use cluster_types::stack::DEPLOY_LABEL;
+use cluster_types::{
+    Author, Change, FileKind, FileMount, IdStream, Meta, Named, NamedContent, NamedStep, NetworkAttachment, OBSOLETE_LABEL, Object,
+    ObjectKey, STACK_LABEL, Service, ServiceSpec, ServiceStep, UpdateConfig, VersionedFile, obsolete_in,
+};
+
+use super::{Plan, StackDraft, StepAction, is_recreated, mode, obsolete};
+use crate::base::stack_objects::{belongs_to, candidates, labels, uses};
+use crate::base::stale::needs_restart;
+use crate::services::autoscale::keep_count;
+use crate::validate::Problem;
+
+/// The versions of their secrets that restored services get.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum SecretVersions {
+    /// The current ones.
+    Current,
+    /// The ones in the restored specs.
+    Earlier,
+    /// The ones in the restored specs, unless a secret has been updated since the release.
+    Unrotated,
+}
+
+/// A return to earlier specs.
+pub(crate) struct Restoration<'r> {
+    /// The release that holds the specs.
+    pub(crate) release: &'r Release,
+    /// The spec for each affected service, or `None` if the service is removed.
+    pub(crate) specs: BTreeMap<String, Option<Arc<ServiceSpec>>>,
+    pub(crate) secrets: SecretVersions,
+    /// The jobs that run again if their specs change.
+    pub(crate) runs: BTreeSet<String>,
+    /// Whether this undoes a failed release, so that the rollback settings apply.
+    pub(crate) is_undo: bool,
+}
+
+/// Plans a restoration. `author` returns the author of the change to a service.
+pub(crate) fn restore(view: &View, wanted: &Restoration<'_>, author: impl Fn(&str) -> Author, seed: u128) -> Result<Plan, Vec<Problem>> {
+    let stack = &wanted.release.stack;
+    let mut draft = StackDraft::new(view, stack, IdStream::new(0, seed));
+    for (name, spec) in &wanted.specs {
+        match view.service_by_name(name) {
+            Some(other) if !belongs_to(other, stack) => draft.problem(name, "a service outside the stack has this name now".to_owned()),
+            Some(old) if spec.as_ref().is_none_or(|spec| is_recreated(&old.spec, spec)) => {
+                draft.push(Change::Remove { key: ObjectKey::Service(old.id), expect: None }, name.clone(), StepAction::Remove);
+            }
+            _ => {}
+        }
+    }
+    for spec in wanted.specs.values().flatten() {
+        draft.restore_service(wanted, spec, &author(&spec.name));
+    }
+    if draft.problems.is_empty() {
+        draft.validate_references();
+    }
+    if !draft.problems.is_empty() {
+        return Err(draft.problems);
+    }
+    let (after, restored) = (draft.state.view(), Vec::from_iter(draft.plan.services().cloned()));
+    let is_needed = |object: &Object| restored.iter().any(|service| uses(&service.spec, object.key()));
+    let marked = candidates(&after).filter(|object| labels(object).and_then(obsolete_in) == Some(stack) && is_needed(object));
+    draft.plan.changes.extend(marked.filter_map(|object| obsolete::relabel(&object, false)));
+    let mark = |it: &Arc<Service>| {
+        Change::Service(it.id, ServiceStep::Restored { is_undo: wanted.is_undo, runs: wanted.runs.contains(&it.spec.name) })
+    };
+    draft.plan.changes.extend(restored.iter().map(mark));
+    Ok(draft.plan)
+}
+
+impl StackDraft<'_> {
+    fn restore_service(&mut self, wanted: &Restoration<'_>, earlier: &ServiceSpec, author: &Author) {
+        let (old, mut spec) = (self.state.view().service_by_name(&earlier.name).cloned(), earlier.clone());
+        for attachment in &mut spec.task.networks {
+            self.restore_network(wanted.release, attachment);
+        }
+        for mount in &mut spec.task.container.values {
+            let found = match mount.kind {
+                FileKind::Config => self.restore_config(wanted.release, mount, author),
+                FileKind::Secret => self.choose_secret(wanted, &earlier.name, mount),
+            };
+            if found.is_none() {
+                self.problem(&earlier.name, missing_file_reason(mount));
+            }
+        }
+        if let Some(old) = &old {
+            if is_equivalent(&old.spec, &spec) {
+                return;
+            }
+            adapt(&old.spec, &mut spec, wanted.is_undo);
+        }
+        keep_count(old.as_ref().map(|old| &*old.spec), &mut spec);
+        if self.problems.is_empty() {
+            self.write_service(old, spec, author);
+        }
+    }
+
+    /// Leaves the attachment unchanged if its network is unknown, which the validation reports.
+    fn restore_network(&mut self, release: &Release, attachment: &mut NetworkAttachment) {
+        let is_removed = self.state.view().network(attachment.network).is_none();
+        let Some((_, spec)) = release.networks.iter().find(|(id, _)| is_removed && *id == attachment.network) else { return };
+        let mut spec = spec.clone();
+        spec.labels.remove(OBSOLETE_LABEL);
+        self.network(&spec);
+        attachment.network = self.state.view().network_by_name(&spec.name).map_or(attachment.network, |network| network.id);
+    }
+
+    fn restore_config(&mut self, release: &Release, mount: &mut FileMount, author: &Author) -> Option<()> {
+        let view = self.state.view();
+        if view.named(mount.object).and_then(|named| named.content.values()?.version(mount.number)).is_some() {
+            return Some(());
+        }
+        let kept = release.configs.iter().find(|kept| (kept.object, kept.number) == (mount.object, mount.number))?;
+        let known = view.named_by_name(FileKind::Config.into(), &mount.name);
+        let same = known.and_then(|named| named.content.values()?.versions.iter().rfind(|version| version.data == kept.data));
+        mount.object = known.map_or_else(|| self.ids.next_id(), |named| named.id);
+        mount.number = same.map_or(known.map_or(0, |named| named.latest_version()) + 1, |version| version.number);
+        let write = Change::Named(mount.object, NamedStep::Write { number: mount.number, author: author.clone(), data: kept.data.clone() });
+        if known.is_none() {
+            let content =
+                NamedContent::Value(VersionedFile { kind: FileKind::Config, is_template: kept.is_template, versions: Vec::new() });
+            let labels = [(STACK_LABEL.to_owned(), self.stack.to_owned())].into();
+            let named =
+                Named { meta: Meta::default(), id: mount.object, name: mount.name.clone(), labels, author: author.clone(), content };
+            self.push(Change::Create(Object::Named(Arc::new(named))), mount.name.clone(), StepAction::Create);
+        }
+        if same.is_none() {
+            self.push(write, mount.name.clone(), StepAction::Update(Vec::new()));
+            self.plan.steps.dedup_by(|next, step| next.key == step.key);
+        }
+        Some(())
+    }
+
+    /// A secret that was removed and created again has only its current version.
+    fn choose_secret(&self, wanted: &Restoration<'_>, service: &str, mount: &mut FileMount) -> Option<()> {
+        let view = self.state.view();
+        let named = view.named(mount.object).or_else(|| view.named_by_name(FileKind::Secret.into(), &mount.name))?;
+        let version_in = |spec: &ServiceSpec| spec.task.container.values.iter().find(|it| it.object == named.id).map(|it| it.number);
+        let mounted = view.service_by_name(service).and_then(|service| version_in(&service.spec));
+        let takes_earlier = match wanted.secrets {
+            SecretVersions::Current => false,
+            SecretVersions::Earlier => true,
+            SecretVersions::Unrotated => mounted == wanted.release.services.get(service).and_then(|spec| version_in(spec)),
+        };
+        if !takes_earlier || named.id != mount.object {
+            (mount.object, mount.number) = (named.id, mounted.unwrap_or(named.latest_version()));
+        }
+        Some(())
+    }
+}
+
+fn missing_file_reason(mount: &FileMount) -> String {
+    match (mount.variable(), mount.kind.noun(), &mount.name) {
+        (Some(name), ..) => format!("the variable {name} has been removed: set it again with `cluster env set {name}=VALUE`"),
+        (None, noun, name) => format!("the {noun} {name} has been removed: create it again with `cluster {noun} create {name} FILE`"),
+    }
+}
+
+/// Returns whether a service differs from an earlier spec only through restarts, scaling, or settings for one deploy.
+fn is_equivalent(current: &ServiceSpec, earlier: &ServiceSpec) -> bool {
+    let mut earlier =
+        ServiceSpec { mode: mode(current, earlier), update: earlier.update.with_canaries_of(current.update), ..earlier.clone() };
+    earlier.task.force_update = current.task.force_update;
+    earlier.labels.remove(DEPLOY_LABEL);
+    earlier.labels.extend(current.labels.get(DEPLOY_LABEL).map(|number| (DEPLOY_LABEL.to_owned(), number.clone())));
+    earlier == *current
+}
+
+/// Keeps manual scaling, and avoids restarts that the return does not need. The tasks that still run the
+/// earlier spec match it only with its own restart counter.
+fn adapt(current: &ServiceSpec, spec: &mut ServiceSpec, is_undo: bool) {
+    spec.mode = mode(current, spec);
+    let own = std::mem::replace(&mut spec.task.force_update, current.task.force_update);
+    // Another counter would start a scheduled job at once.
+    if needs_restart(current, spec) && spec.schedule.is_none() {
+        spec.task.force_update = own;
+    }
+    // The earlier version has proved itself, and no replica may stay on the one that is left.
+    if !is_undo {
+        spec.update = spec.update.with_canaries_of(UpdateConfig::default());
+    }
+}

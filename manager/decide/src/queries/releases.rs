@@ -1,0 +1,67 @@
+//! The releases of a stack, and what they keep from being removed.
+
+use std::sync::Arc;
+
+use cluster_state::View;
+use cluster_types::release::{DEFAULT_KEPT_RELEASES, Preview, Release, ReleaseState, ReleaseStep};
+use cluster_types::{Change, FileKind, Named, NamedId, NamedKind, NamedStep, ObjectKey};
+
+use crate::base::stack_objects::uses;
+
+/// A release with the object that stores it.
+pub type Stored<'v> = (&'v Arc<Named>, &'v Release);
+
+/// Returns the number of releases that each stack keeps.
+#[must_use]
+pub fn kept_count(view: &View) -> u32 {
+    view.cluster().and_then(|cluster| cluster.kept_releases).unwrap_or(DEFAULT_KEPT_RELEASES)
+}
+
+/// Returns the latest release of a stack.
+#[must_use]
+pub fn latest<'v>(view: &'v View, stack: &str) -> Option<Stored<'v>> {
+    view.releases_of(stack).last()
+}
+
+/// Returns the latest release of every stack.
+#[must_use]
+pub fn all_latest(view: &View) -> Vec<Stored<'_>> {
+    let all = Vec::from_iter(view.releases());
+    all.chunk_by(|one, other| one.1.stack == other.1.stack).filter_map(|releases| releases.last().copied()).collect()
+}
+
+/// Returns the last release of a stack that has succeeded.
+#[must_use]
+pub fn last_succeeded<'v>(view: &'v View, stack: &str) -> Option<Stored<'v>> {
+    view.releases_of(stack).filter(|(_, release)| release.result.state == ReleaseState::Succeeded).last()
+}
+
+/// Returns a release by its number.
+#[must_use]
+pub fn find<'v>(view: &'v View, stack: &str, number: u64) -> Option<Stored<'v>> {
+    view.releases_of(stack).find(|(_, release)| release.number == number)
+}
+
+/// Returns the record of a stack that is a preview.
+#[must_use]
+pub fn preview<'v>(view: &'v View, stack: &str) -> Option<(&'v Arc<Named>, &'v Preview)> {
+    view.named_by_name(NamedKind::Preview, stack).and_then(|named| Some((named, named.content.preview()?)))
+}
+
+/// Returns whether the undoing of a stack's release in progress would need a network, secret or config.
+pub(crate) fn is_needed_for_undo(view: &View, stack: &str, key: ObjectKey) -> bool {
+    let open = latest(view, stack).filter(|(_, release)| release.result.state == ReleaseState::InProgress && release.may_undo);
+    open.is_some_and(|(_, release)| release.specs().any(|spec| uses(spec, key)))
+}
+
+/// Returns the changes that copy a config into the releases that refer to it. They must precede its removal.
+#[must_use]
+pub fn keep_config(view: &View, config: NamedId) -> Vec<Change> {
+    let is_config = view.named(config).is_some_and(|named| named.content.kind() == FileKind::Config.into());
+    let needs = |release: &Release| {
+        let mut mounts = release.specs().flat_map(|spec| &spec.task.container.values).filter(|mount| mount.object == config);
+        mounts.any(|mount| release.configs.iter().all(|kept| (kept.object, kept.number) != (config, mount.number)))
+    };
+    let releases = view.releases().filter(|(_, release)| is_config && needs(release));
+    releases.map(|(named, _)| Change::Named(named.id, NamedStep::Release(ReleaseStep::Keep(config)))).collect()
+}
