@@ -179,8 +179,8 @@ impl RelayHandler {
                 let (output, input) = self.store.connect_daemon().await?.into_split();
                 connect::proxy(output, input, heard, caller).await
             }
-            Some(What::Build(pb::Build {})) => {
-                let (output, input) = self.store.connect_builder().await?.into_split();
+            Some(What::Build(limits)) => {
+                let (output, input) = self.store.connect_builder(limits).await?.into_split();
                 connect::proxy(output, input, heard, caller).await
             }
             Some(What::ShowDisk(pb::ShowDisk {})) => respond(Answer::Disk(self.store.usage().await?), caller).await,

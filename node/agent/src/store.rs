@@ -35,7 +35,7 @@ pub trait HostStore: Send + Sync {
     ///
     /// # Errors
     /// Returns an error message for the client.
-    async fn connect_builder(&self) -> Result<UnixStream, String>;
+    async fn connect_builder(&self, limits: pb::Build) -> Result<UnixStream, String>;
 
     /// Starts a backup process, and returns the connection for its job.
     ///
@@ -79,7 +79,7 @@ impl HostStore for NoHostStore {
         Err("this agent has no daemon".to_owned())
     }
 
-    async fn connect_builder(&self) -> Result<UnixStream, String> {
+    async fn connect_builder(&self, _: pb::Build) -> Result<UnixStream, String> {
         Err("this host does not run real containers, so it cannot build images".to_owned())
     }
 }

@@ -137,7 +137,7 @@ impl Build<'_> {
     /// mounts or proxy variables, so a sandboxed build must neither read nor supply the results of
     /// other builds.
     pub(crate) fn scoped(&self, key: CacheKey) -> CacheKey {
-        if self.sandbox.is_some() { key.with_settings("sandbox") } else { key }
+        if self.sandbox.is_some() { key.with_settings(&format!("sandbox{}", self.order.cache_owner)) } else { key }
     }
 
     pub(crate) fn now(&self) -> String {

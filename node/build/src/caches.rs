@@ -33,12 +33,12 @@ static CACHE_LOCKS: Mutex<BTreeMap<PathBuf, Arc<RwLock<()>>>> = Mutex::new(BTree
 pub(crate) struct CacheMounts(pub(crate) PathBuf, pub(crate) CacheScope);
 
 /// A namespace of cache IDs. A Dockerfile chooses its IDs freely, but never its scope.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub(crate) enum CacheScope {
     /// The cache mounts of builds with host access.
     Host,
-    /// The cache mounts of builds without host access.
-    Sandbox,
+    /// The cache mounts of builds without host access that have this owner.
+    Sandbox(String),
     /// Uploaded build contexts, whose layout the daemon relies on.
     Context,
 }
@@ -52,10 +52,11 @@ pub(crate) struct CacheGuard {
 impl CacheMounts {
     /// Locks a cache directory according to its sharing mode, waiting if necessary.
     pub(crate) async fn acquire(&self, id: &str, sharing: Sharing) -> CacheGuard {
-        let prefix = match self.1 {
-            CacheScope::Host => "",
-            CacheScope::Sandbox => "sandbox-",
-            CacheScope::Context => "context-",
+        let prefix = match &self.1 {
+            CacheScope::Host => String::new(),
+            CacheScope::Sandbox(owner) if owner.is_empty() => "sandbox-".to_owned(),
+            CacheScope::Sandbox(owner) => format!("sandbox-{:.16x}-", Sha256::digest(owner)),
+            CacheScope::Context => "context-".to_owned(),
         };
         let name = format!("{prefix}{:x}", Sha256::digest(id));
         let mut directory = self.0.join(&name);

@@ -96,6 +96,10 @@ pub struct BuildRequest {
     /// Set if the build may not access the host. Its commands and downloads then use namespaces of
     /// this network, and it shares no cache with builds that have host access.
     pub sandbox: Option<HostNetwork>,
+    /// If it is not empty, the build shares its cache only with the builds that have the same owner.
+    pub cache_owner: String,
+    /// The repositories whose images the build may not use, by their names in the cluster.
+    pub hidden_repositories: Vec<String>,
 }
 
 /// The settings for the containers of a build's `RUN` commands.

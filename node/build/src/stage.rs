@@ -267,6 +267,13 @@ fn reads_context(step: &Step) -> bool {
 impl Build<'_> {
     /// Finds or pulls an image. Returns its digest and a lease that protects it from removal.
     async fn image(&self, name: &str) -> Result<(String, Lease), ImageError> {
+        if name.parse::<ImageRef>().is_ok_and(|image| self.order.hidden_repositories.contains(&image.cluster_repository())) {
+            return Err(ImageError::NotAuthorized {
+                action: "pull",
+                reference: name.to_owned(),
+                reason: "it belongs to another stack".to_owned(),
+            });
+        }
         let mut reference = name.to_owned();
         match (&self.order.cluster_tags, name.parse::<ImageRef>()) {
             // An image that is named by its ID has no registry.
@@ -329,7 +336,7 @@ impl Build<'_> {
             };
             run_mounts.push((run_mount, source));
         }
-        let scope = if self.sandbox.is_some() { CacheScope::Sandbox } else { CacheScope::Host };
+        let scope = if self.sandbox.is_some() { CacheScope::Sandbox(self.order.cache_owner.clone()) } else { CacheScope::Host };
         RunMounts::new(run_mounts, &CacheMounts(self.builder.images.cache_mounts(), scope), &self.order.secrets).await
     }
 }

@@ -56,20 +56,16 @@ pub(crate) fn start(
     registry: Arc<NodeRegistry>,
     asked: pb::BuildOrder,
     incoming: BuildRequests,
-    sandbox: Option<HostNetwork>,
+    sandbox: Option<(HostNetwork, pb::Build)>,
 ) -> Result<BuildResponses, Status> {
     let (names, offered) = (parse_names(&asked.names)?, parse_names(&asked.offered)?);
+    let (sandbox, pb::Build { cache, hidden_repositories }) =
+        sandbox.map_or_else(Default::default, |(network, limits)| (Some(network), limits));
+    if let Some(name) = offered.iter().find(|name| hidden_repositories.contains(&name.cluster_repository())) {
+        return Err(ApiError::denied(format!("the image {} belongs to another stack", name.familiar())).into());
+    }
     let names: Vec<String> = names.iter().map(ToString::to_string).collect();
-    let options = Options {
-        arguments: asked.arguments.into_iter().collect(),
-        target: Some(asked.target).filter(|target| !target.is_empty()),
-        architecture: if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" }.to_owned(),
-        network: match asked.network.as_str() {
-            "" | "default" if sandbox.is_some() => Network::Isolated,
-            "" => Network::default(),
-            mode => mode.parse().map_err(Status::invalid_argument)?,
-        },
-    };
+    let options = options_of(&asked, sandbox.is_some())?;
     let limits = Limits { nano_cpus: asked.nano_cpus, memory: asked.memory, ..Limits::default() };
     let secrets = asked.secrets.into_iter().map(|(name, content)| (name, content.into())).collect();
     let (no_cache, pull) = (asked.no_cache, asked.pull);
@@ -93,6 +89,8 @@ pub(crate) fn start(
         labels,
         cluster_tags: (sandbox.is_some() || !offered.is_empty()).then(|| registry.tag_lookup()),
         sandbox,
+        cache_owner: cache,
+        hidden_repositories,
         ..BuildRequest::default()
     };
     let (tell, told) = mpsc::channel(CHANNEL_CAPACITY);
@@ -118,6 +116,19 @@ pub(crate) fn start(
             .await;
     });
     Ok(ReceiverStream::new(told))
+}
+
+fn options_of(asked: &pb::BuildOrder, is_sandboxed: bool) -> Result<Options, Status> {
+    Ok(Options {
+        arguments: asked.arguments.clone().into_iter().collect(),
+        target: Some(asked.target.clone()).filter(|target| !target.is_empty()),
+        architecture: if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" }.to_owned(),
+        network: match asked.network.as_str() {
+            "" | "default" if is_sandboxed => Network::Isolated,
+            "" => Network::default(),
+            mode => mode.parse().map_err(Status::invalid_argument)?,
+        },
+    })
 }
 
 fn parse_names(names: &[String]) -> Result<Vec<ImageRef>, Status> {

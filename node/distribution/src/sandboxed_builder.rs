@@ -21,6 +21,8 @@ pub(crate) struct SandboxedBuilder {
     pub(crate) builder: Builder,
     pub(crate) registry: Arc<NodeRegistry>,
     pub(crate) network: HostNetwork,
+    /// What the caller's token is limited to.
+    pub(crate) limits: pb::Build,
 }
 
 impl SandboxedBuilder {
@@ -41,7 +43,8 @@ impl pb::builder_server::Builder for SandboxedBuilder {
     async fn build_image(&self, request: Request<Streaming<pb::BuildImageRequest>>) -> Result<Response<Self::BuildImageStream>, Status> {
         let mut incoming = request.into_inner();
         let order = restrict(build::read_order(&mut incoming).await?)?;
-        build::start(self.builder.clone(), Arc::clone(&self.registry), order, incoming, Some(self.network.clone())).map(Response::new)
+        build::start(self.builder.clone(), Arc::clone(&self.registry), order, incoming, Some((self.network.clone(), self.limits.clone())))
+            .map(Response::new)
     }
 }
 

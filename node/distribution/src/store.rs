@@ -63,9 +63,9 @@ impl cluster_agent::HostStore for HostImageStore {
         UnixStream::connect(&self.socket).await.map_err(|error| format!("{}: {error}", self.socket.display()))
     }
 
-    async fn connect_builder(&self) -> Result<UnixStream, String> {
+    async fn connect_builder(&self, limits: pb::Build) -> Result<UnixStream, String> {
         let service =
-            SandboxedBuilder { builder: self.builder.clone(), registry: Arc::clone(&self.registry), network: self.network.clone() };
+            SandboxedBuilder { builder: self.builder.clone(), registry: Arc::clone(&self.registry), network: self.network.clone(), limits };
         service.connect().await.map_err(|error| format!("cannot connect to the builder: {error}"))
     }
 

@@ -29,8 +29,8 @@ pub trait Cluster: Send + Sync + 'static {
     /// does not exist.
     async fn tags(&self, repository: &Repository, after: &str, most: usize) -> Result<Option<Vec<String>>, ClusterError>;
 
-    /// Returns up to `most` repositories that sort after `after` in byte order.
-    async fn repositories(&self, after: &str, most: usize) -> Result<Vec<String>, ClusterError>;
+    /// Returns up to `most` of the repositories that the caller may read, and that sort after `after` in byte order.
+    async fn repositories(&self, caller: &Caller, after: &str, most: usize) -> Result<Vec<String>, ClusterError>;
 
     /// Returns the manifests in this repository whose subject is `subject`, ordered by digest.
     async fn referrers(&self, repository: &Repository, subject: &Digest) -> Result<Vec<Manifest>, ClusterError>;

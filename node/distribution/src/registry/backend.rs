@@ -34,10 +34,10 @@ pub(super) struct ClusterBackend {
 
 #[async_trait]
 impl Cluster for ClusterBackend {
-    async fn authorize(&self, caller: &Caller, _: Option<&Repository>, act: Action) -> Result<(), ClusterError> {
+    async fn authorize(&self, caller: &Caller, repository: Option<&Repository>, act: Action) -> Result<(), ClusterError> {
         match (token(caller)?, act) {
-            (Some(token), Action::Login | Action::Pull) => self.verify_token(&token, AccessLevel::Read).await,
-            (Some(token), Action::Push | Action::Delete) => self.verify_token(&token, AccessLevel::Deploy).await,
+            (Some(token), Action::Login | Action::Pull) => self.verify_token(&token, AccessLevel::Read, repository).await,
+            (Some(token), Action::Push | Action::Delete) => self.verify_token(&token, AccessLevel::Deploy, repository).await,
             // Always challenge an anonymous login. If the login succeeded, the client would never
             // send its password, even for later requests that need it.
             (None, Action::Login) => Err(ClusterError::Unauthenticated),
@@ -94,10 +94,10 @@ impl Cluster for ClusterBackend {
         Ok(is_known.then_some(tags))
     }
 
-    async fn repositories(&self, after: &str, most: usize) -> Result<Vec<String>, ClusterError> {
+    async fn repositories(&self, caller: &Caller, after: &str, most: usize) -> Result<Vec<String>, ClusterError> {
         let most = u32::try_from(most).unwrap_or(u32::MAX);
         let request = pb::ListOwnImagesRequest { after: after.to_owned(), most, ..list_request(What::Repositories) };
-        Ok(self.list(request).await?.repositories)
+        Ok(ask!(self.link, token(caller)?.as_ref(), list_own_images(request)).map_err(to_cluster_error)?.repositories)
     }
 
     async fn referrers(&self, repository: &Repository, subject: &Digest) -> Result<Vec<Manifest>, ClusterError> {
@@ -134,8 +134,9 @@ impl ClusterBackend {
     }
 
     /// Checks with the managers that the token is valid and grants `access`.
-    async fn verify_token(&self, token: &AccessToken, access: AccessLevel) -> Result<(), ClusterError> {
-        let key = (token.to_string(), access);
+    async fn verify_token(&self, token: &AccessToken, access: AccessLevel, repository: Option<&Repository>) -> Result<(), ClusterError> {
+        let repository = repository.map(cluster_repository).unwrap_or_default();
+        let key = (format!("{token} {repository}"), access);
         if self.token_cache().get(&key).is_some_and(|then| then.elapsed() < TOKEN_CACHE_TTL) {
             return Ok(());
         }
@@ -146,6 +147,11 @@ impl ClusterBackend {
             answer.map_err(|refusal| if matches!(refusal, ClusterError::Denied(_)) { ClusterError::Unauthenticated } else { refusal })?;
         } else {
             ask!(self.link, Some(token), list_keepers(pb::ListKeepersRequest {})).map_err(to_cluster_error).map(drop)?;
+        }
+        // A token that is limited to some stacks is refused the repositories of others.
+        if !repository.is_empty() {
+            let one = pb::ListOwnImagesRequest { repository, most: 1, ..list_request(What::Tags) };
+            ask!(self.link, Some(token), list_own_images(one)).map_err(to_cluster_error)?;
         }
         let mut believed = self.token_cache();
         believed.retain(|_, then| then.elapsed() < TOKEN_CACHE_TTL);
@@ -221,7 +227,14 @@ fn manifest_from_proto(named: &pb::Named) -> Option<Manifest> {
 
 pub(super) fn publish_request(repository: String, tags: Vec<String>, manifest: &Manifest) -> pb::PublishImageRequest {
     let kept = Some(manifest_to_proto(manifest));
-    pb::PublishImageRequest { repository, tags, digest: manifest.digest.to_string(), manifest: kept, by_operator: false }
+    pb::PublishImageRequest {
+        repository,
+        tags,
+        digest: manifest.digest.to_string(),
+        manifest: kept,
+        by_operator: false,
+        stack: String::new(),
+    }
 }
 
 /// Converts a manifest to its protobuf message.

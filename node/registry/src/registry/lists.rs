@@ -24,7 +24,7 @@ impl Registry {
         call.allow_methods(&[Method::GET, Method::HEAD])?;
         self.cluster.authorize(&call.caller, None, Action::Pull).await?;
         let (after, most) = page_params(call)?;
-        let found = self.cluster.repositories(after, most + 1).await?;
+        let found = self.cluster.repositories(&call.caller, after, most + 1).await?;
         Ok(list(call, found, most, |names| json!({ "repositories": names })))
     }
 

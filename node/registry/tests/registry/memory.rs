@@ -92,7 +92,7 @@ impl Cluster for MemoryCluster {
         Ok(self.read(repository, |contents| contents.tags.range::<str, _>(after).map(|(tag, _)| tag.clone()).take(most).collect()))
     }
 
-    async fn repositories(&self, after: &str, most: usize) -> Result<Vec<String>, ClusterError> {
+    async fn repositories(&self, _: &Caller, after: &str, most: usize) -> Result<Vec<String>, ClusterError> {
         let names: BTreeSet<String> = self.repositories.lock().unwrap().keys().cloned().collect();
         Ok(names.into_iter().filter(|name| name.as_str() > after).take(most).collect())
     }

@@ -57,7 +57,10 @@ impl TargetContainer {
         let directory = format!("/proc/{}/root", self.init.pid);
         let root = rustix::fs::open(directory, OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
         let process = spec::process(&self.record, &root::accounts(root.as_fd()), sets_term).map_err(io::Error::other)?;
-        Ok(Process { args: args.to_vec(), ..process })
+        let mut process = Process { args: args.to_vec(), ..process };
+        let stored = self.record.config.spec.container.values.iter().filter_map(|mount| Some((mount.variable()?, &mount.target)));
+        process.fill_variables(&stored.map(|(name, path)| (name.to_owned(), root::read_text(root.as_fd(), path))).collect());
+        Ok(process)
     }
 }
 

@@ -224,16 +224,16 @@ impl Launch<'_> {
         resolve_path::check_system_dirs(root.as_fd()).map_err(LaunchError::Rejected)?;
         root::restore_mtab(self.directory, self.record, root.as_fd());
         let mut spec = spec::build(self.record, self.directory, &root::accounts(root.as_fd()))?;
-        spec.process.set_env(self.stage_files(root.as_fd())?);
+        self.stage_files(root.as_fd(), &mut spec.process)?;
         let dir = &spec.process.dir;
         resolve_path::ensure_dir(root.as_fd(), dir)
             .map_err(|error| LaunchError::Rejected(format!("cannot use `{dir}` as the working directory: {error}")))?;
         Ok((root, spec))
     }
 
-    /// Puts the secrets, configs and volumes in the staging directory. Returns the secrets that are
-    /// passed as environment variables.
-    fn stage_files(&mut self, root: BorrowedFd<'_>) -> Result<Vec<String>, LaunchError> {
+    /// Puts the secrets, configs and volumes in the staging directory, and gives the process
+    /// the secrets that are passed as environment variables.
+    fn stage_files(&mut self, root: BorrowedFd<'_>, process: &mut Process) -> Result<(), LaunchError> {
         let ((sizes, file), wanted) = (std::mem::take(&mut self.values), &self.record.config.spec.container.values);
         let contents = Contents::of(wanted, &sizes, file).map_err(failed("read the container's secrets and configs"))?;
         versioned_files::unpack(&self.directory.staged_files(), &contents).map_err(failed("write the container's secrets and configs"))?;
@@ -245,7 +245,9 @@ impl Launch<'_> {
             std::os::unix::fs::symlink(docker_socket::container_socket_path(), self.directory.socket_link())
                 .map_err(failed("create the symlink to the Docker socket"))?;
         }
-        contents.variables().map_err(failed("read the secrets for the container's environment"))
+        process.fill_variables(&contents.stored_variables().map_err(failed("read the container's stored variables"))?);
+        process.set_env(contents.variables().map_err(failed("read the secrets for the container's environment"))?);
+        Ok(())
     }
 }
 

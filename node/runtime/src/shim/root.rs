@@ -104,7 +104,8 @@ pub fn accounts(root: BorrowedFd<'_>) -> Accounts {
     Accounts { passwd: read_text(root, "etc/passwd"), group: read_text(root, "etc/group") }
 }
 
-fn read_text(root: BorrowedFd<'_>, path: &str) -> String {
+/// Reads a small file of a container. Anything that is not a regular file counts as empty.
+pub(super) fn read_text(root: BorrowedFd<'_>, path: &str) -> String {
     let open = |flags| {
         cluster_paths::open(root, path, flags, Policy::InRoot)
             .ok()

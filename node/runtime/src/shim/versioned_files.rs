@@ -5,6 +5,7 @@
 //! The agent sends the contents concatenated in a memfd. The launcher unpacks them in its own mount
 //! namespace.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Read as _, Seek as _, Write as _};
 use std::ops::Range;
@@ -77,6 +78,12 @@ impl<'a> Contents<'a> {
     /// Returns the secrets that are passed only as environment variables, as `NAME=value`.
     pub(super) fn variables(&self) -> io::Result<Vec<String>> {
         self.variables.iter().map(|place| io::read_to_string(self.reader(place))).collect()
+    }
+
+    /// Returns the values of the stack's stored variables, by name.
+    pub(super) fn stored_variables(&self) -> io::Result<BTreeMap<String, String>> {
+        let stored = self.places.iter().filter_map(|(mount, place)| Some((mount.variable()?, place)));
+        stored.map(|(name, place)| Ok((name.to_owned(), io::read_to_string(self.reader(place))?))).collect()
     }
 
     /// Copies one item to a file. The copy happens in the kernel, so the secret never enters the

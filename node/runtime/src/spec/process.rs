@@ -64,6 +64,13 @@ impl Process {
         self.env.retain(|known| variables.iter().all(|new| name(new) != name(known)));
         self.env.extend(variables);
     }
+
+    /// Replaces the placeholders of stored variables in the command and in the environment.
+    pub(crate) fn fill_variables(&mut self, values: &std::collections::BTreeMap<String, String>) {
+        for text in self.args.iter_mut().chain(&mut self.env).filter(|_| !values.is_empty()) {
+            *text = cluster_types::variable::fill(text, values).into_owned();
+        }
+    }
 }
 
 /// Returns the command line. A command in the spec replaces the image's entrypoint and arguments;
