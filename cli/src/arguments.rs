@@ -7,10 +7,10 @@ use clap::{ArgMatches, CommandFactory as _, FromArgMatches as _, Parser, Subcomm
 use cluster_client::{Failure, Host};
 
 use crate::commands::{
-    alerts, attach, backup, backup_target, certificate, commit, completions, config, context, cp, dashboard, doctor, events, exec, host,
-    image, init, join, join_token, leave, login, logout, logs, man_pages, network, node, notify, port_forward, ps, rebalance, recover,
-    registry, requests, restart, rollout, route, run, secret, service, stack, stats, status, system, token, top, uninstall, unlock,
-    unlock_key, update, upgrade, volume, what_if, why,
+    alerts, attach, backup, backup_target, certificate, ci, commit, completions, config, context, cp, dashboard, doctor, env, events, exec,
+    host, image, init, join, join_token, leave, login, logout, logs, man_pages, network, node, notify, port_forward, ps, rebalance,
+    recover, registry, requests, restart, rollout, route, run, secret, service, stack, stats, status, system, token, top, uninstall,
+    unlock, unlock_key, update, upgrade, volume, what_if, why,
 };
 use crate::project::with_full_names;
 use crate::target::{TargetSelection, env_var};
@@ -45,7 +45,7 @@ Exit codes:
   75  No leader (output may be stale) or no daemon; retry later
   130 Interrupted")]
 pub(crate) struct Arguments {
-    /// Daemon or manager to connect to: unix:///PATH, ssh://USER@HOST or HOST:PORT [default:
+    /// Daemon or manager to connect to: unix:///PATH, ssh://USER@HOST or HOST:PORT[,HOST:PORT...] [default:
     /// unix:///run/cluster/api.sock] [env: CLUSTER_HOST=]
     #[arg(short = 'H', value_name = "HOST", global = true, help_heading = GLOBAL_OPTIONS)]
     host: Option<Host>,
@@ -60,6 +60,9 @@ pub(crate) struct Arguments {
     /// /var/lib/cluster]
     #[arg(long, value_name = "DIR", env = "CLUSTER_IDENTITY", global = true, help_heading = GLOBAL_OPTIONS)]
     pub(crate) identity: Option<PathBuf>,
+    /// Print help with all commands
+    #[arg(long, action = clap::ArgAction::HelpShort)]
+    help_all: Option<bool>,
     #[command(subcommand)]
     pub(crate) command: Command,
 }
@@ -68,7 +71,7 @@ impl Arguments {
     /// Parses the command line of this process. `names` maps short service names to full ones.
     /// Also returns the parser and its raw result.
     pub(crate) fn from_command_line(names: &BTreeMap<String, String>) -> Result<(Self, clap::Command, ArgMatches), clap::Error> {
-        let command = crate::help::with_groups(Self::command());
+        let command = crate::help::with_groups(Self::command(), std::env::args_os().any(|word| word == "--help-all"));
         let mut command = if names.is_empty() { command } else { with_full_names(command, names) };
         let matches = command.try_get_matches_from_mut(std::env::args_os())?;
         let arguments = Self::from_arg_matches(&matches).map_err(|error| error.format(&mut command))?;
@@ -182,6 +185,16 @@ pub(crate) enum Command {
     Deploy(stack::deploy::Deploy),
     /// Deploy, with the flags of `docker compose up`
     Up(stack::up::Up),
+    /// List the releases of an application, or compare two
+    History(stack::history::History),
+    /// Return an application to an earlier release
+    Rollback(stack::rollback::Rollback),
+    /// Store the variables of an application in the cluster
+    #[command(subcommand)]
+    Env(env::Env),
+    /// Set up deploys and previews from GitHub or GitLab
+    #[command(subcommand)]
+    Ci(ci::Ci),
     /// List the tasks of an application or of its services
     Ps(ps::Ps),
     /// Restart an application or some of its services

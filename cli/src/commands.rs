@@ -8,6 +8,7 @@ pub(crate) mod backup_target;
 pub(crate) mod batch;
 pub(crate) mod ca;
 pub(crate) mod certificate;
+pub(crate) mod ci;
 pub(crate) mod commit;
 pub(crate) mod completions;
 pub(crate) mod config;
@@ -16,6 +17,7 @@ pub(crate) mod cp;
 pub(crate) mod dashboard;
 pub(crate) mod dial;
 pub(crate) mod doctor;
+pub(crate) mod env;
 pub(crate) mod events;
 pub(crate) mod exec;
 #[cfg_attr(not(feature = "daemon"), path = "commands/client_only.rs")]

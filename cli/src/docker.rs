@@ -58,7 +58,6 @@ const COMMANDS: &[(&str, Equivalent)] = &[
     ("push", Renamed("image push")),
     ("save", Renamed("image save")),
     ("tag", Renamed("image tag")),
-    ("history", Renamed("image history")),
     ("container commit", Renamed("commit")),
     ("buildx du", Renamed("system df")),
     (

@@ -7,7 +7,10 @@ use clap::Command;
 
 /// The groups with their commands, the most used first.
 const GROUPS: [(&str, &[&str]); 7] = [
-    ("Application commands", &["deploy", "up", "plan", "down", "ps", "restart", "stack", "service", "scale", "rollout"]),
+    (
+        "Application commands",
+        &["deploy", "up", "plan", "history", "rollback", "env", "ci", "down", "ps", "restart", "stack", "service", "scale", "rollout"],
+    ),
     (
         "Diagnostic commands",
         &["status", "dashboard", "alerts", "notify", "logs", "requests", "why", "what-if", "events", "top", "stats", "doctor", "system"],
@@ -22,11 +25,17 @@ const GROUPS: [(&str, &[&str]); 7] = [
     ("Access and shell commands", &["context", "token", "ca", "unlock", "unlock-key", "completions"]),
 ];
 
-/// Returns `root` with a help template that lists its subcommands in groups.
-pub(crate) fn with_groups(root: Command) -> Command {
+/// The commands on the first help screen.
+const DAILY: [(&str, &[&str]); 2] = [
+    ("Ship an application", &["init", "deploy", "history", "rollback", "env", "scale"]),
+    ("See what it does", &["status", "ps", "logs", "why", "exec", "dashboard"]),
+];
+
+/// Returns `root` with a help template that lists `all` of its subcommands in groups, or only the daily ones.
+pub(crate) fn with_groups(root: Command, all: bool) -> Command {
     let (header, literal) = (*root.get_styles().get_header(), *root.get_styles().get_literal());
     let mut template = "{about-with-newline}\n{usage-heading} {usage}\n".to_owned();
-    for (heading, names) in GROUPS {
+    for (heading, names) in if all { &GROUPS[..] } else { &DAILY[..] } {
         // Writing to a string cannot fail.
         let _ = writeln!(template, "\n{header}{heading}:{header:#}");
         for command in names.iter().filter_map(|name| root.find_subcommand(name)) {
@@ -34,7 +43,13 @@ pub(crate) fn with_groups(root: Command) -> Command {
             let _ = writeln!(template, "  {literal}{:<13}{literal:#} {about}", command.get_name());
         }
     }
-    root.help_template(format!("{template}\n{header}Options:{header:#}\n{{options}}{{after-help}}"))
+    let rest = match all {
+        true => format!("{header}Options:{header:#}\n{{options}}{{after-help}}"),
+        false => "Run `cluster COMMAND --help` for the flags and examples of a command.\n\
+                  Run `cluster --help-all` for all commands, the global options and the exit codes.\n"
+            .to_owned(),
+    };
+    root.help_template(format!("{template}\n{rest}"))
 }
 
 #[cfg(test)]
@@ -53,6 +68,7 @@ mod tests {
         names.sort_unstable();
         grouped.sort_unstable();
         assert_eq!(names, grouped);
+        assert!(DAILY.iter().flat_map(|(_, daily)| *daily).all(|name| names.contains(name)));
         for command in visible() {
             assert!(command.get_about().unwrap().to_string().len() <= 64, "the summary of {} is too long", command.get_name());
         }

@@ -46,6 +46,27 @@ impl Project {
         self.outline().map(|outline| outline.name.clone()).map_err(Failure::clone)
     }
 
+    /// Like [`Self::name`], unless a command's own argument names the stack.
+    pub(crate) fn name_or(&self, argument: Option<String>) -> Result<String, Failure> {
+        match (argument, &self.project_name) {
+            (Some(argument), Some(flag)) if argument != *flag => {
+                Err(Failure::usage(format!("two stacks are named: {argument} and {flag}")))
+            }
+            (Some(argument), _) => Ok(argument),
+            (None, _) => self.name().map_err(|failure| failure.fix("specify the stack with -p NAME")),
+        }
+    }
+
+    /// Returns the stack that `-p` names, if it is given.
+    pub(crate) fn explicit(&self) -> Option<&str> {
+        self.project_name.as_deref()
+    }
+
+    /// With an explicit stack, a name that is not found must not select a service outside it.
+    fn within_stack(&self, reference: &str) -> Option<String> {
+        self.explicit().filter(|stack| !reference.starts_with(*stack)).map(|stack| format!("{stack}-{reference}"))
+    }
+
     /// Returns whether the Compose files have a service with this key.
     pub(crate) fn has_key(&self, key: &str) -> bool {
         self.outline().is_ok_and(|outline| outline.keys.iter().any(|known| known == key))
@@ -64,7 +85,7 @@ impl Project {
     /// Returns the name in the cluster of a service or task. Anything else is returned unchanged,
     /// so that the command reports it.
     pub(crate) async fn expand(&self, client: &Client, reference: &str) -> String {
-        self.find(client, reference, false).await.unwrap_or_else(|| reference.to_owned())
+        self.find(client, reference, false).await.or_else(|| self.within_stack(reference)).unwrap_or_else(|| reference.to_owned())
     }
 
     async fn find(&self, client: &Client, reference: &str, may_be_stack: bool) -> Option<String> {
@@ -106,11 +127,7 @@ impl Project {
         for argument in command.get_arguments().filter(|argument| takes_service(argument)) {
             for reference in matches.try_get_many::<String>(argument.get_id().as_str()).ok().flatten().into_iter().flatten() {
                 let name = project.find(client, reference, accepts(argument, "STACK") && project.project_name.is_none()).await;
-                // With an explicit stack, a name that is not found must not select a service outside it.
-                let name = name.or_else(|| {
-                    project.project_name.as_ref().filter(|stack| !reference.starts_with(*stack)).map(|stack| format!("{stack}-{reference}"))
-                });
-                names.extend(name.map(|name| (reference.clone(), name)));
+                names.extend(name.or_else(|| project.within_stack(reference)).map(|name| (reference.clone(), name)));
             }
         }
         names

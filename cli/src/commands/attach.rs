@@ -12,6 +12,8 @@ use crate::{print, terminal};
 /// Arguments of `cluster attach`.
 #[derive(Debug, Args)]
 pub(crate) struct Attach {
+    #[command(flatten)]
+    _project: crate::project::Project,
     /// Key sequence for detaching from a container that has a TTY
     #[arg(long, value_name = "KEYS", default_value = "ctrl-p,ctrl-q")]
     detach_keys: DetachKeys,

@@ -56,7 +56,7 @@ impl Commit {
         let pb::Reached { task_name, node_hostname, .. } = reached;
         match name {
             Some(name) => {
-                publish(client, &name, &made.digest).await?;
+                publish(client, &name, &made.digest, "").await?;
                 print::status(&format!("created {} from {task_name} on {node_hostname}", name.familiar()));
             }
             None => print::status(&format!("created an unnamed image from {task_name}; it exists only on {node_hostname}")),

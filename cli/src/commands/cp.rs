@@ -35,6 +35,8 @@ pub(crate) struct Cp {
     /// Follow a symlink in the source path instead of copying the link
     #[arg(short = 'L', long)]
     follow_link: bool,
+    #[command(flatten)]
+    project: Project,
     /// SERVICE:PATH, a local path, or - to read a tar archive from standard input. End a directory
     /// with /. to copy only its contents
     #[arg(value_name = "SOURCE", value_parser = parse_location)]
@@ -84,7 +86,7 @@ impl Cp {
     pub(crate) async fn run(mut self, client: &Client) -> Result<(), Failure> {
         for location in [&mut self.from, &mut self.to] {
             if let CopyLocation::Container { reference, .. } = location {
-                *reference = Project::default().expand(client, reference).await;
+                *reference = self.project.expand(client, reference).await;
             }
         }
         match (self.from, self.to) {

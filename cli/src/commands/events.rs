@@ -7,7 +7,9 @@ use cluster_api::pb;
 use cluster_api::pb::events_request::Since;
 use cluster_client::spec::timestamp::TimeArg;
 use cluster_client::spec::value;
-use cluster_client::{Client, Events as Stream, Failure, event_json, parse_event_cursor};
+use cluster_client::{Client, Events as Stream, Failure, ServiceView, event_json, parse_event_cursor};
+use cluster_types::compose::dns_label;
+use cluster_types::stack_of;
 
 use crate::print;
 use crate::project::Project;
@@ -18,6 +20,7 @@ use crate::render::template::{OutputFormat, parse_format};
 
 /// Arguments of `cluster events`.
 #[derive(Debug, Args)]
+#[command(mut_arg("project_name", |flag| flag.help("Show only the events of this stack")))]
 #[command(after_help = "\
 Like `docker events`, this streams new events until it is interrupted or --until is reached. \
 The managers keep events for 90 days, which --since replays. With --format json, each event has an \
@@ -48,6 +51,8 @@ pub(crate) struct Events {
     /// Stream new events; this is the default, and the flag is accepted for consistency with `logs`
     #[arg(long, hide = true, conflicts_with = "until")]
     follow: bool,
+    #[command(flatten)]
+    project: Project,
 }
 
 /// The supported `--filter` keys.
@@ -64,9 +69,8 @@ fn parse_since(text: &str) -> Result<Since, String> {
 impl Events {
     /// Prints events as they arrive.
     pub(crate) async fn run(mut self, client: &Client) -> Result<(), Failure> {
-        let project = Project::default();
         for (_, reference) in self.filter.iter_mut().filter(|(key, _)| key == "service" || key == "task") {
-            *reference = project.expand(client, reference).await;
+            *reference = self.project.expand(client, reference).await;
         }
         if let OutputFormat::Template(template) = &self.format {
             template.check(&event_json(&pb::Event::default()))?;
@@ -84,11 +88,25 @@ impl Events {
             filter: Some(event_filter(&self.filter)?),
         };
         let mut stream = Stream::open(&client.allow_stale(), request).await?;
-        while let Some(events) = stream.next().await? {
+        while let Some(mut events) = stream.next().await? {
+            if let Some(stack) = self.project.explicit() {
+                let others = client.for_supplementary_reads().all::<ServiceView>().await?;
+                let others = Vec::from_iter(
+                    others.iter().filter_map(|view| stack_of(&view.spec().labels)).filter(|other| other.len() > stack.len()),
+                );
+                events.retain(|event| is_named_after(stack, event) && !others.iter().any(|other| is_named_after(other, event)));
+            }
             print::data(&format_events(&self.format, &events))?;
         }
         Ok(())
     }
+}
+
+/// Returns whether the object of an event has a name that is derived from that of a stack.
+fn is_named_after(stack: &str, event: &pb::Event) -> bool {
+    let rest = event.name.strip_prefix(stack).or_else(|| event.name.strip_prefix(&dns_label(stack)));
+    let is_stack = ["release", "preview"].contains(&event.r#type.as_str());
+    event.r#type != "node" && rest.is_some_and(|rest| if is_stack { rest.is_empty() } else { rest.starts_with(['-', '_']) })
 }
 
 /// Groups the `--filter` values by key.

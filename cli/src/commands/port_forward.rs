@@ -22,6 +22,8 @@ Examples:
   # Forward local port 8080 to port 80 of a specific replica
   cluster port-forward web.2 8080:80")]
 pub(crate) struct PortForward {
+    #[command(flatten)]
+    _project: crate::project::Project,
     /// Local address to listen on
     #[arg(long, value_name = "ADDRESS", default_value_t = Ipv4Addr::LOCALHOST)]
     address: Ipv4Addr,

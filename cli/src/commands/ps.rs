@@ -31,6 +31,8 @@ pub(crate) struct StackPs {
     #[arg(value_name = "STACK")]
     name: Option<String>,
     #[command(flatten)]
+    project: Project,
+    #[command(flatten)]
     list: ListFlags,
 }
 
@@ -52,7 +54,7 @@ impl Ps {
 impl StackPs {
     /// Prints all tasks of the stack, including their history.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
-        let (client, name) = (&client.allow_stale(), self.name.map_or_else(|| Project::default().name(), Ok)?);
+        let (client, name) = (&client.allow_stale(), self.project.name_or(self.name)?);
         let services = members(client, &name).await?;
         if services.is_empty() {
             return Err(Failure::new("E0401", format!("no stack has the name `{name}`"))

@@ -5,10 +5,12 @@ pub(crate) mod deploy;
 mod disk;
 pub(crate) mod down;
 pub(crate) mod files;
+pub(crate) mod history;
 pub(crate) mod plan;
 pub(crate) mod print;
+mod release;
 mod resolve;
-mod rollback;
+pub(crate) mod rollback;
 pub(crate) mod selection;
 pub(crate) mod table;
 pub(crate) mod up;
@@ -16,13 +18,14 @@ pub(crate) mod up;
 use std::collections::BTreeMap;
 
 use clap::{Args, Subcommand};
-use cluster_client::{Client, Failure, ServiceView};
+use cluster_client::{Client, Failure, ServiceView, releases};
 use cluster_types::stack_of;
 
 use self::files::ComposeFiles;
 use super::batch::BatchResults;
 use super::ps::StackPs;
 use super::service::ls::has_label;
+use crate::project::Project;
 use crate::render::output::ListFlags;
 use crate::render::row::StackRow;
 
@@ -39,7 +42,9 @@ pub(crate) enum Stack {
     Services(Services),
     /// List the tasks of a stack
     Ps(StackPs),
-    /// Undo the last deploy of a stack
+    /// List the releases of a stack
+    History(history::StackHistory),
+    /// Return a stack to an earlier release
     Rollback(rollback::Rollback),
     /// Remove stacks
     #[command(visible_aliases = ["remove", "down"])]
@@ -75,9 +80,11 @@ pub(crate) struct Ls {
 /// Arguments of `cluster stack services`.
 #[derive(Debug, Args)]
 pub(crate) struct Services {
-    /// Name of the stack
+    /// Name of the stack [default: the stack of the Compose file in the current directory]
     #[arg(value_name = "STACK")]
-    name: String,
+    name: Option<String>,
+    #[command(flatten)]
+    project: Project,
     #[command(flatten)]
     list: ListFlags,
 }
@@ -107,7 +114,8 @@ impl Stack {
                 deploy::deploy(client, application, &how.into()).await
             }
             Self::Ls(ls) => ls.run(client).await,
-            Self::Services(Services { name, list }) => table::show(client, &name, &list).await,
+            Self::Services(Services { name, project, list }) => table::show(client, &project.name_or(name)?, &list).await,
+            Self::History(history) => history.run(client).await,
             Self::Ps(ps) => ps.run(client).await,
             Self::Rollback(rollback) => rollback.run(client).await,
             Self::Rm(Rm { names }) => {
@@ -132,12 +140,20 @@ impl Ls {
                 *stacks.entry(name.to_owned()).or_default() += 1;
             }
         }
+        let (latest, previews) = (releases::list(&client.allow_stale(), "").await?, releases::previews(&client.allow_stale()).await?);
+        previews.iter().for_each(|preview| _ = stacks.entry(preview.name.clone()).or_default());
         // A stack has the labels of all its services.
         let matches = |name: &str, key: &str, value: &str| match key {
             "name" => name.starts_with(value),
             _ => services.iter().map(|view| &view.spec().labels).any(|labels| stack_of(labels) == Some(name) && has_label(labels, value)),
         };
         stacks.retain(|name, _| filters.iter().all(|(key, values)| values.iter().any(|value| matches(name, key, value))));
-        self.list.show(&stacks.into_iter().map(|(name, services)| StackRow { name, services }).collect::<Vec<_>>())
+        let row = |(name, services): (String, usize)| StackRow {
+            release: latest.iter().find(|release| release.content.stack == name).cloned(),
+            preview: previews.iter().find(|preview| preview.name == name).map(|preview| preview.content.clone()),
+            name,
+            services,
+        };
+        self.list.show(&stacks.into_iter().map(row).collect::<Vec<_>>())
     }
 }

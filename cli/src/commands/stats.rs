@@ -19,6 +19,8 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 /// Arguments of `cluster stats`.
 #[derive(Debug, Args)]
 pub(crate) struct Stats {
+    #[command(flatten)]
+    _project: crate::project::Project,
     /// Services or tasks, by name or ID [default: all]
     #[arg(value_name = "SERVICE|TASK")]
     references: Vec<String>,

@@ -52,6 +52,9 @@ pub(crate) struct Update {
     /// Replace a manager after it has been down for this long: 5s to 168h [default: 5m]
     #[arg(long, value_name = "DURATION", value_parser = value::duration)]
     manager_timeout: Option<Duration>,
+    /// Keep this many releases of each stack, with their images and configs: 2 to 100 [default: 10]
+    #[arg(long, value_name = "COUNT")]
+    keep_releases: Option<u32>,
 }
 
 impl Update {
@@ -65,7 +68,11 @@ impl Update {
         if self.changes_overlay() || self.changes_managers() || self.ipv6.is_some() {
             settings::require_support(client, "this setting").await?;
         }
+        if self.keep_releases.is_some() {
+            settings::require_releases(client, "--keep-releases").await?;
+        }
         let request = pb::UpdateClusterRequest {
+            kept_releases: self.keep_releases,
             autolock: self.autolock,
             node_timeout_ms,
             request_id: request_id(),
@@ -80,6 +87,7 @@ impl Update {
         if node_timeout_ms.is_some() {
             print::status(&format!("ok  a node is now marked as down after {:?} without a heartbeat", node_timeout(client).await?));
         }
+        self.keep_releases.iter().for_each(|count| print::status(&format!("ok  each stack keeps {count} releases from its next one on")));
         match (self.autolock, updated.unlock_key.as_str()) {
             (None, _) => {}
             (Some(_), "") => print::status("ok  the managers encrypt their state at rest; autolock is off, so restarts need no unlock key"),

@@ -36,7 +36,7 @@ pub(crate) use ports::ports;
 pub(crate) use revision::{RevisionRow, scaled, short_pin};
 pub(crate) use route::RouteRow;
 pub(crate) use service::{ServiceRow, state as service_state};
-pub(crate) use stack::StackRow;
+pub(crate) use stack::{ReleaseRow, StackRow};
 pub(crate) use task::TaskRow;
 pub(crate) use usage::{StatsRow, UsageRow};
 

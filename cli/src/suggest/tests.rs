@@ -46,7 +46,6 @@ const SUGGESTIONS: &[(&str, &str)] = &[
     ("push app:1", "image push app:1"),
     ("tag app:1 app:2", "image tag app:1 app:2"),
     ("save -o app.tar app", "image save -o app.tar app"),
-    ("history app", "image history app"),
     ("info", "status"),
     ("info --format json", "status --format json"),
     ("version", "--version"),

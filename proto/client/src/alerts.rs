@@ -122,6 +122,8 @@ impl ChannelView {
             "Host": self.content.host,
             "MinSeverity": self.content.min_severity,
             "IncludeOutput": self.content.includes_output,
+            "Stacks": self.content.stacks,
+            "Events": self.content.events,
             "Error": self.content.failure,
             "FailingSince": self.content.failing_since_ms.map(time),
         })

@@ -16,6 +16,7 @@ use cluster_api::pb::history_client::HistoryClient;
 use cluster_api::pb::images_client::ImagesClient;
 use cluster_api::pb::local_client::LocalClient;
 use cluster_api::pb::lock_client::LockClient;
+use cluster_api::pb::stacks_client::StacksClient;
 use cluster_api::rpc_routing::STALE_HEADER;
 use cluster_api::status::{code, is_unknown_method};
 use cluster_api::{ApiError, FieldError, pb};
@@ -157,6 +158,41 @@ impl Client {
     /// Returns a client for the cluster's alerting API.
     pub fn alerting(&self) -> AlertingClient<Connection> {
         AlertingClient::new(self.connection.clone())
+    }
+
+    /// Returns a client for the API of releases, variables and previews.
+    pub(crate) fn stacks(&self) -> StacksClient<Connection> {
+        StacksClient::new(self.connection.clone())
+    }
+
+    /// Collects all pages of a list that older managers do not have, and for which they return nothing.
+    pub(crate) async fn optional_pages<M, V, R, F>(
+        &self,
+        call: impl Fn(String) -> F,
+        split: fn(R) -> (Vec<M>, String),
+    ) -> Result<Vec<V>, Failure>
+    where
+        V: TryFrom<M, Error = FieldError>,
+        F: Future<Output = Result<Response<R>, Status>>,
+    {
+        let page = |token| {
+            let call = call(token);
+            async move { Ok(self.read(if_supported(call)).await?.map(split).unwrap_or_default()) }
+        };
+        collect_pages(self.leader_timeout, page).await
+    }
+
+    /// Sends a change with an idempotency key, and repeats it while the managers have no leader.
+    pub(crate) async fn repeat<T, F: Future<Output = Result<Response<T>, Status>>>(&self, call: impl Fn() -> F) -> Result<T, Failure> {
+        let deadline = Instant::now() + self.leader_timeout;
+        loop {
+            match call_with_timeout(call()).await {
+                Err(failure) if failure.exit == Exit::Unavailable && Instant::now() < deadline => {
+                    tokio::time::sleep(RECONNECT_INTERVAL).await
+                }
+                response => return response,
+            }
+        }
     }
 
     /// Returns a client for the daemon at the other end of the connection.

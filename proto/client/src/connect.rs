@@ -33,7 +33,7 @@ pub enum Host {
     Socket(PathBuf),
     /// The daemon of another host, through ssh.
     Ssh(Destination),
-    /// `HOST:PORT` of a manager.
+    /// `HOST:PORT` of a manager, or those of several, separated by commas.
     Manager(String),
 }
 
@@ -46,6 +46,13 @@ impl FromStr for Host {
         }
         if let Some(to) = text.strip_prefix("ssh://") {
             return Destination::parse(to).map(Self::Ssh).ok_or_else(|| format!("invalid address `{text}`: expected ssh://USER@HOST"));
+        }
+        if text.contains(',') {
+            let parse = |part: &str| match part.trim().parse()? {
+                Self::Manager(address) => Ok(address),
+                _ => Err(format!("invalid address `{text}`: only managers' ports can be listed, as in HOST:PORT,HOST:PORT")),
+            };
+            return Ok(Self::Manager(text.split(',').map(parse).collect::<Result<Vec<_>, String>>()?.join(",")));
         }
         let address = text.strip_prefix("tcp://").or_else(|| text.strip_prefix("https://")).unwrap_or(text).trim_end_matches('/');
         if address.contains("://") {
@@ -192,7 +199,9 @@ pub fn daemon_connect_error(path: &Path, error: &std::io::Error) -> Failure {
 }
 
 async fn connect_with_certificate(address: &str, credentials: &Credentials) -> Result<Channel, Failure> {
-    with_connect_timeout(address, TcpStream::connect(address)).await?.map_err(|error| unreachable(address, error.to_string()))?;
+    with_connect_timeout(address, futures::future::select_ok(address.split(',').map(|one| Box::pin(TcpStream::connect(one)))))
+        .await?
+        .map_err(|error| unreachable(address, error.to_string()))?;
     tls::connect(address, credentials).map_err(|error| Failure::new("E0107", error.to_string()).exit(Exit::Denied))
 }
 
@@ -223,7 +232,7 @@ fn unreachable(address: &str, cause: impl Into<String>) -> Failure {
     Failure::new(code::MANAGER_UNREACHABLE, format!("cannot connect to the manager {address}"))
         .exit(Exit::Unavailable)
         .cause(cause)
-        .fix("check the address and the port, or use another manager: -H HOST:PORT")
+        .fix("check the address and the port, or name several managers: -H HOST:PORT,HOST:PORT")
 }
 
 #[cfg(test)]

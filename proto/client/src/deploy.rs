@@ -13,6 +13,7 @@ mod health;
 mod old_managers;
 mod prune;
 mod remove;
+mod result;
 mod rollback;
 mod select;
 mod stop_order;
@@ -21,20 +22,20 @@ mod uploads;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use cluster_api::mask::mask_fields;
 use cluster_api::pb;
 use cluster_compose::stack::{Stack, StackFile, StackService};
 use cluster_types::stack::DEPLOY_LABEL;
 use cluster_types::{ServiceSpec, stack_of};
 
-use crate::mask::mask_fields;
 use crate::update::{UpdateOptions, scale, update_spec};
 use crate::wait::WaitObserver;
-use crate::{Client, Failure, ServiceView, call_with_timeout, request_id};
-pub use build::{StackBuildEvent, build_images};
-use health::Changed;
-pub(crate) use health::now;
+use crate::{Client, Failure, ServiceView, request_id};
+pub use build::{StackBuildEvent, build_images, use_own_image_names};
+pub(crate) use health::{Changed, now};
 use prune::Leftover;
 pub use remove::{plan_removal, remove_stack, remove_volumes, volumes_to_remove};
+pub(crate) use result::await_release;
 pub use rollback::{StackRollback, plan_rollback};
 pub use select::{retain_services, with_dependencies};
 pub use uploads::{request_overwrite, skipped_edits, upload_images};
@@ -86,7 +87,7 @@ pub enum DeployEvent<'a> {
 pub type DeployObserver<'a> = &'a (dyn Fn(DeployEvent<'_>) + Sync);
 
 /// The options that affect a plan.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub struct PlanOptions {
     /// Whether to remove the services, networks, secrets and configs that are no longer part of the
     /// stack.
@@ -95,6 +96,16 @@ pub struct PlanOptions {
     pub resolve: pb::Resolve,
     /// Whether the stack comes from [`plan_rollback`], and so does not count as a new deploy.
     pub is_rollback: bool,
+    /// The description of the release.
+    pub release: pb::ReleaseOptions,
+}
+
+impl PlanOptions {
+    /// Returns the options of a deploy that is not undone if it fails.
+    #[must_use]
+    pub fn new(prune: bool, resolve: pb::Resolve) -> Self {
+        Self { prune, resolve, is_rollback: false, release: pb::ReleaseOptions::default() }
+    }
 }
 
 /// The changes that a deploy would make.
@@ -119,6 +130,8 @@ pub struct Deployment<'a> {
     /// The services that get new containers.
     replaced: BTreeSet<String>,
     has_steps: bool,
+    /// The number of the release, or 0 if the managers have recorded none.
+    release: u64,
     /// The objects to prune, or `None` if pruning is disabled.
     leftovers: Option<Vec<Leftover>>,
 }
@@ -132,11 +145,14 @@ impl<'a> DeployPlan<'a> {
         for service in &stack.services {
             crate::settings::require_support_for(client, &service.spec).await?;
         }
+        if options.release.source.is_some() || options.release.preview.is_some() {
+            crate::settings::require_releases(client, "promotions and previews").await?;
+        }
         let files = files::changed(client, stack, &deployed).await?;
         let values = files.iter().map(|(file, _)| file_name(file)).collect();
         let mut plan = Self { client: client.clone(), stack, options, files, response: pb::DeployStackResponse::default(), deployed };
         let request = pb::DeployStackRequest { plan_only: true, values, ..plan.request() };
-        plan.response = call_with_timeout(client.control().deploy_stack(request)).await?;
+        plan.response = send(client, &request).await?;
         old_managers::check_inactive_services(stack, &plan.response)?;
         if !plan.response.knows_compose_options {
             plan.response.warnings.push(old_managers::check(stack)?);
@@ -170,7 +186,7 @@ impl<'a> DeployPlan<'a> {
     /// Builds the request. Once there is a plan, the services that it changes get a new deploy
     /// number. A service that is only restarted keeps its number.
     fn request(&self) -> pb::DeployStackRequest {
-        let mut request = request(self.stack, self.options);
+        let mut request = request(self.stack, &self.options);
         for spec in request.services.iter_mut().filter_map(|service| service.spec.as_mut()).filter(|_| !self.options.is_rollback) {
             let step = self.response.steps.iter().find(|step| step.noun == "service" && step.name == spec.name);
             let is_changed = step.is_some_and(|step| !matches!(&step.fields[..], [only] if only.field == "task.force_update"));
@@ -186,14 +202,15 @@ impl<'a> DeployPlan<'a> {
     pub async fn apply(self, message: &str, observer: DeployObserver<'_>) -> Result<Deployment<'a>, Failure> {
         let (client, stack, has_steps) = (self.client.clone(), self.stack, !self.response.steps.is_empty());
         let leftovers = if self.options.prune { Some(prune::leftovers(&client, stack).await?) } else { None };
-        let changed = if has_steps || self.response.changes_pruning { self.send(message, observer).await? } else { Changed::new() };
+        let has_records = self.response.changes_pruning || self.response.release > 0 || self.options.release.preview.is_some();
+        let (changed, release) = if has_steps || has_records { self.send(message, observer).await? } else { Default::default() };
         let replaces = |step: &&pb::StackStep| step.fields.is_empty() || step.fields.iter().any(|change| change.field.starts_with("task."));
         let steps = self.response.steps.iter().filter(|step| step.noun == "service");
         let replaced = steps.filter(replaces).map(|step| step.name.clone()).collect();
-        Ok(Deployment { client, stack, changed, replaced, has_steps, leftovers })
+        Ok(Deployment { client, stack, changed, replaced, has_steps, release, leftovers })
     }
 
-    async fn send(&self, message: &str, observer: DeployObserver<'_>) -> Result<Changed, Failure> {
+    async fn send(&self, message: &str, observer: DeployObserver<'_>) -> Result<(Changed, u64), Failure> {
         let (client, stack, planned) = (&self.client, self.stack, &self.response);
         let mut ended = Changed::new();
         for view in self.deployed.values() {
@@ -208,14 +225,14 @@ impl<'a> DeployPlan<'a> {
             message: message.to_owned(),
             ..self.request()
         };
-        let done = call_with_timeout(client.control().deploy_stack(request)).await?;
+        let done = send(client, &request).await?;
         done.warnings
             .iter()
             .filter(|warning| !planned.warnings.contains(warning))
             .for_each(|warning| observer(DeployEvent::Warning(warning)));
         // Include the planned steps, because the response to a retried request contains no steps.
         let steps = planned.steps.iter().chain(&done.steps).filter(|step| step.noun == "service");
-        Ok(steps.map(|step| (step.name.clone(), ended.get(&step.name).cloned().unwrap_or_default())).collect())
+        Ok((steps.map(|step| (step.name.clone(), ended.get(&step.name).cloned().unwrap_or_default())).collect(), done.release))
     }
 }
 
@@ -242,9 +259,15 @@ impl Deployment<'_> {
         scale(&self.client, name, replicas, message, None).await.map(drop)
     }
 
-    /// Waits until all services of the stack are healthy.
+    /// Returns the number of the release, if the deploy has created one.
+    #[must_use]
+    pub fn release(&self) -> Option<u64> {
+        Some(self.release).filter(|number| *number > 0)
+    }
+
+    /// Waits until all services of the stack are healthy and the release has succeeded, or until it has been undone.
     pub async fn wait(&self, timeout: Option<Duration>, observer: WaitObserver<'_>) -> Result<(), Failure> {
-        health::await_healthy(&self.client, self.stack, self.changed.clone(), timeout, observer).await
+        await_release(&self.client, self.stack, (self.release, self.changed.clone()), timeout, observer).await
     }
 
     /// Reports the edits of local files that did not arrive. Call this after [`Deployment::wait`].
@@ -269,7 +292,11 @@ impl Deployment<'_> {
     }
 }
 
-fn request(stack: &Stack, options: PlanOptions) -> pb::DeployStackRequest {
+async fn send(client: &Client, request: &pb::DeployStackRequest) -> Result<pb::DeployStackResponse, Failure> {
+    client.repeat(|| async { client.control().deploy_stack(request.clone()).await }).await
+}
+
+fn request(stack: &Stack, options: &PlanOptions) -> pb::DeployStackRequest {
     pb::DeployStackRequest {
         name: stack.name.clone(),
         networks: stack.networks.iter().map(Into::into).collect(),
@@ -278,6 +305,7 @@ fn request(stack: &Stack, options: PlanOptions) -> pb::DeployStackRequest {
         keep_services: stack.inactive_services.clone(),
         prune: options.prune.then(|| pb::StackPrune { keep: stack.values.iter().map(file_name).collect() }),
         resolve: Some(options.resolve.into()),
+        release: Some(options.release.clone()),
         request_id: request_id(),
         ..pb::DeployStackRequest::default()
     }
@@ -293,6 +321,8 @@ fn service(service: &StackService) -> pb::StackService {
         networks: service.networks.iter().map(Into::into).collect(),
         keep_scale: service.keeps_scale,
         is_built: service.build.is_some(),
+        has_build: service.has_build,
+        is_background: service.is_background_job,
         default_update: service.has_default_update,
         volumes_from: service.volumes_from.clone().into_iter().collect(),
     }

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use cluster_api::pb;
+use cluster_types::stack::ONE_OFF_STACK_LABEL;
 use cluster_types::{
     Cause, FormatVersion, HealthSpec, HealthTest, MountKind, NodeLossPolicy, NodeState, ONE_OFF_LABEL, RestartCondition, RestartPolicy,
     ServiceMode, ServiceSpec, TaskState, VolumeMount, limits,
@@ -16,8 +17,6 @@ use crate::diagnose::{Finding, FindingKind, Severity, findings_of};
 use crate::wait::{ChangeWatcher, POLL_INTERVAL};
 use crate::{Client, Exit, Failure, NodeView, ServiceView, TaskView, call_with_timeout, request_id, service_from_response};
 
-/// The label of a one-off job that names the stack it was started from.
-const STACK_LABEL: &str = "cluster.one-off.stack";
 /// The label of a one-off job that is not needed once it has ended.
 const REMOVE_LABEL: &str = "cluster.one-off.remove";
 /// How long the task may stay unschedulable for a reason other than its dependencies.
@@ -58,7 +57,8 @@ pub fn spec(service: &ServiceSpec, stack: Option<&str>, suffix: &str, auto_remov
             *volume = VolumeMount { no_copy: volume.no_copy, ..VolumeMount::default() };
         }
     }
-    let labels = [(ONE_OFF_LABEL, Some(service.name.as_str())), (STACK_LABEL, stack), (REMOVE_LABEL, auto_remove.then_some("true"))];
+    let labels =
+        [(ONE_OFF_LABEL, Some(service.name.as_str())), (ONE_OFF_STACK_LABEL, stack), (REMOVE_LABEL, auto_remove.then_some("true"))];
     ServiceSpec {
         name,
         labels: labels.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?.to_owned()))).collect(),
@@ -71,7 +71,7 @@ pub fn spec(service: &ServiceSpec, stack: Option<&str>, suffix: &str, auto_remov
 
 /// Returns the stack that a one-off job was started from.
 pub fn stack_of(view: &ServiceView) -> Option<&str> {
-    view.spec().labels.get(STACK_LABEL).map(String::as_str)
+    view.spec().labels.get(ONE_OFF_STACK_LABEL).map(String::as_str)
 }
 
 /// Fails if a node is too old to hold a command back until its client has attached.

@@ -30,6 +30,11 @@ pub async fn require_support_for(client: &Client, spec: &cluster_types::ServiceS
     if !spec.is_elastic() || fetch(client).await?.supports_scaling { Ok(()) } else { Err(too_old("autoscaling and sleep")) }
 }
 
+/// Fails if the managers predate releases, and everything that is limited to stacks.
+pub async fn require_releases(client: &Client, feature: &str) -> Result<(), Failure> {
+    if fetch(client).await?.kept_releases > 0 { Ok(()) } else { Err(too_old(feature)) }
+}
+
 /// Starts a rotation of the CA, unless one is in progress.
 pub async fn begin_ca_rotation(client: &Client) -> Result<(), Failure> {
     require_support(client, "the rotation of the CA").await?;

@@ -15,6 +15,7 @@ use crate::request::{FileSystem, LoadRequest};
 use crate::resolve::{Resolver, Scope};
 use crate::select::{prune, restrict, select, unused};
 use crate::source_map::SourceMap;
+use crate::stored::Stored;
 
 /// A project, with its warnings and source information.
 #[derive(Debug, Clone)]
@@ -27,6 +28,10 @@ pub struct LoadedProject {
     pub directory: String,
     /// The files that were requested or discovered, excluding those that they include.
     pub files: Vec<String>,
+    /// If the project was loaded as a preview, its own name.
+    pub preview_of: Option<String>,
+    /// The stored variables that apply to the project.
+    pub(crate) stored: Stored,
     /// The kinds and keys of the resources that no service of any profile uses.
     pub(crate) unused: Vec<(&'static str, String)>,
     places: SourceMap,
@@ -61,11 +66,34 @@ pub fn load(request: &LoadRequest, directory: &dyn FileSystem) -> Result<LoadedP
     }
 }
 
+/// Returns the name of a project and the keys of its services, even if variables that it needs are not set.
+///
+/// # Errors
+///
+/// Returns the errors that leave the name or the services unknown.
+pub fn outline(request: &LoadRequest, directory: &dyn FileSystem) -> Result<(String, Vec<String>), Diagnostics> {
+    let (disk, mut report) = (FileLoader::new(directory, request.directory.clone()), Report::default());
+    let setting = ProjectOptions::find(request, &disk, &mut report);
+    let mut assembly = Resolver::new(&disk, &mut report);
+    let name = assembly.name(request.name.as_deref(), &setting).filter(|_| assembly.report.problems.is_empty());
+    let scope = Scope { base: setting.base, variables: Arc::new(setting.variables), asked: None, chain: Vec::new() };
+    let model = name.as_ref().and_then(|_| assembly.load_merged(&setting.files, &scope));
+    let keys = model.as_ref().and_then(|model| model.get("services")?.map()).map(|services| services.keys().cloned().collect());
+    match name.zip(keys) {
+        Some(outline) => Ok(outline),
+        None => load(request, directory).map(|loaded| (loaded.project.name, Vec::new())),
+    }
+}
+
 fn run_passes(request: &LoadRequest, disk: &FileLoader<'_>, report: &mut Report) -> Option<LoadedProject> {
     let setting = ProjectOptions::find(request, disk, report);
     let mut assembly = Resolver::new(disk, report);
     let name = assembly.name(request.name.as_deref(), &setting)?;
-    let mut variables = setting.variables;
+    let preview_of = request.preview.as_ref().map(|_| name.clone());
+    let (stored, name) = (Stored::of(request, &name), request.preview.clone().unwrap_or(name));
+    // The `.env` file may have selected the files and the name, but its values are not for previews.
+    let mut variables = if preview_of.is_some() && request.env_files.is_empty() { setting.shell } else { setting.variables };
+    stored.apply(&mut variables, request, assembly.report);
     variables.insert("COMPOSE_PROJECT_NAME".to_owned(), name.clone());
 
     let scope = Scope { base: setting.base, variables: Arc::new(variables), asked: None, chain: Vec::new() };
@@ -81,14 +109,26 @@ fn run_passes(request: &LoadRequest, disk: &FileLoader<'_>, report: &mut Report)
     let mut places = SourceMap::of(&model);
     let mut project = to_typed_model(&model, report)?;
     project.name = name;
+    preview_of.iter().for_each(|original| crate::preview::isolate(&mut project, original));
     apply_defaults(&mut project, &scope.variables, &mut places);
     let unused = unused(&project);
     select(&mut project, setting.profiles, &request.services, report);
     check(&project, &places, report);
     restrict(&mut project, &request.services);
+    stored.replace_env_file(&mut project, &scope.base.absolute(".env"), preview_of.is_some(), disk);
     read_files(&mut project, &scope.variables, disk, &places, report);
+    stored.check_uses(&project, &places, report);
     prune(&mut project);
-    Some(LoadedProject { project, warnings: Vec::new(), directory: scope.base.directory, files: setting.files, unused, places })
+    Some(LoadedProject {
+        project,
+        warnings: Vec::new(),
+        directory: scope.base.directory,
+        files: setting.files,
+        preview_of,
+        stored,
+        unused,
+        places,
+    })
 }
 
 /// Deserializes the tree into the typed model. The schema guarantees that this succeeds, unless an

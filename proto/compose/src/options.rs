@@ -19,6 +19,8 @@ pub(crate) struct ProjectOptions {
     /// The project directory, against which relative paths are resolved.
     pub(crate) base: PathBase,
     pub(crate) variables: StringMap,
+    /// The variables without those of the environment files.
+    pub(crate) shell: StringMap,
     pub(crate) profiles: Vec<String>,
 }
 
@@ -28,9 +30,10 @@ impl ProjectOptions {
     /// afterwards, because there may be a `.env` file next to them.
     pub(crate) fn find(request: &LoadRequest, disk: &FileLoader<'_>, report: &mut Report) -> Self {
         let here = PathBase { directory: request.directory.clone(), home: request.home.clone() };
+        let mut shell = request.variables.clone();
+        shell.entry("PWD".to_owned()).or_insert_with(|| request.directory.clone());
         let mut setting =
-            Self { files: Vec::new(), variables: request.variables.clone(), profiles: request.profiles.clone(), base: here.clone() };
-        setting.variables.entry("PWD".to_owned()).or_insert_with(|| request.directory.clone());
+            Self { files: Vec::new(), variables: shell.clone(), shell, profiles: request.profiles.clone(), base: here.clone() };
         setting.files = request.files.iter().map(|file| absolute_or_stdin(&here, file)).collect();
         setting.base.directory = setting.directory(request, &here);
         setting.read_variables(request, &here, disk, report);

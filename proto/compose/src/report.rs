@@ -10,6 +10,8 @@ use crate::node::Node;
 /// The diagnostics and counters shared by all passes.
 #[derive(Default)]
 pub(crate) struct Report {
+    /// The stored variables whose values are secret, so that only their placeholders are known.
+    pub(crate) secret_names: BTreeSet<String>,
     pub(crate) problems: Vec<Diagnostic>,
     pub(crate) warnings: Vec<Diagnostic>,
     /// The number of errors omitted because there were too many.
@@ -79,6 +81,15 @@ impl Report {
                 let warning = Diagnostic::new(format!("the variable {name} is not set; using an empty string")).with_path(path);
                 self.warning(warning.at(node.location().narrow_to(&name)).help("write $$ for a literal dollar sign".to_owned()));
             }
+        }
+        if let Some(problem) = filled
+            .as_deref()
+            .ok()
+            .filter(|filled| *filled != text)
+            .and_then(|filled| crate::stored::misuse(&self.secret_names, filled, path))
+        {
+            self.error(problem.at(node.location()));
+            return None;
         }
         filled.map_err(|fault| if self.is_full() { self.unsaid += 1 } else { self.error(to_diagnostic(fault, node).with_path(path)) }).ok()
     }

@@ -26,7 +26,16 @@ pub struct LoadRequest {
     pub variables: BTreeMap<String, String>,
     /// The user's home directory, for `~`.
     pub home: Option<String>,
+    /// The variables that the cluster stores, by stack and name. They override all others. One whose value is
+    /// secret has `None`.
+    pub stored: BTreeMap<String, StoredVariables>,
+    /// The name of a preview. The project is loaded under that name, with the variables for previews instead of
+    /// its `.env`, and with volumes and networks of its own.
+    pub preview: Option<String>,
 }
+
+/// The stored variables of one stack.
+pub type StoredVariables = BTreeMap<String, Option<String>>;
 
 /// Reads files on behalf of the loader, which does no I/O itself.
 pub trait FileSystem {

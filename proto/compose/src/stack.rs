@@ -40,6 +40,8 @@ pub use build::{NamedContext, is_git_url};
 pub struct Stack {
     /// The stack's name.
     pub name: String,
+    /// If the stack is a preview, the name of its project.
+    pub preview_of: Option<String>,
     /// The networks to create.
     pub networks: Vec<NetworkSpec>,
     /// The services.
@@ -68,6 +70,8 @@ pub struct StackService {
     pub keeps_scale: bool,
     /// How to build the image, if the service has a `build` section.
     pub build: Option<StackBuild>,
+    /// Whether the files can build the image, for this service or another one. This holds even after the build.
+    pub has_build: bool,
     /// Whether the files have no update settings for the service, so that the managers choose them.
     pub has_default_update: bool,
     /// Whether the service is a job only because of `restart: "no"`. It may then be a server that
@@ -174,7 +178,12 @@ pub fn stack_beside(loaded: &LoadedProject, files: &dyn LocalFiles, deployed: &[
     let project = &loaded.project;
     let kept = project.disabled.iter().filter(|(key, _)| deployed.contains(&service_name(&project.name, key)));
     let paths = &local_paths::read(&project.name, project.services.iter().chain(kept), &loaded.directory, files);
-    let stack = Stack { name: loaded.project.name.clone(), inactive_services: inactive_services(&loaded.project), ..Stack::default() };
+    let stack = Stack {
+        name: project.name.clone(),
+        preview_of: loaded.preview_of.clone(),
+        inactive_services: inactive_services(project),
+        ..Stack::default()
+    };
     let mut maker = Converter { loaded, files, paths, stack, problems: Vec::new() };
     maker.networks();
     maker.secrets_and_configs();
@@ -239,6 +248,8 @@ impl Converter<'_> {
             ..ServiceSpec::default()
         };
         self.apply_extensions(&path, service, &mut spec);
+        let container = &mut spec.task.container;
+        container.values.extend(self.loaded.stored.mounts(&serde_json::to_string(container).unwrap_or_default()));
         let networks = self.attachments(&path, key, service);
         let spec = routes::mark_portless(spec);
         self.stack.services.push(StackService {
@@ -249,6 +260,9 @@ impl Converter<'_> {
                 && spec.schedule.is_none()
                 && !self.is_awaited_to_complete(&path),
             volumes_from: self.volume_sources(service).map(|(key, _, is_read_only)| (self.name(key), is_read_only)).collect(),
+            has_build: build.is_some()
+                || !service.image.is_empty()
+                    && self.loaded.project.services.values().any(|it| it.build.is_some() && it.image == service.image),
             spec,
             networks,
             keeps_scale,

@@ -38,6 +38,10 @@ fn describe_run(snapshot: &Snapshot, service: &ServiceFacts, status: &JobStatus)
     let ended = status.ended.map(|at| snapshot.since(at)).unwrap_or_default();
     let finding = match service.state {
         ServiceState::Failed | ServiceState::FailedScheduled => failed(snapshot, service, status).with_evidence([progress]),
+        ServiceState::Completed if status.is_restored => {
+            report(FindingKind::Completed, Severity::Ok, format!("A rollback has restored the job {name} without running it."))
+                .with_step("run it now", format!("cluster service restart {name}"))
+        }
         ServiceState::Running if required == 0 => {
             report(FindingKind::Unschedulable, Severity::Failing, format!("The job {name} cannot run, because no node is suitable."))
         }

@@ -70,14 +70,15 @@ impl Publish {
         upload(client, Box::new(std::io::Cursor::new(image::archive(&image)?)), String::new()).await?;
         if let Some(oidc) = &mut oidc {
             let name = format!("{ISSUING_TOKEN_PREFIX}{:08x}", rand::random::<u32>());
-            let request = pb::CreateTokenRequest { name, access: pb::Access::Operate.into(), life_ms: None, request_id: request_id() };
+            let request =
+                pb::CreateTokenRequest { name, access: pb::Access::Operate.into(), life_ms: None, request_id: request_id(), limits: None };
             oidc.issuing_token = call_with_timeout(client.control().create_token(request)).await?.text;
         }
         let settings = json!(TeamSettings { origin: origin.clone(), managers, oidc }).to_string();
         let compose = compose_file(&image, &Route { port: PORT, ..self.route }).to_string().replace('$', "$$");
-        let stack =
-            PastedProject { name: NAME.to_owned(), compose, env: String::new() }.load([("SETTINGS".to_owned(), settings)].into())?;
-        let application = Application { stack, keys: Vec::new(), is_partial: false, public_variables: BTreeMap::new() };
+        let stack = PastedProject { name: NAME.to_owned(), compose, env: String::new() }
+            .load([("SETTINGS".to_owned(), settings)].into(), BTreeMap::new())?;
+        let application = Application::new(stack);
         deploy(client, application, &Settings { yes: true, ..Settings::new(self.wait) }).await?;
         // The roles may have changed, so everybody signs in again.
         revoke(client, old_tokens).await?;

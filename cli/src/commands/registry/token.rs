@@ -33,7 +33,7 @@ impl Token {
         let life_ms = self.ttl.map(|ttl| u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX));
         let access = if self.read_only { pb::Access::Read } else { pb::Access::Deploy }.into();
         let name = self.name.unwrap_or_else(|| format!("registry-{}", jiff::Timestamp::now().as_second()));
-        let request = pb::CreateTokenRequest { name, access, life_ms, request_id: request_id() };
+        let request = pb::CreateTokenRequest { name, access, life_ms, request_id: request_id(), limits: None };
         let made = call_with_timeout(client.control().create_token(request)).await?;
         print::status("This password is shown only once. Use it with any username: docker login -u me --password-stdin HOST:4750");
         print::data(&format!("{}\n", made.text))

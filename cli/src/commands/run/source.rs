@@ -42,7 +42,9 @@ async fn from_files(client: &Client, run: &Run, mut application: Application, de
     let current = deployed.iter().find(|view| view.name() == name).map(|view| &view.spec().task.container.image);
     for service in application.stack.services.iter_mut().filter(|service| service.spec.name == name && !run.build) {
         let image = &mut service.spec.task.container.image;
-        if let Some(current) = current.filter(|current| is_pinned_form(current, image)) {
+        if let Some(current) =
+            current.filter(|current| is_pinned_form(current, image) || service.has_build && is_other_repository(current, image))
+        {
             image.clone_from(current);
             service.build = None;
         }
@@ -64,10 +66,15 @@ fn is_pinned_form(pinned: &str, tag: &str) -> bool {
     pinned.parse::<ImageRef>().is_ok_and(|pinned| tag.parse::<ImageRef>().is_ok_and(|tag| ImageRef { digest: None, ..pinned } == tag))
 }
 
+/// Returns whether a service runs an image under another name than its own, as it does after a promotion.
+fn is_other_repository(current: &str, own: &str) -> bool {
+    current.parse::<ImageRef>().ok().zip(own.parse::<ImageRef>().ok()).is_some_and(|(current, own)| current.repository != own.repository)
+}
+
 /// Creates the networks, secrets, configs and dependencies. No deployed service is changed.
 async fn deploy_missing(client: &Client, run: &Run, stack: &Stack) -> Result<(), Failure> {
     stack.services.iter().for_each(|service| print::status(&format!("deploying the dependency {}", service.spec.name)));
-    let options = PlanOptions { prune: false, resolve: Resolve::Changed, is_rollback: false };
+    let options = PlanOptions::new(false, Resolve::Changed);
     let deployment = DeployPlan::new(client, stack, options, &|_| ()).await?.apply("", &show).await?;
     let flags = WaitFlags::with_timeout(run.timeout);
     let display = WaitDisplay::new(&flags);

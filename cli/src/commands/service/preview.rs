@@ -3,8 +3,8 @@
 //! been modified since that preview.
 
 use clap::Args;
+use cluster_api::mask::mask_fields;
 use cluster_api::pb;
-use cluster_client::mask::mask_fields;
 use cluster_client::{Client, Exit, Failure, ServiceView};
 use cluster_types::ServiceSpec;
 

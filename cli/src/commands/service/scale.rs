@@ -28,6 +28,8 @@ pub(crate) struct Scale {
     #[arg(required = true, value_name = "SERVICE=REPLICAS", value_parser = parse_target)]
     targets: Vec<(String, u64)>,
     #[command(flatten)]
+    project: Project,
+    #[command(flatten)]
     note: MessageFlag,
     #[command(flatten)]
     checked: CheckedUpdateFlags,
@@ -45,9 +47,8 @@ pub(crate) fn parse_target(text: &str) -> Result<(String, u64), String> {
 impl Scale {
     /// Submits all updates, then waits concurrently for the accepted ones.
     pub(crate) async fn run(mut self, client: &Client) -> Result<(), Failure> {
-        let project = Project::default();
         for (reference, _) in &mut self.targets {
-            *reference = project.expand(client, reference).await;
+            *reference = self.project.expand(client, reference).await;
         }
         if self.checked.check_version.is_some() && self.targets.len() > 1 {
             return Err(Failure::usage("--check-version cannot be used with more than one service"));

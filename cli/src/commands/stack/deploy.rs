@@ -2,12 +2,16 @@
 //! the progress of `cluster_client::deploy`.
 
 use clap::Args;
-use cluster_api::pb::Resolve;
-use cluster_client::deploy::{DeployEvent, DeployPlan, PlanOptions, StackBuildEvent, build_images, request_overwrite, upload_images};
+use cluster_api::pb::{self, Resolve};
+use cluster_client::deploy::{
+    DeployEvent, DeployPlan, PlanOptions, StackBuildEvent, build_images, request_overwrite, upload_images, use_own_image_names,
+};
+use cluster_client::releases::StartedRelease;
 use cluster_client::{Client, Exit, Failure};
 use cluster_compose::stack::Stack;
 
 use super::files::ComposeFiles;
+use super::release::{ReleaseFlags, commit_of};
 use super::resolve::ResolveImage;
 use super::selection::{Application, Selection};
 use super::table;
@@ -31,12 +35,20 @@ Examples:
   cluster deploy -f compose.yaml -f compose.prod.yaml --yes
 
   # Deploy a second copy under another name
-  cluster deploy -p staging --env-file staging.env")]
+  cluster deploy -p staging --env-file staging.env
+
+  # Give production the exact images that staging runs
+  cluster deploy --from staging
+
+  # Deploy a pull request under its own URL for three days
+  cluster deploy --preview pr-42")]
 pub(crate) struct Deploy {
     #[command(flatten)]
     files: ComposeFiles,
     #[command(flatten)]
     selection: Selection,
+    #[command(flatten)]
+    release: ReleaseFlags,
     #[command(flatten)]
     how: DeployOptions,
 }
@@ -58,7 +70,13 @@ pub(crate) struct DeployOptions {
     /// Do not prompt for confirmation
     #[arg(short, long)]
     yes: bool,
-    /// Reason for the change, recorded in the services' history
+    /// Leave a release that fails as it is, instead of returning all of its services
+    #[arg(long)]
+    no_rollback: bool,
+    /// Commit to record in the history [default: the one that the project's directory has checked out]
+    #[arg(long, value_name = "ID")]
+    commit: Option<String>,
+    /// Reason for the change, recorded in the history [default: the subject of the commit]
     #[arg(short, long, value_name = "TEXT", default_value = "", hide_default_value = true)]
     message: String,
     #[command(flatten)]
@@ -80,70 +98,126 @@ pub(crate) struct Settings {
     /// The replica counts that override manual scaling, by service name.
     pub(crate) scale: Vec<(String, u64)>,
     pub(crate) is_rollback: bool,
+    /// Whether the managers undo the release if it fails.
+    pub(crate) may_undo: bool,
+    pub(crate) commit: Option<String>,
+    pub(crate) release: ReleaseFlags,
     pub(crate) wait: WaitFlags,
 }
 
 impl Settings {
     /// Returns the settings of a deploy that prunes nothing.
     pub(crate) fn new(wait: WaitFlags) -> Self {
-        let (resolve, message, scale, overwrite) = (Resolve::Always, String::new(), Vec::new(), Vec::new());
-        Self { prune: false, no_build: false, overwrite, resolve, yes: false, message, recreate: false, scale, is_rollback: false, wait }
+        Self {
+            prune: false,
+            no_build: false,
+            overwrite: Vec::new(),
+            resolve: Resolve::Always,
+            yes: false,
+            message: String::new(),
+            recreate: false,
+            scale: Vec::new(),
+            is_rollback: false,
+            may_undo: true,
+            commit: None,
+            release: ReleaseFlags::default(),
+            wait,
+        }
     }
 }
 
 impl From<DeployOptions> for Settings {
-    fn from(DeployOptions { no_prune, no_build, overwrite, resolve, yes, message, wait }: DeployOptions) -> Self {
-        Self { prune: !no_prune, no_build, overwrite, resolve: resolve.mode(), yes, message, ..Self::new(wait) }
+    fn from(DeployOptions { no_prune, no_build, overwrite, resolve, yes, no_rollback, commit, message, wait }: DeployOptions) -> Self {
+        Self {
+            prune: !no_prune,
+            no_build,
+            overwrite,
+            resolve: resolve.mode(),
+            yes,
+            may_undo: !no_rollback,
+            commit,
+            message,
+            ..Self::new(wait)
+        }
     }
 }
 
 impl Deploy {
     /// Deploys the selected services of the Compose files.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
-        deploy(client, self.selection.load(client, self.files).await?, &self.how.into()).await
+        let application = self.selection.load(client, self.files.with_preview(self.release.preview_stack())).await?;
+        deploy(client, application, &Settings { release: self.release, ..self.how.into() }).await
     }
 }
 
 /// Builds the images, shows the plan, asks for confirmation on a terminal, applies the plan and
 /// waits for the services.
 pub(crate) async fn deploy(client: &Client, mut application: Application, how: &Settings) -> Result<(), Failure> {
-    if how.no_build {
+    if how.no_build || how.release.promotes() {
         application.stack.services.iter_mut().for_each(|service| service.build = None);
     }
     request_overwrite(&mut application.stack, &how.overwrite)?;
     build(client, &mut application.stack).await?;
-    let stack = &application.stack;
-    let options = PlanOptions { prune: how.prune && !application.is_partial, resolve: how.resolve, is_rollback: how.is_rollback };
+    let (commit, subject) = how.commit.clone().map_or_else(|| commit_of(&application.directory), |commit| (commit, String::new()));
+    let (stack, message) = (&application.stack, if how.message.is_empty() && !how.release.promotes() { &subject } else { &how.message });
+    let release = pb::ReleaseOptions { commit, may_undo: how.may_undo, ..how.release.options(&application) };
+    let options = PlanOptions { prune: how.prune && !application.is_partial, resolve: how.resolve, is_rollback: how.is_rollback, release };
     let plan = DeployPlan::new(client, stack, options, &show).await?;
     let planned = application.masked(&plan);
-    print::status(render::plan(&stack.name, &planned).trim_end());
-    planned.warnings.iter().for_each(|warning| show(DeployEvent::Warning(warning)));
-    let has_steps = !planned.steps.is_empty();
-    if has_steps && !how.yes && terminal::stdin_is_terminal() && !terminal::confirm(client, "Continue?")? {
-        let what = if how.is_rollback { "rollback canceled" } else { "deploy canceled" };
-        return Err(Failure::usage(what).exit(Exit::Error).note("Nothing was changed."));
-    }
-    let mut deployment = plan.apply(&how.message, &show).await?;
+    confirm(client, &stack.name, &planned, (how.yes, if how.is_rollback { "rollback" } else { "deploy" }))?;
+    let mut deployment = plan.apply(message, &show).await?;
     for (name, replicas) in &how.scale {
-        deployment.scale(name, *replicas, &how.message).await?;
+        deployment.scale(name, *replicas, message).await?;
     }
     if how.recreate {
-        deployment.recreate(&how.message).await?;
+        deployment.recreate(message).await?;
     }
+    let number = deployment.release();
     if how.wait.detached() {
-        return deployment.detach(&show).await;
+        number.iter().for_each(|number| print::status(&format!("release {number} of {} has begun", stack.name)));
+        deployment.detach(&show).await?;
+        return if stack.preview_of.is_some() { table::show_urls(client, &stack.name).await } else { Ok(()) };
     }
     let display = WaitDisplay::new(&how.wait);
     display.until_interrupted(deployment.wait(how.wait.timeout(), &|event| display.show(event))).await?;
     deployment.report_skipped_edits(&show).await?;
     deployment.prune(&show).await?;
-    if has_steps { table::show(client, &stack.name, &ListFlags::default()).await } else { table::show_problems(client, &stack.name).await }
+    number.iter().for_each(|number| print::status(&format!("{} runs release {number}", stack.name)));
+    match planned.steps.is_empty() {
+        _ if stack.preview_of.is_some() => table::show_urls(client, &stack.name).await,
+        true => table::show_problems(client, &stack.name).await,
+        false => table::show(client, &stack.name, &ListFlags::default()).await,
+    }
+}
+
+/// Shows a plan and, on a terminal, asks for confirmation unless the user has said `yes`.
+pub(crate) fn confirm(client: &Client, stack: &str, planned: &pb::DeployStackResponse, (yes, action): (bool, &str)) -> Result<(), Failure> {
+    print::status(render::plan(stack, planned).trim_end());
+    planned.notes.iter().for_each(|note| print::status(&format!("note: {note}")));
+    planned.warnings.iter().for_each(|warning| show(DeployEvent::Warning(warning)));
+    if !planned.steps.is_empty() && !yes && terminal::stdin_is_terminal() && !terminal::confirm(client, "Continue?")? {
+        return Err(Failure::usage(format!("{action} canceled")).exit(Exit::Error).note("Nothing was changed."));
+    }
+    Ok(())
+}
+
+/// Waits for a release that needed no Compose files.
+pub(crate) async fn follow(stack: &str, release: &StartedRelease, flags: &WaitFlags) -> Result<(), Failure> {
+    if release.number > 0 && !flags.detached() {
+        let display = WaitDisplay::new(flags);
+        display.until_interrupted(release.wait(flags.timeout(), &|event| display.show(event))).await?;
+        print::status(&format!("{stack} runs release {}", release.number));
+    } else if release.number > 0 {
+        print::status(&format!("release {} of {stack} has begun", release.number));
+    }
+    Ok(())
 }
 
 /// Builds the images of the services that have a `build` section, uploads large local files, and
 /// shows the progress.
 pub(crate) async fn build(client: &Client, stack: &mut Stack) -> Result<(), Failure> {
     let mut printer = ProgressPrinter::new(Progress::Auto, false);
+    use_own_image_names(client, stack).await?;
     build_images(client, stack, |event| show_build(&mut printer, event)).await?;
     upload_images(client, stack, |path| print::status(&format!("uploading {path}"))).await
 }

@@ -3,10 +3,11 @@
 use clap::Args;
 use cluster_api::pb;
 use cluster_client::deploy::{plan_removal, remove_stack, remove_volumes, volumes_to_remove};
-use cluster_client::{Client, Exit, Failure, Resource as _, VolumeView};
+use cluster_client::{Client, Exit, Failure, Resource as _, VolumeView, releases};
 
 use super::deploy::show;
 use super::files::ComposeFiles;
+use super::release::stack_of_preview;
 use crate::render::stack as render;
 use crate::{print, terminal};
 
@@ -18,13 +19,19 @@ Examples:
   cluster down
 
   # Remove the staging copy and delete its data
-  cluster down -p staging --volumes")]
+  cluster down -p staging --volumes
+
+  # Remove a preview with its data
+  cluster down --preview pr-42")]
 pub(crate) struct Down {
     #[command(flatten)]
     files: ComposeFiles,
     /// Also remove the stack's volumes and their data
     #[arg(short, long)]
     volumes: bool,
+    /// Remove this preview with its data; one that does not exist is no error
+    #[arg(long, value_name = "NAME", allow_hyphen_values = true, value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    preview: Option<String>,
     /// Do not prompt for confirmation
     #[arg(short, long)]
     yes: bool,
@@ -33,11 +40,27 @@ pub(crate) struct Down {
 impl Down {
     /// Removes the stack that the Compose files define.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
-        let project = self.files.load()?.project;
+        if let Some(preview) = &self.preview {
+            return close(client, &stack_of_preview(preview)).await;
+        }
+        let project = self.files.in_cluster(client).await?.load()?.project;
         let volumes = if self.volumes { volumes_to_remove(client, &project).await? } else { Vec::new() };
         remove(client, &project.name, &volumes, self.yes).await?;
         remove_volumes(client, &project.name, &volumes, &show).await
     }
+}
+
+/// A pipeline closes the preview of a pull request whether or not it has expired.
+async fn close(client: &Client, name: &str) -> Result<(), Failure> {
+    if releases::previews(client).await?.iter().any(|preview| preview.name == name) {
+        releases::close_preview(client, name, true).await?;
+        print::status(&format!("removed the preview {name} with its data"));
+    } else if super::table::stack_services(client, name).await?.is_empty() {
+        print::status(&format!("ok  nothing to do: there is no preview {name}"));
+    } else {
+        return Err(Failure::usage(format!("{name} is not a preview")).exit(Exit::Error).note("Nothing was changed."));
+    }
+    Ok(())
 }
 
 /// Shows the plan, asks for confirmation on a terminal, removes the stack and waits until it is

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
-use cluster_client::{Client, Failure, ServiceView};
+use cluster_client::{Client, Failure, ServiceView, releases, variables};
 use cluster_compose::model::Service;
 use cluster_compose::stack::{service_name, stack_beside};
-use cluster_compose::{Diagnostic, Diagnostics, FileSystem, LoadRequest, LoadedProject, load};
+use cluster_compose::{Diagnostic, Diagnostics, FileSystem, LoadRequest, LoadedProject, StoredVariables, load};
 
 use super::disk::LocalDisk;
 use super::selection::Application;
@@ -35,6 +35,12 @@ pub(crate) struct ComposeFiles {
     /// Whether to omit the notes about the conversion.
     #[arg(skip)]
     is_quiet: bool,
+    /// The name of the preview as which the project is loaded.
+    #[arg(skip)]
+    preview: Option<String>,
+    /// The variables that the cluster stores, by stack.
+    #[arg(skip)]
+    stored: BTreeMap<String, StoredVariables>,
 }
 
 impl ComposeFiles {
@@ -48,6 +54,22 @@ impl ComposeFiles {
         Self { is_quiet: true, ..self }
     }
 
+    /// Loads the project as the preview with this name, if there is one.
+    pub(crate) fn with_preview(self, preview: Option<String>) -> Self {
+        Self { preview, ..self }
+    }
+
+    /// Fetches the stored variables. If `-p` names a preview, the project is loaded as that preview, which must
+    /// never get the project's own variables or volumes.
+    pub(crate) async fn in_cluster(mut self, client: &Client) -> Result<Self, Failure> {
+        self.stored = variables::for_loading(client).await?;
+        let previews = if self.project_name.is_some() && self.preview.is_none() { releases::previews(client).await? } else { Vec::new() };
+        if let Some(found) = previews.into_iter().find(|preview| Some(&preview.name) == self.project_name.as_ref()) {
+            (self.project_name, self.preview) = (Some(found.content.project), Some(found.name));
+        }
+        Ok(self)
+    }
+
     /// Returns whether a flag selects the project.
     pub(crate) fn is_explicit(&self) -> bool {
         !self.file.is_empty() || !self.env_file.is_empty() || self.project_name.is_some() || self.project_directory.is_some()
@@ -55,8 +77,10 @@ impl ComposeFiles {
 
     /// Loads the project of the current directory, without printing anything or reading stdin.
     pub(crate) fn outline() -> Result<Outline, Failure> {
-        let project = Self::default().read(Vec::new(), &WithoutStdin)?.project;
-        Ok(Outline { keys: project.services.keys().chain(project.disabled.keys()).cloned().collect(), name: project.name })
+        // The files may need stored variables, which do not affect the names.
+        let (name, keys) =
+            cluster_compose::outline(&Self::default().request(Vec::new())?, &WithoutStdin).map_err(|problems| failure(&problems))?;
+        Ok(Outline { name, keys })
     }
 
     /// Loads the files and prints any warnings to stderr.
@@ -67,10 +91,14 @@ impl ComposeFiles {
     }
 
     fn read(self, services: Vec<String>, disk: &dyn FileSystem) -> Result<LoadedProject, Failure> {
+        load(&self.request(services)?, disk).map_err(|problems| failure(&problems))
+    }
+
+    fn request(self, services: Vec<String>) -> Result<LoadRequest, Failure> {
         let directory = std::env::current_dir()?.to_string_lossy().into_owned();
         let variables: BTreeMap<String, String> =
             std::env::vars_os().filter_map(|(key, value)| Some((key.into_string().ok()?, value.into_string().ok()?))).collect();
-        let request = LoadRequest {
+        Ok(LoadRequest {
             directory,
             files: self.file,
             project_directory: self.project_directory,
@@ -80,29 +108,31 @@ impl ComposeFiles {
             services,
             home: variables.get("HOME").cloned(),
             variables,
-        };
-        load(&request, disk).map_err(|problems| failure(&problems))
+            stored: self.stored,
+            preview: self.preview,
+        })
     }
 
     /// Loads the files and converts them to a stack. The profiles of the `wanted` services are
     /// activated. The other services are loaded too, because they affect how a service is converted.
     pub(crate) async fn application(self, client: &Client, wanted: &[String]) -> Result<Application, Failure> {
-        let mut loaded = self.clone().load()?;
+        let files = self.in_cluster(client).await?;
+        let mut loaded = files.clone().load()?;
         let project = &loaded.project;
         let keys = project.services.keys().chain(project.disabled.keys()).cloned().collect();
         let is_wanted = |key: &&String| wanted.contains(key) || wanted.contains(&service_name(&project.name, key));
         let inactive: Vec<&String> = project.disabled.keys().filter(is_wanted).collect();
         if !inactive.is_empty() {
             let services = project.services.keys().chain(inactive).cloned().collect();
-            loaded = self.clone().read(services, &WithoutStdin)?;
+            loaded = files.clone().read(services, &WithoutStdin)?;
         }
         let deployed = if loaded.project.disabled.is_empty() { Vec::new() } else { client.all::<ServiceView>().await? };
         let deployed: Vec<String> = deployed.iter().map(|view| view.name().to_owned()).collect();
         let stack = stack_beside(&loaded, &LocalDisk, &deployed).map_err(|problems| failure(&problems))?;
-        stack.notes.iter().filter(|_| !self.is_quiet).for_each(note);
+        stack.notes.iter().filter(|_| !files.is_quiet).for_each(note);
         let services = loaded.project.services.iter();
         let public_variables = services.map(|(key, service)| (service_name(&stack.name, key), inline_variables(service))).collect();
-        Ok(Application { stack, keys, is_partial: false, public_variables })
+        Ok(Application { stack, keys, is_partial: false, public_variables, directory: loaded.directory })
     }
 }
 

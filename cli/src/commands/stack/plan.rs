@@ -1,11 +1,12 @@
 //! `cluster plan`: previews the changes that a deploy would make.
 
 use clap::Args;
-use cluster_client::deploy::{DeployPlan, PlanOptions};
+use cluster_client::deploy::{DeployPlan, PlanOptions, use_own_image_names};
 use cluster_client::{Client, Failure};
 
 use super::deploy::show;
 use super::files::ComposeFiles;
+use super::release::ReleaseFlags;
 use super::resolve::ResolveImage;
 use super::selection::Selection;
 use crate::print;
@@ -30,13 +31,18 @@ pub(crate) struct Plan {
     no_prune: bool,
     #[command(flatten)]
     resolve: ResolveImage,
+    #[command(flatten)]
+    release: ReleaseFlags,
 }
 
 impl Plan {
     /// Prints the plan without changing anything.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
-        let application = self.selection.load(client, self.files).await?;
-        let options = PlanOptions { prune: !self.no_prune && !application.is_partial, resolve: self.resolve.mode(), is_rollback: false };
+        let mut application = self.selection.load(client, self.files.with_preview(self.release.preview_stack())).await?;
+        application.stack.services.iter_mut().filter(|_| self.release.promotes()).for_each(|service| service.build = None);
+        use_own_image_names(client, &mut application.stack).await?;
+        let release = self.release.options(&application);
+        let options = PlanOptions { release, ..PlanOptions::new(!self.no_prune && !application.is_partial, self.resolve.mode()) };
         let stack = &application.stack;
         let planned = &application.masked(&DeployPlan::new(client, stack, options, &show).await?);
         planned.warnings.iter().for_each(|warning| print::status(&format!("warning: {warning}")));

@@ -1,31 +1,45 @@
-//! `cluster stack rollback`: undoes the last deploy of a stack in one step.
-
-use std::collections::BTreeMap;
+//! `cluster rollback` and `cluster stack rollback`: return a whole stack to an earlier release.
 
 use clap::Args;
 use cluster_api::pb::Resolve;
 use cluster_client::deploy::{StackRollback, plan_rollback};
+use cluster_client::releases::{self, Derivation};
 use cluster_client::{Client, Exit, Failure};
 
-use super::deploy::{Settings, deploy};
+use super::deploy::{Settings, confirm, deploy, follow};
 use super::selection::Application;
 use crate::commands::service::message::MessageFlag;
 use crate::print;
 use crate::project::Project;
 use crate::watch::WaitFlags;
 
-/// Arguments of `cluster stack rollback`.
+/// Arguments of `cluster rollback`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Each service that the last deploy changed returns to its configuration from before that deploy.
+The services get the images, settings and configs of the earlier release. Data is not restored, \
+secrets and variables keep their current values, and no job runs again.
 
 Examples:
-  # Undo the last deploy of the Compose file in the current directory
-  cluster stack rollback")]
+  # Undo the last release of the application in the current directory
+  cluster rollback
+
+  # Return staging to release 41
+  cluster rollback -p staging --to 41")]
 pub(crate) struct Rollback {
-    /// Name of the stack [default: the stack of the Compose file in the current directory]
+    /// Name of the stack, as with -p
     #[arg(value_name = "STACK")]
     name: Option<String>,
+    #[command(flatten)]
+    project: Project,
+    /// Release to return to; see `cluster history` [default: the state before the last release]
+    #[arg(long, value_name = "RELEASE", value_parser = clap::value_parser!(u64).range(1..))]
+    to: Option<u64>,
+    /// Also restore the values that secrets and variables had then
+    #[arg(long)]
+    secrets: bool,
+    /// Run the jobs whose settings change, such as a migration
+    #[arg(long)]
+    run_jobs: bool,
     /// Do not prompt for confirmation
     #[arg(short, long)]
     yes: bool,
@@ -36,12 +50,23 @@ pub(crate) struct Rollback {
 }
 
 impl Rollback {
-    /// Deploys the earlier specs and waits for the services.
+    /// Shows the plan, applies it and waits for the services.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
-        let name = match self.name {
-            Some(name) => name,
-            None => Project::default().name().map_err(|failure| failure.fix("specify the stack: cluster stack rollback NAME"))?,
-        };
+        let name = self.project.name_or(self.name.clone())?;
+        if self.to.is_none() && releases::list(client, &name).await?.is_empty() {
+            return self.without_releases(client, name).await;
+        }
+        let rollback = Derivation::Rollback { to: self.to, restores_secrets: self.secrets, runs_jobs: self.run_jobs };
+        let planned = rollback.plan(client, &name).await?;
+        confirm(client, &name, &planned, (self.yes, "rollback"))?;
+        if planned.steps.is_empty() {
+            return Ok(());
+        }
+        follow(&name, &rollback.apply(client, &name, &planned, &self.note.message).await?, &self.wait).await
+    }
+
+    /// Deploys the earlier specs from the services' own histories, for a stack that an older version has deployed.
+    async fn without_releases(self, client: &Client, name: String) -> Result<(), Failure> {
         let StackRollback { stack, created, expired, has_undone } = plan_rollback(client, &name).await?;
         let is_undone = has_undone && expired.is_empty();
         let created =
@@ -65,7 +90,7 @@ impl Rollback {
         print::status("note: a rollback restores neither data, such as the effect of a migration, nor services that the deploy removed");
         let message = if self.note.message.is_empty() { "stack rollback".to_owned() } else { self.note.message };
         let settings = Settings { resolve: Resolve::Never, yes: self.yes, message, is_rollback: true, ..Settings::new(self.wait) };
-        let application = Application { stack, keys: Vec::new(), is_partial: true, public_variables: BTreeMap::new() };
+        let application = Application { is_partial: true, ..Application::new(stack) };
         deploy(client, application, &settings).await.map_err(|failure| match failure.exit {
             Exit::NotFound | Exit::Error => failure.fix("if the earlier version cannot be restored, deploy the earlier Compose file"),
             _ => failure,

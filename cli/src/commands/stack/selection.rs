@@ -32,6 +32,8 @@ pub(crate) struct Application {
     pub(crate) is_partial: bool,
     /// The variables whose values plans may show, by service name.
     pub(crate) public_variables: BTreeMap<String, BTreeSet<String>>,
+    /// The project's directory, or empty if the stack does not come from files.
+    pub(crate) directory: String,
 }
 
 impl Selection {
@@ -56,6 +58,20 @@ impl Selection {
 }
 
 impl Application {
+    /// Wraps a stack that does not come from local files.
+    pub(crate) fn new(stack: Stack) -> Self {
+        Self { stack, keys: Vec::new(), is_partial: false, public_variables: BTreeMap::new(), directory: String::new() }
+    }
+
+    /// Returns the variables whose values may be shown for every service that has them.
+    pub(crate) fn commonly_public_variables(&self) -> Vec<String> {
+        let is_public =
+            |service: &StackService, name: &str| self.public_variables.get(&service.spec.name).is_some_and(|names| names.contains(name));
+        let has = |service: &StackService, name: &str| service.spec.task.container.env.iter().any(|it| it.split('=').next() == Some(name));
+        let names = BTreeSet::from_iter(self.public_variables.values().flatten());
+        names.into_iter().filter(|name| self.stack.services.iter().all(|it| is_public(it, name) || !has(it, name))).cloned().collect()
+    }
+
     /// Finds a service by its key or by its name in the cluster.
     pub(crate) fn service(&self, name: &str) -> Result<&StackService, Failure> {
         let services = &self.stack.services;

@@ -1,9 +1,10 @@
 //! Lists the services of a stack.
 
 use cluster_client::{Client, Failure, ServiceView};
-use cluster_types::stack_of;
+use cluster_types::{Route, stack_of};
 
 use crate::commands::service::ls::{print_problems, print_services};
+use crate::print;
 use crate::render::output::ListFlags;
 
 /// Returns the services of a stack.
@@ -23,4 +24,13 @@ pub(crate) async fn show_problems(client: &Client, stack: &str) -> Result<(), Fa
     let services = client.for_supplementary_reads().all::<ServiceView>().await?;
     print_problems(services.iter().filter(|view| stack_of(&view.spec().labels) == Some(stack)), &ListFlags::default());
     Ok(())
+}
+
+/// Prints the URLs of a stack, the shortest first, for scripts to pass on.
+pub(super) async fn show_urls(client: &Client, stack: &str) -> Result<(), Failure> {
+    let services = stack_services(client, stack).await?;
+    let mut urls = Vec::from_iter(services.iter().flat_map(|view| &view.spec().routes).filter(|route| !route.is_internal).map(Route::url));
+    urls.sort_by_key(|url| (url.contains('*'), !url.starts_with("https:"), url.len(), url.clone()));
+    urls.dedup();
+    print::data(&urls.iter().map(|url| format!("{url}\n")).collect::<String>())
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use cluster_api::pb;
-use cluster_client::{Client, Failure, call_with_timeout, request_id};
+use cluster_client::{Client, Failure, call_with_timeout, request_id, settings};
 use cluster_types::AccessLevel;
 
 use crate::print;
@@ -15,6 +15,9 @@ use crate::print;
 Examples:
   # Create a token for a CI pipeline that expires after 90 days
   cluster token create --role deploy --ttl 90d ci > ci.token
+
+  # Create a token that reaches only staging and the previews of pull requests
+  cluster token create --role deploy --stack staging --stack 'pr-*' --domain '*.test.example.com' ci
 
   # Create a read-only token
   cluster token create --role read dashboard")]
@@ -28,6 +31,13 @@ pub(crate) struct Create {
     /// Lifetime of the token, such as 12h or 90d [default: until removed]
     #[arg(long, value_name = "DURATION", value_parser = humantime::parse_duration)]
     ttl: Option<Duration>,
+    /// Limit the token to this stack, or to those that match a pattern such as 'pr-*' [default: the whole cluster]
+    #[arg(long, value_name = "NAME")]
+    stack: Vec<String>,
+    /// Limit the host names that it may route to this one, or to those below '*.DOMAIN' [default: any that no
+    /// other stack routes]
+    #[arg(long, value_name = "HOST", requires = "stack")]
+    domain: Vec<String>,
 }
 
 impl Create {
@@ -35,7 +45,11 @@ impl Create {
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         let life_ms = self.ttl.map(|ttl| u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX));
         let (name, access) = (self.name, pb::Access::from(self.role).into());
-        let request = pb::CreateTokenRequest { name, access, life_ms, request_id: request_id() };
+        let limits = (!self.stack.is_empty()).then_some(pb::TokenLimits { stacks: self.stack, domains: self.domain });
+        if limits.is_some() {
+            settings::require_releases(client, "tokens that are limited to stacks").await?;
+        }
+        let request = pb::CreateTokenRequest { name, access, life_ms, request_id: request_id(), limits };
         let made = call_with_timeout(client.control().create_token(request)).await?;
         print::status(
             "This token is shown only once. To use it, run this on the client: \

@@ -33,7 +33,8 @@ impl Row for AlertView {
 }
 
 impl Row for ChannelView {
-    const HEADINGS: &'static [&'static str] = &["NAME", "TYPE", "HOST", "MIN SEVERITY", "STATUS"];
+    const HEADINGS: &'static [&'static str] = &["NAME", "TYPE", "HOST", "MIN SEVERITY", "STACKS", "EVENTS", "STATUS"];
+    const OPTIONAL: &'static [&'static str] = &["STACKS", "EVENTS"];
     const ELASTIC: &'static str = "STATUS";
 
     fn id(&self) -> String {
@@ -45,7 +46,8 @@ impl Row for ChannelView {
         let failing =
             |since| format!("failing for {}: {}", age::humanize(age::now().since(Timestamp(since))).to_lowercase(), channel.failure);
         let status = channel.failing_since_ms.map_or_else(|| "ok".to_owned(), failing);
-        vec![self.name.clone(), channel.kind, channel.host, channel.min_severity, status]
+        let events = if channel.events == ["alert"] { String::new() } else { channel.events.join(", ") };
+        vec![self.name.clone(), channel.kind, channel.host, channel.min_severity, channel.stacks.join(", "), events, status]
     }
 
     fn json(&self) -> Value {

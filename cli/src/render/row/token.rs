@@ -8,7 +8,8 @@ use super::{Row, short_id};
 use crate::render::age;
 
 impl Row for TokenView {
-    const HEADINGS: &'static [&'static str] = &["ID", "NAME", "ROLE", "CREATED", "EXPIRES"];
+    const HEADINGS: &'static [&'static str] = &["ID", "NAME", "ROLE", "CREATED", "EXPIRES", "STACKS", "DOMAINS"];
+    const OPTIONAL: &'static [&'static str] = &["STACKS", "DOMAINS"];
 
     fn id(&self) -> String {
         self.named.id.to_string()
@@ -19,7 +20,8 @@ impl Row for TokenView {
         let ends = |end: Timestamp| if end <= now { "expired".to_owned() } else { format!("in {}", age::humanize(end.since(now))) };
         let ends = self.permit.expires.map_or_else(|| "when removed".to_owned(), ends);
         let created = age::ago(self.named.meta.created, now);
-        vec![short_id(&self.id(), no_trunc), self.name().to_owned(), self.permit.access.to_string(), created, ends]
+        let (stacks, domains) = self.permit.limits.as_ref().map(|it| (it.stacks.join(", "), it.domains.join(", "))).unwrap_or_default();
+        vec![short_id(&self.id(), no_trunc), self.name().to_owned(), self.permit.access.to_string(), created, ends, stacks, domains]
     }
 
     fn json(&self) -> Value {
@@ -29,6 +31,8 @@ impl Row for TokenView {
             "Role": self.permit.access,
             "CreatedAt": rfc3339(self.named.meta.created),
             "ExpiresAt": self.permit.expires.map(rfc3339),
+            "Stacks": self.permit.limits.as_ref().map(|limits| &limits.stacks),
+            "Domains": self.permit.limits.as_ref().map(|limits| &limits.domains),
         })
     }
 }

@@ -23,6 +23,8 @@ pub struct ImageBuilder<'a> {
     service: BuildService,
     /// The node, unless it is the daemon that the client is connected to.
     node: Option<Node>,
+    /// The stack whose images are built, or empty.
+    stack: String,
 }
 
 /// A gRPC service that runs builds.
@@ -40,7 +42,7 @@ impl<'a> ImageBuilder<'a> {
     #[compile_once]
     pub async fn connect(client: &'a Client) -> Result<Self, Failure> {
         if let Ok(daemon) = client.local() {
-            return Ok(Self { client, service: BuildService::Daemon(daemon), node: None });
+            return Ok(Self { client, service: BuildService::Daemon(daemon), node: None, stack: String::new() });
         }
         let nodes = client.all::<NodeView>().await?.into_iter().map(|view| view.node);
         let Some(node) = default_node(nodes) else {
@@ -62,7 +64,12 @@ impl<'a> ImageBuilder<'a> {
             Err(failure) if failure.exit == Exit::Denied => BuildService::Sandboxed(sandboxed_builder(client, &id).await?),
             daemon => BuildService::Daemon(daemon?),
         };
-        Ok(Self { client, service, node: Some(node) })
+        Ok(Self { client, service, node: Some(node), stack: String::new() })
+    }
+
+    /// Records a stack in the tags of the images that it builds.
+    pub(crate) fn for_stack(self, stack: &str) -> Self {
+        Self { stack: stack.to_owned(), ..self }
     }
 
     /// Checks that `platform` matches the host on which the RUN instructions execute.
@@ -89,18 +96,18 @@ impl<'a> ImageBuilder<'a> {
         self.publish(layer::store(self.service.clone(), order, path, inside).await?, &names).await
     }
 
-    /// Returns the names that the client must set itself, because the builder's node may not.
+    /// Returns the names that the client must set itself, because the builder's node may not, or knows no stack.
     fn take_cluster_names(&self, order: &mut pb::BuildOrder) -> Result<Vec<ImageRef>, Failure> {
-        if self.node.is_none() {
-            return Ok(Vec::new());
+        let names = if self.node.is_none() && self.stack.is_empty() { Vec::new() } else { order.names.clone() };
+        if self.node.is_some() {
+            order.offered = std::mem::take(&mut order.names);
         }
-        order.offered = std::mem::take(&mut order.names);
-        order.offered.iter().map(|name| name.parse::<ImageRef>().map_err(|error| Failure::usage(error.to_string()))).collect()
+        names.iter().map(|name| name.parse::<ImageRef>().map_err(|error| Failure::usage(error.to_string()))).collect()
     }
 
     async fn publish(&self, image: pb::Image, names: &[ImageRef]) -> Result<pb::Image, Failure> {
         for name in names {
-            publish(self.client, name, &image.digest).await?;
+            publish(self.client, name, &image.digest, &self.stack).await?;
         }
         Ok(if self.node.is_none() { image } else { pb::Image { names: names.iter().map(ToString::to_string).collect(), ..image } })
     }
@@ -117,7 +124,7 @@ impl BuildService {
 }
 
 async fn sandboxed_builder(client: &Client, node: &str) -> Result<BuilderClient<Connection>, Failure> {
-    let stream = RelayStream::open(client, node, What::Build(pb::Build {})).await.map_err(|failure| match failure.exit {
+    let stream = RelayStream::open(client, node, What::Build(pb::Build::default())).await.map_err(|failure| match failure.exit {
         // An older manager does not know the request, and looks for a service with the node's ID.
         Exit::NotFound => Failure::usage("the managers are too old to build for a deploy token").fix("upgrade them: cluster upgrade FILE"),
         _ => failure,

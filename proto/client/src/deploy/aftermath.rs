@@ -49,7 +49,24 @@ fn is_suspect(view: &TaskView, goal: &WaitGoal) -> bool {
 }
 
 async fn last_lines(client: &Client, task: &TaskView) -> Option<String> {
-    let request = pb::LogsRequest { reference: task.task.id.to_string(), tail: Some(LOG_LINES), ..Default::default() };
+    read_lines(client, pb::LogsRequest { reference: task.task.id.to_string(), tail: Some(LOG_LINES), ..Default::default() }).await
+}
+
+/// Quotes what a service has logged since a time. The service may have been removed.
+pub(super) async fn last_output(client: &Client, service: &str, since_ms: u64) -> Option<String> {
+    let request = pb::LogsRequest {
+        reference: service.to_owned(),
+        tail: Some(LOG_LINES),
+        since_ms: Some(since_ms),
+        archives: true,
+        ..Default::default()
+    };
+    let lines = tokio::time::timeout(LOG_TIMEOUT, read_lines(client, request)).await.ok()??;
+    let lines = Vec::from_iter(lines.lines().skip(1));
+    Some(format!("the last output of {service}:\n{}", lines[lines.len().saturating_sub(usize::try_from(LOG_LINES).ok()?)..].join("\n")))
+}
+
+async fn read_lines(client: &Client, request: pb::LogsRequest) -> Option<String> {
     let (mut stream, mut lines) = (client.control().logs(request).await.ok()?.into_inner(), String::new());
     while let Ok(Some(response)) = stream.message().await {
         if let Some(pb::logs_response::Item::Line(line)) = response.item {

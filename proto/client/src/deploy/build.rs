@@ -36,7 +36,7 @@ pub async fn build_images(
     if stack.services.iter().all(|service| service.build.is_none()) {
         return Ok(());
     }
-    let builder = ImageBuilder::connect(client).await?;
+    let builder = ImageBuilder::connect(client).await?.for_stack(&stack.name);
     let mut done: Vec<(String, StackBuild, pb::Image)> = Vec::new();
     // The ID of each built image, by the key of its service.
     let mut images = BTreeMap::new();
@@ -63,6 +63,35 @@ pub async fn build_images(
         };
         images.insert(service.key.clone(), built.id);
         *name = ImageRef { digest: Some(built.digest), ..image }.familiar();
+    }
+    // Another stack's build may move the tag before the managers resolve it for the services that only name the image.
+    for image in stack.services.iter_mut().map(|service| &mut service.spec.task.container.image) {
+        if let Some(((.., built), parsed)) = done.iter().rfind(|(name, ..)| name == image).zip(image.parse::<ImageRef>().ok()) {
+            *image = ImageRef { digest: Some(built.digest.clone()), ..parsed }.familiar();
+        }
+    }
+    Ok(())
+}
+
+/// Names the images that a preview builds, or a stack with a token that is limited to stacks, after their
+/// services. Such a build may not set a tag that other stacks use.
+pub async fn use_own_image_names(client: &Client, stack: &mut Stack) -> Result<(), Failure> {
+    let is_built = stack.services.iter().any(|service| service.build.is_some());
+    if !is_built || stack.preview_of.is_none() && crate::settings::fetch(client).await?.limits.is_none() {
+        return Ok(());
+    }
+    let mut names = BTreeMap::new();
+    for service in &mut stack.services {
+        let Some(build) = &mut service.build else { continue };
+        build.build.tags.clear();
+        let original = std::mem::replace(&mut service.spec.task.container.image, service.spec.name.clone());
+        let (name, first) = names.entry(original).or_insert_with(|| (service.spec.name.clone(), build.clone()));
+        if first == build {
+            service.spec.task.container.image.clone_from(name);
+        }
+    }
+    for image in stack.services.iter_mut().filter(|service| service.build.is_none()).map(|service| &mut service.spec.task.container.image) {
+        *image = names.get(image).map_or(&*image, |(name, _)| name).clone();
     }
     Ok(())
 }

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use cluster_compose::stack::Stack;
 use cluster_diagnosis::FindingKind;
-use cluster_types::{ContainerSpec, ServiceSpec, ServiceState, TaskId, TaskState, Timestamp};
+use cluster_types::{ServiceState, TaskId, TaskState, Timestamp};
 
 use super::aftermath;
 use crate::wait::progress::{BACKGROUND_PERIOD, WaitGoal};
@@ -19,7 +19,7 @@ const PROBATION: Duration = Duration::from_secs(10);
 
 /// The services that a deploy changed, each with the tasks that had already exited before the
 /// deploy.
-pub(super) type Changed = BTreeMap<String, BTreeSet<TaskId>>;
+pub(crate) type Changed = BTreeMap<String, BTreeSet<TaskId>>;
 
 /// Waits for the services that the deploy changed or that are unhealthy. Then waits for any other
 /// services that became unhealthy in the meantime.
@@ -37,7 +37,7 @@ pub(super) async fn await_healthy(
     await_tasks(client, stack, changed, timeout, observer).await?;
     let current = services_of(client, stack).await?;
     let is_replaced =
-        |view: &&ServiceView| deployed.iter().any(|old| old.name() == view.name() && is_other_release(old.spec(), view.spec()));
+        |view: &&ServiceView| deployed.iter().any(|old| old.name() == view.name() && old.spec().is_other_release(view.spec()));
     if let Some(name) = current.iter().find(is_replaced).map(ServiceView::name) {
         let failure =
             Failure::new("E0305", format!("{name} does not run this release, because a rollback or another change has replaced it"));
@@ -52,12 +52,6 @@ async fn services_of(client: &Client, stack: &Stack) -> Result<Vec<ServiceView>,
     let mut views = client.all::<ServiceView>().await?;
     views.retain(|view| stack.services.iter().any(|service| service.spec.name == view.name()));
     Ok(views)
-}
-
-/// Scaling, a restart and a new version of a secret or config leave the release as it is.
-fn is_other_release(deployed: &ServiceSpec, current: &ServiceSpec) -> bool {
-    let container = ContainerSpec { values: deployed.task.container.values.clone(), ..current.task.container.clone() };
-    (&container, &current.routes, &current.ports) != (&deployed.task.container, &deployed.routes, &deployed.ports)
 }
 
 async fn await_tasks(

@@ -30,7 +30,11 @@ pub async fn upload_images(client: &Client, stack: &mut Stack, on_start: impl Fn
             continue;
         }
         on_start(&upload.source);
-        let image = ImageBuilder::connect(client).await?.store_files(Path::new(path), Path::new(IMAGE_PATH), &upload.image).await?;
+        let image = ImageBuilder::connect(client)
+            .await?
+            .for_stack(&stack.name)
+            .store_files(Path::new(path), Path::new(IMAGE_PATH), &upload.image)
+            .await?;
         upload.image = format!("{}@{}", upload.image, image.digest);
         stored.push(upload.clone());
     }

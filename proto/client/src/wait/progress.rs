@@ -302,6 +302,13 @@ impl Progress {
                 format!("{name} is next scheduled to run at {}", rfc3339(service.job.as_ref()?.next?)),
                 Some(format!("run it now: cluster service restart {name}")),
             ),
+            // A job that has failed is restored when its release is undone.
+            RolloutOutcome::JobCompleted if service.is_restored_job() && !step.ended.is_empty() => {
+                WaitOutcome::Failed(summary::run_failed(name, step))
+            }
+            RolloutOutcome::JobCompleted if service.is_restored_job() => {
+                WaitOutcome::Finished(format!("{name} is restored without a run"), None)
+            }
             RolloutOutcome::JobCompleted => {
                 WaitOutcome::Finished(format!("{name} has completed {0}/{0} after {1}", step.goal, format_elapsed(elapsed)), None)
             }

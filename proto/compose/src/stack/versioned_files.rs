@@ -3,7 +3,7 @@
 use cluster_types::{FileKind, FileMount};
 
 use super::{Converter, LocalEntry, StackFile};
-use crate::model::{FileReference, Project, Service, StringMap};
+use crate::model::{FileReference, Project, Secret, Service, StringMap};
 
 /// The fields that secrets and configs have in common.
 struct FileDefinition<'a> {
@@ -26,9 +26,10 @@ fn is_build_only(project: &Project, key: &str) -> bool {
 impl Converter<'_> {
     /// Reads all secrets and configs that are not external.
     pub(super) fn secrets_and_configs(&mut self) {
-        let project = &self.loaded.project;
+        let (project, stored) = (&self.loaded.project, &self.loaded.stored);
+        let is_written = |secret: &Secret| !secret.external && stored.secret_of(&secret.environment).is_none();
         let secrets =
-            project.secrets.iter().filter(|(key, secret)| !secret.external && !is_build_only(project, key)).map(|(key, secret)| {
+            project.secrets.iter().filter(|(key, secret)| is_written(secret) && !is_build_only(project, key)).map(|(key, secret)| {
                 FileDefinition {
                     kind: FileKind::Secret,
                     key,
@@ -102,7 +103,10 @@ impl Converter<'_> {
     pub(super) fn file_mount(&mut self, path: &str, kind: FileKind, reference: &FileReference) -> Option<FileMount> {
         let project = &self.loaded.project;
         let name = match kind {
-            FileKind::Secret => project.secrets.get(&reference.source).map(|secret| secret.name.clone()),
+            FileKind::Secret => project
+                .secrets
+                .get(&reference.source)
+                .map(|it| self.loaded.stored.secret_of(&it.environment).unwrap_or_else(|| it.name.clone())),
             FileKind::Config => project.configs.get(&reference.source).map(|config| config.name.clone()),
         }?;
         let target = if reference.target.is_empty() { &reference.source } else { &reference.target };

@@ -151,10 +151,10 @@ fn a_rollback_undoes_exactly_the_last_deploy() {
     shop.ok("deploy --profile tools");
     shop.ok("restart Order_DB web");
     let rollback = shop.ok("stack rollback");
-    assert!(rollback.stderr.contains("shop-debug stays"), "{}", rollback.text());
-    assert_eq!(shop.images(), "debug:3 db:2 web:1 worker:1");
+    assert!(rollback.stderr.contains("- service shop-debug"), "{}", rollback.text());
+    assert_eq!(shop.images(), "db:2 web:1 worker:1");
     assert!(shop.ok("stack rollback shop").stderr.contains("already been rolled back"));
-    assert_eq!(shop.images(), "debug:3 db:2 web:1 worker:1");
+    assert_eq!(shop.images(), "db:2 web:1 worker:1");
 }
 
 #[test]
@@ -179,7 +179,7 @@ fn a_failed_deploy_ends_with_what_is_serving() {
     shop.write("compose.yaml", &SHOP.replace("worker:1", "fake/unstartable"));
     let rolled_back = shop.try_run("deploy worker.v2");
     assert_eq!(rolled_back.code, 8, "{}", rolled_back.text());
-    assert!(rolled_back.stderr.ends_with("For shop-worker-v2, the previous version is still serving.\n"), "{}", rolled_back.text());
+    assert!(rolled_back.stderr.ends_with("The previous version is serving.\n"), "{}", rolled_back.text());
     shop.write("compose.yaml", "{name: shop, services: {seed: {image: fake/exit-7, restart: 'no'}}}");
     let failed = shop.try_run("deploy seed");
     assert!(failed.code == 7 && failed.stderr.ends_with("Nothing of shop-seed is running.\n"), "{}", failed.text());

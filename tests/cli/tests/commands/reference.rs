@@ -47,7 +47,7 @@ fn without_global_options(help: &str) -> String {
 }
 
 fn describe(path: &[String], page: &mut String) {
-    let arguments: Vec<&str> = path.iter().map(String::as_str).chain(["--help"]).collect();
+    let arguments: Vec<&str> = path.iter().map(String::as_str).chain([if path.is_empty() { "--help-all" } else { "--help" }]).collect();
     let help = run(&arguments).stdout.lines().map(str::trim_end).collect::<Vec<_>>().join("\n");
     let shown = if path.is_empty() { help.clone() } else { without_global_options(&help) };
     let _ = write!(page, "\n## {}\n\n```text\n{}\n```\n", format!("cluster {}", path.join(" ")).trim_end(), shown.trim());

@@ -232,8 +232,8 @@ fn help_for_a_resource_lists_its_subcommands() {
       -V, --version  Print version
 
     Global options:
-      -H <HOST>             Daemon or manager to connect to: unix:///PATH, ssh://USER@HOST or HOST:PORT [default:
-                            unix:///run/cluster/api.sock] [env: CLUSTER_HOST=]
+      -H <HOST>             Daemon or manager to connect to: unix:///PATH, ssh://USER@HOST or HOST:PORT[,HOST:PORT...]
+                            [default: unix:///run/cluster/api.sock] [env: CLUSTER_HOST=]
           --context <NAME>  Context to use instead of the current one [env: CLUSTER_CONTEXT=]
           --identity <DIR>  Daemon data directory with the node certificate for authenticating to a manager [default:
                             /var/lib/cluster] [env: CLUSTER_IDENTITY=]
@@ -253,6 +253,7 @@ fn help_for_a_subcommand_lists_its_flags() {
       <SERVICE=REPLICAS>...  Services and their new replica counts, such as web=5
 
     Options:
+      -p, --project-name <NAME>      Name of the stack [default: the stack of the Compose file in the current directory]
       -m, --message <TEXT>           Reason for the change, recorded in the service's history
           --dry-run                  Show what would change and where tasks would be placed, without applying anything
           --format <FORMAT>          Output format for --dry-run: table or json [env: CLUSTER_FORMAT=]
@@ -266,8 +267,8 @@ fn help_for_a_subcommand_lists_its_flags() {
       -q, --quiet               Do not show progress
 
     Global options:
-      -H <HOST>             Daemon or manager to connect to: unix:///PATH, ssh://USER@HOST or HOST:PORT [default:
-                            unix:///run/cluster/api.sock] [env: CLUSTER_HOST=]
+      -H <HOST>             Daemon or manager to connect to: unix:///PATH, ssh://USER@HOST or HOST:PORT[,HOST:PORT...]
+                            [default: unix:///run/cluster/api.sock] [env: CLUSTER_HOST=]
           --context <NAME>  Context to use instead of the current one [env: CLUSTER_CONTEXT=]
           --identity <DIR>  Daemon data directory with the node certificate for authenticating to a manager [default:
                             /var/lib/cluster] [env: CLUSTER_IDENTITY=]

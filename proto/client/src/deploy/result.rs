@@ -1,0 +1,124 @@
+//! Waits for the result of a release, which only the managers decide, and turns it into the result of the command.
+
+use std::time::Duration;
+
+use cluster_compose::stack::Stack;
+use cluster_types::release::ReleaseState;
+use tokio::time::Instant;
+
+use super::aftermath;
+use super::health::{Changed, await_healthy};
+use crate::releases::{self, ReleaseView};
+use crate::wait::WaitObserver;
+use crate::{Cause, Client, Exit, Failure, ServiceView};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How long the managers may take to agree that a release has failed.
+const DECISION_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Shows the progress of the stack's services, and then waits until the release has its result. Number 0 means
+/// that there is no release.
+pub(crate) async fn await_release(
+    client: &Client,
+    stack: &Stack,
+    (number, changed): (u64, Changed),
+    timeout: Option<Duration>,
+    observer: WaitObserver<'_>,
+) -> Result<(), Failure> {
+    let deadline = timeout.map(|timeout| Instant::now() + timeout);
+    let waited = await_healthy(client, stack, changed, timeout, observer).await;
+    if number == 0 {
+        return waited;
+    }
+    let Some(release) = await_result(client, (&stack.name, number), waited.is_err(), deadline).await? else { return waited };
+    let (name, pb) = (format!("release {} of {}", release.content.number, stack.name), &release.content);
+    let history = format!("see its state: cluster history -p {} {}", stack.name, pb.number);
+    match (release.state(), waited) {
+        (ReleaseState::Undone | ReleaseState::Undoing | ReleaseState::UndoFailed, waited) => {
+            Err(undone(client, &name, &release, waited.err()).await)
+        }
+        (ReleaseState::InProgress, Err(failure)) if pb.may_undo => {
+            Err(with_notes(failure, [format!("The managers undo {name} if it fails.")]))
+        }
+        (ReleaseState::InProgress, Ok(())) if !waits_for_user(client, &release).await? => {
+            let failure = Failure::new("E0303", format!("timed out: {name} has no result yet")).exit(Exit::Timeout);
+            Err(failure.fix(history).note("The release continues in the background."))
+        }
+        (ReleaseState::Failed, waited) => {
+            let failure = waited
+                .err()
+                .unwrap_or_else(|| Failure::new("E0301", format!("{name} has failed")).exit(Exit::Tasks).cause(pb.reason.clone()));
+            let failure =
+                if pb.may_undo { failure.fix(format!("return the whole stack: cluster rollback -p {}", stack.name)) } else { failure };
+            Err(with_notes(failure, pb.notes.clone()))
+        }
+        (_, waited) => waited,
+    }
+}
+
+/// Returns the release once it has a result, waits for a user, or the time is up. If a later release has taken
+/// its services over, that one decides.
+async fn await_result(
+    client: &Client,
+    (stack, mut number): (&str, u64),
+    has_failed: bool,
+    deadline: Option<Instant>,
+) -> Result<Option<ReleaseView>, Failure> {
+    let started = Instant::now();
+    loop {
+        let all = releases::list(client, stack).await?;
+        let Some(release) = all.iter().find(|release| release.content.number == number) else { return Ok(None) };
+        let is_late = deadline.is_some_and(|deadline| Instant::now() >= deadline);
+        let is_over = match release.state() {
+            ReleaseState::Superseded if !has_failed && all.iter().any(|later| later.content.number == number + 1) => {
+                number += 1;
+                continue;
+            }
+            ReleaseState::InProgress if has_failed => !release.content.may_undo || started.elapsed() >= DECISION_TIMEOUT,
+            ReleaseState::InProgress => waits_for_user(client, release).await?,
+            state => !state.is_open(),
+        };
+        if is_over || is_late {
+            return Ok(Some(release.clone()));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Returns whether a service of a release has canaries to promote, or an update to resume.
+async fn waits_for_user(client: &Client, release: &ReleaseView) -> Result<bool, Failure> {
+    let waits = |view: &ServiceView| {
+        view.service.update.as_ref().is_some_and(|it| it.state.is_waiting_for_user()) && !view.service.awaits_canary_analysis()
+    };
+    Ok(client.all::<ServiceView>().await?.iter().any(|view| release.content.changed.iter().any(|name| name == view.name()) && waits(view)))
+}
+
+/// Returns the error for a release that the managers have rolled back. `observed` is how its wait has ended.
+async fn undone(client: &Client, name: &str, release: &ReleaseView, observed: Option<Failure>) -> Failure {
+    let (content, stack) = (&release.content, &release.content.stack);
+    let (what, exit, state) = match release.state() {
+        ReleaseState::Undone => ("was rolled back", Exit::RolledBack, "The previous version is serving."),
+        ReleaseState::Undoing => ("is being rolled back", Exit::RolledBack, "The managers continue to restore the previous version."),
+        _ => ("could not be rolled back", Exit::Tasks, "The previous version is restored, but is not healthy."),
+    };
+    let mut failure =
+        Failure::new(if exit == Exit::Tasks { "E0301" } else { "E0305" }, format!("{name} {what}, because {} failed", content.service))
+            .exit(exit);
+    let is_about_cause = |observed: &Failure| observed.what.split([' ', ':', ',']).any(|word| word == content.service);
+    let details = observed.filter(is_about_cause).map(|observed| observed.causes).unwrap_or_default();
+    // What the wait has said about the service's present state is out of date.
+    let is_current = |cause: &Cause| !matches!(cause, Cause::Message(text) if text.starts_with("now: ") || *text == content.reason);
+    failure.causes = [Cause::Message(content.reason.clone())].into_iter().chain(details.into_iter().filter(is_current)).collect();
+    // Only a cause that quotes a container's output has several lines.
+    if !failure.causes.iter().any(|cause| matches!(cause, Cause::Message(text) if text.contains('\n'))) {
+        failure.causes.extend(aftermath::last_output(client, &content.service, release.created.0).await.map(Cause::Message));
+    }
+    let failure = failure.fix(format!("see what it changed: cluster history -p {stack} {}", content.number));
+    let failure = failure.fix(format!("read the logs: cluster logs {}", content.service));
+    with_notes(failure, [state.to_owned()].into_iter().chain(content.notes.clone()))
+}
+
+fn with_notes(mut failure: Failure, notes: impl IntoIterator<Item = String>) -> Failure {
+    let all = Vec::from_iter(failure.note.take().into_iter().chain(notes));
+    if all.is_empty() { failure } else { failure.note(all.join("\n")) }
+}
