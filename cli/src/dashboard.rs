@@ -12,9 +12,12 @@ mod live;
 mod login;
 mod oidc;
 mod pasted;
+mod plan;
 mod reads;
+mod requests;
 mod revisions;
 mod socket;
+mod stacks;
 mod team;
 mod terminal;
 
@@ -44,6 +47,8 @@ pub(crate) async fn serve(listener: TcpListener, login: Login) -> Result<(), Fai
         .route("/api/events", get(reads::events))
         .route("/api/why/{service}", get(reads::why))
         .route("/api/revisions/{service}", get(revisions::list))
+        .route("/api/changes/{stack}", get(stacks::compare))
+        .route("/api/requests/{service}", get(requests::search))
         .route("/api/socket", get(socket::open))
         .fallback(get(assets::get))
         .layer(DefaultBodyLimit::max(MAX_BODY_BYTES))

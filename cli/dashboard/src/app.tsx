@@ -11,29 +11,34 @@ import { LoginPage, logInFromUrl } from "./pages/login";
 import { LogsPage } from "./pages/logs";
 import { NodePage, NodesPage } from "./pages/nodes";
 import { OverviewPage } from "./pages/overview";
-import { RoutesPage } from "./pages/routes";
+import { RoutePage, RoutesPage } from "./pages/routes";
 import { SecretsPage } from "./pages/secrets";
 import { ServicePage } from "./pages/service";
-import { ServicesPage, StacksPage } from "./pages/services";
+import { ServicesPage } from "./pages/services";
+import { StackPage } from "./pages/stack";
+import { StacksPage } from "./pages/stacks";
 import { VolumePage, VolumesPage } from "./pages/volumes";
 import { path } from "./router";
 import { cluster, loginMethods, stayConnected } from "./state";
 import "./styles/app.css";
 
-const SECTIONS: (Section & { page: (name?: string) => VNode })[] = [
+const SECTIONS: (Section & { page: (name?: string, tab?: string) => VNode })[] = [
   { path: "", title: "Overview", page: () => <OverviewPage /> },
-  { path: "alerts", title: "Alerts", page: () => <AlertsPage /> },
-  { path: "events", title: "Events", page: () => <EventsPage /> },
-  { path: "logs", title: "Logs", page: (name) => <LogsPage name={name} /> },
+  {
+    path: "stacks",
+    title: "Stacks",
+    page: (name, tab) => (name ? <StackPage name={name} tab={tab} /> : <StacksPage />),
+  },
   {
     path: "services",
     title: "Services",
-    group: "Applications",
-    page: (name) => (name ? <ServicePage name={name} /> : <ServicesPage />),
+    page: (name, tab) => (name ? <ServicePage name={name} tab={tab} /> : <ServicesPage />),
   },
-  { path: "stacks", title: "Stacks", page: (name) => (name ? <ServicesPage stack={name} /> : <StacksPage />) },
-  { path: "routes", title: "Routes", page: () => <RoutesPage /> },
+  { path: "routes", title: "Routes", page: (name) => (name ? <RoutePage name={name} /> : <RoutesPage />) },
   { path: "deploy", title: "Deploy", role: "deploy", page: () => <DeployPage /> },
+  { path: "alerts", title: "Alerts", group: "Monitoring", page: () => <AlertsPage /> },
+  { path: "events", title: "Events", page: () => <EventsPage /> },
+  { path: "logs", title: "Logs", page: (name) => <LogsPage name={name} /> },
   {
     path: "nodes",
     title: "Nodes",
@@ -47,8 +52,10 @@ const SECTIONS: (Section & { page: (name?: string) => VNode })[] = [
 
 function App(): VNode {
   if (loginMethods.value) return <LoginPage methods={loginMethods.value} />;
-  const [first = "", name] = path.value;
-  const page = SECTIONS.find((section) => section.path === first)?.page(name) ?? <Empty>There is no such page.</Empty>;
+  const [first = "", name, tab] = path.value;
+  const page = SECTIONS.find((section) => section.path === first)?.page(name, tab) ?? (
+    <Empty>There is no such page.</Empty>
+  );
   return (
     <Shell sections={SECTIONS}>{cluster.value.Index > 0 ? page : <Empty>Connecting to the cluster…</Empty>}</Shell>
   );

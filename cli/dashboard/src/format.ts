@@ -40,9 +40,9 @@ export function time(at: number | string): string {
   return dateTime.format(new Date(at));
 }
 
-export function relative(at: string | null): string {
+export function relative(at: string | number | null): string {
   if (!at) return "never";
-  const offset = Date.parse(at) - Date.now();
+  const offset = new Date(at).getTime() - Date.now();
   const units = [
     ["day", DAY],
     ["hour", HOUR],
@@ -50,6 +50,11 @@ export function relative(at: string | null): string {
   ] as const;
   const [unit, length] = units.find(([, length]) => Math.abs(offset) >= 1.5 * length) ?? (["second", 1000] as const);
   return relativeTime.format(Math.round(offset / length), unit);
+}
+
+export function duration(milliseconds: number): string {
+  if (milliseconds < 2 * MINUTE) return seconds(milliseconds / 1000);
+  return milliseconds < 2 * HOUR ? `${count(milliseconds / MINUTE)} min` : `${count(milliseconds / HOUR)} h`;
 }
 
 export function sentence(text: string): string {

@@ -23,6 +23,7 @@ export function link(...segments: string[]): string {
 
 /** Returns the link to the page that shows an object of the type that problems and events name. */
 export function linkToObject(kind: string, name: string): string {
-  if (["service", "node", "volume"].includes(kind)) return link(`${kind}s`, name);
+  if (["service", "node", "volume", "stack"].includes(kind)) return link(`${kind}s`, name);
+  if (["release", "preview"].includes(kind)) return link("stacks", name, "releases");
   return link({ certificate: "routes", "backup-target": "volumes", channel: "alerts" }[kind] ?? "nodes");
 }

@@ -11,6 +11,8 @@ const ROLES: Role[] = ["read", "deploy", "operator"];
 export const cluster = signal<ClusterState>({
   Name: "",
   Role: "read",
+  Limits: null,
+  Stacks: {},
   Index: 0,
   IsStale: false,
   Problems: [],

@@ -11,6 +11,8 @@ export interface Problem {
   Details: string[];
   Output: string;
   Next: string;
+  /** The cause for each affected service. */
+  Affected: Record<string, string>;
 }
 
 export interface ClusterNode {
@@ -37,7 +39,75 @@ export interface Service {
   Scale: number | null;
   Version: number;
   Routes: string[];
+  /** The message of the current revision. */
+  Message: string | null;
+  Job?: { Schedule: string | null; TimeZone: string | null; NextAt: string | null; Runs: Run[] };
   Rollout?: { State: string; Message: string; Updated: number; Total: number };
+}
+
+export interface Run {
+  Number: number;
+  StartedAt: number;
+  EndedAt: number | null;
+  Result: string;
+}
+
+export interface Release {
+  Stack: string;
+  Number: number;
+  CreatedAt: string;
+  By: string;
+  Message: string;
+  Origin: string;
+  Commit: string;
+  Result: string;
+  FailedService: string;
+  Reason: string;
+  Notes: string[];
+  Changed: string[];
+  /** Only the list of a stack's releases has this key. */
+  Current?: boolean;
+}
+
+export interface StackRecord {
+  Latest?: Release;
+  /** The release that the stack runs. It is an earlier one if the latest was undone. */
+  Current?: Release | null;
+  Preview?: { Project: string; ExpiresAt: string; IsClosing: boolean };
+}
+
+export interface Change {
+  Field: string;
+  Before: string | null;
+  After: string | null;
+}
+
+export interface Step {
+  Action: "create" | "update" | "remove";
+  Kind: string;
+  Name: string;
+  Changes: Change[];
+}
+
+export interface Plan {
+  Origin: string;
+  Steps: Step[];
+  Notes: string[];
+  Warnings: string[];
+}
+
+export interface Volume {
+  Name: string;
+  Node: string;
+  Scope: string;
+  Labels: string;
+  Size: number | null;
+  Services: string[];
+  Standalone: boolean;
+  Found: boolean;
+  Missing: boolean;
+  LastBackup: string | null;
+  LastVerifiedBackup: string | null;
 }
 
 export interface Task {
@@ -53,6 +123,9 @@ export interface Task {
 export interface ClusterState {
   Name: string;
   Role: Role;
+  /** The stacks to which the token is limited, if it is. */
+  Limits: string[] | null;
+  Stacks: Record<string, StackRecord>;
   Index: number;
   IsStale: boolean;
   /** This is null if the managers are too old to report problems. */
@@ -92,6 +165,7 @@ export interface ClusterEvent {
   Action: string;
   Message: string;
   time: number;
+  timeNano: number;
   Actor: { Attributes: Record<string, string> };
 }
 

@@ -49,10 +49,20 @@ export function testAccess(page, link) {
     const CLUSTER_TOKEN = await cluster("token create --role read viewer");
     const reader = await open(await startDashboard({ CLUSTER_HOST: `${ADDRESS}:4740`, CLUSTER_TOKEN }));
     await see(reader, "Read access");
-    await visit(reader, "services/shop-web", "COLOR=***");
-    assert.equal(await reader.getByRole("button", { name: /Scale|Restart|Roll back|Terminal/ }).count(), 0);
+    for (const [path, text] of Object.entries({
+      "services/shop-web": "shop-web.1",
+      "services/shop-web/deployments": "COLOR=***",
+      "stacks/news/releases": "Launch the site",
+      "stacks/news/variables": "API_KEY",
+    })) {
+      await visit(reader, path, text);
+      const buttons = reader.getByRole("button", { name: /Scale|Restart|Roll back|Terminal|Promote|Add|Change$/ });
+      assert.equal(await buttons.count(), 0);
+    }
     const actions = [
       { type: "scale", service: "shop-web", replicas: 0 },
+      { type: "roll-back-stack", stack: "news" },
+      { type: "set-variable", stack: "news", name: "A", value: "1", plain: true },
       { type: "drain", node: "w1" },
       { type: "back-up", volume: "shop_data" },
       { type: "silence", target: "shop", hours: 1 },

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { it } from "node:test";
-import { cluster, inspect, list, press, see, until, visit } from "./lab.js";
+import { act, cluster, confirm, inspect, inspectBoth, list, press, see, until, visit } from "./lab.js";
 
 const service = async (name) => (await list(`service ls --filter name=${name}`))[0];
 const revisions = async () => (await list("service history shop-api")).length;
@@ -10,39 +10,35 @@ const revisions = async () => (await list("service history shop-api")).length;
 export function testActions(page) {
   const dialog = page.getByRole("dialog");
 
-  /** Confirms an action whose dialog shows `command`, and waits for its end. */
-  async function act(verb, command, amount) {
-    await press(page, verb);
-    if (amount) await dialog.getByRole("spinbutton").fill(amount);
-    await see(dialog, command);
-    await press(dialog, verb);
-    await until(async () => !(await dialog.isVisible()) || dialog.getByText("Done.").isVisible());
-    if (await dialog.isVisible()) await inspect(page, verb).then(() => press(dialog, "Close"));
-  }
-
   it("scales, restarts, rolls back, resumes and promotes", async () => {
-    await visit(page, "services/shop-api", "Revision 1");
-    await act("Scale", "cluster service scale shop-api=2", "2");
+    await visit(page, "services/shop-api", "shop-api.1");
+    await act(page, "Scale", "cluster service scale shop-api=2", { Replicas: "2" });
     await until(async () => (await service("shop-api")).Replicas === "2/2");
-    await see(page, /^Scale \d\d:/);
-    await act("Restart", "cluster service restart shop-api");
+    await see(page, /^Scale, \d\d:/);
+    await act(page, "Restart", "cluster service restart shop-api");
     assert.equal(await revisions(), 2);
-    await act("Roll back", "cluster service rollback shop-api");
+    await visit(page, "services/shop-api/deployments", "Revision 2");
+    await press(page, "Roll back");
+    await see(dialog, "Rollback to revision 1");
+    await confirm(page, "cluster service rollback --to 1 shop-api");
     await until(async () => (await service("shop-api")).State === "rolled back");
     await cluster("service update --canary 1 --env-add A=1 shop-api");
     await cluster("rollout pause shop-api");
-    await act("Resume", "cluster rollout resume shop-api");
+    await act(page, "Resume", "cluster rollout resume shop-api");
     await see(page, "1 of 2 replicas are updated");
     await inspect(page, "rollout");
-    await act("Promote", "cluster rollout promote shop-api");
+    await act(page, "Promote", "cluster rollout promote shop-api");
     await until(async () => (await service("shop-api")).State === "ok");
   });
 
   it("drains and activates a node", async () => {
+    await visit(page, "nodes/w1", "Tasks");
+    await press(page, "Drain");
+    await see(dialog, "shop-db cannot move");
     await visit(page, "nodes/w2", "Tasks");
-    await act("Drain", "cluster node drain w2");
+    await act(page, "Drain", "cluster node drain w2");
     await see(page, "No tasks should be running.");
-    await act("Activate", "--availability active w2");
+    await act(page, "Activate", "--availability active w2");
     assert((await list("node ls")).every((node) => node.Availability === "Active"));
   });
 
@@ -57,41 +53,68 @@ export function testActions(page) {
     await inspect(page, "terminal");
     await press(dialog, "Close");
     await visit(page, "volumes/shop_data", "peers");
-    await act("Back up", "cluster volume backup shop_data");
+    await act(page, "Back up", "cluster volume backup shop_data");
     await cluster("exec shop-db rm /data/note");
     await until(async () => (await page.locator("tbody tr").count()) === 2);
-    await act("Restore", "cluster volume restore --at");
+    await act(page, "Restore", "cluster volume restore --at");
     await until(async () => (await cluster("exec shop-db cat /data/note")) === "42x");
   });
 
   it("silences an alert and ends the silence", async () => {
     await visit(page, "alerts", "Service mailer");
-    await act("Silence", "cluster alerts silence --for 2h mailer", "2");
+    await inspectBoth(page, "alerts");
+    await act(
+      page.locator(".finding", { hasText: "Service mailer" }),
+      "Silence",
+      "cluster alerts silence --for 2h mailer",
+      { Hours: "2" },
+    );
     assert.deepEqual(
       (await list("alerts --filter name=mailer")).map((alert) => alert.State),
       ["silenced"],
     );
-    await act("End", "cluster alerts unsilence");
+    await act(page, "End", "cluster alerts unsilence");
     assert.deepEqual(await list("alerts silences"), []);
+  });
+
+  it("adds, tests and removes a channel, and rotates a secret", async () => {
+    await act(page, "Add channel", "cluster notify add --name chat", {
+      URL: "http://127.0.0.1:8000/chat",
+      Name: "chat",
+    });
+    const row = page.getByRole("row", { name: "chat" });
+    await act(row, "Test", "cluster notify test chat");
+    await act(row, "Remove", "cluster notify rm chat");
+    assert.deepEqual(
+      (await list("notify ls")).map((channel) => channel.Name),
+      ["on-call"],
+    );
+    await visit(page, "secrets", "api_key");
+    await act(page, "Rotate", "cluster secret update shop_api_key", { "New value": "private\nlines" });
+    await visit(page, "services/shop-api/deployments", "version 1 → version 2");
+    await inspect(page, "revisions");
+    await until(async () => (await cluster("exec shop-api cat /run/secrets/api_key")) === "private\nlines");
   });
 
   it("deploys a pasted file, but only with the plan that was shown", async () => {
     const plan = async (compose, text) => {
       await page.getByLabel("Compose file").fill(compose);
       await press(page, "Show plan");
-      await see(page.locator(".output, .notice"), text);
+      await see(page.locator(".steps, .notice"), text);
     };
     await visit(page, "deploy", "Stack name");
     await page.getByLabel("Stack name").fill("blog");
     await plan("services:\n  app:\n    imag: web", "imag");
     await inspect(page, "deploy-error");
-    await plan("services:\n  app:\n    image: web", "+ service blog-app");
+    await plan("services:\n  app:\n    image: web", "Create service blog-app");
     await cluster("service create --detach --name blog-old --replicas 0 --label com.docker.stack.namespace=blog web");
     await press(page, "Deploy");
     await see(page, "plan has changed");
     assert.equal(await service("blog-app"), undefined);
-    await plan("services:\n  app:\n    image: web", "- service blog-old");
+    await plan("services:\n  app:\n    image: web", "Remove service blog-old");
     await inspect(page, "deploy-plan");
+    assert(await page.getByRole("button", { name: "Deploy" }).isDisabled());
+    await page.getByLabel("Type blog to confirm").fill("blog");
     await press(page, "Deploy");
     await see(page, "1/1");
     assert.deepEqual(page.errors, []);

@@ -8,12 +8,14 @@ import { testAccess } from "./access.js";
 import { testActions } from "./actions.js";
 import { ADDRESS, LAB, SCREENSHOTS, browser, cluster, open, startDashboard } from "./lab.js";
 import { testPages } from "./pages.js";
+import { deployStacks, request, testStacks } from "./stacks.js";
 import { testTeam } from "./team.js";
 
 async function sendTraffic() {
   const options = { host: ADDRESS, headers: { host: "shop.example.com" }, rejectUnauthorized: false };
   for (;;) {
     get(options, (response) => response.resume()).on("error", () => {});
+    request("/");
     await sleep(SCREENSHOTS ? 70 + 30 * Math.sin(Date.now() / 25_000) : 1000, null, { ref: false });
   }
 }
@@ -24,7 +26,7 @@ createServer((_, response) => response.end())
   .unref();
 await cluster("notify add --name on-call http://127.0.0.1:8000");
 await cluster("backup-target create peers hosts --schedule never --verify never --passphrase-file", `${LAB}/ca.key`);
-await cluster("volume backup shop_data");
+await Promise.all([cluster("volume backup shop_data"), deployStacks()]);
 if (SCREENSHOTS) await sleep(170_000);
 await cluster("service update --env-add COLOR=private-red --limit-memory 64m shop-web -m", "limit the memory");
 if (SCREENSHOTS) await sleep(90_000);
@@ -39,7 +41,11 @@ const page = await open(link);
 describe("the dashboard", () => {
   testPages(page);
   testActions(page);
-  testTeam();
+  // Publishing mostly waits, and the two suites share no stack.
+  describe("side by side", { concurrency: true }, () => {
+    describe("published", { concurrency: false }, testTeam);
+    describe("stacks", { concurrency: false }, testStacks);
+  });
   testAccess(page, link);
   after(() => browser.close());
 });

@@ -25,7 +25,7 @@ export async function list(line) {
 }
 
 export async function until(check) {
-  for (const deadline = Date.now() + TIMEOUT_MS; !(await check().catch(() => false)); await sleep(300))
+  for (const deadline = Date.now() + TIMEOUT_MS; !(await check().catch(() => false)); await sleep(150))
     assert(Date.now() < deadline, `timed out: ${check}`);
 }
 
@@ -64,6 +64,24 @@ export async function open(url, prepare) {
 export const see = (scope, text) => scope.getByText(text).first().waitFor();
 export const press = (scope, name) => scope.getByRole("button", { name, exact: true }).first().click();
 
+/** Confirms an action whose dialog shows `command`, and waits for its end. `fields` has the texts to enter, by label. */
+export async function act(scope, verb, command, fields = {}) {
+  const page = scope.page?.() ?? scope;
+  const dialog = page.getByRole("dialog");
+  await press(scope, verb);
+  for (const [label, text] of Object.entries(fields)) await dialog.getByLabel(label).fill(text);
+  await confirm(page, command);
+}
+
+export async function confirm(page, command) {
+  const dialog = page.getByRole("dialog");
+  await see(dialog, command);
+  await dialog.locator("form > button").click();
+  await until(async () => !(await dialog.isVisible()) || dialog.getByText("Done.", { exact: true }).isVisible());
+  if (await dialog.isVisible())
+    await inspect(page, command.split(" ").slice(1, 3).join("-")).then(() => press(dialog, "Close"));
+}
+
 export async function visit(page, path, text) {
   await page.keyboard.press("Escape");
   await page.goto(new URL(`#/${path}`, page.url()).href);
@@ -85,6 +103,20 @@ export async function inspect(page, name) {
   );
   assert(await page.evaluate("document.documentElement.scrollWidth <= innerWidth"), `${name} is wider than the window`);
   assert.deepEqual(page.errors.splice(0), []);
+}
+
+/** Checks a page in the dark theme on a phone, and then in the light theme on a desktop. */
+export async function inspectBoth(page, name) {
+  await page.evaluate("localStorage.removeItem('theme')");
+  for (const [suffix, width, colorScheme] of [
+    ["-phone", 390, "dark"],
+    ["", 1360, "light"],
+  ]) {
+    await page.setViewportSize({ width, height: 860 });
+    await page.emulateMedia({ colorScheme });
+    await page.locator(`[data-theme=${colorScheme}]`).waitFor();
+    await inspect(page, name + suffix);
+  }
 }
 
 /** Sends a request as the page's user, and returns the first response. */

@@ -2,14 +2,13 @@
 
 import assert from "node:assert/strict";
 import { it } from "node:test";
-import { cluster, inspect, open, press, see, startDashboard, until, visit } from "./lab.js";
+import { cluster, inspect, inspectBoth, open, press, see, startDashboard, until, visit } from "./lab.js";
 
 const MARKUP = "<img/src=x/onerror=alert(1)><b>bold</b>";
 /** The text that shows that a page has loaded, by path. */
 const PAGES = {
   services: "shop-api",
   stacks: "https://shop.example.com",
-  "stacks/shop": "shop-db",
   routes: "Lab CA",
   nodes: "Leader",
   "nodes/w1": "Network",
@@ -22,8 +21,7 @@ const PAGES = {
   deploy: "Stack name",
   "services/shop-web": "Latency",
   "services/mailer": "keeps crashing",
-  alerts: "Service mailer",
-  "": "cannot connect to smtp:25",
+  "": "Service mailer",
 };
 
 export function testPages(page) {
@@ -41,16 +39,19 @@ export function testPages(page) {
       const name = path.replace("/", "-") || "overview";
       await visit(page, path, text);
       if (/^(services|nodes)\//.test(path)) await press(page, "5m");
-      for (const [suffix, width, colorScheme] of [
-        ["-phone", 390, "dark"],
-        ["", 1360, "light"],
-      ]) {
-        await page.setViewportSize({ width, height: 860 });
-        await page.emulateMedia({ colorScheme });
-        await page.locator(`[data-theme=${colorScheme}]`).waitFor();
-        await inspect(page, name + suffix);
-      }
+      await inspectBoth(page, name);
     }
+    await page.locator(".finding", { hasText: "mailer" }).locator("summary").click();
+    await see(page, "cannot connect to smtp:25");
+  });
+
+  it("has a menu on a phone", async () => {
+    await page.setViewportSize({ width: 390, height: 860 });
+    await press(page, "Menu");
+    await inspect(page, "menu");
+    await page.getByRole("link", { name: "Images" }).click();
+    await page.getByRole("link", { name: "Images" }).waitFor({ state: "hidden" });
+    await page.setViewportSize({ width: 1360, height: 860 });
   });
 
   it("shows a scale from the command line without a reload", async (test) => {
@@ -74,7 +75,7 @@ export function testPages(page) {
     await page.keyboard.press("Enter");
     await see(page, "Latency");
     const { x, y, width } = await page.locator(".u-over").first().boundingBox();
-    await page.mouse.move(x + width / 2, y + 20);
+    await page.mouse.move(x + 1, y + 20);
     await page.mouse.down();
     await page.mouse.move(x + width - 1, y + 20, { steps: 4 });
     await page.mouse.up();
@@ -94,7 +95,7 @@ export function testPages(page) {
     await page.getByLabel("Search the logs").fill("b.ld");
     await page.keyboard.press("Enter");
     await until(async () => (await page.locator(".logs div").count()) === 1);
-    for (const path of ["services/hostile", "nodes/w2", "events"]) {
+    for (const path of ["services/hostile/deployments", "services/hostile/settings", "nodes/w2", "events"]) {
       await visit(page, path, MARKUP);
       assert.equal(await page.locator("main img").count(), 0);
     }

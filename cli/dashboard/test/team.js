@@ -76,6 +76,7 @@ export function testTeam() {
     await until(async () => (await page.goto(ORIGIN)).ok());
     page.errors.length = 0;
     await see(page, "Access token");
+    await see(page, "cluster token create");
     await inspect(page, "login");
     const token = await cluster("token create --role operator admin");
     for (const [text, outcome] of [

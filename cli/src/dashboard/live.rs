@@ -5,14 +5,14 @@ use std::time::Duration;
 use cluster_api::pb::{self, logs_response::Item};
 use cluster_client::alerts::{self, problem_json};
 use cluster_client::{Client, Exit, Failure, LogReader, NodeView, ServiceView, TaskView, call_with_timeout, rfc3339};
-use cluster_types::stack_of;
+use cluster_types::{JobRun, JobStatus, stack_of};
 use futures::{FutureExt as _, StreamExt as _};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::User;
 use super::socket::Output;
+use super::{User, stacks};
 use crate::render::age;
 use crate::render::row::{Row as _, ServiceRow, service_state};
 
@@ -54,12 +54,13 @@ async fn state(user: &User) -> Result<Value, Failure> {
     let cluster = async { client.read(client.control().get_cluster(pb::GetClusterRequest {})).await };
     let backups =
         async { Ok(client.read(client.control().list_backup_problems(pb::ListBackupProblemsRequest {})).await.unwrap_or_default()) };
-    let (cluster, problems, backups, nodes, services, mut tasks) = tokio::try_join!(
+    let (cluster, problems, backups, nodes, services, stacks, mut tasks) = tokio::try_join!(
         cluster,
         alerts::problems(client),
         backups,
         client.all::<NodeView>(),
         client.all::<ServiceView>(),
+        stacks::summaries(client),
         client.tasks(pb::ListTasksRequest::default()),
     )?;
     TaskView::mark_unreachable(&mut tasks, &services);
@@ -68,6 +69,8 @@ async fn state(user: &User) -> Result<Value, Failure> {
     Ok(json!({
         "Name": cluster.name,
         "Role": user.role,
+        "Limits": cluster.limits.as_ref().map(|limits| &limits.stacks).filter(|stacks| !stacks.is_empty()),
+        "Stacks": stacks,
         "Index": cluster.log_index,
         "IsStale": client.exit() != Exit::Done,
         "Problems": problems.map(|listed| Vec::from_iter(listed.problems.iter().map(problem_json))),
@@ -95,11 +98,38 @@ fn service_json(view: ServiceView) -> Value {
     object["Scale"] = json!(view.spec().mode.tasks());
     object["Version"] = json!(view.service.spec_version.0);
     object["Routes"] = view.spec().routes.iter().map(|route| route.name()).collect();
+    object["Message"] = json!(view.service.history.last().map(|revision| &revision.author.message));
+    if view.spec().mode.is_job() {
+        let (schedule, job) = (view.spec().schedule.as_ref(), view.service.job.as_ref());
+        object["Job"] = json!({
+            "Schedule": schedule.map(|schedule| &schedule.cron),
+            "TimeZone": schedule.map(|schedule| &schedule.time_zone),
+            "NextAt": job.and_then(|job| job.next).map(rfc3339),
+            "Runs": job.map(runs_json).unwrap_or_default(),
+        });
+    }
     if let Some(update) = view.service.update.as_ref().filter(|update| !update.state.is_completed()) {
         object["Rollout"] =
             json!({ "State": update.state.as_str(), "Message": update.message, "Updated": view.updated, "Total": view.desired_tasks() });
     }
     object
+}
+
+/// Returns the runs of a job, the newest first.
+fn runs_json(job: &JobStatus) -> Vec<Value> {
+    let is_listed = job.iteration == 0 || job.runs.iter().any(|run| run.iteration == job.iteration);
+    let outcome = match job.ended {
+        None => "running",
+        Some(_) if job.completed < job.wanted => "failed",
+        Some(_) => JobRun::COMPLETED,
+    };
+    let current = (!is_listed).then_some((job.iteration, job.started, job.ended, outcome));
+    let earlier = job.runs.iter().rev().map(|run| (run.iteration, run.started, Some(run.ended), run.outcome.as_str()));
+    let runs = current.into_iter().chain(earlier);
+    runs.map(|(number, started, ended, outcome)| {
+        json!({ "Number": number, "StartedAt": started.0, "EndedAt": ended.map(|ended| ended.0), "Result": outcome })
+    })
+    .collect()
 }
 
 fn task_json(view: &TaskView) -> Value {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use cluster_client::Failure;
 use cluster_compose::stack::{LocalEntry, LocalFiles, LocalTree, Stack, stack};
-use cluster_compose::{FileSystem, LoadRequest, load};
+use cluster_compose::{FileSystem, LoadRequest, StoredVariables, load};
 use serde::Deserialize;
 
 use crate::commands::stack::files::failure;
@@ -22,10 +22,10 @@ pub(crate) struct PastedProject {
 }
 
 impl PastedProject {
-    /// Converts the project, with `variables` as its environment.
-    pub(crate) fn load(&self, variables: BTreeMap<String, String>) -> Result<Stack, Failure> {
+    /// Converts the project, with `variables` as its environment and with the variables that the cluster has `stored`.
+    pub(crate) fn load(&self, variables: BTreeMap<String, String>, stored: BTreeMap<String, StoredVariables>) -> Result<Stack, Failure> {
         let (directory, files) = (DIRECTORY.to_owned(), vec!["compose.yaml".to_owned()]);
-        let request = LoadRequest { directory, files, name: Some(self.name.clone()), variables, ..LoadRequest::default() };
+        let request = LoadRequest { directory, files, name: Some(self.name.clone()), variables, stored, ..LoadRequest::default() };
         let loaded = load(&request, self).map_err(|problems| failure(&problems))?;
         let mut stack = stack(&loaded, self).map_err(|problems| failure(&problems))?;
         if let Some(service) = stack.services.iter().find(|service| service.build.is_some()) {
@@ -62,7 +62,7 @@ mod tests {
 
     fn load(keys: &str) -> Result<Stack, Failure> {
         let compose = format!("services: {{web: {{image: web, {keys}}}}}\nsecrets: {{host: {{file: /etc/passwd}}}}");
-        PastedProject { name: "shop".to_owned(), compose, env: "COLOR=blue".to_owned() }.load(BTreeMap::new())
+        PastedProject { name: "shop".to_owned(), compose, env: "COLOR=blue".to_owned() }.load(BTreeMap::new(), BTreeMap::new())
     }
 
     #[test]

@@ -14,8 +14,8 @@ use cluster_client::{
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::User;
 use super::error::JsonResult;
+use super::{User, stacks};
 use crate::render::row::{ImageRow, RouteRow, Row};
 use crate::render::{age, why};
 
@@ -28,7 +28,8 @@ const MAX_EVENTS: usize = 2_000;
 pub(super) struct Selection {
     name: Option<String>,
     node: Option<String>,
-    service: Option<String>,
+    /// The names of services, separated by commas.
+    service: String,
     /// The actions of events, separated by commas.
     actions: String,
     since: u64,
@@ -38,6 +39,10 @@ pub(super) struct Selection {
 
 fn rows<R: Row>(rows: impl IntoIterator<Item = R>) -> Value {
     rows.into_iter().map(|row| row.json()).collect()
+}
+
+fn split(list: &str) -> Vec<String> {
+    list.split_terminator(',').map(str::to_owned).collect()
 }
 
 fn unknown(what: &str) -> Failure {
@@ -51,10 +56,17 @@ pub(super) async fn list(user: User, Path(resource): Path<String>, Query(selecti
         "channels" => rows(client.all::<ChannelView>().await?),
         "silences" => rows(client.all::<SilenceView>().await?),
         "certificates" => rows(client.all::<CertificateView>().await?),
-        "secrets" => rows(client.all::<VersionedFileView<Secret>>().await?),
+        "secrets" => rows(client.all::<VersionedFileView<Secret>>().await?.into_iter().filter(|view| view.named.variable().is_none())),
         "configs" => rows(client.all::<VersionedFileView<Config>>().await?),
         "targets" => rows(client.all::<BackupTargetView>().await?),
         "volumes" => rows(VolumeView::all_with_standalone(client).await?),
+        "measured-volumes" => {
+            let mut volumes = client.all::<VolumeView>().await?;
+            VolumeView::fetch_sizes(client, &mut volumes).await?;
+            rows(volumes)
+        }
+        "releases" => stacks::history(client, &selection.name.unwrap_or_default()).await?,
+        "variables" => rows(cluster_client::variables::list(client, &selection.name.unwrap_or_default()).await?),
         "backups" => rows(BackupView::all(client, &selection.name.unwrap_or_default()).await?),
         "images" => {
             rows(ImageRow::merged(Vec::new(), client.read(client.images().show_images(pb::ShowImagesRequest {})).await?.images, age::now()))
@@ -76,15 +88,16 @@ async fn routes(client: &Client) -> Result<Value, Failure> {
 
 pub(super) async fn history(user: User, Path(kind): Path<String>, Query(selection): Query<Selection>) -> JsonResult {
     let kind = pb::SeriesKind::from_str_name(&format!("SERIES_KIND_{}", kind.to_uppercase())).ok_or_else(|| unknown("history"))?;
-    let Selection { name, since, until, points, .. } = selection;
-    let request = pb::HistoryRequest { kind: kind.into(), names: Vec::from_iter(name), since_ms: since, until_ms: until, points };
+    let Selection { name, service, since, until, points, .. } = selection;
+    let names = name.into_iter().chain(split(&service)).collect();
+    let request = pb::HistoryRequest { kind: kind.into(), names, since_ms: since, until_ms: until, points };
     Ok(Json(cluster_client::history::query(&user.reader(), request).await?.iter().map(SeriesView::json).collect()))
 }
 
 pub(super) async fn events(user: User, Query(selection): Query<Selection>) -> JsonResult {
     let Selection { node, service, actions, since, until, .. } = selection;
-    let actions = actions.split_terminator(',').map(str::to_owned).collect();
-    let filter = pb::EventFilter { nodes: Vec::from_iter(node), services: Vec::from_iter(service), actions, ..pb::EventFilter::default() };
+    let filter =
+        pb::EventFilter { nodes: Vec::from_iter(node), services: split(&service), actions: split(&actions), ..pb::EventFilter::default() };
     let request = pb::EventsRequest {
         since: Some(pb::events_request::Since::SinceMs(since)),
         until_ms: until,

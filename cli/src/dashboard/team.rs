@@ -97,7 +97,7 @@ impl TeamLogin {
         let client = self.user(&oidc.issuing_token).await?.client;
         remove_expired_sessions(&client).await;
         let (name, access) = (token_name(&person), pb::Access::from(role).into());
-        let request = pb::CreateTokenRequest { name, access, life_ms: Some(SESSION_LIFETIME_MS), request_id: request_id() };
+        let request = pb::CreateTokenRequest { name, access, life_ms: Some(SESSION_LIFETIME_MS), request_id: request_id(), limits: None };
         let created = call_with_timeout(client.control().create_token(request)).await?;
         let id = created.token.unwrap_or_default().id;
         Ok(format!("{}~{id}~{}", created.text, sign(oidc, &id)))

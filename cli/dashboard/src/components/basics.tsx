@@ -4,6 +4,7 @@ import type { ComponentChildren, VNode } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import type { Failure } from "../api";
 import { sentence } from "../format";
+import { link } from "../router";
 import { cluster } from "../state";
 
 interface Titled {
@@ -12,7 +13,7 @@ interface Titled {
   children?: ComponentChildren;
 }
 
-export function PageHeader({ title, actions, children }: Titled): VNode {
+export function PageHeader({ title, actions, children, parent }: Titled & { parent?: string | null }): VNode {
   const name = cluster.value.Name;
   useEffect(() => {
     document.title = `${title} · ${name}`;
@@ -20,11 +21,38 @@ export function PageHeader({ title, actions, children }: Titled): VNode {
   return (
     <div class="page-header">
       <div>
-        <h1>{title}</h1>
+        <h1>
+          {parent && <a href={link("stacks", parent)}>{parent}</a>}
+          {title}
+        </h1>
         <div class="row muted">{children}</div>
       </div>
       <div class="row">{actions}</div>
     </div>
+  );
+}
+
+/** Links to the parts of a page. The first one has the page's own address. */
+export function Tabs({ base, names, current }: { base: string[]; names: string[]; current: string }): VNode {
+  return (
+    <nav class="tabs" aria-label="Parts of the page">
+      {names.map((name, index) => (
+        <a href={index ? link(...base, name) : link(...base)} aria-current={name === current ? "page" : undefined}>
+          {sentence(name)}
+        </a>
+      ))}
+    </nav>
+  );
+}
+
+/** A route, which is a link unless it has a wildcard or a rule. */
+export function RouteLink({ route }: { route: string }): VNode {
+  return /^https?:\/\/[^\s*]+$/.test(route) ? (
+    <a class="url" href={route} target="_blank" rel="noreferrer">
+      {route}
+    </a>
+  ) : (
+    <span>{route}</span>
   );
 }
 
@@ -41,10 +69,10 @@ export function Card({ title, actions, children }: Titled): VNode {
 }
 
 const TONES = {
-  good: /^(ok|ready|active|running|valid|resolved|complete|verified|healthy)/i,
-  bad: /^(critical|down|fail|rejected|unhealthy|ended|unreachable|orphaned|port closed)/i,
-  warn: /^(warning|degraded|pause|roll|pending|drain|disconnected|unknown|open|overdue|waiting|not ready)/i,
-  busy: /^(updating|canary|new|assigned|accepted|preparing|starting|ordered|leader|current)/i,
+  good: /^(ok|ready|active|running|valid|resolved|complete|verified|healthy|succeeded)/i,
+  bad: /^(critical|down|fail|rejected|unhealthy|ended|unreachable|orphaned|port closed|undo failed|missing|host down)/i,
+  warn: /^(warning|degraded|pause|rolling|rollback|undoing|undone|pending|drain|disconnected|unknown|open|overdue|waiting|not ready)/i,
+  busy: /^(updating|canary|new|assigned|accepted|preparing|starting|ordered|in progress|deploying|closing)/i,
 };
 
 /** Returns the class that colors a state. */

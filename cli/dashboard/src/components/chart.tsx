@@ -12,6 +12,8 @@ export interface Measure {
   format: (value: number) => string;
   /** The smallest upper end of the axis, which keeps noise from looking like load. */
   floor: number;
+  /** Whether the values are bytes, for which powers of two are round. */
+  isBinary?: boolean;
   /** The lines, each with the name of its color in the style sheet. */
   lines: { label: string; color: string; value: (point: Point) => number | null }[];
 }
@@ -19,6 +21,8 @@ export interface Measure {
 export interface Marker {
   at: number;
   kind: "deploy" | "crash" | "scale";
+  /** The short text beside the line. */
+  label: string;
   text: string;
 }
 
@@ -28,6 +32,7 @@ interface ChartProps {
   markers: Marker[];
   selection: TimeRange | null;
   hasTimeAxis: boolean;
+  hasLabels: boolean;
   onSelect: (range: TimeRange) => void;
 }
 
@@ -38,7 +43,30 @@ function times({ Start, StepSeconds, Points }: Series): number[] {
   return Points.map((_, index) => Date.parse(Start) + (index + 0.5) * StepSeconds * 1000);
 }
 
-function drawOverlay(plot: uPlot, { markers, selection }: ChartProps): void {
+/** Returns the end of an axis: the next round number. */
+function roundUp(value: number, { isBinary }: Measure): number {
+  if (isBinary) return 2 ** Math.ceil(Math.log2(value));
+  const unit = 10 ** Math.floor(Math.log10(value));
+  return unit * ([1, 2, 3, 4, 5, 6, 8].find((factor) => factor * unit >= value) ?? 10);
+}
+
+/** Labels the markers from the newest on, and leaves out a label for which there is no room. */
+function drawLabels({ ctx, bbox }: uPlot, markers: Marker[], x: (at: number) => number): void {
+  ctx.font = `${11 * devicePixelRatio}px ${getComputedStyle(document.body).fontFamily}`;
+  ctx.textAlign = "left";
+  ctx.textBaseline = "bottom";
+  let free = Infinity;
+  for (const { at, kind, label } of markers) {
+    const { width } = ctx.measureText(label);
+    const left = Math.min(Math.max(x(at) - width / 2, bbox.left), bbox.left + bbox.width - width);
+    if (left + width > free) continue;
+    ctx.fillStyle = color(kind === "crash" ? "bad" : "muted");
+    ctx.fillText(label, left, bbox.top - 3 * devicePixelRatio);
+    free = left - 6 * devicePixelRatio;
+  }
+}
+
+function drawOverlay(plot: uPlot, { markers, selection, hasLabels }: ChartProps): void {
   const { ctx, bbox } = plot;
   const x = (at: number) => Math.min(Math.max(plot.valToPos(at, "x", true), bbox.left), bbox.left + bbox.width);
   ctx.save();
@@ -49,6 +77,7 @@ function drawOverlay(plot: uPlot, { markers, selection }: ChartProps): void {
     for (let y = 0; y < bbox.height; y += 6 * devicePixelRatio)
       ctx.fillRect(Math.round(x(marker.at)), bbox.top + y, devicePixelRatio, 3 * devicePixelRatio);
   }
+  if (hasLabels) drawLabels(plot, markers, x);
   ctx.restore();
 }
 
@@ -56,7 +85,7 @@ function options(
   props: { current: ChartProps },
   onHover: (index: number | null) => void,
 ): Omit<uPlot.Options, "width"> {
-  const { measure, hasTimeAxis } = props.current;
+  const { measure, hasTimeAxis, hasLabels } = props.current;
   const axis = {
     stroke: color("muted"),
     font: `11px ${getComputedStyle(document.body).fontFamily}`,
@@ -73,12 +102,12 @@ function options(
     if (until > since) props.current.onSelect({ since, until });
   };
   return {
-    height: hasTimeAxis ? 110 : 86,
+    height: (hasTimeAxis ? 110 : 86) + (hasLabels ? 14 : 0),
     ms: 1,
-    padding: [10, 20, 8, 0],
+    padding: [hasLabels ? 24 : 10, 20, 8, 0],
     legend: { show: false },
     cursor: { y: false, sync: { key: "timeline" }, drag: { setScale: false } },
-    scales: { y: { range: (_plot, _min, max) => [0, Math.max(max * 1.1 || 0, measure.floor)] } },
+    scales: { y: { range: (_plot, _min, max) => [0, roundUp(Math.max(max * 1.02 || 0, measure.floor), measure)] } },
     axes: [
       {
         ...axis,
@@ -119,7 +148,7 @@ function isolatedPoints(plot: uPlot, line: number): number[] {
 }
 
 export function Chart(props: ChartProps): VNode {
-  const { measure, series, markers, selection, hasTimeAxis } = props;
+  const { measure, series, markers, selection, hasTimeAxis, hasLabels } = props;
   const [element, plot, latest] = [useRef<HTMLDivElement>(null), useRef<uPlot>(null), useRef(props)];
   const [hovered, setHovered] = useState<number | null>(null);
   latest.current = props;
@@ -136,14 +165,14 @@ export function Chart(props: ChartProps): VNode {
       observer.disconnect();
       created.destroy();
     };
-  }, [theme.value, hasTimeAxis]);
+  }, [theme.value, hasTimeAxis, hasLabels]);
   useEffect(
     () =>
       plot.current?.setData([
         times(series),
         ...measure.lines.map((line) => series.Points.map((point) => point && line.value(point))),
       ]),
-    [series, markers, selection, theme.value, hasTimeAxis],
+    [series, markers, selection, theme.value, hasTimeAxis, hasLabels],
   );
   const point = hovered === null ? series.Total : series.Points[hovered];
   const text = (value?: number | null) => (typeof value === "number" ? measure.format(value) : "–");

@@ -10,11 +10,18 @@ export function Meter({ label, used, total }: { label: string; used?: number; to
     <span class="meter">
       <span>{label}</span>
       <span class="track">
-        <span class={(share ?? 0) > 0.85 ? "warn" : "busy"} style={{ width: `${(share ?? 0) * 100}%` }} />
+        <span class={(share ?? 0) > 0.85 ? "warn" : "plain"} style={{ width: `${(share ?? 0) * 100}%` }} />
       </span>
       <span>{share === null ? "–" : percent(share)}</span>
     </span>
   );
+}
+
+/** The share of requests that have failed. Below 0.1%, it is no state worth a color. */
+export function ErrorRate({ total }: { total?: Pick<Point, "Requests" | "Errors"> }): VNode {
+  if (!total?.Requests) return <span class="muted">–</span>;
+  const share = total.Errors / total.Requests;
+  return <span class={share >= 0.05 ? "rate bad" : share >= 0.001 ? "rate warn" : ""}>{percent(share)}</span>;
 }
 
 interface SparklineProps {

@@ -11,6 +11,8 @@ import { Card, Choice, Command, FailureNotice } from "./basics";
 const MAX_LINES = 2000;
 const REDRAW_INTERVAL_MS = 150;
 const PERIODS = { Live: 0, "1h": HOUR, "24h": DAY, "14d": 14 * DAY };
+const ERROR_WORDS =
+  /\b(error|fatal|panic|panicked|critical|exception|traceback)\b(?![=:"]+ ?(null|nil|none|false|0)\b)/i;
 const COLOR_CODES = /\x1b\[[\d;]*m/g;
 
 /** A line without a time is a notice that some logs are missing. */
@@ -41,7 +43,7 @@ function useLines(name: string, pattern: string, period: number | TimeRange): Re
         Time === null ? (
           []
         ) : (
-          <div key={count++}>
+          <div key={count++} class={ERROR_WORDS.test(Text.replace(COLOR_CODES, "")) ? "error" : undefined}>
             <time>{time(Time)}</time> <b>{Source}</b> <bdi>{Text.replace(COLOR_CODES, "")}</bdi>
           </div>
         ),

@@ -49,7 +49,7 @@ export function NodeMap({ usage }: { usage: Map<string, Series> }): VNode {
       </div>
       {isDense && (
         <footer class="muted">
-          Each cell is a node, and a stronger color means more load. Filter to {MAX_CARDS} nodes or fewer to see their
+          Each cell is a node, and a stronger shade means more load. Filter to {MAX_CARDS} nodes or fewer to see their
           tasks.
         </footer>
       )}
@@ -100,7 +100,7 @@ function NodeCell({ node, tasks, usage }: NodeProps): VNode {
       href={link("nodes", node.Hostname)}
       title={title}
       aria-label={title}
-      class={isNormal ? "busy" : tone(state)}
+      class={isNormal ? "plain" : tone(state)}
       tabIndex={isNormal ? -1 : 0}
       style={{ opacity: isNormal ? 0.15 + 0.85 * load : 1 }}
     >
@@ -110,8 +110,6 @@ function NodeCell({ node, tasks, usage }: NodeProps): VNode {
 }
 
 function Tiles({ tasks }: { tasks: Task[] }): VNode {
-  const hue = (name: string) =>
-    [...name].reduce((hash, character) => (hash * 37 + character.charCodeAt(0)) % 211, 0) + 110;
   const isRunning = (task: Task) => task.State === "running";
   const shown = tasks.toSorted((one, other) => Number(isRunning(one)) - Number(isRunning(other))).slice(0, MAX_TILES);
   return (
@@ -122,7 +120,6 @@ function Tiles({ tasks }: { tasks: Task[] }): VNode {
           href={link("services", task.Service)}
           class={isRunning(task) ? "tile" : `tile unsettled ${tone(taskState(task))}`}
           title={task.Error}
-          style={{ "--hue": hue(task.Service) }}
         >
           {taskName(task)}
           {isRunning(task) || ` · ${taskState(task)}`}

@@ -3,16 +3,15 @@
 import type { VNode } from "preact";
 import { rollBack } from "../actions";
 import { time } from "../format";
-import { useResource } from "../resource";
-import type { Service, TimeRange } from "../types";
+import { useResource, type Resource } from "../resource";
+import { link } from "../router";
+import type { Change, Service, TimeRange } from "../types";
 import { ActionButton } from "./action";
 import { Badge, Card, Empty, FailureNotice } from "./basics";
+import { Changes } from "./plan";
 
-interface Change {
-  Field: string;
-  Before: string | null;
-  After: string | null;
-}
+/** The fields that a deploy derives from others. */
+const DERIVED_FIELDS = ["name", "container_prefix"];
 
 interface Revision {
   Revision: number;
@@ -23,19 +22,23 @@ interface Revision {
   Changes: Change[];
 }
 
+function useRevisions({ Name, Version }: Service): Resource<{ Revisions: Revision[]; Settings: Change[] }> {
+  const path = `revisions/${encodeURIComponent(Name)}`;
+  return useResource(path, () => path, Version, 60_000);
+}
+
 export function Revisions({ service, range }: { service: Service; range: TimeRange | null }): VNode {
-  const path = `revisions/${encodeURIComponent(service.Name)}`;
-  const { data, failure } = useResource<{ Revisions: Revision[]; Settings: Change[] }>(
-    path,
-    () => path,
-    service.Version,
-    60_000,
-  );
+  const { data, failure } = useRevisions(service);
   const revisions = data?.Revisions.filter(
     ({ CreatedAt }) => !range || (range.since <= Date.parse(CreatedAt) && Date.parse(CreatedAt) <= range.until),
   );
+  const releases = service.Stack && (
+    <a class="button" href={link("stacks", service.Stack, "releases")}>
+      Releases of {service.Stack}
+    </a>
+  );
   return (
-    <Card title={range ? "Changes in the selected range" : "Revisions"}>
+    <Card title={range ? "Changes in the selected range" : "Revisions"} actions={releases}>
       <FailureNotice failure={failure} />
       {revisions?.length === 0 && <Empty>None of the last 10 revisions was deployed in this range.</Empty>}
       {revisions?.map((revision) => (
@@ -46,40 +49,32 @@ export function Revisions({ service, range }: { service: Service; range: TimeRan
               {time(revision.CreatedAt)} by {revision.By}
               {revision.Message && `: ${revision.Message}`}
             </span>
-            {revision.Current ? (
-              <Badge state="current" />
-            ) : (
-              <ActionButton action={rollBack(service.Name, revision.Revision)} />
-            )}
+            <div class="row end">
+              {revision.Current ? (
+                <Badge state="current" />
+              ) : (
+                <ActionButton action={rollBack(service.Name, revision.Revision)} />
+              )}
+            </div>
           </header>
-          {revision.Changes.length > 0 && (
-            <dl>
-              {revision.Changes.map(({ Field, Before, After }) => (
-                <>
-                  <dt>{Field}</dt>
-                  <dd>
-                    {Before && <del>{Before}</del>}
-                    {After && <ins>{After}</ins>}
-                  </dd>
-                </>
-              ))}
-            </dl>
-          )}
+          <Changes changes={revision.Changes} />
         </article>
       ))}
-      {data && !range && (
-        <details class="item">
-          <summary>Current settings, with the values of variables masked</summary>
-          <dl>
-            {data.Settings.filter(({ After }) => After).map(({ Field, After }) => (
-              <>
-                <dt>{Field}</dt>
-                <dd>{After}</dd>
-              </>
-            ))}
-          </dl>
-        </details>
-      )}
+    </Card>
+  );
+}
+
+export function Settings({ service }: { service: Service }): VNode {
+  const { data, failure } = useRevisions(service);
+  return (
+    <Card title="Settings" actions={<small>Defaults are left out, and the values of variables are masked.</small>}>
+      <FailureNotice failure={failure} />
+      <div class="item">
+        <Changes
+          changes={data?.Settings.filter(({ Field, After }) => After && !DERIVED_FIELDS.includes(Field)) ?? []}
+          isPlain
+        />
+      </div>
     </Card>
   );
 }

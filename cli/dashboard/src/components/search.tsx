@@ -3,6 +3,7 @@
 import type { VNode } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { link } from "../router";
+import { stacks } from "../stacks";
 import { cluster } from "../state";
 import { Dialog, Empty } from "./basics";
 import type { Section } from "./shell";
@@ -11,14 +12,11 @@ const MAX_RESULTS = 9;
 
 function find(sections: Section[], text: string): { name: string; kind: string; href: string }[] {
   const { Services, Nodes } = cluster.value;
-  const stacks = [...new Set(Services.flatMap((service) => service.Stack ?? []))];
   const all = [
+    ...stacks.value.map(({ Name }) => ({ name: Name, kind: "Stack", href: link("stacks", Name) })),
     ...Services.map(({ Name }) => ({ name: Name, kind: "Service", href: link("services", Name) })),
-    ...stacks.map((name) => ({ name, kind: "Stack", href: link("stacks", name) })),
     ...Nodes.map(({ Hostname }) => ({ name: Hostname, kind: "Node", href: link("nodes", Hostname) })),
-    ...Services.flatMap(({ Name, Routes }) =>
-      Routes.map((name) => ({ name, kind: "Route", href: link("services", Name) })),
-    ),
+    ...Services.flatMap(({ Routes }) => Routes.map((name) => ({ name, kind: "Route", href: link("routes", name) }))),
     ...sections.map((section) => ({ name: section.title, kind: "Page", href: link(section.path) })),
   ];
   const rank = (name: string) => (name.toLowerCase() === text ? 0 : 1);

@@ -1,7 +1,7 @@
 // The frame around every page: navigation, search and the state of the connection.
 
 import type { ComponentChildren, VNode } from "preact";
-import { useEffect } from "preact/hooks";
+import { useEffect, useState } from "preact/hooks";
 import { request, setSession } from "../api";
 import { sentence } from "../format";
 import { link, path } from "../router";
@@ -28,23 +28,26 @@ async function logOut(): Promise<void> {
 }
 
 export function Shell({ sections, children }: { sections: Section[]; children: ComponentChildren }): VNode {
-  const { Name, Role, IsStale, Problems } = cluster.value;
+  const { Name, Role, Limits, IsStale, Problems, BackupProblems } = cluster.value;
+  const problems = (Problems?.length ?? 0) + BackupProblems.length;
+  const isCritical = Problems?.some(({ Severity }) => Severity === "critical");
   const allowed = sections.filter((section) => hasRole(section.role ?? "read"));
-  // On a phone, the navigation scrolls sideways.
-  useEffect(() => {
-    document.querySelector("nav [aria-current]")?.scrollIntoView({ block: "nearest", inline: "center" });
-  }, [path.value[0]]);
+  const [isMenuOpen, setMenuOpen] = useState(false);
+  useEffect(() => setMenuOpen(false), [path.value]);
   return (
     <div class="shell">
-      <header class="sidebar">
+      <header class={isMenuOpen ? "sidebar open" : "sidebar"}>
         <a class="brand" href={link()}>
           <img src="/icon.svg" alt="" width={28} height={28} />
           <span>
             {Name || "cluster"}
-            <small>{Name && `${sentence(Role)} access`}</small>
+            <small>{Name && `${sentence(Role)} access${Limits ? ` to ${Limits.join(", ")}` : ""}`}</small>
           </span>
         </a>
         <Search sections={allowed} />
+        <button class="menu" aria-expanded={isMenuOpen} onClick={() => setMenuOpen(!isMenuOpen)}>
+          Menu
+        </button>
         <nav aria-label="Sections">
           {allowed.map((section) => (
             <>
@@ -52,7 +55,9 @@ export function Shell({ sections, children }: { sections: Section[]; children: C
               <a href={link(section.path)} aria-current={section.path === (path.value[0] ?? "") ? "page" : undefined}>
                 <Icon name={section.title} />
                 {section.title}
-                {section.path === "" && !!Problems?.length && <span class="count bad">{Problems.length}</span>}
+                {section.path === "" && problems > 0 && (
+                  <span class={isCritical ? "count bad" : "count warn"}>{problems}</span>
+                )}
               </a>
             </>
           ))}
@@ -66,7 +71,7 @@ export function Shell({ sections, children }: { sections: Section[]; children: C
           </button>
         </div>
       </header>
-      <main key={path.value.join("/")}>
+      <main key={path.value.slice(0, 2).join("/")}>
         {disconnection.value && (
           <p class="notice banner bad" role="alert">
             <strong>Reconnecting.</strong> This page is not being updated. {sentence(disconnection.value)}

@@ -16,6 +16,10 @@ interface TableProps<T> {
   /** What to say if there are no rows, and the command that creates one. */
   empty: [string, string?];
   actions?: ComponentChildren;
+  /** The columns that a phone shows, on one line. Without them, it shows each column on its own line. */
+  brief?: string[];
+  /** Shown below the rows. */
+  children?: ComponentChildren;
 }
 
 function contains(value: unknown, text: string): boolean {
@@ -23,7 +27,15 @@ function contains(value: unknown, text: string): boolean {
   return String(value).toLowerCase().includes(text);
 }
 
-export function Table<T>({ title, rows: { data, failure }, columns, empty, actions }: TableProps<T>): VNode {
+export function Table<T>({
+  title,
+  rows: { data, failure },
+  columns,
+  empty,
+  actions,
+  brief,
+  children,
+}: TableProps<T>): VNode {
   const [filter, setFilter] = useState("");
   const [limit, setLimit] = useState(PAGE_ROWS);
   const rows = data?.filter((row) => contains(row, filter)) ?? [];
@@ -45,7 +57,7 @@ export function Table<T>({ title, rows: { data, failure }, columns, empty, actio
         (filter ? <Empty>Nothing matches the filter.</Empty> : <Empty command={empty[1]}>{empty[0]}</Empty>)}
       {rows.length > 0 && (
         <div class="scroll" tabIndex={0} role="group" aria-label={title}>
-          <table>
+          <table class={brief && "brief"}>
             <thead>
               <tr>
                 {Object.keys(columns).map((heading) => (
@@ -57,7 +69,9 @@ export function Table<T>({ title, rows: { data, failure }, columns, empty, actio
               {rows.slice(0, limit).map((row) => (
                 <tr>
                   {Object.entries(columns).map(([heading, cell]) => (
-                    <td data-heading={heading}>{cell(row)}</td>
+                    <td data-heading={heading} class={brief?.includes(heading) === false ? "minor" : undefined}>
+                      {cell(row)}
+                    </td>
                   ))}
                 </tr>
               ))}
@@ -70,6 +84,7 @@ export function Table<T>({ title, rows: { data, failure }, columns, empty, actio
           <button onClick={() => setLimit(limit * 2)}>Show more of {rows.length}</button>
         </footer>
       )}
+      {children}
     </Card>
   );
 }

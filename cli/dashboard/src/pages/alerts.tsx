@@ -1,7 +1,7 @@
 // Alerts, silences and notification channels.
 
 import type { VNode } from "preact";
-import { silence, unsilence } from "../actions";
+import { addChannel, removeChannel, silence, testChannel, unsilence } from "../actions";
 import { ActionButton } from "../components/action";
 import { Badge, Card, Empty, FailureNotice, PageHeader } from "../components/basics";
 import { ProblemItem } from "../components/finding";
@@ -9,6 +9,7 @@ import { Table } from "../components/table";
 import { relative, sentence, time } from "../format";
 import { useList } from "../resource";
 import { linkToObject } from "../router";
+import { hasRole } from "../state";
 import type { Problem } from "../types";
 
 interface Alert extends Problem {
@@ -64,6 +65,7 @@ export function AlertsPage(): VNode {
       <Table
         title="Channels"
         rows={channels}
+        actions={<ActionButton action={addChannel()} />}
         empty={["Send alerts to Slack, Discord, Telegram, ntfy, mail or a webhook:", "cluster notify add URL"]}
         columns={{
           Name: ({ Name }) => Name,
@@ -74,6 +76,14 @@ export function AlertsPage(): VNode {
               <Badge state={Error ? "failing" : "ok"} /> {Error}
             </>
           ),
+          ...(hasRole("operator") && {
+            Actions: ({ Name }: Channel) => (
+              <span class="row">
+                <ActionButton action={testChannel(Name)} />
+                <ActionButton action={removeChannel(Name)} />
+              </span>
+            ),
+          }),
         }}
       />
       <Silences />

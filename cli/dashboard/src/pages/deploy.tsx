@@ -4,14 +4,15 @@ import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import { ProgressView, useRunner } from "../components/action";
 import { Card, Command, Empty, PageHeader } from "../components/basics";
-import { command } from "../format";
+import { command, plural } from "../format";
 import { link } from "../router";
+import type { Plan } from "../types";
 
 const EXAMPLE = "services:\n  web:\n    image: nginx\n    x-route: https://example.com";
 
 export function DeployPage(): VNode {
   const [project, setProject] = useState({ name: "", compose: "", env: "" });
-  const [planned, setPlanned] = useState<{ project: typeof project; approved?: string }>();
+  const [planned, setPlanned] = useState<typeof project>();
   const [progress, run] = useRunner();
   const field = (key: keyof typeof project) => ({
     value: project[key],
@@ -20,13 +21,13 @@ export function DeployPage(): VNode {
   });
   const plan = async (event: Event) => {
     event.preventDefault();
-    setPlanned({ project, approved: (await run({ type: "deploy", project }))?.[0] });
+    setPlanned(project);
+    await run({ type: "deploy", project });
   };
   const deploy = async () => {
-    setPlanned({ project });
-    if (await run({ type: "deploy", ...planned })) location.hash = link("stacks", project.name);
+    if (await run({ type: "deploy", project, approved: progress.plan })) location.hash = link("stacks", project.name);
   };
-  const isCurrent = planned?.project === project;
+  const isCurrent = planned === project;
   return (
     <>
       <PageHeader title="Deploy">
@@ -54,20 +55,33 @@ export function DeployPage(): VNode {
           {isCurrent || progress.activity ? (
             <div class="item">
               <ProgressView {...progress} />
-              {isCurrent && planned.approved && (
-                <>
-                  <Command text={command("deploy", "-p", project.name)} />
-                  <button class="primary" onClick={deploy}>
-                    Deploy
-                  </button>
-                </>
-              )}
+              {isCurrent && progress.plan && <Approval name={project.name} plan={progress.plan} onDeploy={deploy} />}
             </div>
           ) : (
             <Empty>The plan lists what will be created, changed and removed.</Empty>
           )}
         </Card>
       </div>
+    </>
+  );
+}
+
+/** A plan that removes something is applied only after the user has typed the stack's name. */
+function Approval({ name, plan, onDeploy }: { name: string; plan: Plan; onDeploy: () => void }): VNode {
+  const [typed, setTyped] = useState("");
+  const removals = plan.Steps.filter((step) => step.Action === "remove").length;
+  return (
+    <>
+      <Command text={command("deploy", "-p", name)} />
+      {removals > 0 && (
+        <label>
+          This removes {plural(removals, "object")}. Type {name} to confirm
+          <input autocomplete="off" value={typed} onInput={(event) => setTyped(event.currentTarget.value)} />
+        </label>
+      )}
+      <button class={removals > 0 ? "danger" : "primary"} disabled={removals > 0 && typed !== name} onClick={onDeploy}>
+        Deploy
+      </button>
     </>
   );
 }

@@ -79,7 +79,9 @@ export function LoginPage({ methods }: { methods: string[] }): VNode {
             Access token
             <input name="token" type="password" autocomplete="current-password" required />
           </label>
-          <button>Log in</button>
+          <button class={methods.includes("sso") ? "" : "primary"}>Log in</button>
+          <p class="muted">An operator of the cluster can create a token for you:</p>
+          <Command text="cluster token create --role read NAME" />
         </form>
       )}
     </main>

@@ -1,8 +1,10 @@
 // The logs of any service or stack, including services that were removed.
 
 import type { VNode } from "preact";
-import { Empty, PageHeader } from "../components/basics";
+import { useState } from "preact/hooks";
+import { Choice, Empty, PageHeader } from "../components/basics";
 import { Logs } from "../components/logs";
+import { Requests } from "../components/requests";
 import { link } from "../router";
 import { cluster } from "../state";
 
@@ -11,12 +13,24 @@ export function LogsPage({ name }: { name?: string }): VNode {
     ...new Set(cluster.value.Services.flatMap((service) => [service.Stack ?? service.Name, service.Name])),
   ];
   const chosen = name || names[0];
+  const routed = cluster.value.Services.filter(
+    ({ Name, Stack, Routes }) => Routes.length > 0 && (Name === chosen || Stack === chosen),
+  );
+  const [isAccessLog, setAccessLog] = useState(false);
   const picker = (
     <>
+      {routed.length > 0 && (
+        <Choice
+          label="Kind of log"
+          options={{ Output: false, "Access log": true }}
+          value={isAccessLog}
+          onChange={setAccessLog}
+        />
+      )}
       <input
         list="sources"
         aria-label="Service or stack"
-        placeholder="Another service or stack"
+        placeholder="Service or stack"
         onChange={(event) => (location.hash = link("logs", event.currentTarget.value.trim()))}
       />
       <datalist id="sources">
@@ -31,7 +45,9 @@ export function LogsPage({ name }: { name?: string }): VNode {
       <PageHeader title={chosen ? `Logs of ${chosen}` : "Logs"} actions={picker}>
         The logs of removed containers and services are kept for up to 14 days.
       </PageHeader>
-      {chosen ? (
+      {isAccessLog && routed.length > 0 ? (
+        <Requests services={routed.map(({ Name }) => Name)} />
+      ) : chosen ? (
         <div class="tall">
           <Logs name={chosen} isRemoved={!names.includes(chosen)} />
         </div>

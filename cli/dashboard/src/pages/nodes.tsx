@@ -25,6 +25,7 @@ export function NodesPage(): VNode {
         title="All nodes"
         rows={{ data: Nodes }}
         empty={["There are no nodes."]}
+        brief={["Name", "State"]}
         columns={{
           Name: ({ Hostname }) => <a href={link("nodes", Hostname)}>{Hostname}</a>,
           State: (node) => <Badge state={nodeState(node)} />,

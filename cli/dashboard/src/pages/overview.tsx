@@ -1,12 +1,16 @@
-// The start page, which answers whether anything is wrong, and why.
+// The start page, which shows what is wrong, and what each application runs.
 
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import { Card, PageHeader } from "../components/basics";
+import { Card, Empty, PageHeader } from "../components/basics";
 import { Finding, ProblemItem } from "../components/finding";
+import { ErrorRate } from "../components/gauges";
 import { NodeMap } from "../components/node-map";
-import { bytes, count, percent, plural, sentence } from "../format";
+import { AdviceButtons } from "../components/remedies";
+import { StackCards } from "../components/stack-cards";
+import { bytes, count, plural, sentence } from "../format";
 import { useHistories } from "../resource";
+import { stacks } from "../stacks";
 import { cluster, disconnection } from "../state";
 import type { Point, Series } from "../types";
 
@@ -14,15 +18,29 @@ const FIRST_PROBLEMS = 3;
 
 export function OverviewPage(): VNode {
   const usage = useHistories("node", 30_000, 1);
-  const { Nodes, Services } = cluster.value;
+  const { Nodes, Services, Limits } = cluster.value;
   return (
     <>
       <PageHeader title="Overview">
-        {plural(Services.length, "service")} on {plural(Nodes.length, "node")}
+        {plural(stacks.value.length, "stack")} and {plural(Services.length, "service")} on{" "}
+        {plural(Nodes.length, "node")}
       </PageHeader>
       <Problems />
-      <Figures usage={usage} />
-      <NodeMap usage={usage} />
+      {stacks.value.length > 0 ? (
+        <StackCards />
+      ) : (
+        <div class="card">
+          <Empty command="cluster deploy">No stack is deployed. Run this beside a Compose file:</Empty>
+        </div>
+      )}
+      {/* A token that is limited to stacks sees neither the usage of the nodes nor all their tasks. */}
+      {!Limits && (
+        <>
+          <h2 class="section">Cluster</h2>
+          <Figures usage={usage} />
+          <NodeMap usage={usage} />
+        </>
+      )}
     </>
   );
 }
@@ -33,15 +51,22 @@ function Problems(): VNode | null {
   if (!Problems)
     return <p class="notice warn">The managers are too old to report problems. Upgrade them with cluster upgrade.</p>;
   const items = [
-    ...Problems.map((problem) => <ProblemItem problem={problem} />),
+    ...Problems.map((problem) => <ProblemItem problem={problem} isBrief />),
     ...BackupProblems.map(({ Problem, Fix }) => (
-      <Finding state="warning" title={sentence(Problem)} details={[Fix]} commands={[]} />
+      <Finding
+        state="warning"
+        title={sentence(Problem)}
+        details={[sentence(Fix)]}
+        isBrief
+        commands={[]}
+        actions={<AdviceButtons advice={Fix} />}
+      />
     )),
   ];
   if (items.length === 0)
     return disconnection.value ? null : (
       <p class="notice good">
-        <strong>Everything is working.</strong> No problems with nodes, services, routes, certificates or backups.
+        <strong>Everything is working.</strong> There are no open problems.
       </p>
     );
   return (
@@ -63,14 +88,23 @@ function Figures({ usage }: { usage: Map<string, Series> }): VNode {
     sum([...all.values()].map((series) => value(series.Total)));
   const ready = cluster.value.Nodes.filter((node) => node.Status === "Ready");
   const tasks = cluster.value.Tasks.filter((task) => task.State !== "complete");
-  const errorShare = total(traffic, (point) => point.Errors) / total(traffic, (point) => point.Requests) || 0;
+  const responses = {
+    Requests: total(traffic, (point) => point.Requests),
+    Errors: total(traffic, (point) => point.Errors),
+  };
   const figures = [
     ["Nodes ready", ready.length, `of ${cluster.value.Nodes.length}`],
     ["Tasks running", tasks.filter((task) => task.State === "running").length, `of ${tasks.length}`],
     [
       "Requests",
       traffic.size ? `${count(total(traffic, (point) => point.Requests / point.Seconds))}/s` : "–",
-      traffic.size ? `${percent(errorShare)} errors` : "",
+      responses.Requests ? (
+        <>
+          <ErrorRate total={responses} /> errors
+        </>
+      ) : (
+        ""
+      ),
     ],
     [
       "CPU",
@@ -88,9 +122,8 @@ function Figures({ usage }: { usage: Map<string, Series> }): VNode {
       {figures.map(([label, value, note]) => (
         <p class="card">
           <span class="muted">{label}</span>
-          <span>
-            <b>{value}</b> <small>{note}</small>
-          </span>
+          <b>{value}</b>
+          <small>{note}</small>
         </p>
       ))}
     </div>

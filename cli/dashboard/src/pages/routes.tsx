@@ -1,12 +1,15 @@
-// Routes with their traffic, and their certificates.
+// Routes with their traffic and certificates, and the page of one route.
 
 import type { VNode } from "preact";
-import { Badge, PageHeader } from "../components/basics";
-import { Sparkline } from "../components/gauges";
+import { Badge, PageHeader, RouteLink } from "../components/basics";
+import { ErrorRate, Sparkline } from "../components/gauges";
+import { Requests } from "../components/requests";
 import { Table } from "../components/table";
+import { Timeline } from "../components/timeline";
 import { MINUTE, count, relative, seconds } from "../format";
 import { useHistories, useList } from "../resource";
 import { link } from "../router";
+import { cluster } from "../state";
 
 interface Route {
   Route: string;
@@ -34,8 +37,9 @@ export function RoutesPage(): VNode {
         title="All routes"
         rows={useList<Route>("routes")}
         empty={["No service has a route.", "cluster service update --route-add https://example.com SERVICE"]}
+        brief={["Route", "Errors"]}
         columns={{
-          Route: ({ Route }) => Route,
+          Route: ({ Route }) => <a href={link("routes", Route)}>{Route}</a>,
           Service: ({ Service, Port }) => (
             <a href={link("services", Service)}>
               {Service}:{Port}
@@ -49,7 +53,7 @@ export function RoutesPage(): VNode {
               format={(rate) => `${count(rate)}/s`}
             />
           ),
-          Errors: ({ Route }) => count(history.get(Route)?.Total.Errors ?? 0),
+          Errors: ({ Route }) => <ErrorRate total={history.get(Route)?.Total} />,
           "Latency (95%)": ({ Route }) => latency(history.get(Route)?.Total.P95Seconds),
         }}
       />
@@ -69,6 +73,24 @@ export function RoutesPage(): VNode {
           Renewal: ({ ExpiresAt, RenewAt }) => ExpiresAt && (RenewAt ? relative(RenewAt) : "manual"),
         }}
       />
+    </>
+  );
+}
+
+export function RoutePage({ name }: { name: string }): VNode {
+  const services = cluster.value.Services.filter(({ Routes }) => Routes.includes(name)).map(({ Name }) => Name);
+  if (services.length === 0) return <PageHeader title={name}>No service has this route.</PageHeader>;
+  return (
+    <>
+      <PageHeader title={name.replace(/^https?:\/\//, "")}>
+        <RouteLink route={name} /> is served by{" "}
+        {services.map((service) => (
+          <a href={link("services", service)}>{service}</a>
+        ))}
+      </PageHeader>
+      <Timeline kind="route" name={name} services={services}>
+        {(range) => <Requests services={services} range={range} initialView="paths" />}
+      </Timeline>
     </>
   );
 }

@@ -1,10 +1,13 @@
 // Secrets and configs, without their values.
 
 import type { VNode } from "preact";
+import { rotateSecret } from "../actions";
+import { ActionButton } from "../components/action";
 import { PageHeader } from "../components/basics";
 import { Table } from "../components/table";
 import { relative, sentence } from "../format";
 import { useList } from "../resource";
+import { hasRole } from "../state";
 
 interface StoredFile {
   Name: string;
@@ -34,6 +37,8 @@ function Files({ kind }: { kind: string }): VNode {
         Version: ({ CurrentVersion }) => CurrentVersion,
         Changed: ({ UpdatedAt }) => relative(UpdatedAt),
         "Used by": ({ Services }) => Services.join(", "),
+        ...(kind === "secret" &&
+          hasRole("deploy") && { Action: ({ Name }: StoredFile) => <ActionButton action={rotateSecret(Name)} /> }),
       }}
     />
   );

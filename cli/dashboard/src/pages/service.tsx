@@ -1,12 +1,15 @@
-// One service: its rollout, diagnosis, timeline, logs, tasks and revisions.
+// One service: its rollout, diagnosis and timeline, and tabs for its revisions, requests, logs and settings.
 
 import type { VNode } from "preact";
-import { promote, restart, resume, rollBack, scale } from "../actions";
+import { promote, restart, resume, scale } from "../actions";
 import { ActionButton } from "../components/action";
-import { Badge, Card, FailureNotice, PageHeader } from "../components/basics";
+import { Badge, Card, FailureNotice, PageHeader, RouteLink, Tabs } from "../components/basics";
 import { Finding } from "../components/finding";
+import { Runs, jobSummary, scheduleOf } from "../components/jobs";
 import { Logs } from "../components/logs";
-import { Revisions } from "../components/revisions";
+import { AdviceButtons } from "../components/remedies";
+import { Requests } from "../components/requests";
+import { Revisions, Settings } from "../components/revisions";
 import { Tasks } from "../components/tasks";
 import { Timeline } from "../components/timeline";
 import { sentence } from "../format";
@@ -15,28 +18,43 @@ import { cluster } from "../state";
 import type { Service } from "../types";
 import { Events } from "./events";
 
-export function ServicePage({ name }: { name: string }): VNode {
+export function ServicePage({ name, tab = "overview" }: { name: string; tab?: string }): VNode {
   const service = cluster.value.Services.find((service) => service.Name === name);
-  const tasks = cluster.value.Tasks.filter((task) => task.Service === name);
+  if (!service) return <RemovedService name={name} />;
+  const tabs = new Map([
+    ["overview", () => <Overview service={service} />],
+    ["deployments", () => <Revisions service={service} range={null} />],
+    ["requests", () => <Requests services={[name]} />],
+    [
+      "logs",
+      () => (
+        <div class="tall">
+          <Logs name={name} isRemoved={false} />
+        </div>
+      ),
+    ],
+    ["settings", () => <Settings service={service} />],
+  ]);
+  if (service.Routes.length === 0) tabs.delete("requests");
+  const current = tabs.has(tab) ? tab : "overview";
   return (
     <>
-      {service ? (
-        <>
-          <Header service={service} />
-          <Rollout service={service} />
-          <Diagnosis name={name} version={[service.State, service.Replicas, service.Version].join()} />
-        </>
-      ) : (
-        <PageHeader title={name}>
-          There is no such service now. This is what remains of its history and logs.
-        </PageHeader>
-      )}
-      <Timeline kind="service" name={name}>
+      <Header service={service} />
+      <Tabs base={["services", name]} names={[...tabs.keys()]} current={current} />
+      <Rollout service={service} />
+      {tabs.get(current)?.()}
+    </>
+  );
+}
+
+function RemovedService({ name }: { name: string }): VNode {
+  return (
+    <>
+      <PageHeader title={name}>There is no such service now. This is what remains of its history and logs.</PageHeader>
+      <Timeline kind="service" services={[name]}>
         {(range) => (
           <>
-            <Logs key={String(!service)} name={name} range={range} isRemoved={!service} />
-            {service && !range && <Tasks tasks={tasks} />}
-            {service && <Revisions service={service} range={range} />}
+            <Logs name={name} range={range} isRemoved />
             {range && <Events about={{ service: name }} range={range} />}
           </>
         )}
@@ -45,18 +63,46 @@ export function ServicePage({ name }: { name: string }): VNode {
   );
 }
 
-function Header({ service: { Name, Scale, State, Replicas, Image, Routes, Ports } }: { service: Service }): VNode {
-  const actions = (
+function Overview({ service }: { service: Service }): VNode {
+  const { Name, State, Replicas, Version, Job } = service;
+  const tasks = cluster.value.Tasks.filter((task) => task.Service === Name && !(Job && task.State === "complete"));
+  return (
     <>
-      <ActionButton action={restart(Name)} />
-      <ActionButton action={rollBack(Name)} />
-      {Scale !== null && <ActionButton action={scale(Name, Scale)} isPrimary />}
+      <Diagnosis name={Name} version={[State, Replicas, Version].join()} />
+      {Job && <Runs service={service} />}
+      <Timeline kind="service" services={[Name]}>
+        {(range) =>
+          range ? (
+            <>
+              <Logs name={Name} range={range} isRemoved={false} />
+              <Revisions service={service} range={range} />
+              <Events about={{ service: Name }} range={range} />
+            </>
+          ) : (
+            (!Job || tasks.length > 0) && <Tasks tasks={tasks} />
+          )
+        }
+      </Timeline>
     </>
   );
+}
+
+function Header({ service }: { service: Service }): VNode {
+  const { Name, Stack, Scale, State, Replicas, Image, Routes, Ports, Job } = service;
+  const actions = (
+    <>
+      {Scale !== null && !Job && <ActionButton action={scale(Name, Scale)} />}
+      <ActionButton action={restart(service)} isPrimary={!!Job} />
+    </>
+  );
+  const facts = Job ? [jobSummary(service), scheduleOf(service)] : [`Replicas ${Replicas}`];
   return (
-    <PageHeader title={Name} actions={actions}>
+    <PageHeader title={Name} parent={Stack} actions={actions}>
       <Badge state={State} />
-      {[`Replicas ${Replicas}`, Image, ...Routes, Ports].filter(Boolean).join(" · ")}
+      {[...facts, Image, Ports].filter(Boolean).join(" · ")}
+      {Routes.map((route) => (
+        <RouteLink route={route} />
+      ))}
     </PageHeader>
   );
 }
@@ -102,6 +148,7 @@ function Diagnosis({ name, version }: { name: string; version: string }): VNode 
           details={finding.Evidence}
           output={finding.CheckOutput || finding.Output}
           commands={finding.Next.map((step) => step.Command)}
+          actions={<AdviceButtons advice={finding.Next.map((step) => step.Command).join(";")} />}
         />
       ))}
     </Card>

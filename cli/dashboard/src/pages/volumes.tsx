@@ -2,23 +2,16 @@
 
 import type { VNode } from "preact";
 import { backUp, restore } from "../actions";
+import type { Failure } from "../api";
 import { ActionButton } from "../components/action";
 import { Badge, PageHeader } from "../components/basics";
 import { Table } from "../components/table";
-import { bytes, command, relative, time } from "../format";
-import { useList } from "../resource";
+import { MINUTE, bytes, command, relative, time } from "../format";
+import { useList, useResource } from "../resource";
 import { link } from "../router";
-
-interface Volume {
-  Name: string;
-  Node: string;
-  Scope: string;
-  Services: string[];
-  Standalone: boolean;
-  Found: boolean;
-  LastBackup: string | null;
-  LastVerifiedBackup: string | null;
-}
+import type { Stack } from "../stacks";
+import { cluster } from "../state";
+import type { Volume } from "../types";
 
 interface Backup {
   ID: string;
@@ -29,27 +22,59 @@ interface Backup {
   VerifiedAt: string | null;
 }
 
+const reference = ({ Name, Node, Scope }: Volume): string => (Scope === "local" ? `${Name}@${Node}` : Name);
+
+function volumeState({ Node, Missing, Services }: Volume): string {
+  const hosts = cluster.value.Nodes.filter(({ Hostname }) => Hostname === Node);
+  if (hosts.length > 0 && hosts.every(({ Status }) => Status === "Down")) return "host down";
+  return Missing ? "missing" : Services.length > 0 ? "ok" : "unused";
+}
+
+/** Lists the volumes at once, and adds their sizes when the nodes have measured them. */
+function useVolumes(): { data?: Volume[]; failure?: Failure } {
+  const { data, failure } = useList<Volume>("volumes");
+  const measured = useResource<Volume[]>("sizes", () => "list/measured-volumes", null, 5 * MINUTE);
+  const sizes = new Map(measured.data?.map((volume) => [reference(volume), volume.Size]));
+  return { data: data?.map((volume) => ({ ...volume, Size: sizes.get(reference(volume)) ?? null })), failure };
+}
+
+/** The volumes of a stack, or else all. */
+export function Volumes({ stack }: { stack?: Stack }): VNode {
+  const { data, failure } = useVolumes();
+  const isShown = ({ Labels, Services }: Volume) =>
+    stack
+      ? Labels.split(",").includes(`com.docker.stack.namespace=${stack.Name}`) ||
+        stack.Services.some(({ Name }) => Services.includes(Name))
+      : !Labels.includes("cluster.backup.scratch=");
+  return (
+    <Table
+      title={stack ? "Volumes" : "All volumes"}
+      rows={{ data: data?.filter(isShown), failure }}
+      empty={["A volume is created when a service first mounts it."]}
+      brief={["Name", "State"]}
+      columns={{
+        Name: (volume) =>
+          volume.Standalone || volume.Found ? (
+            volume.Name
+          ) : (
+            <a href={link("volumes", reference(volume))}>{volume.Name}</a>
+          ),
+        State: (volume) => <Badge state={volume.Standalone ? "standalone" : volumeState(volume)} />,
+        Node: ({ Node }) => Node,
+        Size: ({ Size }) => (Size === null ? "–" : bytes(Size)),
+        "Used by": ({ Services }) => Services.join(", "),
+        "Last backup": ({ LastBackup }) => relative(LastBackup),
+        "Last verified": ({ LastVerifiedBackup }) => relative(LastVerifiedBackup),
+      }}
+    />
+  );
+}
+
 export function VolumesPage(): VNode {
   return (
     <>
       <PageHeader title="Volumes">Open a volume to back it up or to restore it.</PageHeader>
-      <Table
-        title="All volumes"
-        rows={useList<Volume>("volumes")}
-        empty={["A volume is created when a service first mounts it."]}
-        columns={{
-          Name: ({ Name, Node, Scope, Standalone, Found }) =>
-            Standalone || Found ? (
-              Name
-            ) : (
-              <a href={link("volumes", Scope === "local" ? `${Name}@${Node}` : Name)}>{Name}</a>
-            ),
-          Node: ({ Node }) => Node,
-          "Used by": ({ Services }) => Services.join(", "),
-          "Last backup": ({ LastBackup }) => relative(LastBackup),
-          "Last verified": ({ LastVerifiedBackup }) => relative(LastVerifiedBackup),
-        }}
-      />
+      <Volumes />
       <Table
         title="Backup targets"
         rows={useList<{ Name: string; Location: string }>("targets")}
@@ -63,11 +88,26 @@ export function VolumesPage(): VNode {
 export function VolumePage({ name }: { name: string }): VNode {
   const { data, failure } = useList<Backup>("backups", name);
   const newest = data?.toSorted((one, other) => other.CreatedAt.localeCompare(one.CreatedAt));
+  const volume = useVolumes().data?.find((volume) => reference(volume) === name);
+  const state = volume && volumeState(volume);
+  const isLost = state === "host down" || state === "missing";
+  const action = isLost ? !!newest?.length && restore(name) : volume && backUp(name);
+  const facts = volume && [
+    volume.Node && `On ${volume.Node}`,
+    volume.Size !== null && bytes(volume.Size),
+    volume.Services.length > 0 && `Used by ${volume.Services.join(", ")}`,
+  ];
   return (
     <>
-      <PageHeader title={name} actions={<ActionButton action={backUp(name)} isPrimary />}>
-        Volume
+      <PageHeader title={name} actions={action && <ActionButton action={action} isPrimary />}>
+        <Badge state={state ?? ""} />
+        {facts?.filter(Boolean).join(" · ") ?? "Volume"}
       </PageHeader>
+      {state === "host down" && (
+        <p class="notice bad">
+          The node {volume?.Node} has the data, and it is down. Bring it back, or restore a backup on another node.
+        </p>
+      )}
       <Table
         title="Backups"
         rows={{ data: newest, failure }}
