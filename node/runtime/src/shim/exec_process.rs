@@ -103,7 +103,7 @@ impl ExecProcess<'_> {
             return init::START_FAILED_EXIT_CODE;
         }
         let failure = program::execute(&self.credentials.args, &self.credentials.env);
-        let _ = io::stderr().write_all(failure.reason.as_bytes());
+        let _ = io::stderr().write_all(self.credentials.without_values(failure.reason).as_bytes());
         let _ = io::stderr().flush();
         failure.code
     }

@@ -57,7 +57,7 @@ fn execute(process: &Process, init: Option<Init>, terminal: Option<&OwnedFd>, mo
     fork::default_signals();
     let _ = SigSet::empty().thread_set_mask();
     let failure = program::execute(&process.args, &process.env);
-    LaunchError::Rejected(failure.reason).because(cluster_types::Cause::Executable).report(monitor);
+    LaunchError::Rejected(process.without_values(failure.reason)).because(cluster_types::Cause::Executable).report(monitor);
     failure.code
 }
 

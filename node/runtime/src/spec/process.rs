@@ -14,6 +14,8 @@ const DEFAULT_PATH: &str = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/b
 #[derive(Debug, Clone)]
 pub(crate) struct Process {
     pub(crate) args: Vec<String>,
+    /// The program as the spec names it, if the value of a stored variable has become part of its name.
+    pub(crate) written_program: Option<String>,
     pub(crate) env: Vec<String>,
     /// The working directory, an absolute path in the container.
     pub(crate) dir: String,
@@ -44,6 +46,7 @@ pub(crate) fn process(record: &Record, accounts: &Accounts, sets_term: bool) -> 
     user.groups.insert(user.gid);
     Ok(Process {
         args: arguments(spec, &record.image)?,
+        written_program: None,
         env: environment(record, &user.home, sets_term),
         dir: working_dir(spec, &record.image)?,
         uid: user.uid,
@@ -67,8 +70,18 @@ impl Process {
 
     /// Replaces the placeholders of stored variables in the command and in the environment.
     pub(crate) fn fill_variables(&mut self, values: &std::collections::BTreeMap<String, String>) {
+        let written = self.args.first().cloned();
         for text in self.args.iter_mut().chain(&mut self.env).filter(|_| !values.is_empty()) {
             *text = cluster_types::variable::fill(text, values).into_owned();
+        }
+        self.written_program = written.filter(|written| self.args.first() != Some(written));
+    }
+
+    /// Returns a message about the program without the values of stored variables.
+    pub(crate) fn without_values(&self, message: String) -> String {
+        match self.args.first().zip(self.written_program.as_ref()) {
+            Some((filled, written)) if !filled.is_empty() => message.replace(filled, written),
+            _ => message,
         }
     }
 }
