@@ -5,7 +5,7 @@ use std::io::Read as _;
 
 use clap::{Args, Subcommand};
 use cluster_api::pb;
-use cluster_client::{Client, Failure, variables};
+use cluster_client::{Client, Exit, Failure, variables};
 use cluster_compose::{MAX_FILE_BYTES, read_env_file};
 use cluster_types::release::Preview;
 
@@ -157,7 +157,7 @@ impl Update {
         let plain = Vec::from_iter(values.keys().filter(|name| is_plain(name).unwrap_or(was_plain.contains(name))).cloned());
         let (values, message) = (values.into_iter().collect(), self.note.message);
         let request = pb::SetVariablesRequest { stack: stack.clone(), values, plain: plain.clone(), message, ..Default::default() };
-        let (response, release) = variables::set(client, request).await?;
+        let (response, releases) = variables::set_everywhere(client, request).await?;
         let describe = |name: &String| if plain.contains(name) { format!("{name} (plain)") } else { name.clone() };
         print::status(&match response.changed.is_empty() {
             true => format!("ok  the variables of {stack} have these values already"),
@@ -166,7 +166,15 @@ impl Update {
         if !response.unused.is_empty() {
             print::status(&format!("note: the next deploy applies {}", response.unused.join(", ")));
         }
-        follow(&stack, &release, &self.wait).await
+        let mut result = Ok(());
+        for release in &releases {
+            match follow(&release.stack, release, &self.wait).await {
+                Err(failure) if failure.exit == Exit::Interrupted => return Err(failure),
+                Err(failure) if result.is_err() => print::status(&format!("warning: {}", failure.what)),
+                ended => result = result.and(ended),
+            }
+        }
+        result
     }
 }
 

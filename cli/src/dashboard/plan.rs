@@ -53,7 +53,11 @@ fn shown(key: &str, text: &str) -> String {
     let mask = |entry: &str| {
         let (name, value) = entry.split_once('=').filter(|(name, _)| !name.contains(char::is_whitespace))?;
         let is_stored = variable::names_in(value).next().is_some_and(|stored| variable::placeholder(stored) == value);
-        Some(if is_stored || value == "*** (changed)" { entry.to_owned() } else { format!("{name}=***") })
+        Some(if is_stored || value.starts_with("***") && value.len() <= "*** (changed)".len() {
+            entry.to_owned()
+        } else {
+            format!("{name}=***")
+        })
     };
     match key {
         "image" => short_pin(text),

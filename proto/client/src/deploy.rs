@@ -38,6 +38,7 @@ pub use remove::{plan_removal, remove_stack, remove_volumes, volumes_to_remove};
 pub(crate) use result::await_release;
 pub use rollback::{StackRollback, plan_rollback};
 pub use select::{retain_services, with_dependencies};
+pub(crate) use uploads::skipped_edits_of;
 pub use uploads::{request_overwrite, skipped_edits, upload_images};
 
 /// The progress of a deploy or a removal.

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use tokio::time::Instant;
 
-use crate::deploy::{Changed, await_release};
+use crate::deploy::{Changed, await_release, skipped_edits_of};
 use crate::wait::WaitObserver;
 use crate::{Client, Exit, Failure, ServiceView, request_id, rfc3339, settings};
 
@@ -152,7 +152,8 @@ impl Derivation {
 #[derive(Debug)]
 pub struct StartedRelease {
     client: Client,
-    stack: String,
+    /// The stack.
+    pub stack: String,
     /// The number, or 0 if the request has changed no service.
     pub number: u64,
     /// The tasks that had ended before the release.
@@ -171,6 +172,13 @@ impl StartedRelease {
 
     pub(crate) fn with_number(self, number: u64) -> Self {
         Self { number, ..self }
+    }
+
+    /// Returns the uploaded paths that the release has left as they were, each with the source of its mount.
+    pub async fn skipped_edits(&self) -> Result<BTreeMap<String, String>, Failure> {
+        let all = list(&self.client, &self.stack).await?;
+        let changed = all.iter().find(|release| release.content.number == self.number).map(|release| &release.content.changed);
+        skipped_edits_of(&self.client, |name| changed.is_some_and(|changed| changed.iter().any(|it| it == name))).await
     }
 
     /// Waits until the release has succeeded, or until it has been undone.

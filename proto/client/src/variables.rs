@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use cluster_api::{FieldError, pb};
 use cluster_compose::StoredVariables;
 use cluster_types::Timestamp;
+use cluster_types::release::Preview;
 use serde_json::{Value, json};
 
-use crate::releases::StartedRelease;
+use crate::releases::{self, StartedRelease};
 use crate::{Client, Failure, request_id, rfc3339, settings};
 
 /// A variable, as the managers list it. Only a plain one has its value.
@@ -65,4 +66,23 @@ pub async fn set(client: &Client, request: pb::SetVariablesRequest) -> Result<(p
     let response = client.waiting_for_leader().repeat(|| async { client.stacks().set_variables(request.clone()).await }).await?;
     let number = response.rollout.as_ref().map_or(0, |rollout| rollout.release);
     Ok((response, started.with_number(number)))
+}
+
+/// Like [`set`], but returns the releases of the previews too, if the variables are those for previews.
+pub async fn set_everywhere(
+    client: &Client,
+    request: pb::SetVariablesRequest,
+) -> Result<(pb::SetVariablesResponse, Vec<StartedRelease>), Failure> {
+    let last_number = async |stack: &str| releases::list(client, stack).await.map(|all| all.last().map_or(0, |last| last.content.number));
+    let mut previews = Vec::new();
+    for preview in releases::previews(client).await?.iter().filter(|it| Preview::variables_of(&it.content.project) == request.stack) {
+        previews.push(StartedRelease::prepare(client, &preview.name).await?.with_number(last_number(&preview.name).await?));
+    }
+    let (response, own) = set(client, request).await?;
+    let mut started = vec![own];
+    for preview in previews {
+        let number = last_number(&preview.stack).await?;
+        started.extend((number > preview.number).then(|| preview.with_number(number)));
+    }
+    Ok((response, started))
 }

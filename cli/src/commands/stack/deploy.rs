@@ -206,7 +206,15 @@ pub(crate) async fn follow(stack: &str, release: &StartedRelease, flags: &WaitFl
     if release.number > 0 && !flags.detached() {
         let display = WaitDisplay::new(flags);
         display.until_interrupted(release.wait(flags.timeout(), &|event| display.show(event))).await?;
-        print::status(&format!("{stack} runs release {}", release.number));
+        let skipped = release.skipped_edits().await?;
+        for (path, source) in &skipped {
+            print::status(&format!(
+                "warning: {path} was not rolled back or updated, because that could damage what containers have written to {source}; \
+                 to replace it anyway, deploy the files that you want with `--overwrite {source}`"
+            ));
+        }
+        let exception = if skipped.is_empty() { "" } else { ", except for those files" };
+        print::status(&format!("{stack} runs release {}{exception}", release.number));
     } else if release.number > 0 {
         print::status(&format!("release {} of {stack} has begun", release.number));
     }

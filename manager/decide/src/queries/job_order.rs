@@ -30,13 +30,15 @@ pub(crate) fn reverted_job<'v>(view: &'v View, service: &Service, revision: &Rev
         let container_of = |revision: &Revision| view.spec(job.id, revision.spec_version).map(|spec| &spec.task.container);
         let container_at = |at: Timestamp| job.history.iter().rfind(|revision| revision.at <= at).and_then(container_of);
         let (needed, current) = (container_at(revision.at), Some(&job.spec.task.container));
-        let runs = job.job.iter().flat_map(|status| &status.runs).filter(|run| run.iteration > 0 && container_at(run.started) == needed);
-        let mut runs = runs.peekable();
+        let past = job.job.iter().flat_map(|status| &status.runs).map(|run| (run.iteration, run.started, run.outcome == JobRun::COMPLETED));
+        // A job that was restored without a run has its last one outside its history.
+        let last = job.job.iter().filter(|it| it.is_restored).map(|it| (it.iteration, it.started, it.completed >= it.wanted));
+        let mut runs = past.chain(last).filter(|(iteration, started, _)| *iteration > 0 && container_at(*started) == needed).peekable();
         needed.is_some()
             && needed != current
             && job.history.iter().any(|earlier| earlier.at < revision.at && container_of(earlier) == current)
             && runs.peek().is_some()
-            && runs.all(|run| run.outcome != JobRun::COMPLETED)
+            && runs.all(|(.., is_complete)| !is_complete)
     })
 }
 

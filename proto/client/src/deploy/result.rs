@@ -17,8 +17,24 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const DECISION_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Shows the progress of the stack's services, and then waits until the release has its result. Number 0 means
-/// that there is no release.
+/// that there is no release. A failure names the uploaded files that do not have the version that their specs ask for.
 pub(crate) async fn await_release(
+    client: &Client,
+    stack: &Stack,
+    release: (u64, Changed),
+    timeout: Option<Duration>,
+    observer: WaitObserver<'_>,
+) -> Result<(), Failure> {
+    let Err(failure) = follow(client, stack, release, timeout, observer).await else { return Ok(()) };
+    let skipped = super::skipped_edits_of(client, |name| stack.services.iter().any(|service| service.spec.name == name));
+    let skipped = tokio::time::timeout(DECISION_TIMEOUT, skipped).await.ok().and_then(Result::ok).unwrap_or_default();
+    Err(skipped.into_iter().fold(failure, |failure, (path, source)| {
+        let failure = failure.fix(format!("to replace what containers have written to {source}, deploy with: --overwrite {source}"));
+        with_notes(failure, [format!("{path} was neither updated nor rolled back, because containers have written to {source}.")])
+    }))
+}
+
+async fn follow(
     client: &Client,
     stack: &Stack,
     (number, changed): (u64, Changed),

@@ -62,6 +62,13 @@ pub fn request_overwrite(stack: &mut Stack, paths: &[String]) -> Result<(), Fail
     Ok(())
 }
 
+/// Returns what [`skipped_edits`] does, for the current specs of some services.
+pub(crate) async fn skipped_edits_of(client: &Client, is_wanted: impl Fn(&str) -> bool) -> Result<BTreeMap<String, String>, Failure> {
+    let services = client.all::<ServiceView>().await?;
+    let specs = Vec::from_iter(services.iter().filter(|view| is_wanted(view.name())).map(|view| &**view.spec()));
+    skipped_edits(client, specs.into_iter()).await
+}
+
 /// Returns the local paths whose edits the nodes did not apply for the current tasks of `services`, each
 /// with the source of its mount.
 pub async fn skipped_edits(client: &Client, services: impl Iterator<Item = &ServiceSpec>) -> Result<BTreeMap<String, String>, Failure> {

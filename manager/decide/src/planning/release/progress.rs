@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use cluster_state::View;
 use cluster_types::outcome::RECONCILE_GRACE_PERIOD;
-use cluster_types::release::{ChangedService, Release};
+use cluster_types::release::{ChangedService, Release, ReleaseState};
 use cluster_types::{
     Cause, FailureAction, RolloutOutcome, RolloutReport, RolloutScope, Service, ServiceSpec, Task, TaskState, Timestamp, UpdateCause,
 };
@@ -137,9 +137,11 @@ impl Check<'_> {
             RolloutOutcome::AwaitingPromotion => Progress::Waiting(None),
             RolloutOutcome::Paused if service.update_cause() == Some(UpdateCause::User) => Progress::Waiting(None),
             RolloutOutcome::JobFailed if report.reason.is_empty() => self.failed(service, format!("{name} did not complete in time")),
-            RolloutOutcome::Paused | RolloutOutcome::Failing | RolloutOutcome::JobFailed | RolloutOutcome::RolledBack => {
-                self.failed(service, report.reason)
+            // The start of the message says that the update is paused, which an undoing ends.
+            RolloutOutcome::Paused => {
+                self.failed(service, report.reason.split_once(": ").map_or(&*report.reason, |(_, why)| why).to_owned())
             }
+            RolloutOutcome::Failing | RolloutOutcome::JobFailed | RolloutOutcome::RolledBack => self.failed(service, report.reason),
             RolloutOutcome::Unschedulable => {
                 let lacks_room = |task: &&&Task| task.status.cause().is_none_or(|cause| !cause.is_wait() && cause != Cause::NodeDown);
                 let unplaced = wanted.iter().filter(|task| task.status.placement_error().is_some()).filter(lacks_room);
@@ -154,9 +156,19 @@ impl Check<'_> {
         self.view.spec_of(task).is_some_and(|spec| !needs_restart(spec, &service.spec))
     }
 
-    /// An update has observed its tasks already, but those of a new service have only just started.
+    /// An update has observed its tasks already, but those of a new service have only just started. So has one
+    /// that replaces a crashed task, whose node may have reported the crash too late for the update.
     fn observe(&self, service: &Service, wanted: &[&Task], scope: &RolloutScope) -> Progress {
-        if scope.update(service).is_some() {
+        let name = &service.spec.name;
+        let is_guarded = self.release.may_undo
+            && self.release.result.state == ReleaseState::InProgress
+            && !self.release.traits.own_updates.contains(name);
+        let has_crashed = |task: &&Arc<Task>| task.spec_version >= scope.version && task.status.state == TaskState::Failed;
+        let crashes = if is_guarded { self.view.tasks_of_service(service.id).filter(has_crashed).count() } else { 0 };
+        if crashes > 1 && wanted.iter().any(|task| task.failures > 1) {
+            return self.failed(service, format!("{name} keeps crashing"));
+        }
+        if scope.update(service).is_some() && crashes == 0 {
             return Progress::Done;
         }
         let period = if self.release.may_undo { service.spec.update.monitor } else { SHORT_OBSERVATION };

@@ -7,7 +7,7 @@ use cluster_state::View;
 use cluster_types::release::{Release, ReleaseResult, ReleaseState, ReleaseStep, Traits};
 use cluster_types::{
     Author, Change, FormatVersion, IdStream, JobStatus, Meta, Named, NamedContent, NamedId, NamedStep, Object, ObjectKey, Service,
-    Timestamp,
+    Timestamp, stack_of,
 };
 
 use super::{NewRelease, progress};
@@ -40,12 +40,26 @@ pub fn of_deploy(view: &View, desired: &StackSpec, public_variables: BTreeSet<St
 
 /// Records the release that `plan` makes of a stack, and returns its number. There is none if no service
 /// changes, unless the stack has no release yet, or if a node is too old. A stack without services has no releases.
+///
+/// The variables for previews belong to no stack. A plan that changes them makes a release of each preview that it updates.
 pub fn record(view: &View, stack: &str, plan: &mut Plan, new: &NewRelease, author: &Author, (now, seed): (Timestamp, u128)) -> Option<u64> {
+    let others =
+        BTreeSet::from_iter(plan.services().filter_map(|it| stack_of(&it.spec.labels)).filter(|it| *it != stack).map(str::to_owned));
+    let mut seeds = IdStream::new(4, seed);
+    for (other, (_, last)) in others.iter().filter_map(|other| Some((other, releases::latest(view, other)?))) {
+        let new = NewRelease { traits: last.traits.clone(), commit: last.commit.clone(), ..new.clone() };
+        record_one(view, other, plan, &new, author, (now, seeds.next_id::<NamedId>().bits()));
+    }
+    record_one(view, stack, plan, new, author, (now, seed))
+}
+
+fn record_one(view: &View, stack: &str, plan: &mut Plan, new: &NewRelease, author: &Author, (now, seed): (Timestamp, u128)) -> Option<u64> {
+    let written = Vec::from_iter(plan.services().filter(|service| belongs_to(service, stack)).map(|it| it.spec.name.clone()));
     let before = Vec::from_iter(view.services().filter(|service| belongs_to(service, stack)));
     let is_touched = |service: &Service| plan.changes.iter().any(|change| change.key() == ObjectKey::Service(service.id));
     let touched: BTreeSet<String> =
-        before.iter().copied().filter(|it| is_touched(it)).chain(plan.services()).map(|it| it.spec.name.clone()).collect();
-    let is_emptied = plan.services().next().is_none() && touched.len() == before.len();
+        before.iter().copied().filter(|it| is_touched(it)).map(|it| it.spec.name.clone()).chain(written.clone()).collect();
+    let is_emptied = written.is_empty() && touched.len() == before.len();
     let mut earlier = Vec::from_iter(view.releases_of(stack));
     let mut first = if before.is_empty() || is_emptied { earlier.drain(..).map(|(named, _)| remove(named)).collect() } else { Vec::new() };
     if is_emptied || !view.supports(FormatVersion::RELEASES) || touched.is_empty() && !earlier.is_empty() {

@@ -123,6 +123,11 @@ fn explain(view: &View, wanted: &Restoration<'_>, planned: &mut PlannedRelease) 
         let secrets = spec.task.container.values.iter().filter(|it| it.kind == FileKind::Secret);
         let newer = secrets.filter(|it| earlier.task.container.values.iter().any(|old| old.name == it.name && old != *it));
         kept.extend(newer.map(|it| it.variable().map_or_else(|| format!("the secret {}", it.name), |name| format!("the variable {name}"))));
+        let uses = |name: &&str| spec.task.container.values.iter().any(|it| it.variable() == Some(name));
+        let dropped = current.iter().flat_map(|it| &it.spec.task.container.values).filter_map(|it| it.variable()).filter(|it| !uses(it));
+        planned
+            .warnings
+            .extend(dropped.map(|it| format!("{name} no longer gets the stored variable {it}, but whatever that release had instead")));
         if changed.is_some() && spec.mode.is_job() && spec.schedule.is_none() && !wanted.runs.contains(name) {
             planned
                 .notes

@@ -103,6 +103,25 @@ fn an_undoing_returns_changed_services_removes_new_ones_and_creates_removed_ones
 }
 
 #[test]
+fn crashes_that_are_reported_after_the_update_still_undo_the_release() {
+    let mut bed = cluster();
+    deploy(&mut bed, &[("a", "a:1")]);
+    begin_deploy(&mut bed, &stack_of_images("shop", &[("a", "a:2")]));
+    bed.settle();
+    let service = bed.view().service_by_name("shop-a").unwrap().id;
+    for _ in 0..2 {
+        bed.end(bed.wanted(service)[0].id, TaskState::Failed);
+        while bed.running(service).is_empty() {
+            bed.pass();
+            bed.agents();
+            bed.advance(Duration::from_millis(100));
+        }
+    }
+    finish(&mut bed);
+    assert_eq!((results(&bed), images(&bed).as_str()), (vec![Succeeded, Undone], "a:1"));
+}
+
+#[test]
 fn a_first_release_and_a_service_with_its_own_settings_stay_failed() {
     let mut bed = cluster();
     deploy(&mut bed, &[("a", "broken")]);

@@ -74,6 +74,10 @@ pub fn plan(view: &View, stack: &str, change: &VariableChange, author: &Author, 
 }
 
 fn check(view: &View, stack: &str, change: &VariableChange, known: &BTreeMap<&str, &Arc<Named>>) -> Result<(), Refusal> {
+    if let Some((_, preview)) = releases::preview(view, stack).filter(|_| !change.values.is_empty()) {
+        let hint = format!("set it for all previews: cluster env set -p {} --previews NAME=VALUE", preview.project);
+        return Err(Refusal::new(format!("{stack} is a preview, which has no variables of its own"), hint));
+    }
     for (name, value) in &change.values {
         if !variable::is_name(name) {
             let hint = format!("use up to {MAX_NAME_LENGTH} letters, digits and _, and do not start with a digit");

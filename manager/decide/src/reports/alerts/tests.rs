@@ -299,7 +299,9 @@ impl Watched {
             self.bed.apply(vec![Change::Node(node.id, NodeStep::Describe(description))]);
         }
         let mut changed = Service::clone(view.service(service).unwrap());
-        std::sync::Arc::make_mut(&mut changed.spec).task.container.image = format!("app:{deploy}");
+        let spec = std::sync::Arc::make_mut(&mut changed.spec);
+        spec.task.container.image = format!("app:{deploy}");
+        spec.labels.insert(stack::DEPLOY_LABEL.to_owned(), deploy.to_string());
         let update = Change::Update { expect: changed.meta.version, object: Object::Service(changed.into()) };
         let mut plan = crate::planning::stack::Plan { changes: vec![update], ..Default::default() };
         record(&self.bed.view(), "shop", &mut plan, &NewRelease::default(), &author, (self.bed.now, u128::from(view.index().0) << 64));

@@ -8,7 +8,7 @@ use cluster_decide::diagnosis::{FindingKind, Focus, diagnose};
 use cluster_decide::planning::release::{self, Decision, Suspicion};
 use cluster_raft::{StateUpdate, Subscription};
 use cluster_types::release::ReleaseState;
-use cluster_types::{Event, EventKind, NamedId};
+use cluster_types::{Event, EventKind, NamedId, NodeState};
 
 use crate::control::diagnosis;
 use crate::core::Core;
@@ -69,11 +69,17 @@ async fn propose(core: &Arc<Core>, Decision { release, changes, healthy }: Decis
     }
 }
 
-/// Returns why a service whose tasks are running does not work: its traffic goes to a closed port, or it is
-/// between two crashes. Failing requests are measured too late to be blamed on a release.
+/// Returns why a service whose tasks are running may not work: its node is silent, its traffic goes to a closed
+/// port, or it is between two crashes. Failing requests are measured too late to be blamed on a release.
 async fn fault(core: &Arc<Core>, name: &str) -> Option<String> {
     let view = core.raft.view();
     let service = view.service_by_name(name)?;
+    let mut nodes = view.tasks_of_service(service.id).filter(|task| task.should_run()).filter_map(|task| view.node(task.node?));
+    if let Some(node) =
+        nodes.find(|node| !service.spec.mode.is_job() && node.status.state == NodeState::Ready && core.sessions.get(node.id).is_none())
+    {
+        return Some(format!("{} does not report the state of {name}", node.description.hostname));
+    }
     let has_restarted = view.tasks_of_service(service.id).any(|task| task.should_run() && task.failures > 0);
     if service.spec.mode.is_job() || service.spec.ports.is_empty() && service.spec.routes.is_empty() && !has_restarted {
         return None;

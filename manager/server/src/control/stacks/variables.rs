@@ -53,6 +53,9 @@ pub(super) async fn set(
 
 pub(super) async fn list(core: &Core, request: pb::ListVariablesRequest) -> Result<(pb::ListVariablesResponse, Freshness), ApiError> {
     let (view, freshness) = core.read().await;
+    if !request.stack.is_empty() {
+        scope::check_stack(&view, &request.stack)?;
+    }
     let own = scope::of(&view);
     let is_wanted = |stack: &str| own.has_stack(stack) && (request.stack.is_empty() || request.stack == stack);
     let all = variables::all(&view).filter(|(named, (stack, _))| named.name > request.page_token && is_wanted(stack));
