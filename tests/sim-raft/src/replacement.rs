@@ -185,5 +185,6 @@ fn cluster() -> Object {
         encryption: None,
         node_timeout: None,
         docker_settings: None,
+        kept_releases: None,
     }))
 }

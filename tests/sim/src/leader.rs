@@ -14,6 +14,7 @@ mod decide;
 mod inventory;
 mod moves;
 mod relay;
+mod releases;
 mod reports;
 mod restores;
 mod routes;
@@ -91,6 +92,8 @@ pub(crate) struct Leader {
     tidy: Cleanup,
     alerting: alerts::Alerting,
     autoscaling: autoscaling::Autoscaling,
+    /// The time of the next review of releases.
+    next_review: u64,
     /// The log index of the current or most recent deployment.
     deploys: Option<u64>,
 }
@@ -145,6 +148,7 @@ impl Leader {
             tidy: Cleanup::default(),
             alerting: alerts::Alerting::default(),
             autoscaling: autoscaling::Autoscaling::default(),
+            next_review: 0,
             deploys: None,
         }
     }
@@ -200,6 +204,7 @@ impl Manager {
         self.watch_decider(context);
         self.run_alerting(context);
         self.run_autoscaling(context);
+        self.review_releases(context);
     }
 
     /// Handles an entry that was applied while this manager is the leader.

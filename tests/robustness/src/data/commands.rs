@@ -25,6 +25,7 @@ impl Run {
                 self.checkout.write("../neighbor/compose.yaml", NEIGHBOR);
                 self.cluster("deploy --yes --file ../neighbor/compose.yaml");
             }
+            Step::DeployPreview => drop(self.cluster("deploy --yes --detach --preview pr-1 --ttl 10s")),
             Step::Rollback => drop(self.cluster("stack rollback --yes app")),
             Step::Down => self.down(false),
             Step::DownWithVolumes => self.down(true),

@@ -59,6 +59,8 @@ pub(crate) enum Step {
     Overwrite,
     /// Deploys another stack, which has a volume per replica without backups.
     DeployNeighbor,
+    /// Deploys the same files as a preview that expires during the run, and must take no data with it.
+    DeployPreview,
     Rollback,
     Down,
     DownWithVolumes,
@@ -139,6 +141,7 @@ fn random_step(rng: &mut SeededRng) -> Step {
         (7, Step::Deploy(pick(rng, &[Setting, Defect, LocalRun, FreshCheckout, ToggleExternal, ToggleCache]))),
         (1, Step::Overwrite),
         (1, Step::DeployNeighbor),
+        (1, Step::DeployPreview),
         (1, Step::Rollback),
         (1, Step::Down),
         (2, Step::DownWithVolumes),

@@ -36,7 +36,9 @@ impl Run {
             _ => {}
         }
         let words = match step {
-            Step::RollBackStack => "stack rollback --yes app".to_owned(),
+            Step::RollBackStack => "rollback --yes".to_owned(),
+            Step::RollBackToFirst => "rollback --yes --to 1".to_owned(),
+            Step::SetVariable(value) => format!("env set KEY={value}"),
             Step::RollBack(service) => format!("service rollback {}", service.name()),
             Step::Scale(service, replicas) => format!("service scale {}={replicas}", service.name()),
             Step::Restart(service) => format!("restart {}", service.key()),

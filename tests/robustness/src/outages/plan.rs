@@ -26,6 +26,10 @@ pub(crate) enum Step {
     /// Deploys the file as it is, which creates the services that were removed.
     Redeploy,
     RollBackStack,
+    /// Returns to the first release, which worked.
+    RollBackToFirst,
+    /// Changes a stored variable that the web tier uses.
+    SetVariable(usize),
     RollBack(Service),
     Scale(Service, usize),
     Restart(Service),
@@ -52,7 +56,10 @@ impl Step {
     }
 
     pub(crate) fn may_end_outage(self) -> bool {
-        matches!(self, Self::DeployAll | Self::RollBackStack | Self::RollBack(_) | Self::Down | Self::Inject(_) | Self::Repair)
+        matches!(
+            self,
+            Self::DeployAll | Self::RollBackStack | Self::RollBackToFirst | Self::RollBack(_) | Self::Down | Self::Inject(_) | Self::Repair
+        )
     }
 }
 
@@ -125,6 +132,8 @@ fn random_step(rng: &mut SeededRng) -> Step {
         (7, random_fault(rng)),
         (2, Step::Repair),
         (1, Step::RollBackStack),
+        (1, Step::RollBackToFirst),
+        (1, Step::SetVariable(rng.below(100))),
         (2, Step::Scale(Service::Web, rng.below(6))),
         (1, Step::Scale(pick(rng, &[Service::Db, Service::Collector]), rng.below(2))),
         (2, Step::Restart(server)),

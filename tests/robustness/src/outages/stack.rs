@@ -119,6 +119,9 @@ impl Stack {
         definition["image"] = if service == Service::Collector { "echo" } else { "web" }.into();
         (definition["command"], definition["environment"]) = (command(service, defect), json!({"VERSION": version.to_string()}));
         definition["init"] = true.into();
+        if service == Service::Web {
+            definition["environment"]["KEY"] = "${KEY:-none}".into();
+        }
         if defect == Some(Defect::NeverReady) {
             let test = if service == Service::Collector { json!(["CMD", "/bin/echo", "--probe", "81"]) } else { json!(["CMD", "false"]) };
             definition["x-readiness"] = json!({"test": test, "interval": "5s"});

@@ -46,6 +46,8 @@ pub(crate) enum Operation {
     Backups(String, BackupAction),
     /// Deploys a stack.
     Deploy(Box<stack::StackSpec>),
+    /// Returns a stack to an earlier release.
+    RollBackStack(String, cluster_decide::planning::release::rollback::Rollback),
     /// Adds the backup target, with a short schedule.
     AddBackupTarget,
     /// Sends an HTTP request to a service that has scaled to zero.
@@ -229,6 +231,7 @@ impl fmt::Display for Operation {
             Self::RemoveVolume(name, only_forget) => write!(f, "remove volume {name}, only from the state: {only_forget}"),
             Self::MoveVolumes(names, node) => write!(f, "move {} to node {}", names.join(" and "), node.short()),
             Self::Backups(name, action) => write!(f, "backups of {name}: {action:?}"),
+            Self::RollBackStack(name, wanted) => write!(f, "roll back stack {name}: {wanted:?}"),
             Self::Deploy(desired) => write!(f, "deploy {}: {}", desired.name, super::stack::describe(desired)),
             Self::Join(node, description) => write!(f, "join {} as {}", node.short(), description.hostname),
         }

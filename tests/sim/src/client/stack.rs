@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use cluster_decide::planning::release::rollback::Rollback;
 use cluster_decide::planning::stack::{StackService, StackSpec as DesiredStack};
 use cluster_seeds::SeededRng;
 use cluster_state::View;
@@ -29,6 +30,13 @@ fn name(service: &str) -> String {
 }
 
 pub(super) fn random_deploy(view: &View, chance: &mut SeededRng) -> Operation {
+    if let Some((_, last)) = view.releases_of(STACK).last().filter(|_| chance.percent(30)) {
+        let to = chance.percent(50).then(|| 1 + chance.below(last.number));
+        return Operation::RollBackStack(
+            STACK.to_owned(),
+            Rollback { to, restores_secrets: chance.percent(30), runs_jobs: chance.percent(30) },
+        );
+    }
     let network =
         NetworkSpec { name: name("default"), labels: [(STACK_LABEL.to_owned(), STACK.to_owned())].into(), ..NetworkSpec::default() };
     let services: Vec<&str> = if chance.percent(10) { Vec::new() } else { SERVICES.into_iter().filter(|_| chance.percent(85)).collect() };
@@ -51,9 +59,13 @@ fn random(service: &str, view: &View, chance: &mut SeededRng) -> StackService {
     let release = chance.below(3).to_string();
     let labels = [(STACK_LABEL, STACK), (RELEASE_LABEL, release.as_str())].map(|(key, value)| (key.to_owned(), value.to_owned()));
     let mut spec = ServiceSpec { name: name(service), labels: BTreeMap::from(labels), ..ServiceSpec::default() };
-    let kind = if service == "migrate" { "done" } else { "web" };
+    let has_default_update = chance.percent(70);
+    let kind = match service {
+        _ if has_default_update && chance.percent(10) => "crash",
+        "migrate" => "done",
+        _ => "web",
+    };
     spec.task.container.image = format!("{kind}:{release}");
-    // An automatic rollback would change the release without a client's request.
     spec.update.failure_action = if chance.percent(50) { FailureAction::Pause } else { FailureAction::Continue };
     let waits_for = |service, condition| vec![Dependency { service: name(service), condition }];
     match service {
@@ -76,6 +88,7 @@ fn random(service: &str, view: &View, chance: &mut SeededRng) -> StackService {
         spec,
         networks: vec![network],
         keeps_scale: true,
+        has_default_update,
         image_volumes: Some(declared.into_iter().collect()),
         ..StackService::default()
     }

@@ -34,5 +34,6 @@ fn is_satisfied(view: &View, dependency: &Dependency, has_run: impl Fn(TaskId) -
         DependencyCondition::Healthy => task.status.is_serving(),
         DependencyCondition::Completed => task.status.state == TaskState::Complete,
     };
-    view.tasks_of_service(service.id).filter(reached).any(|task| has_run(task.id))
+    // A rollback restores a job without running it.
+    service.is_restored_job() || view.tasks_of_service(service.id).filter(reached).any(|task| has_run(task.id))
 }

@@ -112,6 +112,7 @@ fn objects(view: &View) -> BTreeMap<ObjectKey, Object> {
         NamedKind::Channel,
         NamedKind::Alert,
         NamedKind::Silence,
+        NamedKind::Release,
     ]);
     let named = kinds.flat_map(|kind| view.named_of(kind, "")).cloned().map(Object::Named);
     cluster

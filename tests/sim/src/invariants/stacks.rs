@@ -1,12 +1,14 @@
 //! Invariant: client requests are atomic. An applied deployment leaves the stack exactly as
-//! specified, even with concurrent deployments, and a rejected entry changes nothing.
+//! specified, even with concurrent deployments, a rejected entry changes nothing, and a release
+//! is undone as a whole.
 
 use std::collections::BTreeMap;
 
 use cluster_decide::base::stack_objects::belongs_to;
 use cluster_decide::planning::stack::StackSpec;
 use cluster_state::{Applied, View};
-use cluster_types::{Entry, EntryMode, RequestId, obsolete_in};
+use cluster_types::release::{Release, ReleaseState, ReleaseStep};
+use cluster_types::{Change, Entry, EntryMode, NamedStep, RequestId, obsolete_in};
 
 use super::CheckResult;
 use super::events::Events;
@@ -27,11 +29,35 @@ impl Stacks {
             let changed = entry.changes.iter().map(|change| change.key()).find(|key| !events.matches_state(view, *key));
             return changed.map_or(Ok(()), |key| Err(format!("a rejected request changed {key}")));
         }
+        let mut undone = applied.events.iter().filter_map(|event| event.object.object()?.content.release());
+        undone.try_for_each(|release| if is_undoing(entry) { check_undone(release, view) } else { Ok(()) })?;
         match self.0.remove(&entry.request) {
             Some(desired) if !applied.events.is_empty() => check_deployed(&desired, view),
             Some(_) | None => Ok(()),
         }
     }
+}
+
+fn is_undoing(entry: &Entry) -> bool {
+    entry.changes.iter().any(|change| {
+        matches!(change, Change::Named(_, NamedStep::Release(ReleaseStep::Decide { result, .. })) if result.state == ReleaseState::Undoing)
+    })
+}
+
+/// Only a database may keep what the release gave it, and then a note names it.
+fn check_undone(release: &Release, view: &View) -> CheckResult {
+    let is_held = |name: &str| release.result.notes.iter().any(|note| note.starts_with(name));
+    for (name, changed) in release.changed.iter().filter(|(name, _)| !is_held(name)) {
+        let specs = [changed.before.as_ref(), view.service_by_name(name).map(|service| &service.spec)];
+        let [wanted, found] = specs.map(|spec| spec.map(|spec| (spec.labels.get(RELEASE_LABEL), &spec.task.container.image)));
+        if found != wanted {
+            return Err(format!(
+                "release {} of {} was undone, but {name} has {found:?} instead of {wanted:?}",
+                release.number, release.stack
+            ));
+        }
+    }
+    Ok(())
 }
 
 fn check_deployed(desired: &StackSpec, view: &View) -> CheckResult {

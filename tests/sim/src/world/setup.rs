@@ -112,6 +112,7 @@ fn first_state(nodes: &[(NodeId, NodeDescription)], managers: usize) -> State {
         manager_policy: None,
         ca_rotation: None,
         ca_lineage: Vec::new(),
+        kept_releases: None,
     };
     let mut changes = vec![Change::Create(Object::Cluster(Arc::new(cluster)))];
     if let Some(subnet) = pool.default_network() {

@@ -36,7 +36,7 @@ pub(super) fn changes(view: &View, action: &ImageAction, now: Timestamp, key: Re
 
 fn publication(tag: &str, content: u64, blobs: Vec<Blob>) -> ManifestPush {
     let manifest = Manifest { blobs, ..Manifest::default() };
-    ManifestPush { repository: REPOSITORY.to_owned(), tags: vec![tag.to_owned()], digest: digest(content), manifest }
+    ManifestPush { repository: REPOSITORY.to_owned(), tags: vec![tag.to_owned()], digest: digest(content), manifest, stack: String::new() }
 }
 
 /// Returns the blobs that the image with this digest really references.

@@ -3,9 +3,10 @@
 
 use std::sync::Arc;
 
+use cluster_decide::planning::release::{self, NewRelease, PlannedRelease, rollback};
 use cluster_decide::planning::stack::{self, StackService, StackSpec as DesiredStack};
 use cluster_state::View;
-use cluster_types::{Change, Entry, EntryMode, RequestId};
+use cluster_types::{Change, Entry, EntryMode, RequestId, Timestamp};
 
 use super::versioned_file;
 use crate::client::{Operation, Origin, Reply, Request};
@@ -38,11 +39,12 @@ impl Manager {
 
     /// Plans and proposes a queued deployment.
     pub(in crate::leader) fn deploy(&mut self, origin: Origin, request: &Request, context: &mut Context) {
-        let Operation::Deploy(desired) = &request.desired else { return };
-        match changes(&self.state.view(), desired, request.key) {
+        match changes(&self.state.view(), request, self.now(context)) {
             Err(reason) => send_reply(origin, Reply::Refused(reason), context),
             Ok(changes) => {
-                context.watch.deploys(request.key, desired);
+                if let Operation::Deploy(desired) = &request.desired {
+                    context.watch.deploys(request.key, desired);
+                }
                 let index = self.submit(origin, request.key, changes, context);
                 self.note_deploy(index);
             }
@@ -56,14 +58,27 @@ impl Manager {
     }
 }
 
-fn changes(view: &View, desired: &DesiredStack, key: RequestId) -> Result<Vec<Change>, String> {
-    if view.request(key).is_some() {
-        return Ok(Vec::new());
-    }
+/// Plans a release, and adds its record.
+fn changes(view: &View, request: &Request, now: Timestamp) -> Result<Vec<Change>, String> {
+    let (author, seed) = (super::author(), request.key.bits());
+    let (stack, mut planned) = match &request.desired {
+        _ if view.request(request.key).is_some() => return Ok(Vec::new()),
+        Operation::Deploy(desired) => {
+            let release = NewRelease { traits: release::of_deploy(view, desired, [].into()), may_undo: true, ..NewRelease::default() };
+            (&desired.name, PlannedRelease { plan: plan_deploy(view, desired, request.key)?, release, ..PlannedRelease::default() })
+        }
+        Operation::RollBackStack(stack, wanted) => (stack, rollback::plan(view, stack, *wanted, &author, seed).map_err(|it| it.what)?),
+        _ => return Err("it is no release".to_owned()),
+    };
+    release::record(view, stack, &mut planned.plan, &planned.release, &author, (now, seed));
+    Ok(planned.plan.changes)
+}
+
+fn plan_deploy(view: &View, desired: &DesiredStack, key: RequestId) -> Result<stack::Plan, String> {
     let service = |service: &StackService| Ok(StackService { spec: versioned_file::resolved(view, &service.spec)?, ..service.clone() });
     let services = desired.services.iter().map(service).collect::<Result<_, String>>()?;
     let mut desired = DesiredStack { services, ..desired.clone() };
     desired.name_volumes(view);
     let plan = stack::plan(view, &desired, &super::author(), key.bits());
-    plan.map(|plan| plan.changes).map_err(|problems| problems.first().map_or_else(String::new, ToString::to_string))
+    plan.map_err(|problems| problems.first().map_or_else(String::new, ToString::to_string))
 }
