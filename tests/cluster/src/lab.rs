@@ -406,7 +406,8 @@ pub fn demo() -> CommandOutput {
 }
 
 /// Returns the root directory of the repository.
-pub(crate) fn root() -> &'static Path {
+#[must_use]
+pub fn root() -> &'static Path {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
     here.ancestors().nth(2).expect("the project's root")
 }
@@ -423,7 +424,8 @@ pub fn binary() -> PathBuf {
 }
 
 /// Returns the path of a binary from the same build as the running test.
-pub(crate) fn built_binary(program: &str) -> PathBuf {
+#[must_use]
+pub fn built_binary(program: &str) -> PathBuf {
     let test = std::env::current_exe().expect("the test's own path");
     // A test is in `deps`, whereas a program such as `robustness` is beside the others.
     test.ancestors().skip(1).find(|directory| !directory.ends_with("deps")).expect("target/PROFILE").join(program)

@@ -1,7 +1,7 @@
 //! A Compose project directory in which tests run commands.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use crate::lab::{CommandOutput, Lab, binary};
 
@@ -19,6 +19,12 @@ impl Project {
     pub fn write(&self, name: &str, text: &str) {
         let path = self.0.join(name);
         path.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(&path, text)).expect("a file of the project");
+    }
+
+    /// Returns the project's directory.
+    #[must_use]
+    pub fn path(&self) -> &Path {
+        &self.0
     }
 
     /// Runs `cluster` with these arguments in the project's directory.

@@ -95,7 +95,7 @@ fn a_broken_release_of_a_site_with_one_replica_loses_no_request() {
         ("healthcheck: {test: 'echo no database; false', interval: 200ms, retries: 2}", "no database"),
     ] {
         let failed = release(settings);
-        assert!(failed.code != 0 && failed.err.contains(last_line) && failed.err.contains("still serving"), "{failed:?}");
+        assert!(failed.code != 0 && failed.err.contains(last_line) && failed.err.contains("version is serving"), "{failed:?}");
     }
     let slow = release("command: sh -c 'sleep 7; exec /bin/echo'");
     assert_eq!(slow.code, 0, "{slow:?}");

@@ -50,7 +50,7 @@ fn a_sleeping_service_keeps_serving_after_a_failed_migration() {
             format!("image: web, environment: [ROUND={round}], depends_on: {{migrate: {{condition: service_completed_successfully}}}}");
         let job = format!("image: web, command: [sh, -c, 'sleep 1; {migration}'], restart: 'no'");
         project.write("compose.yaml", &format!("services:\n  migrate: {{{job}}}\n  web: {{{web}, {scaling}}}"));
-        project.try_run(&lab, "m1", "deploy").code
+        project.try_run(&lab, "m1", "deploy --no-rollback").code
     };
     let until_asleep = || lab.until("it sleeps", || lab.running("m1", "app-web").is_empty().then_some(()));
     let served_round = || {

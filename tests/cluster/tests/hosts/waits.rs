@@ -96,7 +96,7 @@ fn a_sleeping_service_is_not_rolled_back_to_a_release_whose_migration_has_failed
     let project = Project::new(&lab, "app");
     let deploy = |release: u8, command: &str| {
         write_release(&project, release, command, "x-route: 'http://shop.test', x-autoscale: 0..2, x-sleep-after: 4s");
-        project.try_run(&lab, "m1", "deploy").code
+        project.try_run(&lab, "m1", "deploy --no-rollback").code
     };
     assert_eq!([deploy(1, "true"), deploy(2, "false"), deploy(3, "false")], [0, 7, 7]);
     cluster(&lab, "service rollback app-shop");
@@ -129,7 +129,7 @@ fn the_old_version_survives_its_host_behind_a_failed_migration_and_stays_after_a
     let project = Project::new(&lab, "app");
     let deploy = |release: u8, command: &str| {
         write_release(&project, release, command, "x-route: 'http://shop.test', deploy: {placement: {constraints: [node.role==worker]}}");
-        project.try_run(&lab, "m1", "deploy").code
+        project.try_run(&lab, "m1", "deploy --no-rollback").code
     };
     cluster(&lab, "update --node-timeout 10s");
     assert_eq!([deploy(1, "true"), deploy(2, "false")], [0, 7]);
@@ -238,7 +238,7 @@ fn run_and_drain_name_the_failed_migration_that_holds_a_service_back() {
     cluster(&lab, "node update --availability pause m1");
     let deploy = |release: u8, command: &str| {
         write_release(&project, release, command, "volumes: ['data:/data']}\nvolumes: {data: null");
-        project.try_run(&lab, "m1", "deploy").code
+        project.try_run(&lab, "m1", "deploy --no-rollback").code
     };
     assert_eq!([deploy(1, "true"), deploy(2, "false")], [0, 7]);
     let refused = project.try_run(&lab, "m1", "run --timeout 1h shop true");

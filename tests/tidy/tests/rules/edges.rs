@@ -205,6 +205,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("cluster-tidy", &[]),
     ("cluster-golden", &[]),
     ("cluster-lab", &[]),
+    ("cluster-every-rpc", &["cluster-api", "cluster-types"]),
     // Its model must not share code with the product.
     ("cluster-robustness", &["cluster-lab"]),
     ("cluster-cli-tests", &[]),

@@ -21,7 +21,7 @@ const MANAGER_LAYERS: &[&[&str]] = &[
     &["core"],
     &["event_history", "reports", "view_rounds"],
     &["config", "pending_requests", "sessions"],
-    &["authors", "clock", "dial", "metrics", "node_description", "prober", "request", "tag_resolver"],
+    &["authors", "clock", "dial", "metrics", "node_description", "prober", "request", "scope", "tag_resolver"],
 ];
 
 /// The modules of `manager/decide`, in the same way.

@@ -133,7 +133,7 @@ fn a_rollback_and_a_restore_keep_writes_that_were_copied_into_the_project() {
     run(&lab, "volume backup app_rows.copy");
     let rolled_back = run(&lab, "stack rollback --yes app");
     assert_eq!(exec(&lab, "m1", "app-db", "cat /rows"), "written\n");
-    assert!(rolled_back.err.contains("your change to rows was not applied"), "{rolled_back:?}");
+    assert!(rolled_back.err.contains("rows was not rolled back"), "{rolled_back:?}");
     exec(&lab, "m1", "app-db", "echo later >/rows");
     project.write("rows", "later\n");
     project.run_ok(&lab, "m1", "deploy --yes");

@@ -1,0 +1,126 @@
+//! A release succeeds or is undone as a whole, and an earlier one comes back with one command.
+#![expect(clippy::unwrap_used, reason = "a test should panic on any unexpected result")]
+
+use cluster_lab::{Lab, Project, binary};
+
+use crate::diagnosis::cluster;
+
+/// Writes a stack whose site and worker run `commands` after a migration that counts its runs in a volume.
+fn write(project: &Project, release: u8, [site, worker]: [&str; 2]) {
+    let common = format!("build: ., stop_grace_period: 1s, environment: [RELEASE={release}]");
+    let after = "depends_on: {migrate: {condition: service_completed_successfully}}";
+    project.write("Dockerfile", &format!("FROM web\nRUN echo {release} >/www/version\n"));
+    project.write("settings", &format!("settings {release}"));
+    let file = format!(
+        "services:\n  migrate: {{{common}, command: sh -c 'echo $$RELEASE >>/data/runs', restart: 'no', volumes: ['data:/data']}}\n  \
+         files: {{image: web, stop_grace_period: 1s, volumes: ['data:/data']}}\n  \
+         site: {{{common}, {after}, command: '{site}', x-route: 'http://${{COMPOSE_PROJECT_NAME}}.test', configs: [settings]}}\n  \
+         worker: {{{common}, {after}, command: '{worker}'}}\nvolumes: {{data: }}\nconfigs: {{settings: {{file: settings}}}}"
+    );
+    project.write("compose.yaml", &file);
+}
+
+/// Returns the release in the image and in the environment of the site and of the worker, if all agree.
+fn running(lab: &Lab, stack: &str) -> String {
+    let ask = |name| cluster(lab, &format!("exec {stack}-{name} sh -c 'cat /www/version; echo $RELEASE'"));
+    let mut found = Vec::from_iter(["site", "worker"].map(ask).concat().lines().map(str::to_owned));
+    found.dedup();
+    found.join(" and ")
+}
+
+pub(crate) fn results(lab: &Lab, host: &str, stack: &str) -> Vec<String> {
+    lab.list(host, &["history", "-p", stack]).iter().rev().map(|it| it["Result"].as_str().unwrap().to_owned()).collect()
+}
+
+#[test]
+fn a_failed_release_is_undone_as_a_whole_and_a_rollback_runs_no_job() {
+    let lab = Lab::cluster(&["m1"], &["w1"]);
+    let project = Project::new(&lab, "shop");
+    for release in [1, 2] {
+        write(&project, release, ["serve", "serve"]);
+        project.run_ok(&lab, "m1", &format!("deploy --commit abc{release} -m 'number {release}'"));
+    }
+    write(&project, 3, ["serve", "false"]);
+    let failed = project.try_run(&lab, "m1", "deploy");
+    assert!(
+        failed.code == 8 && failed.err.contains("shop-worker") && failed.err.contains("such as a migration, is not undone"),
+        "{failed:?}"
+    );
+    assert_eq!((running(&lab, "shop"), results(&lab, "m1", "shop").join(",")), ("2".to_owned(), "succeeded,succeeded,undone".to_owned()));
+    let difference = project.run_ok(&lab, "m1", "history 2 3").out;
+    assert!(difference.contains("command") && difference.contains("environment"), "{difference}");
+
+    project.run_ok(&lab, "m1", "rollback --yes --to 1");
+    assert_eq!(running(&lab, "shop"), "1");
+    assert_eq!(cluster(&lab, "exec shop-site cat /settings"), "settings 1");
+    assert_eq!(cluster(&lab, "exec shop-files cat /data/runs"), "1\n2\n3\n");
+    assert_eq!(lab.list("m1", &["history", "-p", "shop"])[0]["Commit"], "abc1");
+    assert_eq!(project.try_run(&lab, "m1", "rollback --yes --to 9").code, 3);
+    project.run_ok(&lab, "m1", "status");
+}
+
+#[test]
+fn a_release_is_undone_without_its_client_and_its_leader() {
+    let managers = ["m1", "m2", "m3"];
+    let mut lab = Lab::cluster(&managers, &[]);
+    let project = Project::new(&lab, "shop");
+    write(&project, 1, ["serve", "serve"]);
+    project.run_ok(&lab, "m1", "deploy");
+    write(&project, 2, ["serve", "sh -c \"sleep 3; false\""]);
+    project.run_ok(&lab, "m1", "deploy --detach");
+    for state in ["in progress", "undoing"] {
+        lab.until(state, || results(&lab, "m1", "shop").last().filter(|it| *it == state || *it == "undone").map(drop));
+        let leader = lab.leader(&managers);
+        lab.kill_daemon(&leader, "KILL");
+        lab.start(&leader);
+    }
+    lab.until("the release is undone", || (results(&lab, "m1", "shop") == ["succeeded", "undone"]).then_some(()));
+    assert_eq!(running(&lab, "shop"), "1");
+
+    // Of two deploys at once, the later one decides, and a client that reports success has a release that succeeded.
+    let deploy = |release: u8| {
+        let copy = Project::new(&lab, &format!("copy{release}"));
+        write(&copy, release, ["serve", "serve"]);
+        format!("(cd {} && {} deploy --yes -p shop >&2; echo $?) &", copy.path().display(), binary().display())
+    };
+    let both = lab.shell("m1", &format!("{} {} wait", deploy(3), deploy(4)));
+    let succeeded = results(&lab, "m1", "shop")[2..].iter().filter(|it| *it == "succeeded").count();
+    assert!(succeeded > 0 && both.out.lines().filter(|code| *code == "0").count() == succeeded, "{both:?}");
+    assert!(["3", "4"].contains(&running(&lab, "shop").as_str()));
+}
+
+#[test]
+fn a_promotion_runs_the_tested_images_and_no_later_build_changes_them() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    let project = Project::new(&lab, "shop");
+    let version = |stack: &str| lab.shell("m1", &format!("curl -s -H 'Host: {stack}.test' http://127.0.0.1/version")).out;
+    write(&project, 1, ["serve", "serve"]);
+    project.run_ok(&lab, "m1", "deploy -p staging --commit abc1");
+    project.write("Dockerfile", "FROM web\nRUN echo untested >/www/version\n");
+    project.run_ok(&lab, "m1", "deploy --from staging");
+    assert_eq!((version("shop"), &lab.list("m1", &["history", "-p", "shop"])[0]["Commit"]), ("1\n".to_owned(), &"abc1".into()));
+    project.run_ok(&lab, "m1", "deploy -p staging");
+    project.run_ok(&lab, "m1", "deploy --no-build");
+    assert_eq!([version("shop"), version("staging")], ["1\n", "untested\n"]);
+
+    project.write("compose.yaml", "services: {site: {image: web}}");
+    project.run_ok(&lab, "m1", "deploy --yes");
+    lab.until("the volume is removed", || (lab.try_run("m1", &["volume", "rm", "shop_data"]).code == 0).then_some(()));
+    let refused = project.try_run(&lab, "m1", "rollback --yes --to 1");
+    assert!(refused.code != 0 && refused.err.contains("its volume shop_data no longer exists"), "{refused:?}");
+}
+
+#[test]
+fn an_undoing_names_the_uploaded_code_that_it_could_not_restore() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    let project = Project::new(&lab, "shop");
+    project.write("compose.yaml", "services: {web: {image: web, command: sh /app/run.sh, volumes: ['./app:/app'], restart: always}}");
+    project.write("app/state", "0");
+    project.write("app/run.sh", "exec serve");
+    project.run_ok(&lab, "m1", "deploy");
+    project.write("app/run.sh", "echo 1 >/app/state; exit 3");
+    let failed = project.try_run(&lab, "m1", "deploy");
+    assert!(failed.code == 7 && failed.err.contains("app/run.sh was neither updated nor rolled back"), "{failed:?}");
+    project.write("app/run.sh", "exec serve # corrected");
+    project.run_ok(&lab, "m1", "deploy --overwrite app");
+}

@@ -1,0 +1,195 @@
+//! A token that is limited to some stacks can neither read nor change another stack.
+#![expect(clippy::unwrap_used, reason = "a test should panic on any unexpected result")]
+#![expect(clippy::print_stderr, reason = "the test reports its measurements")]
+
+use cluster_lab::lab::{CommandOutput, built_binary};
+use cluster_lab::{Lab, Project, binary};
+use serde_json::Value;
+
+use crate::diagnosis::cluster;
+
+/// Every value, file and log line of the stack `vault` has this word.
+const PRIVATE: &str = "s3cr3t";
+
+const VAULT: &str = r#"
+services:
+  web:
+    build: .
+    stop_grace_period: 1s
+    command: sh -c "echo s3cr3t | tee -a /data/file; exec serve"
+    environment: {A: s3cr3t, B: "$KEY", RELEASE: "$RELEASE"}
+    x-route: http://vault.test
+    volumes: ["data:/data"]
+    secrets: [key]
+    configs: [note]
+  broken: {build: ., scale: 0, command: "false"}
+volumes: {data: }
+secrets: {key: {file: private}}
+configs: {note: {file: private}}
+"#;
+
+const OWN: &str =
+    "services: {web: {build: ., stop_grace_period: 1s, x-route: 'http://a.pr.test', volumes: ['data:/data']}}\nvolumes: {data: }";
+
+/// The methods that respond to the generated requests in the same way for any token. They need a second value or
+/// an upload, or have nothing of `vault` to list. The test with commands covers them.
+const NOT_REACHED: [&str; 7] =
+    ["MoveVolumes", "ListBackupTargets", "ListBackupProblems", "ListCertificates", "Query", "BuildImage", "RemoveSilence"];
+
+/// A cluster with the stacks `vault` and `pr-1`, and a token for `pr-*`.
+struct Tenants {
+    lab: Lab,
+    own: Project,
+    token: String,
+}
+
+impl Tenants {
+    fn new() -> Self {
+        let lab = Lab::cluster(&["m1"], &["w1"]);
+        let (vault, own) = (Project::new(&lab, "vault"), Project::new(&lab, "pr-1"));
+        for (name, text) in [("compose.yaml", VAULT), ("private", PRIVATE), ("Dockerfile", "FROM web\nCOPY private /\n")] {
+            vault.write(name, text);
+        }
+        own.write("compose.yaml", OWN);
+        own.write("Dockerfile", "FROM web\nCOPY Dockerfile /\n");
+        lab.create_hosts_target("m1", "--schedule never --verify never");
+        let commands = [
+            "env set --plain RELEASE=1",
+            "env set --previews --plain RELEASE=1",
+            "env set KEY=s3cr3t",
+            "deploy",
+            "env set RELEASE=2",
+            "volume backup vault_data",
+        ];
+        cluster_lab::traffic::serve(&lab, "m1", 9000);
+        let others = [
+            "deploy --detach --preview vault-pr",
+            "service scale -d vault-broken=1",
+            "alerts silence vault-web",
+            "notify add --name vault-hook --stack vault http://127.0.0.1:9000/",
+        ];
+        commands.into_iter().chain(others).for_each(|command| drop(vault.run_ok(&lab, "m1", command)));
+        lab.until("vault has a problem", || lab.try_run("m1", &["status"]).out.contains("vault-broken").then_some(()));
+        let token = lab.run_ok("m1", &["token", "create", "--role", "deploy", "--stack", "pr-*", "--domain", "*.pr.test", "ci"]).out;
+        let tenants = Self { lab, own, token: token.trim().to_owned() };
+        tenants.expect("deploy --yes", true);
+        tenants
+    }
+
+    fn run(&self, arguments: &str) -> CommandOutput {
+        let client = format!("CLUSTER_HOST={} CLUSTER_TOKEN={} timeout 100 {}", self.lab.ip("m1"), self.token, binary().display());
+        self.lab.shell("w1", &format!("cd {} && {client} {arguments} </dev/null", self.own.path().display()))
+    }
+
+    fn expect(&self, arguments: &str, is_allowed: bool) -> String {
+        let output = self.run(arguments);
+        assert!((output.code == 0) == is_allowed && output.code != 124, "{arguments}: {output:?}");
+        output.out + &output.err
+    }
+
+    /// Returns everything that a change to `vault` would show in.
+    fn vault(&self) -> Vec<String> {
+        let names =
+            ["service", "volume", "secret", "config", "network"].map(|noun| format!("{noun} ls --format '{{{{.Name}}}}' | grep vault"));
+        let details = [
+            "service inspect --format '{{json .Spec}}' vault-web vault-broken",
+            "service ps -q vault-web",
+            "volume inspect --format '{{json .Labels}}' vault_data",
+            "secret inspect vault_key",
+            "config inspect vault_note",
+            "history -q -p vault",
+            "env ls --format json -p vault",
+            "image inspect vault-web",
+            "exec vault-web ls -l /data",
+        ];
+        names.iter().map(String::as_str).chain(details).map(|command| cluster(&self.lab, command)).collect()
+    }
+
+    /// Calls every method with the names and IDs of the objects of `vault`.
+    fn call_everything(&self, token: &str) -> Vec<Value> {
+        let lists = ["service ps --no-trunc -q vault-web", "service inspect --format '{{.ID}}' vault-web"];
+        let ids = lists.map(|list| cluster(&self.lab, list).lines().next().unwrap().to_owned()).join(" ");
+        let names = "vault vault-web vault-broken vault_data vault_key vault_note vault-default vault.test vault-web:latest vault-pr";
+        let markers = format!("vault,{PRIVATE},vault-web,vault_,{}", ids.replace(' ', ","));
+        let program = built_binary("every_rpc");
+        let output = self.lab.shell("w1", &format!("{} {} {token} {markers} {names} {ids}", program.display(), self.lab.address("m1")));
+        assert_eq!(output.code, 0, "{}", output.err);
+        output.json()
+    }
+}
+
+#[test]
+fn no_rpc_lets_a_token_read_or_change_another_stack() {
+    let tenants = Tenants::new();
+    let before = tenants.vault();
+    let limited = tenants.call_everything(&tenants.token);
+    let leaks = Vec::from_iter(limited.iter().filter(|it| it["leaks"] != serde_json::json!([])).map(Value::to_string));
+    assert!(leaks.is_empty(), "{}", leaks.join("\n"));
+    assert_eq!(tenants.vault(), before);
+    let refused = limited.iter().filter(|it| it["rule"] == "REFUSED");
+    assert_eq!(Vec::from_iter(refused.filter(|it| !it["statuses"]["Ok"].is_null())), [] as [&Value; 0]);
+
+    // The same requests must work for a token without limits, or they would prove nothing.
+    let token = tenants.lab.run_ok("m1", &["token", "create", "--role", "deploy", "all"]).out;
+    let unlimited = tenants.call_everything(token.trim());
+    let is_same = |(one, other): &(&Value, &Value)| (&one["statuses"], &one["leaks"]) == (&other["statuses"], &other["leaks"]);
+    let pairs = Vec::from_iter(limited.iter().zip(&unlimited).filter(|(one, _)| one["rule"] == "OWN_STACKS"));
+    let unproven =
+        Vec::from_iter(pairs.iter().copied().filter(is_same).map(|(one, _)| one["method"].as_str().unwrap().rsplit('/').next().unwrap()));
+    let requests: u64 = limited.iter().map(|it| it["requests"].as_u64().unwrap()).sum();
+    eprintln!("{requests} requests to {} methods, of which {} are about stacks", limited.len(), pairs.len());
+    assert!(unproven.iter().all(|method| NOT_REACHED.contains(method)), "{unproven:?}");
+    assert!(!cluster(&tenants.lab, "service ls").contains("vault-web"));
+}
+
+#[test]
+fn a_token_works_in_its_own_stacks_and_reaches_no_other() {
+    let tenants = Tenants::new();
+    let before = tenants.vault();
+    let lists = "status,ps,logs,history,env ls,stack ls,service ls,volume ls,secret ls,config ls,network ls,image ls,route ls,alerts,\
+                 node ls,backup-target ls,certificate ls,top services --since 1h,events --since 1h --until 0s,stats --no-stream,exec web true,volume backup pr-1_data,env set A=b";
+    for command in lists.split(',') {
+        let output = tenants.expect(command, true);
+        assert!(!output.contains("vault") && !output.contains(PRIVATE), "{command}: {output}");
+    }
+    let commands = "exec vault-web true,service logs vault-web,cp vault-web:/data/file .,service scale vault-web=0,service rm vault-web,\
+                    deploy --yes -p vault,deploy --yes -p other,deploy --yes --from vault,rollback --yes -p vault,stack rm vault,\
+                    env set -p vault KEY=x,env ls -p vault,history -p vault,volume restore --yes vault_data,volume rm vault_data,\
+                    config inspect vault_note,image build -t vault-web .,\
+                    volume move --to w1 vault_data,volume move --to m1 vault_data,alerts unsilence vault-web,requests vault-web,\
+                    token create --role deploy more,service create --name loose web";
+    let is_refused = |output: &CommandOutput| [1, 3, 4].contains(&output.code) && !format!("{output:?}").contains(PRIVATE);
+    let outputs = commands.split(',').map(|command| (command, tenants.run(command)));
+    assert_eq!(Vec::from_iter(outputs.filter(|(_, output)| !is_refused(output)).map(|it| format!("{it:?}"))), [""; 0]);
+    let files = [
+        ("volumes: ['it:/it']", "volumes: {it: {name: vault_data}}"),
+        ("volumes: ['it:/it']", "volumes: {it: {name: vault_data, external: true}}"),
+        ("networks: [it]", "networks: {it: {name: vault-default, external: true}}"),
+        ("secrets: [it]", "secrets: {it: {name: vault_key, external: true}}"),
+        ("configs: [it]", "configs: {it: {name: vault_note, external: true}}"),
+        ("x-route: 'http://vault.test/admin'", ""),
+        ("x-route: 'http://other.test'", ""),
+        ("x-route: 'http://b.pr.test,forward-auth=http://vault-web:80/'", ""),
+        ("volumes: ['/var/lib:/host']", ""),
+    ];
+    for (key, top) in files {
+        tenants.own.write("other.yaml", &format!("services: {{web: {{image: web, {key}}}}}\n{top}"));
+        tenants.expect("deploy --yes -p pr-2 -f other.yaml", false);
+    }
+    tenants.own.write("other.yaml", "services: {web: {image: vault-web}}");
+    tenants.expect("deploy --yes -p pr-2 -f other.yaml", false);
+    tenants.own.write("Dockerfile", "FROM vault-web\nRUN cat /private\n");
+    assert!(!tenants.expect("image build -t pr-1-copy .", false).contains(PRIVATE));
+
+    let registry = |path: &str| {
+        let url = format!("https://{}:4750/v2/{path}", tenants.lab.ip("m1"));
+        tenants.lab.shell("w1", &format!("curl -ksf --noproxy '*' -u ci:{} {url}", tenants.token))
+    };
+    let catalog = registry("_catalog").out;
+    assert!(catalog.contains("pr-1-web") && !catalog.contains("vault"), "{catalog}");
+    for path in ["tags/list", "manifests/latest"] {
+        assert_eq!([registry(&format!("pr-1-web/{path}")).code, registry(&format!("vault-web/{path}")).code], [0, 22], "{path}");
+    }
+    tenants.expect("down --yes --volumes", true);
+    assert_eq!(tenants.vault(), before);
+}

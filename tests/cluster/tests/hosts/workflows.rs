@@ -1,0 +1,88 @@
+//! The workflows of `cluster ci init` pass their linters, and their steps take a pull request to production.
+#![expect(clippy::unwrap_used, reason = "a test should panic on any unexpected result")]
+
+use std::collections::BTreeMap;
+use std::process::Command;
+
+use cluster_lab::lab::root;
+use cluster_lab::{Lab, Project, binary};
+use serde_json::Value;
+
+const FILE: &str = "services: {site: {build: ., stop_grace_period: 1s, x-route: 'http://${COMPOSE_PROJECT_NAME}.test'}}";
+const TO_JSON: &str = "python -c 'import json, sys, ruamel.yaml; json.dump(ruamel.yaml.YAML().load(sys.stdin), sys.stdout)'";
+
+/// Runs a command of the linters in the project's directory, and returns its output.
+fn lint(project: &Project, command: &str) -> String {
+    let script = format!("PATH=$({}):$PATH && {command}", root().join("tests/workflow-linters").display());
+    let output = Command::new("sh").args(["-c", &script]).current_dir(project.path()).output().unwrap();
+    assert!(output.status.success(), "{command}: {output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+/// Returns the variables and the commands of a job, as a shell script.
+fn script_of(workflow: &Value, job: &str, secrets: &BTreeMap<&str, &str>) -> String {
+    let export = |variables: &Value| -> String {
+        variables.as_object().into_iter().flatten().map(|(name, value)| format!("export {name}={value}\n")).collect()
+    };
+    let texts = |list: &Value, pointer: &str| -> String {
+        list.as_array().unwrap().iter().filter_map(|step| Some(format!("{}\n", step.pointer(pointer)?.as_str()?))).collect()
+    };
+    if let Some(job) = workflow["jobs"].get(job) {
+        let script = export(&workflow["env"]) + &export(&job["env"]) + &texts(&job["steps"], "/run");
+        let contexts = [("github.event.number".to_owned(), "7"), ("vars.CLUSTER_CLIENT_URL".to_owned(), "$CLUSTER_CLIENT_URL")];
+        let contexts = contexts.into_iter().chain(secrets.iter().map(|(name, value)| (format!("secrets.{name}"), *value)));
+        return contexts.fold(script, |script, (name, value)| script.replace(&format!("${{{{ {name} }}}}"), value));
+    }
+    let secrets: String = secrets.iter().map(|(name, value)| format!("export {name}={value}\n")).collect();
+    secrets + &export(&workflow["variables"]) + &texts(&workflow[".cluster"]["before_script"], "") + &texts(&workflow[job]["script"], "")
+}
+
+fn take_a_pull_request_to_production(provider: &str, path: &str, linter: &str) {
+    let mut lab = Lab::cluster_with_extra_hosts(&["m1", "m2", "m3"], &[], &["runner"]);
+    let project = Project::new(&lab, "shop");
+    project.write("compose.yaml", FILE);
+    let tokens = project.run_ok(&lab, "m1", &format!("ci init {provider} --domain preview.test")).out;
+    let secrets = tokens.lines().filter_map(|line| line.split_once('=')).collect();
+    lint(&project, &format!("{linter} {path}"));
+    let workflow: Value = serde_json::from_str(&lint(&project, &format!("{TO_JSON} <{path}"))).unwrap();
+    let run = |lab: &Lab, job: &str, version: &str| {
+        project.write("Dockerfile", &format!("FROM web\nRUN echo -n {version} >/www/version\n"));
+        project.write("../job.sh", &script_of(&workflow, job, &secrets));
+        let home = lab.directory().join("home").display().to_string();
+        let runner = format!("HOME={home} RUNNER_TEMP={home} PATH=$PATH:{home}/bin GITHUB_PATH=/dev/null GITHUB_STEP_SUMMARY=preview-urls");
+        let inputs = format!("CI_MERGE_REQUEST_IID=7 CLUSTER_CLIENT_URL=file://{}", binary().display());
+        let output = lab.shell("runner", &format!("cd {} && {runner} {inputs} bash -e ../job.sh </dev/null", project.path().display()));
+        assert_eq!(output.code, 0, "{job}: {output:?}");
+    };
+    let served = |lab: &Lab| {
+        let get = |host| lab.shell("runner", &format!("curl -sf --noproxy '*' -H 'Host: {host}' http://{}/version", lab.ip("m2"))).out;
+        ["shop-pr-7.preview.test", "shop-staging.test", "shop.test"].map(get)
+    };
+    run(&lab, "preview", "opened");
+    assert_eq!(std::fs::read_to_string(project.path().join("preview-urls")).unwrap(), "http://shop-pr-7.preview.test\n");
+    run(&lab, "preview", "updated");
+    assert_eq!(served(&lab), ["updated", "", ""]);
+    run(&lab, "staging", "merged");
+    lab.kill_daemon("m1", "KILL");
+    run(&lab, "production", "untested");
+    lab.start("m1");
+    assert_eq!(served(&lab), ["updated", "merged", "merged"]);
+    run(&lab, "close", "untested");
+    lab.until("the preview is gone", || (served(&lab) == ["", "merged", "merged"]).then_some(()));
+    // A pull request may be closed after its preview has expired.
+    run(&lab, "close", "untested");
+}
+
+#[test]
+fn the_workflow_for_github_takes_a_pull_request_to_production() {
+    take_a_pull_request_to_production("github", ".github/workflows/cluster.yml", "actionlint");
+}
+
+#[test]
+fn the_workflow_for_gitlab_takes_a_merge_request_to_production() {
+    take_a_pull_request_to_production(
+        "gitlab",
+        ".gitlab-ci.yml",
+        "check-jsonschema --builtin-schema vendor.gitlab-ci --data-transform gitlab-ci",
+    );
+}

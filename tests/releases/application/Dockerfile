@@ -1,0 +1,3 @@
+FROM releases-base
+WORKDIR /app
+COPY . .
