@@ -173,10 +173,10 @@ impl Leader {
     }
 
     /// Returns whether no work is in progress.
-    pub(crate) fn is_idle(&self) -> bool {
+    pub(crate) fn is_idle(&self, view: &cluster_state::View) -> bool {
         let has_callers = !self.called.is_empty() || !self.moves.is_empty() || !self.restores.is_empty() || !self.tidy.is_idle();
         !has_callers
-            && self.surveys.is_idle()
+            && self.surveys.is_idle(view)
             && self.waiters.is_empty()
             && self.feed.is_empty()
             && matches!(self.deciding, LoopState::Idle(_))

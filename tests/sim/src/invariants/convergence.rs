@@ -48,7 +48,7 @@ fn one_leader(world: &World) -> CheckResult {
 }
 
 fn check_idle(world: &World, leader: &Manager) -> CheckResult {
-    if leader.leader.as_ref().is_none_or(|leader| !leader.is_idle()) {
+    if leader.leader.as_ref().is_none_or(|lead| !lead.is_idle(&leader.state.view())) {
         return Err("the leader is busy".to_owned());
     }
     if world.awaits_hosts() || world.clients.iter().any(crate::client::Client::is_waiting) {

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use cluster_decide::storage::volume::inventory::{expectations, reconcile};
 use cluster_decide::storage::volume::surveys::{affected_nodes, is_unsettled, nodes_with_data};
 use cluster_state::View;
-use cluster_types::{Entry, EntryMode, Event, NamedId, NodeId, NodeState, Version, bug};
+use cluster_types::{Entry, EntryMode, Event, NamedId, NamedKind, NodeId, NodeState, Version, bug};
 
 use super::WaiterKind;
 use super::relay::RelayOwner;
@@ -39,8 +39,10 @@ enum Stage {
 }
 
 impl Surveys {
-    pub(super) fn is_idle(&self) -> bool {
-        self.due.is_empty() && self.running.is_empty()
+    /// A node whose volume is missing is asked until an operator acts, as after a removal that a leader did not finish.
+    pub(super) fn is_idle(&self, view: &View) -> bool {
+        let volumes = || view.named_of(NamedKind::Volume, "").filter_map(|named| named.content.volume());
+        self.running.is_empty() && self.due.keys().all(|node| volumes().any(|volume| volume.is_missing && volume.node == Some(*node)))
     }
 
     fn schedule(&mut self, node: NodeId, at: u64) {
