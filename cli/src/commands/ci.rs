@@ -113,9 +113,7 @@ impl Ci {
             return Err(failure);
         }
         print::status(&format!("wrote {path}\nThese tokens are shown only once. Next, {advice}."));
-        print::status(
-            "Unless the runner has `cluster` installed, also set the variable CLUSTER_CLIENT_URL to where it can download the client.",
-        );
+        print::status("Unless the runner has `cluster` installed, also set the variable CLUSTER_RELEASE_URL to the URL of a release.");
         print::data(
             &["DEPLOY", "PREVIEW"].iter().zip(&texts).map(|(kind, text)| format!("CLUSTER_{kind}_TOKEN={text}\n")).collect::<String>(),
         )

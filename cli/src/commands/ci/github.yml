@@ -10,7 +10,7 @@ permissions:
   contents: read
 env:
   CLUSTER_HOST: "@MANAGERS@"
-  CLUSTER_CLIENT_URL: ${{ vars.CLUSTER_CLIENT_URL }}
+  CLUSTER_RELEASE_URL: ${{ vars.CLUSTER_RELEASE_URL }}
   PREVIEW: @PREVIEW@-${{ github.event.number }}
 jobs:
   preview:
@@ -24,8 +24,8 @@ jobs:
       - name: Install the client
         run: |
           if ! command -v cluster >/dev/null; then
-            curl --fail --silent --show-error --location --create-dirs --output "$RUNNER_TEMP/bin/cluster" "${CLUSTER_CLIENT_URL:?set this variable}"
-            chmod +x "$RUNNER_TEMP/bin/cluster"
+            curl --fail --silent --show-error --location --output "$RUNNER_TEMP/install.sh" "${CLUSTER_RELEASE_URL:?set this variable}/install.sh"
+            sh "$RUNNER_TEMP/install.sh" --prefix "$RUNNER_TEMP" "$CLUSTER_RELEASE_URL"
             echo "$RUNNER_TEMP/bin" >> "$GITHUB_PATH"
           fi
       - name: Deploy the preview
@@ -41,8 +41,8 @@ jobs:
       - name: Install the client
         run: |
           if ! command -v cluster >/dev/null; then
-            curl --fail --silent --show-error --location --create-dirs --output "$RUNNER_TEMP/bin/cluster" "${CLUSTER_CLIENT_URL:?set this variable}"
-            chmod +x "$RUNNER_TEMP/bin/cluster"
+            curl --fail --silent --show-error --location --output "$RUNNER_TEMP/install.sh" "${CLUSTER_RELEASE_URL:?set this variable}/install.sh"
+            sh "$RUNNER_TEMP/install.sh" --prefix "$RUNNER_TEMP" "$CLUSTER_RELEASE_URL"
             echo "$RUNNER_TEMP/bin" >> "$GITHUB_PATH"
           fi
       - name: Remove the preview
@@ -60,8 +60,8 @@ jobs:
       - name: Install the client
         run: |
           if ! command -v cluster >/dev/null; then
-            curl --fail --silent --show-error --location --create-dirs --output "$RUNNER_TEMP/bin/cluster" "${CLUSTER_CLIENT_URL:?set this variable}"
-            chmod +x "$RUNNER_TEMP/bin/cluster"
+            curl --fail --silent --show-error --location --output "$RUNNER_TEMP/install.sh" "${CLUSTER_RELEASE_URL:?set this variable}/install.sh"
+            sh "$RUNNER_TEMP/install.sh" --prefix "$RUNNER_TEMP" "$CLUSTER_RELEASE_URL"
             echo "$RUNNER_TEMP/bin" >> "$GITHUB_PATH"
           fi
       - name: Deploy to staging
@@ -79,8 +79,8 @@ jobs:
       - name: Install the client
         run: |
           if ! command -v cluster >/dev/null; then
-            curl --fail --silent --show-error --location --create-dirs --output "$RUNNER_TEMP/bin/cluster" "${CLUSTER_CLIENT_URL:?set this variable}"
-            chmod +x "$RUNNER_TEMP/bin/cluster"
+            curl --fail --silent --show-error --location --output "$RUNNER_TEMP/install.sh" "${CLUSTER_RELEASE_URL:?set this variable}/install.sh"
+            sh "$RUNNER_TEMP/install.sh" --prefix "$RUNNER_TEMP" "$CLUSTER_RELEASE_URL"
             echo "$RUNNER_TEMP/bin" >> "$GITHUB_PATH"
           fi
       - name: Promote staging

@@ -9,8 +9,8 @@ variables:
   before_script:
     - |
       if ! command -v cluster >/dev/null; then
-        curl --fail --silent --show-error --location --create-dirs --output "$HOME/.local/bin/cluster" "${CLUSTER_CLIENT_URL:?set this variable}"
-        chmod +x "$HOME/.local/bin/cluster"
+        curl --fail --silent --show-error --location --create-dirs --output "$HOME/.local/install.sh" "${CLUSTER_RELEASE_URL:?set this variable}/install.sh"
+        sh "$HOME/.local/install.sh" --prefix "$HOME/.local" "$CLUSTER_RELEASE_URL"
         export PATH="$HOME/.local/bin:$PATH"
       fi
 

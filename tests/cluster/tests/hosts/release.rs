@@ -2,11 +2,15 @@
 
 use cluster_lab::{CommandOutput, Lab, binary, containers};
 
+pub(crate) fn client_binary() -> std::path::PathBuf {
+    let client = std::env::var_os("CLUSTER_CLIENT_BIN").map_or_else(|| binary().with_file_name("cluster-client"), Into::into);
+    assert!(client.exists(), "{} is missing: use tests/run, or set CLUSTER_CLIENT_BIN", client.display());
+    client
+}
+
 /// Writes a release directory, serves it on the host `admin`, and returns its URL.
 fn serve_release(lab: &Lab) -> String {
-    let (site, full) = (lab.directory().join("site"), binary());
-    let client = std::env::var_os("CLUSTER_CLIENT_BIN").map_or_else(|| full.with_file_name("cluster-client"), Into::into);
-    assert!(client.exists(), "{} is missing: use tests/run, or set CLUSTER_CLIENT_BIN", client.display());
+    let (site, full, client) = (lab.directory().join("site"), binary(), client_binary());
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../deploy/release-directory");
     let made = std::process::Command::new(script).args([&site, &full, &client]).output();
     assert!(made.as_ref().is_ok_and(|made| made.status.success()), "{made:?}");

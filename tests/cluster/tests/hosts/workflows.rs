@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::process::Command;
 
 use cluster_lab::lab::root;
-use cluster_lab::{Lab, Project, binary};
+use cluster_lab::{Lab, Project};
 use serde_json::Value;
 
 const FILE: &str = "services: {site: {build: ., stop_grace_period: 1s, x-route: 'http://${COMPOSE_PROJECT_NAME}.test'}}";
@@ -29,7 +29,7 @@ fn script_of(workflow: &Value, job: &str, secrets: &BTreeMap<&str, &str>) -> Str
     };
     if let Some(job) = workflow["jobs"].get(job) {
         let script = export(&workflow["env"]) + &export(&job["env"]) + &texts(&job["steps"], "/run");
-        let contexts = [("github.event.number".to_owned(), "7"), ("vars.CLUSTER_CLIENT_URL".to_owned(), "$CLUSTER_CLIENT_URL")];
+        let contexts = [("github.event.number".to_owned(), "7"), ("vars.CLUSTER_RELEASE_URL".to_owned(), "$CLUSTER_RELEASE_URL")];
         let contexts = contexts.into_iter().chain(secrets.iter().map(|(name, value)| (format!("secrets.{name}"), *value)));
         return contexts.fold(script, |script, (name, value)| script.replace(&format!("${{{{ {name} }}}}"), value));
     }
@@ -37,10 +37,20 @@ fn script_of(workflow: &Value, job: &str, secrets: &BTreeMap<&str, &str>) -> Str
     secrets + &export(&workflow["variables"]) + &texts(&workflow[".cluster"]["before_script"], "") + &texts(&workflow[job]["script"], "")
 }
 
+/// Serves the part of a release on the runner that installs the client.
+fn serve_client(lab: &Lab) {
+    let (deploy, site) = (root().join("deploy"), lab.directory().join("site"));
+    let packaged = Command::new(deploy.join("package")).args([&crate::release::client_binary(), &site]).output().unwrap();
+    assert!(packaged.status.success(), "{packaged:?}");
+    let script = format!("cd {} && mkdir ../home && cp {}/install.sh . && cat *.sha256 >SHA256SUMS", site.display(), deploy.display());
+    assert_eq!(lab.shell("runner", &format!("{script} && busybox httpd -p 80")).code, 0);
+}
+
 fn take_a_pull_request_to_production(provider: &str, path: &str, linter: &str) {
     let mut lab = Lab::cluster_with_extra_hosts(&["m1", "m2", "m3"], &[], &["runner"]);
     let project = Project::new(&lab, "shop");
     project.write("compose.yaml", FILE);
+    serve_client(&lab);
     let tokens = project.run_ok(&lab, "m1", &format!("ci init {provider} --domain preview.test")).out;
     let secrets = tokens.lines().filter_map(|line| line.split_once('=')).collect();
     lint(&project, &format!("{linter} {path}"));
@@ -50,7 +60,7 @@ fn take_a_pull_request_to_production(provider: &str, path: &str, linter: &str) {
         project.write("../job.sh", &script_of(&workflow, job, &secrets));
         let home = lab.directory().join("home").display().to_string();
         let runner = format!("HOME={home} RUNNER_TEMP={home} PATH=$PATH:{home}/bin GITHUB_PATH=/dev/null GITHUB_STEP_SUMMARY=preview-urls");
-        let inputs = format!("CI_MERGE_REQUEST_IID=7 CLUSTER_CLIENT_URL=file://{}", binary().display());
+        let inputs = "CI_MERGE_REQUEST_IID=7 CLUSTER_RELEASE_URL=http://127.0.0.1 no_proxy='*'";
         let output = lab.shell("runner", &format!("cd {} && {runner} {inputs} bash -e ../job.sh </dev/null", project.path().display()));
         assert_eq!(output.code, 0, "{job}: {output:?}");
     };
