@@ -22,7 +22,7 @@ services:
     volumes: ["data:/data"]
     secrets: [key]
     configs: [note]
-  broken: {build: ., scale: 0, command: "false"}
+  broken: {build: ., scale: 0, deploy: {placement: {constraints: [node.hostname == none]}}}
 volumes: {data: }
 secrets: {key: {file: private}}
 configs: {note: {file: private}}
@@ -45,7 +45,11 @@ struct Tenants {
 
 impl Tenants {
     fn new() -> Self {
-        let lab = Lab::cluster(&["m1"], &["w1"]);
+        let mut lab = Lab::boot(&["m1", "w1"]);
+        lab.start_with("m1", &["--docker-addr", "0.0.0.0:2376"]);
+        lab.start("w1");
+        lab.form(&["m1"], &["w1"]);
+        ["m1", "w1"].into_iter().for_each(|host| lab.import(host));
         let (vault, own) = (Project::new(&lab, "vault"), Project::new(&lab, "pr-1"));
         for (name, text) in [("compose.yaml", VAULT), ("private", PRIVATE), ("Dockerfile", "FROM web\nCOPY private /\n")] {
             vault.write(name, text);
@@ -171,6 +175,8 @@ fn a_token_works_in_its_own_stacks_and_reaches_no_other() {
         ("x-route: 'http://other.test'", ""),
         ("x-route: 'http://b.pr.test,forward-auth=http://vault-web:80/'", ""),
         ("volumes: ['/var/lib:/host']", ""),
+        ("volumes: ['/var/run/docker.sock:/var/run/docker.sock']", ""),
+        ("labels: {cluster.docker-access: full}", ""),
     ];
     for (key, top) in files {
         tenants.own.write("other.yaml", &format!("services: {{web: {{image: web, {key}}}}}\n{top}"));
@@ -181,6 +187,10 @@ fn a_token_works_in_its_own_stacks_and_reaches_no_other() {
     tenants.own.write("Dockerfile", "FROM vault-web\nRUN cat /private\n");
     assert!(!tenants.expect("image build -t pr-1-copy .", false).contains(PRIVATE));
 
+    // The Docker API has no endpoint for a token, because its port requires a client certificate.
+    let headers = format!("-H 'Authorization: Bearer {}'", tenants.token);
+    let docker = tenants.lab.shell("w1", &format!("curl -ksS --noproxy '*' {headers} https://{}:2376/services", tenants.lab.ip("m1")));
+    assert!(docker.out.is_empty() && [35, 55, 56].contains(&docker.code), "{docker:?}");
     let registry = |path: &str| {
         let url = format!("https://{}:4750/v2/{path}", tenants.lab.ip("m1"));
         tenants.lab.shell("w1", &format!("curl -ksf --noproxy '*' -u ci:{} {url}", tenants.token))
