@@ -1,4 +1,5 @@
-// Gives the cluster some traffic and one problem, and runs the browser tests in order.
+// Gives the cluster some traffic and one problem, and runs the browser tests in order. With QUICK, it runs only those
+// of the general pages and of access.
 
 import { createServer } from "node:http";
 import { get } from "node:https";
@@ -6,7 +7,7 @@ import { after, describe } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { testAccess } from "./access.js";
 import { testActions } from "./actions.js";
-import { ADDRESS, LAB, SCREENSHOTS, browser, cluster, open, startDashboard } from "./lab.js";
+import { ADDRESS, LAB, QUICK, SCREENSHOTS, browser, cluster, open, startDashboard } from "./lab.js";
 import { testPages } from "./pages.js";
 import { deployStacks, request, testStacks } from "./stacks.js";
 import { testTeam } from "./team.js";
@@ -40,9 +41,9 @@ const page = await open(link);
 
 describe("the dashboard", () => {
   testPages(page);
-  testActions(page);
+  if (!QUICK) testActions(page);
   // Publishing mostly waits, and the two suites share no stack.
-  describe("side by side", { concurrency: true }, () => {
+  describe("side by side", { concurrency: true, skip: !!QUICK }, () => {
     describe("published", { concurrency: false }, testTeam);
     describe("stacks", { concurrency: false }, testStacks);
   });

@@ -8,7 +8,7 @@ import { promisify } from "node:util";
 import axe from "axe-core";
 import { chromium } from "playwright-core";
 
-export const { CLUSTER_BIN, LAB, ADDRESS, SCREENSHOTS } = process.env;
+export const { CLUSTER_BIN, LAB, ADDRESS, QUICK, SCREENSHOTS } = process.env;
 const TIMEOUT_MS = 90_000;
 export const run = promisify(execFile);
 

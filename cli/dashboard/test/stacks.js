@@ -32,6 +32,8 @@ const PAGES = {
   "stacks/news/volumes": "news_uploads",
   "stacks/news/previews": "pr-42.news.example.com",
   "services/news-digest": "has not run yet",
+  "services/news-web/requests": "GET /",
+  "services/news-web/logs": "serves port",
   "services/news-web/settings": "news_uploads:/uploads",
   [`routes/${encodeURIComponent("http://news.example.com")}`]: "/cgi-bin/export",
 };

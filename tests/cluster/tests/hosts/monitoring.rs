@@ -15,6 +15,11 @@ fn each_fault_sends_one_message_to_real_receivers() {
 }
 
 #[test]
+fn the_general_pages_of_the_dashboard_work_in_a_browser() {
+    assert_succeeds("dashboard", &["--quick"]);
+}
+
+#[test]
 fn the_dashboard_works_in_a_browser() {
     assert_succeeds("dashboard", &[]);
 }
