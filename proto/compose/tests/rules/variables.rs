@@ -68,3 +68,34 @@ fn an_unset_variable_causes_only_one_warning() {
     assert_eq!(texts.len(), 1, "{texts:?}");
     assert!(texts[0].contains("1.yaml:4:"), "{texts:?}");
 }
+
+/// Loads a service of the project `project`, which has a secret and a plain stored variable. Its previews have another.
+fn with_stored(keys: &str, preview: Option<&str>) -> Result<cluster_compose::LoadedProject, cluster_compose::Diagnostics> {
+    let mut request = request(&["compose.yaml"]);
+    let own = [("KEY".to_owned(), None), ("HOST".to_owned(), Some("stored".to_owned()))];
+    let for_previews = [("HOST".to_owned(), Some("preview".to_owned()))];
+    request.stored = [("project".to_owned(), own.into()), ("project-previews".to_owned(), for_previews.into())].into();
+    request.preview = preview.map(str::to_owned);
+    load(&request, &Files::new(&[("compose.yaml", &service(keys)), (".env", "KEY=local\nHOST=local\nLOCAL=local")]))
+}
+
+#[test]
+fn stored_variables_override_dotenv_and_a_preview_gets_neither() {
+    let keys = "env_file: .env\nenvironment: ['ALL=${KEY:-none} $HOST ${LOCAL:-none}']";
+    let found = |preview| {
+        let variables = with_stored(keys, preview).unwrap().project.services["web"].environment.clone();
+        Vec::from_iter(variables.into_iter().map(|(name, value)| format!("{name}={}", value.unwrap())))
+    };
+    assert_eq!(found(None), ["ALL=${stored:KEY} stored local", "HOST=stored", "KEY=${stored:KEY}", "LOCAL=local"]);
+    assert_eq!(found(Some("pr-1")), ["ALL=none preview none", "HOST=preview"]);
+}
+
+#[test]
+fn a_secret_variable_is_refused_where_no_node_would_fill_it_in() {
+    for keys in ["hostname: $KEY", "labels: {command: $KEY}", "build: {context: ., args: [KEY]}", "volumes: ['/$KEY']"] {
+        assert!(with_stored(keys, None).unwrap_err().to_string().contains("the stored variable KEY is secret"), "{keys}");
+    }
+    for keys in ["command: run $KEY", "healthcheck: {test: check $KEY}", "hostname: $HOST"] {
+        assert!(with_stored(keys, None).is_ok(), "{keys}");
+    }
+}

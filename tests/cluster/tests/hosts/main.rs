@@ -63,6 +63,7 @@ mod pruning;
 mod readiness;
 mod recovery;
 mod release;
+mod release_messages;
 mod requests;
 mod restart;
 mod roles;
