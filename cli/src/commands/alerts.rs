@@ -4,7 +4,7 @@ mod set;
 mod silence;
 
 use clap::{Args, Subcommand};
-use cluster_client::alerts::{AlertView, ChannelView, SilenceView};
+use cluster_client::alerts::{AlertView, SilenceView};
 use cluster_client::{Client, Failure};
 
 use crate::print;
@@ -63,7 +63,7 @@ impl Ls {
         let includes_resolved = self.all || self.list.filter.iter().any(|(key, _)| key == "state");
         alerts.retain(|alert| includes_resolved || alert.content.resolved_ms.is_none());
         alerts.sort_by_key(|alert| (alert.content.resolved_ms.is_some(), std::cmp::Reverse(alert.content.opened_ms)));
-        if client.all::<ChannelView>().await?.is_empty() {
+        if cluster_client::alerts::receivers(client).await?.is_some_and(|names| names.is_empty()) {
             print::status("Alerts are off. Turn them on with `cluster notify add URL`, or see the current problems with `cluster status`.");
         }
         self.list.show_matching(alerts, &["name", "rule", "severity", "state"])

@@ -111,6 +111,15 @@ impl AlertView {
     }
 }
 
+/// Returns the names of the channels that receive alerts. Returns `None` if there may be such channels, but a token
+/// for some stacks sees none of them.
+pub async fn receivers(client: &Client) -> Result<Option<Vec<String>>, Failure> {
+    let channels = client.all::<ChannelView>().await?.into_iter();
+    let names = Vec::from_iter(channels.filter(|channel| channel.content.events != ["deploy"]).map(|channel| channel.name));
+    let is_unknown = names.is_empty() && crate::settings::fetch(client).await?.limits.is_some_and(|limits| !limits.stacks.is_empty());
+    Ok((!is_unknown).then_some(names))
+}
+
 impl ChannelView {
     /// Renders the channel as JSON.
     #[must_use]

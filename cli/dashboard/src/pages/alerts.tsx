@@ -9,7 +9,7 @@ import { Table } from "../components/table";
 import { relative, sentence, time } from "../format";
 import { useList } from "../resource";
 import { linkToObject } from "../router";
-import { hasRole } from "../state";
+import { cluster, hasRole } from "../state";
 import type { Problem } from "../types";
 
 interface Alert extends Problem {
@@ -58,7 +58,9 @@ export function AlertsPage(): VNode {
         ))}
         {open?.length === 0 && (
           <Empty>
-            {channels.data?.length === 0 ? "Alerts are off until there is a channel." : "No alert is open."}
+            {channels.data?.length === 0 && !cluster.value.Limits
+              ? "Alerts are off until there is a channel."
+              : "No alert is open."}
           </Empty>
         )}
       </Card>

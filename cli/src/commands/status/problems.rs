@@ -1,7 +1,7 @@
 //! The part of `cluster status` that says what is wrong, why, and what to run next.
 
 use cluster_api::pb;
-use cluster_client::alerts::{self, ChannelView, problem_json};
+use cluster_client::alerts::{self, problem_json};
 use cluster_client::{Client, Failure, NodeView};
 use cluster_types::alert::Rule;
 use serde_json::{Value, json};
@@ -18,18 +18,18 @@ pub(super) struct Problems {
     listed: Option<Result<pb::ListProblemsResponse, Failure>>,
     nodes: Vec<NodeView>,
     backups: Vec<pb::BackupProblem>,
-    channels: Option<Vec<ChannelView>>,
+    channels: Option<Vec<String>>,
 }
 
 impl Problems {
     pub(super) async fn fetch(client: &Client) -> Self {
         let backups = async { client.read(client.control().list_backup_problems(pb::ListBackupProblemsRequest {})).await };
-        let (listed, nodes, backups, channels) = tokio::join!(alerts::problems(client), client.all(), backups, client.all());
+        let (listed, nodes, backups, channels) = tokio::join!(alerts::problems(client), client.all(), backups, alerts::receivers(client));
         Self {
             listed: listed.transpose(),
             nodes: nodes.unwrap_or_default(),
             backups: backups.unwrap_or_default().problems,
-            channels: channels.ok(),
+            channels: channels.ok().flatten(),
         }
     }
 
@@ -84,8 +84,8 @@ impl Problems {
     }
 }
 
-fn describe_channels(channels: &[ChannelView]) -> String {
-    match Vec::from_iter(channels.iter().map(|channel| channel.name.as_str())).as_slice() {
+fn describe_channels(channels: &[String]) -> String {
+    match channels {
         [] => "off. To be notified of problems: cluster notify add URL".to_owned(),
         names => format!("on: {}", names.join(", ")),
     }
