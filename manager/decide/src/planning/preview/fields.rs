@@ -7,6 +7,9 @@ use std::time::Duration;
 use cluster_types::ServiceSpec;
 use serde_json::{Map, Value};
 
+/// The lists whose entries have no meaning without their order.
+const COMMAND_FIELDS: [&str; 2] = ["task.container.args", "task.container.command"];
+
 /// A change to one field.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FieldChange {
@@ -78,6 +81,7 @@ fn walk(path: &str, old: &Value, new: &Value, changes: &mut Vec<FieldChange>) {
         return;
     }
     match (old, new) {
+        (Value::Array(old), Value::Array(new)) if COMMAND_FIELDS.contains(&path) => changes.push(diff_commands(path, old, new)),
         (Value::Array(old), Value::Array(new)) => changes.push(diff_lists(path, old, new)),
         (Value::Object(old), Value::Object(new)) if duration(old).is_none() && duration(new).is_none() => {
             let keys: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
@@ -112,6 +116,15 @@ fn diff_lists(path: &str, old: &[Value], new: &[Value]) -> FieldChange {
     let (gone, come) = (only(old, new), only(new, old));
     let (gone, come) = if gone.is_empty() && come.is_empty() { (old.to_vec(), new.to_vec()) } else { (gone, come) };
     FieldChange { field: path.to_owned(), before: text(&Value::Array(gone)), after: text(&Value::Array(come)) }
+}
+
+/// Returns two commands with `...` for the words that both start or end with, because those may be secrets.
+fn diff_commands(path: &str, old: &[Value], new: &[Value]) -> FieldChange {
+    let start = old.iter().zip(new).take_while(|(old, new)| old == new).count();
+    let end = old[start..].iter().rev().zip(new[start..].iter().rev()).take_while(|(old, new)| old == new).count();
+    let gap = |words: usize| (words > 0).then(|| Value::from("..."));
+    let shown = |all: &[Value]| text(&gap(start).into_iter().chain(all[start..all.len() - end].iter().cloned()).chain(gap(end)).collect());
+    FieldChange { field: path.to_owned(), before: shown(old), after: shown(new) }
 }
 
 /// Formats a value for display. Returns `None` for null and for empty collections.
@@ -183,8 +196,25 @@ mod tests {
     #[test]
     fn a_reordered_list_is_shown_in_full() {
         let (mut old, mut new) = (spec(), spec());
-        old.task.container.args = vec!["a".to_owned(), "b".to_owned()];
-        new.task.container.args = vec!["b".to_owned(), "a".to_owned()];
-        assert_eq!(told(Some(&old), &new), ["task.container.args: a, b -> b, a"]);
+        old.task.container.env = vec!["a".to_owned(), "b".to_owned()];
+        new.task.container.env = vec!["b".to_owned(), "a".to_owned()];
+        assert_eq!(told(Some(&old), &new), ["task.container.env: a, b -> b, a"]);
+    }
+
+    #[test]
+    fn a_command_keeps_its_order_and_shows_where_words_are_left_out() {
+        for (old, new, expected) in [
+            ("run -p x", "run -p x -v", "... -> ..., -v"),
+            ("run a -v b end", "run c -v a end", "..., a, -v, b, ... -> ..., c, -v, a, ..."),
+            ("a a", "a", "..., a -> ..."),
+            ("", "a", "- -> a"),
+        ] {
+            let [old, new] = [old, new].map(|words| {
+                let mut spec = spec();
+                spec.task.container.args = words.split_whitespace().map(str::to_owned).collect();
+                spec
+            });
+            assert_eq!(told(Some(&old), &new), [format!("task.container.args: {expected}")]);
+        }
     }
 }
