@@ -168,7 +168,7 @@ impl Update {
         }
         let mut result = Ok(());
         for release in &releases {
-            match follow(&release.stack, release, &self.wait).await {
+            match follow(client, &release.stack, release, &self.wait).await {
                 Err(failure) if failure.exit == Exit::Interrupted => return Err(failure),
                 Err(failure) if result.is_err() => print::status(&format!("warning: {}", failure.what)),
                 ended => result = result.and(ended),

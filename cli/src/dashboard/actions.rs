@@ -63,7 +63,7 @@ impl Action {
             }
             Self::RollBack { service, revision, approved } => roll_back(client, &service, revision, approved, output).await?,
             Self::RollBackStack { stack, to, approved } => {
-                let rollback = Derivation::Rollback { to, restores_secrets: false, runs_jobs: false };
+                let rollback = Derivation::Rollback { to, restores_secrets: false, runs_jobs: false, overwrite: Vec::new() };
                 stacks::derive(client, &stack, rollback, approved, output).await?;
             }
             Self::PromoteStack { stack, from, approved } => {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use axum::Json;
 use axum::extract::{Path, Query};
 use cluster_api::pb;
-use cluster_client::releases::{self, Derivation};
+use cluster_client::releases::{self, Derivation, Masked};
 use cluster_client::{Client, Failure, rfc3339, variables};
 use cluster_types::Timestamp;
 use cluster_types::release::ReleaseState;
@@ -54,12 +54,12 @@ pub(super) struct Comparison {
 }
 
 pub(super) async fn compare(user: User, Path(stack): Path<String>, Query(Comparison { from, to }): Query<Comparison>) -> JsonResult {
-    Ok(Json(plan::steps(&releases::compare(&user.reader(), &stack, from, to).await?)))
+    Ok(Json(plan::steps(&releases::compare(&user.reader(), &stack, (from, to), Masked::All).await?)))
 }
 
 /// Sends the plan of a rollback or promotion, or starts the release if the user has `approved` that plan.
 pub(super) async fn derive(client: &Client, stack: &str, how: Derivation, approved: Option<Value>, output: &Output) -> Result<(), Failure> {
-    let planned = how.plan(client, stack).await?;
+    let planned = how.plan(client, stack, Masked::All).await?;
     if plan::is_approved(&planned, approved, output).await? {
         how.apply(client, stack, &planned, MESSAGE).await?;
     }

@@ -25,7 +25,7 @@ pub(crate) fn error(failure: &Failure, paint: Colors) -> String {
 /// If the only cause is one invalid field, that cause becomes the message.
 pub(crate) fn message_and_causes(failure: &Failure) -> (String, Vec<String>) {
     let words = |cause: &Cause| match cause {
-        Cause::Message(words) => words.clone(),
+        Cause::Message(words) | Cause::Present(words) => words.clone(),
         Cause::Field(problem) => format!("{}: {}", flag(&problem.field), problem.reason),
     };
     let mut causes: Vec<String> = failure.causes.iter().map(words).collect();

@@ -62,6 +62,8 @@ impl Exit {
 pub enum Cause {
     /// A free-form message.
     Message(String),
+    /// What is wrong at the time of the failure, as opposed to what has led to it.
+    Present(String),
     /// A field of a spec is invalid. Each front end translates the field path into its own terms.
     Field(FieldError),
 }

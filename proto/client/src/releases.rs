@@ -86,9 +86,19 @@ pub fn current(releases: &[ReleaseView]) -> Option<u64> {
     releases.iter().rev().filter(is_in_effect).find(is_proven).map(|release| release.content.number)
 }
 
+/// The variables whose values the managers mask in a plan or a comparison.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Masked {
+    /// Those that may be secrets.
+    Secrets,
+    /// All of them.
+    All,
+}
+
 /// Returns the steps from one release to another. Release 0 is the state before `to`.
-pub async fn compare(client: &Client, stack: &str, from: u64, to: u64) -> Result<Vec<pb::StackStep>, Failure> {
-    Ok(client.read(client.stacks().compare_releases(pb::CompareReleasesRequest { stack: stack.to_owned(), from, to })).await?.steps)
+pub async fn compare(client: &Client, stack: &str, (from, to): (u64, u64), masked: Masked) -> Result<Vec<pb::StackStep>, Failure> {
+    let request = pb::CompareReleasesRequest { stack: stack.to_owned(), from, to, masks_all: masked == Masked::All };
+    Ok(client.read(client.stacks().compare_releases(request)).await?.steps)
 }
 
 /// A release that the managers derive from others.
@@ -102,6 +112,8 @@ pub enum Derivation {
         restores_secrets: bool,
         /// Whether the jobs run again.
         runs_jobs: bool,
+        /// The sources of the mounts whose earlier files replace what containers have written.
+        overwrite: Vec<String>,
     },
     /// A promotion of another stack's images.
     Promotion(pb::ReleaseSource),
@@ -109,9 +121,10 @@ pub enum Derivation {
 
 impl Derivation {
     /// Returns the plan.
-    pub async fn plan(&self, client: &Client, stack: &str) -> Result<pb::DeployStackResponse, Failure> {
+    pub async fn plan(&self, client: &Client, stack: &str, masked: Masked) -> Result<pb::DeployStackResponse, Failure> {
         settings::require_releases(client, "releases").await?;
-        self.send(client, stack, pb::ReleaseChange { plan_only: true, ..pb::ReleaseChange::default() }).await
+        self.send(client, stack, pb::ReleaseChange { plan_only: true, masks_all: masked == Masked::All, ..pb::ReleaseChange::default() })
+            .await
     }
 
     /// Applies a plan, unless the stack has changed since.
@@ -122,8 +135,8 @@ impl Derivation {
         plan: &pb::DeployStackResponse,
         message: &str,
     ) -> Result<StartedRelease, Failure> {
-        let change =
-            pb::ReleaseChange { plan_only: false, seen: plan.index, seen_revisions: plan.revisions.clone(), message: message.to_owned() };
+        let (seen, seen_revisions, message) = (plan.index, plan.revisions.clone(), message.to_owned());
+        let change = pb::ReleaseChange { seen, seen_revisions, message, ..pb::ReleaseChange::default() };
         let started = StartedRelease::prepare(client, stack).await?;
         Ok(started.with_number(self.send(client, stack, change).await?.release))
     }
@@ -133,11 +146,9 @@ impl Derivation {
         let call = || async {
             let (request_id, stack, change) = (id.clone(), stack.to_owned(), Some(change.clone()));
             match self.clone() {
-                Self::Rollback { to, restores_secrets, runs_jobs } => {
-                    client
-                        .stacks()
-                        .roll_back_stack(pb::RollBackStackRequest { request_id, stack, to, restores_secrets, runs_jobs, change })
-                        .await
+                Self::Rollback { to, restores_secrets, runs_jobs, overwrite } => {
+                    let request = pb::RollBackStackRequest { request_id, stack, to, restores_secrets, runs_jobs, change, overwrite };
+                    client.stacks().roll_back_stack(request).await
                 }
                 Self::Promotion(source) => {
                     client.stacks().promote_stack(pb::PromoteStackRequest { request_id, stack, source: Some(source), change }).await

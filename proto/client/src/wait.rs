@@ -17,7 +17,7 @@ use futures::stream::FuturesUnordered;
 use tokio::time::{Instant, timeout_at};
 
 use crate::client::if_supported;
-use crate::{Client, Exit, Failure, NodeView, ServiceView, TaskView, service_from_response};
+use crate::{Cause, Client, Exit, Failure, NodeView, ServiceView, TaskView, service_from_response};
 use final_check::FinalCheck;
 use progress::{Progress, ProgressUpdate, WaitGoal, WaitOutcome};
 
@@ -202,10 +202,11 @@ impl Waiter<'_> {
 }
 
 /// Adds what `cluster status` and `cluster why` say about the service whose wait has failed.
-async fn with_diagnosis(client: &Client, name: &str, failure: Failure) -> Failure {
+async fn with_diagnosis(client: &Client, name: &str, mut failure: Failure) -> Failure {
     let reader = client.for_supplementary_reads();
     let view = tokio::time::timeout(POLL_INTERVAL, reader.one::<ServiceView>(name)).await.ok().and_then(Result::ok);
-    view.and_then(|view| view.problem()).into_iter().fold(failure, |failure, problem| failure.cause(format!("now: {problem}")))
+    failure.causes.extend(view.and_then(|view| view.problem()).map(|problem| Cause::Present(format!("now: {problem}"))));
+    failure
 }
 
 /// Returns a task that may still write to a volume although its service is scaled to zero. Users stop a

@@ -29,6 +29,8 @@ pub struct Snapshot {
 pub struct ServiceFacts {
     /// The stored service.
     pub service: Arc<Service>,
+    /// The stack whose rollback would undo the service's last revision, together with the rest of its release.
+    pub released_with: Option<String>,
     /// All its tasks. Those that are pending have the scheduler's reason.
     pub tasks: Vec<Arc<Task>>,
     /// The numbers of its tasks.
@@ -79,9 +81,10 @@ impl ServiceFacts {
     pub(crate) fn rollback_command(&self) -> String {
         let (stored, name) = (&self.service, self.name());
         let base = stored.update.as_ref().filter(|update| !update.state.is_rollback()).map(|update| update.base);
-        match stored.history.iter().rev().skip(2).find(|revision| Some(revision.spec_version) == base) {
-            Some(revision) => format!("cluster service rollback --to {} {name}", revision.number),
-            None => format!("cluster service rollback {name}"),
+        match (&self.released_with, stored.history.iter().rev().skip(2).find(|revision| Some(revision.spec_version) == base)) {
+            (Some(stack), _) => format!("cluster rollback -p {stack}"),
+            (None, Some(revision)) => format!("cluster service rollback --to {} {name}", revision.number),
+            (None, None) => format!("cluster service rollback {name}"),
         }
     }
 

@@ -49,6 +49,7 @@ impl Snapshot {
         self.services.push(ServiceFacts {
             service: Arc::new(service),
             state: ServiceState::Ok,
+            released_with: None,
             tasks,
             counts,
             updated,

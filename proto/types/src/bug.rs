@@ -92,6 +92,8 @@ bugs! {
     SupersededKept,
     /// The last change of a stack deployment is lost.
     DeployCutShort,
+    /// The undoing of a release returns only the service that has failed.
+    UndoneInPart,
     /// Secrets are sent to every node.
     SecretEverywhere,
     /// A node keeps a secret after the container that needed it has started.

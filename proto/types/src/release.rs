@@ -32,6 +32,9 @@ pub struct Release {
     pub may_undo: bool,
     /// The background jobs that were running before the release, and that its undoing starts again.
     pub interrupted: BTreeSet<String>,
+    /// The changed services that are no jobs, but whose earlier specs had run to completion.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub completed: BTreeSet<String>,
     /// The specs of all services of the stack, by name.
     pub services: BTreeMap<String, Arc<ServiceSpec>>,
     /// The services that the release created, changed or removed.
@@ -176,6 +179,12 @@ impl Release {
     #[must_use]
     pub fn object_name(stack: &str, number: u64) -> String {
         format!("{stack}#{number:010}")
+    }
+
+    /// Returns whether the release is a rollback or has been undone, so that a plain rollback has nothing to do.
+    #[must_use]
+    pub fn is_rolled_back(&self) -> bool {
+        self.result.state.is_reverted() || matches!(self.origin, Origin::Rollback(_))
     }
 
     /// Returns all specs that the release holds.

@@ -66,18 +66,6 @@ export function AdviceButtons({ advice }: { advice: string }): VNode {
   );
 }
 
-/** A release that is failing is returned as a whole, even if the advice names only one of its services. */
-function undoFailedRelease({ Kind, Name, Next }: Problem): Action[] {
-  const stack = Kind === "service" && Next.startsWith("cluster service rollback ") && serviceNamed(Name)?.Stack;
-  const latest = stack ? stackNamed(stack).Latest : undefined;
-  return latest &&
-    ["failed", "in progress"].includes(latest.Result) &&
-    latest.Number > 1 &&
-    latest.Changed.includes(Name)
-    ? [rollBackStack(latest.Stack)]
-    : [];
-}
-
 /** Returns what may help if the advice is only to investigate. */
 function fallback({ Kind, Name, Rule }: Problem): Action[] {
   const service = Kind === "service" ? serviceNamed(Name) : undefined;
@@ -92,7 +80,7 @@ function fallback({ Kind, Name, Rule }: Problem): Action[] {
 
 export function Remedies({ problem }: { problem: Problem }): VNode {
   const { Kind, Name, Rule, Next } = problem;
-  const actions = [undoFailedRelease(problem), advised(Next), fallback(problem)].find(({ length }) => length > 0) ?? [];
+  const actions = [advised(Next), fallback(problem)].find(({ length }) => length > 0) ?? [];
   const isService = Kind === "service";
   const tab = ["route-errors", "latency"].includes(Rule) ? "requests" : "logs";
   return (

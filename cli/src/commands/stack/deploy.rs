@@ -6,7 +6,7 @@ use cluster_api::pb::{self, Resolve};
 use cluster_client::deploy::{
     DeployEvent, DeployPlan, PlanOptions, StackBuildEvent, build_images, request_overwrite, upload_images, use_own_image_names,
 };
-use cluster_client::releases::StartedRelease;
+use cluster_client::releases::{self, StartedRelease};
 use cluster_client::{Client, Exit, Failure};
 use cluster_compose::stack::Stack;
 
@@ -182,7 +182,9 @@ pub(crate) async fn deploy(client: &Client, mut application: Application, how: &
     display.until_interrupted(deployment.wait(how.wait.timeout(), &|event| display.show(event))).await?;
     deployment.report_skipped_edits(&show).await?;
     deployment.prune(&show).await?;
-    number.iter().for_each(|number| print::status(&format!("{} runs release {number}", stack.name)));
+    if let Some(number) = number {
+        print::status(&describe_result(client, &stack.name, number).await?);
+    }
     match planned.steps.is_empty() {
         _ if stack.preview_of.is_some() => table::show_urls(client, &stack.name).await,
         true => table::show_problems(client, &stack.name).await,
@@ -202,7 +204,7 @@ pub(crate) fn confirm(client: &Client, stack: &str, planned: &pb::DeployStackRes
 }
 
 /// Waits for a release that needed no Compose files.
-pub(crate) async fn follow(stack: &str, release: &StartedRelease, flags: &WaitFlags) -> Result<(), Failure> {
+pub(crate) async fn follow(client: &Client, stack: &str, release: &StartedRelease, flags: &WaitFlags) -> Result<(), Failure> {
     if release.number > 0 && !flags.detached() {
         let display = WaitDisplay::new(flags);
         display.until_interrupted(release.wait(flags.timeout(), &|event| display.show(event))).await?;
@@ -210,15 +212,25 @@ pub(crate) async fn follow(stack: &str, release: &StartedRelease, flags: &WaitFl
         for (path, source) in &skipped {
             print::status(&format!(
                 "warning: {path} was not rolled back or updated, because that could damage what containers have written to {source}; \
-                 to replace it anyway, deploy the files that you want with `--overwrite {source}`"
+                 to replace it anyway: cluster rollback -p {stack} --to {} --overwrite {source}",
+                release.number
             ));
         }
         let exception = if skipped.is_empty() { "" } else { ", except for those files" };
-        print::status(&format!("{stack} runs release {}{exception}", release.number));
+        print::status(&(describe_result(client, stack, release.number).await? + exception));
     } else if release.number > 0 {
         print::status(&format!("release {} of {stack} has begun", release.number));
     }
     Ok(())
+}
+
+/// Describes a release for which the wait has succeeded.
+async fn describe_result(client: &Client, stack: &str, number: u64) -> Result<String, Failure> {
+    let is_open = releases::list(client, stack).await?.iter().any(|it| it.content.number == number && it.state().is_open());
+    Ok(match is_open {
+        true => format!("release {number} of {stack} is in progress until its updates are promoted or resumed; see: cluster status"),
+        false => format!("{stack} runs release {number}"),
+    })
 }
 
 /// Builds the images of the services that have a `build` section, uploads large local files, and

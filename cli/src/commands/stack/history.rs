@@ -58,7 +58,7 @@ impl History {
             [to] => (0, to),
             [from, to, ..] => (from, to),
         };
-        let steps = releases::compare(client, &stack, from, to).await?;
+        let steps = releases::compare(client, &stack, (from, to), releases::Masked::Secrets).await?;
         rows.retain(|row| self.numbers.contains(&row.release.content.number));
         if !self.list.is_table() {
             return self.list.show(&rows);

@@ -3,8 +3,9 @@
 use clap::Args;
 use cluster_api::pb::Resolve;
 use cluster_client::deploy::{StackRollback, plan_rollback};
-use cluster_client::releases::{self, Derivation};
+use cluster_client::releases::{self, Derivation, Masked};
 use cluster_client::{Client, Exit, Failure};
+use cluster_types::release::ReleaseState;
 
 use super::deploy::{Settings, confirm, deploy, follow};
 use super::selection::Application;
@@ -40,6 +41,9 @@ pub(crate) struct Rollback {
     /// Run the jobs whose settings change, such as a migration
     #[arg(long)]
     run_jobs: bool,
+    /// Restore the files of this mounted path even where containers have written to it
+    #[arg(long, value_name = "PATH")]
+    overwrite: Vec<String>,
     /// Do not prompt for confirmation
     #[arg(short, long)]
     yes: bool,
@@ -56,13 +60,14 @@ impl Rollback {
         if self.to.is_none() && releases::list(client, &name).await?.is_empty() {
             return self.without_releases(client, name).await;
         }
-        let rollback = Derivation::Rollback { to: self.to, restores_secrets: self.secrets, runs_jobs: self.run_jobs };
-        let planned = rollback.plan(client, &name).await?;
+        let rollback =
+            Derivation::Rollback { to: self.to, restores_secrets: self.secrets, runs_jobs: self.run_jobs, overwrite: self.overwrite };
+        let planned = rollback.plan(client, &name, Masked::Secrets).await?;
         confirm(client, &name, &planned, (self.yes, "rollback"))?;
         if planned.steps.is_empty() {
-            return Ok(());
+            return check_last_result(client, &name).await;
         }
-        follow(&name, &rollback.apply(client, &name, &planned, &self.note.message).await?, &self.wait).await
+        follow(client, &name, &rollback.apply(client, &name, &planned, &self.note.message).await?, &self.wait).await
     }
 
     /// Deploys the earlier specs from the services' own histories, for a stack that an older version has deployed.
@@ -89,11 +94,23 @@ impl Rollback {
         }
         print::status("note: a rollback restores neither data, such as the effect of a migration, nor services that the deploy removed");
         let message = if self.note.message.is_empty() { "stack rollback".to_owned() } else { self.note.message };
-        let settings = Settings { resolve: Resolve::Never, yes: self.yes, message, is_rollback: true, ..Settings::new(self.wait) };
+        let (yes, overwrite) = (self.yes, self.overwrite);
+        let settings = Settings { resolve: Resolve::Never, yes, overwrite, message, is_rollback: true, ..Settings::new(self.wait) };
         let application = Application { is_partial: true, ..Application::new(stack) };
         deploy(client, application, &settings).await.map_err(|failure| match failure.exit {
             Exit::NotFound | Exit::Error => failure.fix("if the earlier version cannot be restored, deploy the earlier Compose file"),
             _ => failure,
         })
     }
+}
+
+/// A rollback that has nothing to change has not succeeded unless the stack works.
+async fn check_last_result(client: &Client, stack: &str) -> Result<(), Failure> {
+    let Some(last) = releases::list(client, stack).await?.pop() else { return Ok(()) };
+    if !matches!(last.state(), ReleaseState::Failed | ReleaseState::UndoFailed) {
+        return Ok(());
+    }
+    let what =
+        format!("there is nothing to roll back, but release {} of {stack} has the result `{}`", last.content.number, last.content.state);
+    Err(Failure::new("E0301", what).exit(Exit::Tasks).fix("see what is wrong: cluster status").note("Nothing was changed."))
 }

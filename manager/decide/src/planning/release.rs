@@ -5,6 +5,7 @@
 //! progress is in the replicated state, so any leader continues where the last one stopped.
 
 mod compare;
+mod jobs;
 mod judge;
 mod progress;
 pub mod promotion;
@@ -18,12 +19,13 @@ use std::sync::Arc;
 
 use cluster_state::View;
 use cluster_types::release::{Origin, Traits};
-use cluster_types::{ImageRef, ServiceSpec};
+use cluster_types::{ImageRef, ServiceSpec, stack_of};
 
 use super::stack::{Plan, stores_data};
-use crate::storage::images::is_cluster_built;
+use crate::storage::images::tags;
 
 pub use self::compare::compare;
+pub use self::jobs::check_no_job_is_stopped;
 pub use self::judge::{Decision, Review, Suspicion, review};
 pub use self::record::{id_of, of_deploy, record};
 
@@ -74,14 +76,17 @@ impl Refusal {
     }
 }
 
-/// Returns whether a service looks like a database: it stores data, has no route, and runs an image that is
-/// not the application's own. An earlier version of such a program may be unable to read the data of a later one.
+/// Returns whether a service looks like a database, whose earlier version may be unable to read the data of a later
+/// one. It stores data, and neither has a route nor shares its image with a service that has one. If a deploy has
+/// built its image, another service must also depend on it.
 fn is_database(view: &View, spec: &ServiceSpec, stack: &BTreeMap<String, Arc<ServiceSpec>>) -> bool {
     let has_data = |spec: &ServiceSpec| spec.task.container.mounts.iter().any(stores_data);
     let image = |spec: &ServiceSpec| spec.task.container.image.parse::<ImageRef>().ok();
     let Some(own) = image(spec).filter(|_| has_data(spec) && spec.routes.is_empty() && !spec.mode.is_job()) else { return false };
-    let is_site = |other: &Arc<ServiceSpec>| !other.routes.is_empty() && image(other).is_some_and(|it| it.repository == own.repository);
-    !own.digest.as_deref().is_some_and(|digest| is_cluster_built(view, &own, digest)) && !stack.values().any(is_site)
+    let is_same = |other: ImageRef| other.repository == own.repository || other.digest.is_some() && other.digest == own.digest;
+    let is_site = |other: &Arc<ServiceSpec>| !other.routes.is_empty() && image(other).is_some_and(is_same);
+    let is_built = tags(view, &own.cluster_repository()).any(|tag| stack_of(&tag.labels).is_some());
+    !stack.values().any(is_site) && (!is_built || stack.values().any(|other| other.dependencies().any(|name| name == spec.name)))
 }
 
 #[cfg(test)]

@@ -48,7 +48,8 @@ pub fn check_name(view: &View, stack: &str, options: Option<&PreviewOptions>) ->
     match (preview(view, stack).map(|(_, preview)| preview), options) {
         (None, None) => Ok(()),
         (Some(old), _) if old.is_closing => {
-            Err(Refusal::new(format!("the preview {stack} is being removed"), "try again in a moment".to_owned()))
+            let hint = "try again in a moment; if a node with its data is down, use another name until that node returns".to_owned();
+            Err(Refusal::new(format!("the preview {stack} is being removed"), hint))
         }
         (Some(_), None) => Err(Refusal::new(format!("{stack} is a preview"), format!("update it with: cluster deploy --preview {stack}"))),
         (Some(old), Some(new)) if old.project == new.project => Ok(()),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use cluster_state::View;
 use cluster_types::release::{DEFAULT_KEPT_RELEASES, Preview, Release, ReleaseState, ReleaseStep};
-use cluster_types::{Change, FileKind, Named, NamedId, NamedKind, NamedStep, ObjectKey};
+use cluster_types::{Change, FileKind, Named, NamedId, NamedKind, NamedStep, ObjectKey, Service, stack_of};
 
 use crate::base::stack_objects::uses;
 
@@ -64,4 +64,12 @@ pub fn keep_config(view: &View, config: NamedId) -> Vec<Change> {
     };
     let releases = view.releases().filter(|(_, release)| is_config && needs(release));
     releases.map(|(named, _)| Change::Named(named.id, NamedStep::Release(ReleaseStep::Keep(config)))).collect()
+}
+
+/// Returns the stack whose plain rollback undoes a revision of a service.
+pub(crate) fn stack_to_roll_back<'s>(view: &View, service: &'s Service, revision: u64) -> Option<&'s str> {
+    let stack = stack_of(&service.spec.labels)?;
+    let (_, last) = latest(view, stack).filter(|(_, last)| !last.is_rolled_back())?;
+    let changed = last.changed.get(&service.spec.name).filter(|changed| changed.before.is_some())?;
+    (service.revision_of(changed.since) == revision).then_some(stack)
 }

@@ -216,6 +216,7 @@ fn releases_previews_and_limited_tokens_keep_their_stored_encoding() {
         traits: Traits { own_updates: names.clone(), background: names.clone(), public_variables: names.clone() },
         may_undo: true,
         interrupted: names.clone(),
+        completed: names.clone(),
         services: [("web".into(), spec.clone())].into(),
         changed: [("web".into(), ChangedService { before: Some(spec), since: Version(7) })].into(),
         networks: vec![(NetworkId::from_bits(2), Default::default())],

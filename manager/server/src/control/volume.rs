@@ -19,10 +19,11 @@ use cluster_decide::queries::volumes::{node_of, require_unchanged};
 use cluster_decide::storage::volume::inventory::awaiting_found_data;
 use cluster_decide::storage::volume::marks::before_import;
 use cluster_decide::storage::volume::renames::awaits_rename;
-use cluster_decide::storage::volume::rollbacks::former_services;
+use cluster_decide::storage::volume::rollbacks::{former_services, release_needing};
 use cluster_state::View;
 use cluster_types::backup::{BackupPolicy, DEFAULT_MAX_PAUSE, SCRATCH_LABEL};
 use cluster_types::privileges::volume_host_access;
+use cluster_types::release::Release;
 use cluster_types::{
     Change, Meta, Named, NamedContent, NamedId, NamedKind, NamedStep, Node, NodeId, NodeState, Object, RequestId, Task, Volume,
 };
@@ -76,6 +77,10 @@ pub(super) async fn remove(
         by.authorize(&view, [Target::Volume(&named.name)])?;
         if let Some(task) = view.volume_user(named.id) {
             return Err(in_use_error(&view, named, task));
+        }
+        if let Some(Release { stack, number, .. }) = release_needing(&view, &named.name) {
+            let error = ApiError::precondition(format!("volume `{}` is needed if release {number} of {stack} is undone", named.name));
+            return Err(error.hint(format!("wait until that release has succeeded: cluster history -p {stack}")));
         }
         check_not_moving(&control.core, &view, named).await?;
         if named.labels.get(SCRATCH_LABEL).is_some_and(|owner| owner.parse::<RequestId>().is_ok()) {
@@ -246,7 +251,7 @@ fn volume_message(view: &View, policies: &Policies<'_>, named: &Named) -> pb::Na
         told.users = view.tasks().filter(uses).filter_map(name).collect();
         told.users.sort();
         told.services = services_using(view, &named.name).map(|service| service.spec.name.clone()).collect();
-        told.former_services = former_services(view, &named.name).map(|service| service.spec.name.clone()).collect();
+        told.former_services = former_services(view, &named.name).into_iter().map(str::to_owned).collect();
         backups::list::describe_volume(view, policies, named, told);
     }
     message

@@ -24,7 +24,7 @@ pub(super) fn on_code(failure: Failure, code: &str, phrase: &str) -> ApiError {
 fn invalid_field(failure: &Failure) -> Option<&str> {
     failure.causes.iter().find_map(|cause| match cause {
         Cause::Field(error) => Some(error.field.trim_start_matches("spec.")),
-        Cause::Message(_) => None,
+        Cause::Message(_) | Cause::Present(_) => None,
     })
 }
 

@@ -102,7 +102,7 @@ fn explain(failure: &Failure) -> String {
     let (mut fields, mut causes) = (Vec::new(), Vec::new());
     for cause in &failure.causes {
         match cause {
-            Cause::Message(message) => causes.push(message.clone()),
+            Cause::Message(message) | Cause::Present(message) => causes.push(message.clone()),
             Cause::Field(field) => fields.push(format!("{}: {}", wording::docker_field(&field.field), field.reason)),
         }
     }

@@ -122,13 +122,12 @@ async fn undone(client: &Client, name: &str, release: &ReleaseView, observed: Op
             .exit(exit);
     let is_about_cause = |observed: &Failure| observed.what.split([' ', ':', ',']).any(|word| word == content.service);
     let details = observed.filter(is_about_cause).map(|observed| observed.causes).unwrap_or_default();
-    // What the wait has said about the service's present state is out of date.
-    let is_current = |cause: &Cause| !matches!(cause, Cause::Message(text) if text.starts_with("now: ") || *text == content.reason);
-    failure.causes = [Cause::Message(content.reason.clone())].into_iter().chain(details.into_iter().filter(is_current)).collect();
-    // Only a cause that quotes a container's output has several lines.
-    if !failure.causes.iter().any(|cause| matches!(cause, Cause::Message(text) if text.contains('\n'))) {
-        failure.causes.extend(aftermath::last_output(client, &content.service, release.created.0).await.map(Cause::Message));
-    }
+    let is_new = |cause: &Cause| matches!(cause, Cause::Message(text) if *text != content.reason);
+    failure.causes = [Cause::Message(content.reason.clone())].into_iter().chain(details.into_iter().filter(is_new)).collect();
+    let is_quoted = |line: &str| failure.causes.iter().any(|cause| matches!(cause, Cause::Message(text) if text.contains(line)));
+    let output = aftermath::last_output(client, &content.service, release.created.0).await;
+    let output = output.filter(|output| !output.lines().last().is_some_and(is_quoted));
+    failure.causes.extend(output.map(Cause::Message));
     let failure = failure.fix(format!("see what it changed: cluster history -p {stack} {}", content.number));
     let failure = failure.fix(format!("read the logs: cluster logs {}", content.service));
     with_notes(failure, [state.to_owned()].into_iter().chain(content.notes.clone()))

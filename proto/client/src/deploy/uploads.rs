@@ -1,13 +1,13 @@
 //! Uploads the local files that are too large for configs, as images in the cluster's registry, and
 //! deals with the local changes that nodes hold back.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::SystemTime;
 
 use cluster_compose::stack::Stack;
-use cluster_types::compose::upload::IMAGE_PATH;
-use cluster_types::{ServiceSpec, Upload, UploadStorage};
+use cluster_types::compose::upload::{self, IMAGE_PATH};
+use cluster_types::{ServiceSpec, Timestamp, Upload, UploadStorage};
 
 use crate::build::ImageBuilder;
 use crate::{Client, Failure, ServiceView};
@@ -47,19 +47,8 @@ pub async fn upload_images(client: &Client, stack: &mut Stack, on_start: impl Fn
 /// No service mounts one of the paths in that way.
 pub fn request_overwrite(stack: &mut Stack, paths: &[String]) -> Result<(), Failure> {
     let now = u64::try_from(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis()).unwrap_or(0);
-    let options = stack.services.iter_mut().filter_map(|service| service.spec.task.container.compose.as_mut());
-    let mut uploads: Vec<&mut Upload> =
-        options.flat_map(|it| it.uploads.values_mut()).filter(|it| it.storage != UploadStorage::Private).collect();
-    for path in paths {
-        let is_named = |upload: &Upload| Path::new(".").join(&upload.source) == Path::new(".").join(path);
-        if !uploads.iter().any(|upload| is_named(upload)) {
-            let known = Vec::from_iter(BTreeSet::from_iter(uploads.iter().map(|upload| upload.source.as_str()))).join(", ");
-            let fix = if known.is_empty() { "remove --overwrite".to_owned() } else { format!("name one of these: {known}") };
-            return Err(Failure::usage(format!("{path} is not the source of a mount that containers can write to")).fix(fix));
-        }
-        uploads.iter_mut().filter(|upload| is_named(upload)).for_each(|upload| upload.overwrite_ms = now);
-    }
-    Ok(())
+    let specs = stack.services.iter_mut().map(|service| &mut service.spec);
+    upload::request_overwrite(specs, paths, Timestamp(now)).map_err(|[what, fix]| Failure::usage(what).fix(fix))
 }
 
 /// Returns what [`skipped_edits`] does, for the current specs of some services.

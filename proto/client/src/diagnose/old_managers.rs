@@ -21,6 +21,7 @@ pub(super) fn facts(view: &ServiceView, tasks: &[TaskView]) -> ServiceFacts {
     let tasks = tasks.iter().map(|view| Arc::new(view.task.clone())).collect();
     ServiceFacts {
         service,
+        released_with: None,
         tasks,
         counts: view.counts(),
         state: view.state(),

@@ -3,10 +3,13 @@
 //! The content travels in configs, or in an image if it is large. Containers that only read it get
 //! a copy each. Otherwise it is stored in a volume, which later uploads are merged into.
 
+use std::collections::BTreeSet;
+use std::path::Path;
+
 use serde::{Deserialize, Serialize};
 
 use super::is_default;
-use crate::{ContainerSpec, limits};
+use crate::{ContainerSpec, ServiceSpec, Timestamp, limits};
 
 /// The path of the uploaded file or directory in an upload's image.
 pub const IMAGE_PATH: &str = "files";
@@ -54,6 +57,29 @@ pub struct Upload {
     /// milliseconds since the epoch, or zero. A node does that once.
     #[serde(skip_serializing_if = "is_default")]
     pub overwrite_ms: u64,
+}
+
+/// Makes the uploads of these sources win over what containers have written.
+///
+/// # Errors
+/// No spec has a mount of one of the sources that containers can write to. Returns that, and what to do.
+pub fn request_overwrite<'s>(
+    specs: impl Iterator<Item = &'s mut ServiceSpec>,
+    sources: &[String],
+    now: Timestamp,
+) -> Result<(), [String; 2]> {
+    let options = specs.filter_map(|spec| spec.task.container.compose.as_mut());
+    let mut uploads = Vec::from_iter(options.flat_map(|it| it.uploads.values_mut()).filter(|it| it.storage != UploadStorage::Private));
+    for source in sources {
+        let is_named = |upload: &Upload| Path::new(".").join(&upload.source) == Path::new(".").join(source);
+        if !uploads.iter().any(|upload| is_named(upload)) {
+            let known = Vec::from_iter(BTreeSet::from_iter(uploads.iter().map(|upload| upload.source.as_str()))).join(", ");
+            let fix = if known.is_empty() { "remove --overwrite".to_owned() } else { format!("name one of these: {known}") };
+            return Err([format!("{source:.200} is not the source of a mount that containers can write to"), fix]);
+        }
+        uploads.iter_mut().filter(|upload| is_named(upload)).for_each(|upload| upload.overwrite_ms = now.0);
+    }
+    Ok(())
 }
 
 /// Where an upload is stored on a node.

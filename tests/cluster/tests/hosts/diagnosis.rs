@@ -318,7 +318,7 @@ fn a_deploy_does_not_succeed_while_its_clients_reach_a_closed_port() {
     project.write("compose.yaml", &format!("services:\n  site: {{{service}}}\nvolumes: {{data: }}"));
     let silent = project.try_run(&lab, "m1", "deploy --timeout 15s");
     assert!(silent.code != 0 && silent.err.contains("nothing listens on that port"), "{silent:?}");
-    assert!(lab.try_run("m1", &["why", "app-site"]).out.contains("cluster service rollback app-site"));
+    assert!(lab.try_run("m1", &["why", "app-site"]).out.contains("cluster rollback -p app"));
     let new = lab.run_ok("m1", &["service", "create", "--name", "idle", "--publish", "8081:80", "web", "sleep", "1000"]);
     assert!(format!("{}{}", new.out, new.err).contains("a target port is not open yet"), "{new:?}");
 }

@@ -121,6 +121,84 @@ fn an_undoing_names_the_uploaded_code_that_it_could_not_restore() {
     project.write("app/run.sh", "echo 1 >/app/state; exit 3");
     let failed = project.try_run(&lab, "m1", "deploy");
     assert!(failed.code == 7 && failed.err.contains("app/run.sh was neither updated nor rolled back"), "{failed:?}");
+    assert_eq!(project.try_run(&lab, "m1", "rollback --yes").code, 7);
     project.write("app/run.sh", "exec serve # corrected");
     project.run_ok(&lab, "m1", "deploy --overwrite app");
+    assert_eq!(project.try_run(&lab, "m1", "rollback --yes --to 1 --overwrite other").code, 1);
+    project.run_ok(&lab, "m1", "exec web sh -c 'echo \"# edited\" >>/app/run.sh'");
+    let partial = project.run_ok(&lab, "m1", "rollback --yes --to 1").err;
+    let (_, advice) = partial.lines().find_map(|line| line.split_once("anyway: cluster ")).expect(&partial);
+    assert!(!project.run_ok(&lab, "m1", advice).err.contains("except"));
+    assert_eq!(cluster(&lab, "exec shop-web cat /app/run.sh"), "exec serve");
+}
+
+#[test]
+fn no_prune_or_removal_takes_a_volume_that_a_release_may_return_to() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    let project = Project::new(&lab, "shop");
+    let site = "site: {image: web, stop_grace_period: 1s";
+    let db = "db: {image: web, stop_grace_period: 1s, volumes: ['data:/data']}";
+    project.write("compose.yaml", &format!("services: {{{site}}}, {db}}}\nvolumes: {{data: }}"));
+    project.run_ok(&lab, "m1", "deploy");
+    project.run_ok(&lab, "m1", "exec db touch /data/order");
+    let check = "healthcheck: {test: 'false', interval: 1s, retries: 1000}";
+    project.write("compose.yaml", &format!("services: {{{site}, {check}}}}}"));
+    project.run_ok(&lab, "m1", "deploy --yes --detach");
+    lab.until("only the release needs the volume", || {
+        lab.try_run("m1", &["volume", "rm", "shop_data"]).err.contains("is needed if release 2 of shop is undone").then_some(())
+    });
+    assert!(lab.run_ok("m1", &["volume", "prune", "--yes"]).err.contains("Kept shop_data, which a rollback of shop-db"));
+    project.run_ok(&lab, "m1", "rollback --yes");
+    assert_eq!(cluster(&lab, "exec shop-db ls /data"), "order\n");
+}
+
+#[test]
+fn a_completed_service_does_not_run_again_and_a_running_migration_is_not_stopped() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    let project = Project::new(&lab, "shop");
+    let write = |site: &str, seed: &str, migration: &str| {
+        let common = "image: web, stop_grace_period: 1s, volumes: ['data:/data']";
+        let seed = if seed.is_empty() { String::new() } else { format!("seed: {{{common}, command: sh -c 'echo {seed} >>/data/log'}}") };
+        let after = "depends_on: {migrate: {condition: service_completed_successfully}}";
+        let migrate = format!("migrate: {{{common}, command: sh -c '{migration}', environment: [KEY]}}");
+        let file = format!("services:\n  files: {{{common}}}\n  site: {{image: web, command: '{site}', {after}}}\n  {migrate}\n  {seed}\n");
+        project.write("compose.yaml", &(file + "volumes: {data: }"));
+    };
+    let (run, log) = (|command: &str| project.try_run(&lab, "m1", command), || cluster(&lab, "exec shop-files cat /data/log"));
+    cluster(&lab, "env set -p shop KEY=1");
+    for (site, seed, code) in [("serve", "1", 0), ("false", "", 8), ("serve", "1", 0), ("serve", "2", 0)] {
+        write(site, seed, "true");
+        assert_eq!(run("deploy --yes").code, code, "{site} {seed}");
+    }
+    project.run_ok(&lab, "m1", "rollback --yes --to 1");
+    assert_eq!(log(), "1\n2\n");
+
+    write("serve", "1", "until [ -e /data/go ]; do sleep 0.1; done; echo migrated >>/data/log");
+    project.run_ok(&lab, "m1", "deploy --yes --detach");
+    lab.until_running("m1", "shop-migrate", 1);
+    for command in ["rollback --yes", "env set KEY=2"] {
+        assert!(run(command).err.contains("the job shop-migrate is running"), "{command}");
+    }
+    cluster(&lab, "exec shop-files touch /data/go");
+    lab.until("the release succeeds", || results(&lab, "m1", "shop").pop().filter(|it| it == "succeeded").map(drop));
+    assert_eq!(log(), "1\n2\nmigrated\n");
+}
+
+#[test]
+fn an_undoing_does_not_downgrade_a_database_with_an_image_of_the_cluster() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    let project = Project::new(&lab, "shop");
+    for (version, site, code) in [(16, "serve", 0), (17, "false", 8)] {
+        project.write("Dockerfile", &format!("FROM web\nRUN echo {version} >/version\n"));
+        project.run_ok(&lab, "m1", &format!("image build -t pg:{version} ."));
+        let services = [
+            format!("given: {{image: 'pg:{version}', stop_grace_period: 1s, volumes: ['one:/data']}}"),
+            "built: {build: ., stop_grace_period: 1s, volumes: ['two:/data']}".to_owned(),
+            "worker: {build: ., stop_grace_period: 1s, volumes: ['three:/data']}".to_owned(),
+            format!("site: {{image: web, command: sh -c 'sleep 3; {site}', depends_on: [built]}}"),
+        ];
+        project.write("compose.yaml", &format!("services: {{{}}}\nvolumes: {{one: , two: , three: }}", services.join(", ")));
+        assert_eq!(project.try_run(&lab, "m1", "deploy").code, code);
+    }
+    assert_eq!(["given", "built", "worker"].map(|name| cluster(&lab, &format!("exec shop-{name} cat /version"))), ["17\n", "17\n", "16\n"]);
 }

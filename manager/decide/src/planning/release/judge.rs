@@ -109,8 +109,10 @@ fn judge(view: &View, stored: Stored<'_>, all: &[(&str, Progress)], seed: u128) 
             let notes = release.result.notes.split_last().map(|(_, notes)| notes.to_vec()).unwrap_or_default();
             ReleaseResult { state: Undone, notes, ..release.result.clone() }
         }
-        (InProgress, Some(reason), _) => ReleaseResult { state: Superseded, reason, ..ReleaseResult::default() },
-        (InProgress, None, Some((service, reason))) if !progress::has_running_job(view, release) => {
+        (InProgress, Some(reason), None) if all.iter().all(|(_, it)| matches!(it, Progress::Done | Progress::Replaced(_))) => {
+            ReleaseResult { state: Superseded, reason, ..ReleaseResult::default() }
+        }
+        (InProgress, _, Some((service, reason))) if !progress::has_running_job(view, release) => {
             let failure = ReleaseResult { state: Failed, service: service.to_owned(), reason, ..ReleaseResult::default() };
             let stays = all.iter().any(|(_, progress)| matches!(progress, Progress::Failed { stays: true, .. }));
             if release.may_undo && !stays {

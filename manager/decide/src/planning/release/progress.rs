@@ -10,6 +10,7 @@ use cluster_types::{
     Cause, FailureAction, RolloutOutcome, RolloutReport, RolloutScope, Service, ServiceSpec, Task, TaskState, Timestamp, UpdateCause,
 };
 
+use super::jobs::is_at_work;
 use crate::base::stale::needs_restart;
 use crate::queries::releases::Stored;
 use crate::services::counts;
@@ -93,11 +94,7 @@ pub(super) fn backward<'v>(view: &View, (named, release): Stored<'v>, now: Times
 /// Returns whether a job of a release is running, other than one that may never exit. Stopping a migration
 /// halfway can damage data, and other services may fail only because it has not finished.
 pub(super) fn has_running_job(view: &View, release: &Release) -> bool {
-    let jobs =
-        release.changed.keys().filter(|name| !release.traits.background.contains(*name)).filter_map(|name| view.service_by_name(name));
-    let mut tasks =
-        jobs.filter(|job| job.spec.mode.is_job() && job.spec.schedule.is_none()).flat_map(|job| counts::running_tasks(view, job));
-    tasks.any(|task| task.failures == 0)
+    release.changed.keys().filter_map(|name| view.service_by_name(name)).any(|service| is_at_work(view, service))
 }
 
 struct Check<'c> {
@@ -137,10 +134,8 @@ impl Check<'_> {
             RolloutOutcome::AwaitingPromotion => Progress::Waiting(None),
             RolloutOutcome::Paused if service.update_cause() == Some(UpdateCause::User) => Progress::Waiting(None),
             RolloutOutcome::JobFailed if report.reason.is_empty() => self.failed(service, format!("{name} did not complete in time")),
-            // The start of the message says that the update is paused, which an undoing ends.
-            RolloutOutcome::Paused => {
-                self.failed(service, report.reason.split_once(": ").map_or(&*report.reason, |(_, why)| why).to_owned())
-            }
+            // The whole message also says that the update is paused, which an undoing ends.
+            RolloutOutcome::Paused => self.failed(service, service.update.as_ref().map_or("", |update| update.detail()).to_owned()),
             RolloutOutcome::Failing | RolloutOutcome::JobFailed | RolloutOutcome::RolledBack => self.failed(service, report.reason),
             RolloutOutcome::Unschedulable => {
                 let lacks_room = |task: &&&Task| task.status.cause().is_none_or(|cause| !cause.is_wait() && cause != Cause::NodeDown);

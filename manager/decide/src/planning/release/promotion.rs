@@ -9,7 +9,7 @@ use cluster_types::image::without_pin;
 use cluster_types::release::{Origin, Release, ReleaseState};
 use cluster_types::{Author, Change, ImageRef, NamedKind, Object, ObjectKey, Service, ServiceSpec, stack_of};
 
-use super::{NewRelease, PlannedRelease, Refusal, is_database};
+use super::{NewRelease, PlannedRelease, Refusal, check_no_job_is_stopped, is_database};
 use crate::base::stack_objects::belongs_to;
 use crate::planning::preview::changes;
 use crate::planning::stack::{PlanStep, StackSpec, StepAction};
@@ -118,6 +118,7 @@ pub fn plan(view: &View, stack: &str, source: &Release, author: &Author) -> Resu
             planned.plan.changes.push(Change::Update { object, expect: old.meta.version });
         }
     }
+    check_no_job_is_stopped(view, &planned.plan)?;
     let hint = format!("deploy it from its Compose file: cluster deploy -p {stack} --from {}", source.stack);
     if has_counterpart { Ok(planned) } else { Err(Refusal::new(format!("{stack} has no service that {} has too", source.stack), hint)) }
 }

@@ -10,6 +10,7 @@ use cluster_types::{
     Timestamp, stack_of,
 };
 
+use super::jobs::has_completed;
 use super::{NewRelease, progress};
 use crate::base::stack_objects::belongs_to;
 use crate::planning::stack::{Plan, StackService, StackSpec};
@@ -73,7 +74,11 @@ fn record_one(view: &View, stack: &str, plan: &mut Plan, new: &NewRelease, autho
     let has_fallback = !before.is_empty() && (last.is_none() || state == Some(ReleaseState::Succeeded) || earlier.iter().any(has_worked));
     let is_running = |service: &&&Arc<Service>| service.job.as_ref().is_some_and(JobStatus::is_running);
     let background = last.map_or(&new.traits.background, |(_, release)| &release.traits.background);
+    let previous = last.zip(state).map(|(last, state)| (last.0.id, unproven(last.1, state, &touched)));
+    let is_replaced = |name: &String| touched.contains(name) && previous.as_ref().is_none_or(|(_, unproven)| !unproven.contains(name));
+    let completed = before.iter().filter(|it| has_completed(view, it)).map(|it| it.spec.name.clone()).filter(is_replaced).collect();
     let release = Release {
+        completed,
         stack: stack.to_owned(),
         number: last.map_or(1, |(_, release)| release.number + 1),
         origin: new.origin.clone(),
@@ -90,8 +95,7 @@ fn record_one(view: &View, stack: &str, plan: &mut Plan, new: &NewRelease, autho
     first.extend(ending.map(|(last, result)| decide(last, result)));
     first.extend([Change::Create(Object::Named(Arc::new(named))), step(ReleaseStep::Begin)]);
     plan.changes.splice(0..0, first);
-    plan.changes
-        .push(step(ReleaseStep::Record { previous: last.zip(state).map(|(last, state)| (last.0.id, unproven(last.1, state, &touched))) }));
+    plan.changes.push(step(ReleaseStep::Record { previous }));
     plan.changes.extend(expired(view, &earlier));
     Some(number)
 }

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cluster_state::View;
-use cluster_types::compose::upload::is_upload_volume;
+use cluster_types::compose::upload::{is_upload_volume, request_overwrite};
 use cluster_types::release::{Origin, Release, ReleaseState};
 use cluster_types::volume::is_node_local;
-use cluster_types::{Author, FileKind, NamedKind, ServiceSpec};
+use cluster_types::{Author, FileKind, NamedKind, ServiceSpec, Timestamp};
 
+use super::jobs::{check_no_job_is_stopped, keep_completed};
 use super::{NewRelease, PlannedRelease, Refusal, is_database};
 use crate::base::stack_objects::belongs_to;
 use crate::planning::stack::{Restoration, SecretVersions, restore};
@@ -18,7 +19,7 @@ use crate::queries::users::may_expand_to;
 type Specs = BTreeMap<String, Option<Arc<ServiceSpec>>>;
 
 /// A request for a rollback.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct Rollback {
     /// The release to return to. Without it, the stack's last change is undone.
     pub to: Option<u64>,
@@ -26,23 +27,28 @@ pub struct Rollback {
     pub restores_secrets: bool,
     /// Whether the jobs whose specs change run again.
     pub runs_jobs: bool,
+    /// The sources of the mounts whose earlier files replace what containers have written, and the current time.
+    pub overwrite: (Vec<String>, Timestamp),
 }
 
 /// Plans a rollback. The plan is empty if the stack is in that state already.
 ///
 /// # Errors
 /// The release does not exist, or a volume or a secret that it needs is gone.
-pub fn plan(view: &View, stack: &str, request: Rollback, author: &Author, seed: u128) -> Result<PlannedRelease, Refusal> {
+pub fn plan(view: &View, stack: &str, request: &Rollback, author: &Author, seed: u128) -> Result<PlannedRelease, Refusal> {
     let (_, last) = releases::latest(view, stack).ok_or_else(|| Refusal::missing(format!("stack {stack} has no releases"), stack))?;
-    if request.to.is_none() && (last.result.state.is_reverted() || matches!(last.origin, Origin::Rollback(_))) {
+    if request.to.is_none() && last.is_rolled_back() {
         let note = format!("the last deploy of {stack} has already been rolled back; to go back further, choose a release with --to");
         return Ok(PlannedRelease { notes: vec![note], ..PlannedRelease::default() });
     }
-    let (holder, target, specs) = match request.to {
+    let (holder, target, mut specs) = match request.to {
         Some(number) => whole_release(view, stack, number)?,
         None => before_last(view, last)?,
     };
     check_volumes(view, &specs)?;
+    specs.values_mut().flatten().filter(|_| !request.runs_jobs).for_each(|spec| keep_completed(view, stack, spec));
+    let (sources, now) = &request.overwrite;
+    request_overwrite(specs.values_mut().flatten().map(Arc::make_mut), sources, *now).map_err(|[what, fix]| Refusal::new(what, fix))?;
     let is_server = |name: &&String| holder.traits.background.contains(*name) && last.interrupted.contains(*name);
     let runs = specs.keys().filter(|name| request.runs_jobs || is_server(name) || is_serving_job(view, holder, name)).cloned().collect();
     let secrets = if request.restores_secrets { SecretVersions::Earlier } else { SecretVersions::Current };
@@ -51,6 +57,7 @@ pub fn plan(view: &View, stack: &str, request: Rollback, author: &Author, seed: 
         let causes = Vec::from_iter(problems.iter().map(ToString::to_string)).join("; ");
         Refusal::new(format!("{stack} cannot be rolled back: {causes}"), "correct that, or deploy the earlier Compose file".to_owned())
     })?;
+    check_no_job_is_stopped(view, &plan)?;
     let release = NewRelease {
         origin: Origin::Rollback(target.map_or(0, |target| target.number)),
         commit: target.map(|target| target.commit.clone()).unwrap_or_default(),
@@ -60,9 +67,10 @@ pub fn plan(view: &View, stack: &str, request: Rollback, author: &Author, seed: 
     let mut planned = PlannedRelease { plan, release, ..PlannedRelease::default() };
     explain(view, &wanted, &mut planned);
     let unproven = target.filter(|target| target.result.state != ReleaseState::Succeeded);
-    planned
-        .warnings
-        .extend(unproven.map(|it| format!("release {} has never succeeded: its result is `{}`", it.number, it.result.state.word())));
+    let skips_jobs = !request.runs_jobs && planned.plan.services().any(|service| service.spec.mode.is_job());
+    let jobs = if skips_jobs { "; its jobs may never have completed, and run only with --run-jobs" } else { "" };
+    let warning = |it: &Release| format!("release {} has never succeeded: its result is `{}`{jobs}", it.number, it.result.state.word());
+    planned.warnings.extend(unproven.map(warning));
     Ok(planned)
 }
 
@@ -98,7 +106,7 @@ fn is_serving_job(view: &View, release: &Release, name: &str) -> bool {
 }
 
 /// Refuses to start a service with an empty volume in place of one that was removed.
-fn check_volumes(view: &View, specs: &Specs) -> Result<(), Refusal> {
+pub(super) fn check_volumes(view: &View, specs: &Specs) -> Result<(), Refusal> {
     for spec in specs.values().flatten() {
         let current = view.service_by_name(&spec.name);
         let is_mounted = |name: &str| current.is_some_and(|it| it.spec.task.container.volumes().any(|volume| volume.name == name));

@@ -75,7 +75,7 @@ fn deploy(bed: &mut Testbed, images: &[(&str, &str)]) {
 
 fn roll_back(bed: &mut Testbed, to: Option<u64>) -> Result<(), String> {
     let wanted = Rollback { to, ..Rollback::default() };
-    let planned = rollback::plan(&bed.view(), "shop", wanted, &Author::default(), seed(bed)).map_err(|refusal| refusal.what)?;
+    let planned = rollback::plan(&bed.view(), "shop", &wanted, &Author::default(), seed(bed)).map_err(|refusal| refusal.what)?;
     begin(bed, "shop", planned);
     finish(bed);
     Ok(())
@@ -204,4 +204,43 @@ fn variables_have_limits_and_no_refusal_repeats_a_value() {
     for refusal in [plan("1 KEY", "hunter2".to_owned()), plan("KEY", "hunter2\0".to_owned()), plan("KEY", "hunter2".repeat(100_000))] {
         assert!(!refusal.unwrap_err().contains("hunter2"));
     }
+}
+
+#[test]
+fn a_manual_update_of_one_service_does_not_save_a_release_whose_other_service_fails() {
+    let mut bed = cluster();
+    deploy(&mut bed, &[("a", "a:1"), ("b", "b:1")]);
+    begin_deploy(&mut bed, &stack_of_images("shop", &[("a", "broken"), ("b", "b:2")]));
+    bed.update(bed.view().service_by_name("shop-b").unwrap().id, |spec| spec.task.container.env.push("X=1".to_owned()));
+    finish(&mut bed);
+    assert_eq!((results(&bed), images(&bed).as_str()), (vec![Succeeded, Undone], "a:1 b:1"));
+}
+
+#[test]
+fn the_volume_of_a_removed_service_stays_for_an_undoing_and_a_rollback() {
+    use crate::storage::volume::rollbacks::{former_services, release_needing};
+    let mut bed = cluster();
+    deploy(&mut bed, &[("a", "a:1"), ("db", "db:1")]);
+    begin_deploy(&mut bed, &stack_of_images("shop", &[("a", "a:2")]));
+    assert_eq!(release_needing(&bed.view(), "shop_data").map(|release| release.number), Some(2));
+    finish(&mut bed);
+    assert_eq!(release_needing(&bed.view(), "shop_data"), None);
+    assert_eq!(Vec::from_iter(former_services(&bed.view(), "shop_data")), ["shop-db"]);
+}
+
+#[test]
+fn an_undoing_starts_no_database_whose_volume_is_gone() {
+    let mut bed = cluster();
+    deploy(&mut bed, &[("a", "a:1"), ("db", "db:1")]);
+    begin_deploy(&mut bed, &stack_of_images("shop", &[("a", "broken")]));
+    let volume = bed.view().volumes_named("shop_data").next().unwrap().id;
+    while bed.view().volume_user(volume).is_some() {
+        bed.pass();
+        bed.agents();
+        bed.advance(Duration::from_millis(250));
+    }
+    bed.apply(vec![Change::Remove { key: ObjectKey::Named(volume), expect: None }]);
+    finish(&mut bed);
+    assert_eq!(results(&bed), [Succeeded, Failed]);
+    assert!(bed.view().service_by_name("shop-db").is_none());
 }

@@ -1,12 +1,16 @@
 //! Plans the undoing of a failed release, and says what it cannot undo.
 
+use std::collections::BTreeMap;
+
 use cluster_state::View;
 use cluster_types::release::{ChangedService, Origin, Release, ReleaseResult, ReleaseState};
-use cluster_types::{Author, Change, TaskState};
+use cluster_types::{Author, Change, ServiceSpec, TaskState, bug};
 
 use super::is_database;
+use super::jobs::{has_completed, keep_completed};
 use super::progress::Progress;
 use super::record::decide;
+use super::rollback::check_volumes;
 use crate::planning::stack::{Restoration, SecretVersions, restore};
 use crate::queries::releases::Stored;
 
@@ -18,7 +22,10 @@ pub(super) fn plan(view: &View, stored: Stored<'_>, all: &[(&str, Progress)], mu
         *name != failure.service && has_started(name) && is_upgraded(view, release, name, changed)
     };
     let (held, returned): (Vec<_>, Vec<_>) = release.changed.iter().partition(|(name, changed)| is_held(name, changed));
-    let specs = returned.iter().map(|(name, changed)| ((*name).clone(), changed.before.clone())).collect();
+    let was_removed_by_hand = |name: &String| release.services.contains_key(name) && view.service_by_name(name).is_none();
+    let returned = returned.iter().filter(|(name, _)| !was_removed_by_hand(name) && (**name == failure.service || !bug!(UndoneInPart)));
+    let mut specs = BTreeMap::from_iter(returned.map(|(name, changed)| ((*name).clone(), changed.before.clone())));
+    specs.values_mut().flatten().for_each(|spec| keep_completed(view, &release.stack, spec));
     let wanted = Restoration { release, specs, secrets: SecretVersions::Unrotated, runs: release.interrupted.clone(), is_undo: true };
     let author = |name: &str| match name == failure.service {
         true => Author { by: Author::ROLLOUT.to_owned(), message: failure.reason.clone() },
@@ -27,11 +34,22 @@ pub(super) fn plan(view: &View, stored: Stored<'_>, all: &[(&str, Progress)], mu
             message: format!("release {} was undone, because {} failed", release.number, failure.service),
         },
     };
-    match restore(view, &wanted, author, seed) {
+    let restored = match check_volumes(view, &wanted.specs) {
+        Ok(()) => restore(view, &wanted, author, seed).map_err(|problems| Vec::from_iter(problems.iter().map(ToString::to_string))),
+        Err(refusal) => Err(vec![refusal.what]),
+    };
+    match restored {
         Ok(plan) => {
             failure.notes = job_notes(view, release).chain(variable_note(release)).collect();
             failure.notes.extend(held.iter().map(|(name, _)| {
                 format!("{name} keeps its new image, because the earlier one may be unable to read the data that it has written.")
+            }));
+            failure.notes.extend(all.iter().filter_map(|(name, progress)| match progress {
+                Progress::Replaced(_) if wanted.specs.contains_key(*name) => Some(format!("The manual update of {name} was undone too.")),
+                Progress::Replaced(_) if view.service_by_name(name).is_none() => {
+                    Some(format!("{name} was removed by a user, and stays removed."))
+                }
+                _ => None,
             }));
             (failure.state, failure.returned) = (ReleaseState::Undoing, (wanted.specs.into_keys().collect(), view.index()));
             plan.changes.into_iter().chain([decide(stored, failure)]).collect()
@@ -57,7 +75,8 @@ fn has_run(view: &View, release: &Release, name: &str) -> bool {
 }
 
 fn job_notes<'r>(view: &'r View, release: &'r Release) -> impl Iterator<Item = String> + 'r {
-    let jobs = release.services.values().filter(|spec| spec.mode.is_job() && has_run(view, release, &spec.name));
+    let runs_once = |spec: &ServiceSpec| spec.mode.is_job() || view.service_by_name(&spec.name).is_some_and(|it| has_completed(view, it));
+    let jobs = release.services.values().filter(move |spec| runs_once(spec) && has_run(view, release, &spec.name));
     jobs.map(|spec| format!("The job {} has run, and what it did to data, such as a migration, is not undone.", spec.name))
 }
 

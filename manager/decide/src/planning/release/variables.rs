@@ -11,7 +11,7 @@ use cluster_types::{
     ServiceSpec, ServiceStep, VersionedFile,
 };
 
-use super::{NewRelease, PlannedRelease, Refusal};
+use super::{NewRelease, PlannedRelease, Refusal, check_no_job_is_stopped};
 use crate::planning::preview::changes;
 use crate::planning::stack::{PlanStep, StepAction};
 use crate::queries::releases;
@@ -64,6 +64,7 @@ pub fn plan(view: &View, stack: &str, change: &VariableChange, author: &Author, 
         versions.push((id, number));
     }
     update_services(view, &versions, author, &mut planned);
+    check_no_job_is_stopped(view, &planned.plan)?;
     let removed = change.removed.iter().filter_map(|name| known.get(name.as_str()));
     planned.plan.changes.extend(removed.map(|named| Change::Remove { key: ObjectKey::Named(named.id), expect: None }));
     let last = view.releases_of(stack).map(|(_, release)| release).filter(|release| !release.result.state.is_reverted()).last();
@@ -109,6 +110,11 @@ fn check(view: &View, stack: &str, change: &VariableChange, known: &BTreeMap<&st
         if let Some(service) = users(view, named.id).next() {
             let hint = "remove it from the Compose file and deploy first".to_owned();
             return Err(Refusal::new(format!("the variable {name} is used by {}", service.spec.name), hint));
+        }
+        let mut alive = view.tasks().filter(|task| !task.status.state.is_terminal()).filter_map(|task| view.spec_of(task));
+        if let Some(spec) = alive.find(|spec| spec.task.container.uses(named.id)) {
+            let hint = format!("try again when it has stopped; see: cluster service ps {}", spec.name);
+            return Err(Refusal::new(format!("the variable {name} is still used by a container of {}", spec.name), hint));
         }
     }
     Ok(())

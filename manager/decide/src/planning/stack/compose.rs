@@ -3,9 +3,9 @@
 
 use cluster_state::View;
 use cluster_types::compose::default_hostname;
-use cluster_types::{ComposeOptions, FailureAction, FormatVersion, Mount, MountKind, ServiceSpec, UpdateOrder};
+use cluster_types::{ComposeOptions, FailureAction, FormatVersion, Mount, MountKind, Service, ServiceSpec, UpdateOrder};
 
-use super::{StackService, StackSpec, uploads};
+use super::{REQUESTED_REPLICAS_LABEL, StackService, StackSpec, uploads};
 use crate::base::stack_objects::belongs_to;
 use crate::queries::targets::Targets;
 use crate::validate::Problem;
@@ -35,6 +35,7 @@ impl StackSpec {
             if let Some(old) = old {
                 keep_hostname(&old.spec, &mut service.spec);
                 keep_bind_sources(&old.spec, &mut service.spec);
+                keep_restored_job(old, &mut service.spec);
             }
             warnings.extend(crate::storage::volume::rollbacks::removal_warnings(view, old.map(|old| &**old), &service.spec));
         }
@@ -86,6 +87,14 @@ impl StackSpec {
              exit codes work as in Swarm: to get Compose's behavior, upgrade all nodes and deploy again"
         );
         if problems.is_empty() { Ok(warning) } else { Err(problems) }
+    }
+}
+
+/// A rollback brings a completed service back as a job, so that it does not run. It stays one until its container changes.
+fn keep_restored_job(old: &Service, spec: &mut ServiceSpec) {
+    if old.is_restored_job() && spec.may_complete() && old.spec.task.container == spec.task.container {
+        spec.mode = old.spec.mode;
+        spec.labels.extend(old.spec.labels.get_key_value(REQUESTED_REPLICAS_LABEL).map(|(key, count)| (key.clone(), count.clone())));
     }
 }
 

@@ -16,6 +16,7 @@ use crate::base::constraint::is_eligible;
 use crate::base::stale::needs_restart;
 use crate::queries::backups::repositories_of;
 use crate::queries::job_order::awaited_job;
+use crate::queries::releases::stack_to_roll_back;
 use crate::queries::targets::have_moved;
 use crate::queries::users::{bound_volumes, is_awaiting_start, may_start_empty};
 use crate::schedule::TaskExplainer;
@@ -63,7 +64,20 @@ fn service_facts(view: &View, service: &Arc<Service>, readings: &Readings, now: 
     }
     let (state, updated) = (ServiceState::of(service, counts), counts::updated_tasks(view, service));
     let activities = tasks.iter().filter_map(|task| Some((task.id, readings.activity(task.id)?))).collect();
-    ServiceFacts { service: Arc::clone(service), tasks, counts, state, updated, outdated, moved, observed, activities, served }
+    let released_with = service.history.last().and_then(|last| stack_to_roll_back(view, service, last.number)).map(str::to_owned);
+    ServiceFacts {
+        service: Arc::clone(service),
+        released_with,
+        tasks,
+        counts,
+        state,
+        updated,
+        outdated,
+        moved,
+        observed,
+        activities,
+        served,
+    }
 }
 
 /// Returns the tasks of a service into whose containers the nodes must look, because clients connect to them or

@@ -97,11 +97,7 @@ fn changed_dependency<'v>(view: &'v View, service: &Service, record: RouteRecord
 /// A rollback of the stack undoes its last release, which may have changed only other services.
 fn undo_command(view: &View, service: &Service, release: &Release<'_>) -> String {
     let name = &service.spec.name;
-    let is_last_deploy = |stack: &&str| {
-        let last = crate::queries::releases::latest(view, stack).map(|(_, last)| last).filter(|last| !last.result.state.is_reverted());
-        last.and_then(|last| last.changed.get(name)).is_some_and(|changed| service.revision_of(changed.since) == release.revision.number)
-    };
-    match stack_of(&service.spec.labels).filter(is_last_deploy) {
+    match crate::queries::releases::stack_to_roll_back(view, service, release.revision.number) {
         Some(stack) => format!("cluster rollback -p {stack}"),
         None if service.history.last() == Some(release.revision) => format!("cluster service rollback {name}"),
         None => format!("cluster service rollback --to {} {name}", release.previous.number),

@@ -1,18 +1,19 @@
-//! Relates the volumes of a service to those that it had before: in a revision that a rollback brings back,
+//! Relates the volumes of a service to those that it had before: in a revision or release that a rollback brings back,
 //! or until they were removed.
 
 use std::cmp::Reverse;
-use std::sync::Arc;
+use std::collections::BTreeSet;
 
 use cluster_state::View;
 use cluster_types::backup::{BackupRecord, Subject};
+use cluster_types::release::{Release, ReleaseState};
 use cluster_types::volume::is_node_local;
 use cluster_types::{Named, NamedKind, Revision, Service, ServiceMode, ServiceSpec, VolumeMount};
 
 use super::generations::is_unused;
 use crate::queries::backups::repositories;
 use crate::queries::file_copies::without_node;
-use crate::queries::users::{may_expand_to, may_use_volume};
+use crate::queries::users::{may_expand_to, may_use_volume, services_using};
 
 /// The number of earlier revisions of each service whose volumes are kept by a prune.
 const PROTECTED_REVISIONS: usize = 2;
@@ -22,12 +23,25 @@ fn earlier<'v>(view: &'v View, service: &'v Service) -> impl Iterator<Item = (&'
     service.history.iter().rev().skip(1).filter_map(|revision| Some((revision, &**view.spec(service.id, revision.spec_version)?)))
 }
 
-/// Returns the services that would mount the volume `name` after a rollback to a recent revision.
-pub fn former_services<'v>(view: &'v View, name: &str) -> impl Iterator<Item = &'v Arc<Service>> {
-    view.services().filter(move |service| {
-        let mut recent = earlier(view, service).take(PROTECTED_REVISIONS);
-        recent.any(|(_, spec)| may_use_volume(view, spec, name)) && !may_use_volume(view, &service.spec, name)
-    })
+/// Returns the names of the services that would mount the volume `name` after a rollback to a recent revision, or
+/// to a release that is kept.
+#[must_use]
+pub fn former_services<'v>(view: &'v View, name: &str) -> BTreeSet<&'v str> {
+    let recent = view.services().flat_map(|service| earlier(view, service).take(PROTECTED_REVISIONS)).map(|(_, spec)| spec);
+    let is_unused = services_using(view, name).next().is_none();
+    let released = view.releases().take_while(|_| is_unused).flat_map(|(_, release)| release.specs()).map(|spec| &**spec);
+    let still_mounts = |spec: &ServiceSpec| view.service_by_name(&spec.name).is_some_and(|it| may_use_volume(view, &it.spec, name));
+    recent.chain(released).filter(|spec| may_use_volume(view, spec, name) && !still_mounts(spec)).map(|spec| spec.name.as_str()).collect()
+}
+
+/// Returns a release that may still fail, and whose undoing would mount the volume `name` again.
+#[must_use]
+pub fn release_needing<'v>(view: &'v View, name: &str) -> Option<&'v Release> {
+    let may_fail = |release: &Release| {
+        release.result.state == ReleaseState::InProgress && release.changed.keys().any(|name| release.services.contains_key(name))
+    };
+    let needs = |release: &Release| release.changed.values().flat_map(|it| &it.before).any(|spec| may_use_volume(view, spec, name));
+    view.releases().map(|(_, release)| release).find(|release| release.may_undo && may_fail(release) && needs(release))
 }
 
 /// Returns a warning for each volume that `new` begins to use, and that starts empty because it was removed.

@@ -377,7 +377,7 @@ fn a_rollback_keeps_a_volume_from_a_prune_and_warns_after_its_removal() {
         let observe = |bed: &Testbed| {
             let view = bed.view();
             (
-                rollbacks::former_services(&view, name).count(),
+                rollbacks::former_services(&view, name).len(),
                 rollbacks::removal_warnings(&view, Some(view.service(db).unwrap()), &first).len(),
             )
         };

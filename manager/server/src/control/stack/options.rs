@@ -83,7 +83,9 @@ impl Options {
             traits: release::of_deploy(view, desired, self.public_variables.clone()),
             may_undo: self.may_undo,
         };
-        Outcome::record(view, &desired.name, PlannedRelease { plan, release, ..PlannedRelease::default() }, author, at)
+        // A deploy must be able to replace a job that hangs.
+        let warnings = Vec::from_iter(release::check_no_job_is_stopped(view, &plan).err().map(|refusal| refusal.what));
+        Outcome::record(view, &desired.name, PlannedRelease { plan, release, warnings, ..PlannedRelease::default() }, author, at)
     }
 }
 

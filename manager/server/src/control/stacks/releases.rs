@@ -39,7 +39,7 @@ pub(super) async fn compare(
     let (later, earlier) = (release(request.to)?, (request.from > 0).then(|| release(request.from)).transpose()?);
     let old = earlier.map_or_else(|| later.earlier_services(), |earlier| earlier.services.clone());
     // A variable that one of the releases got from a file is secret in both.
-    let mut public = later.traits.public_variables.clone();
+    let mut public = if request.masks_all { [].into() } else { later.traits.public_variables.clone() };
     if let Some(earlier) = earlier.or_else(|| release(request.to.saturating_sub(1)).ok()) {
         let is_set = |name: &str| old.values().flat_map(|spec| &spec.task.container.env).any(|it| it.split('=').next() == Some(name));
         public.retain(|name| earlier.traits.public_variables.contains(name) || !is_set(name));
@@ -58,8 +58,9 @@ pub(super) async fn roll_back(
     by: &Requester,
     request: pb::RollBackStackRequest,
 ) -> Result<pb::DeployStackResponse, ApiError> {
-    let wanted = Rollback { to: request.to, restores_secrets: request.restores_secrets, runs_jobs: request.runs_jobs };
-    let plan = |view: &View, author: &Author| rollback::plan(view, &request.stack, wanted, author, key.request().bits()).map_err(refused);
+    let (to, restores_secrets, runs_jobs) = (request.to, request.restores_secrets, request.runs_jobs);
+    let wanted = Rollback { to, restores_secrets, runs_jobs, overwrite: (request.overwrite.clone(), core.clock.wall()) };
+    let plan = |view: &View, author: &Author| rollback::plan(view, &request.stack, &wanted, author, key.request().bits()).map_err(refused);
     change(core, key, by, &request.stack, request.change.clone().unwrap_or_default(), plan).await
 }
 
@@ -101,7 +102,7 @@ pub(super) async fn change(
             .map(Change::key)
             .filter_map(|key| if let ObjectKey::Service(id) = key { view.service(id) } else { None });
         by.authorize(view, touched.chain(planned.plan.services()).map(|service| Target::Service(&service.spec)))?;
-        let mut public = planned.release.traits.public_variables.clone();
+        let mut public = if request.masks_all { [].into() } else { planned.release.traits.public_variables.clone() };
         public.retain(|name| view.releases_of(stack).last().is_some_and(|(_, last)| last.traits.public_variables.contains(name)));
         Ok(Outcome::record(view, stack, planned, &author, (core.clock.now(), key.request().bits()))?.masked(view, &public))
     };

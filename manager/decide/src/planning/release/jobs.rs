@@ -1,0 +1,57 @@
+//! Keeps releases from running one-time work again, and from stopping it halfway.
+
+use std::sync::Arc;
+
+use cluster_state::View;
+use cluster_types::{ObjectKey, Service, ServiceMode, ServiceSpec, ServiceState};
+
+use super::Refusal;
+use crate::base::stale::needs_restart;
+use crate::planning::stack::Plan;
+use crate::queries::releases;
+use crate::services::counts;
+use crate::validate;
+
+/// Returns whether a service that is no job has done its work and exited, as a seed does.
+pub(super) fn has_completed(view: &View, service: &Service) -> bool {
+    service.spec.may_complete() && ServiceState::of(service, counts::of(view, service)) == ServiceState::Completed
+}
+
+/// Turns an earlier spec into that of a job if it had completed, because only a job can be restored without running.
+pub(super) fn keep_completed(view: &View, stack: &str, spec: &mut Arc<ServiceSpec>) {
+    let ServiceMode::Replicated { replicas } = spec.mode else { return };
+    let is_replaced = view.service_by_name(&spec.name).is_none_or(|it| it.spec.mode.is_job() || needs_restart(&it.spec, spec));
+    let releases = view.releases_of(stack).map(|(_, release)| release).filter(|release| release.completed.contains(&spec.name));
+    let mut completed = releases.filter_map(|release| release.changed.get(&spec.name)?.before.as_ref());
+    if is_replaced && completed.any(|it| it.task.container == spec.task.container) {
+        let job =
+            ServiceSpec { mode: ServiceMode::ReplicatedJob { max_concurrent: replicas, total: replicas }, ..ServiceSpec::clone(spec) };
+        if validate::service(&job).is_empty() {
+            *spec = Arc::new(job);
+        }
+    }
+}
+
+/// Returns whether a job such as a migration is in its first attempt. A job that may never exit does not count.
+pub(super) fn is_at_work(view: &View, service: &Service) -> bool {
+    let spec = &service.spec;
+    let last = cluster_types::stack_of(&spec.labels).and_then(|stack| releases::latest(view, stack));
+    let may_never_exit = last.is_some_and(|(_, release)| release.traits.background.contains(&spec.name));
+    spec.mode.is_job() && spec.schedule.is_none() && !may_never_exit && counts::running_tasks(view, service).any(|task| task.failures == 0)
+}
+
+/// Checks that a plan stops no job halfway, which can damage data.
+///
+/// # Errors
+/// It replaces or removes a job that is at work.
+pub fn check_no_job_is_stopped(view: &View, plan: &Plan) -> Result<(), Refusal> {
+    let mut touched =
+        plan.changes.iter().filter_map(|change| if let ObjectKey::Service(id) = change.key() { view.service(id) } else { None });
+    let is_kept = |old: &Service| plan.services().any(|new| new.id == old.id && !needs_restart(&old.spec, &new.spec));
+    let Some(job) = touched.find(|service| is_at_work(view, service) && !is_kept(service)) else { return Ok(()) };
+    let name = &job.spec.name;
+    Err(Refusal::new(
+        format!("the job {name} is running, and would be stopped halfway"),
+        format!("wait until it has ended, or give it up first: cluster service rm {name}"),
+    ))
+}
