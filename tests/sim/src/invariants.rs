@@ -253,6 +253,11 @@ impl Checker {
         self.stacks.proposed(request, desired);
     }
 
+    /// Records that a leader proposed a step in the removal of an expired preview.
+    pub(crate) fn expires(&mut self, request: RequestId) {
+        self.stacks.expiries.insert(request);
+    }
+
     /// Records that a node was asked to delete a volume for a client.
     pub(crate) fn asked_to_delete(&mut self, relay_id: RelayId, volume: NamedId) {
         self.volumes.asked(relay_id, volume);

@@ -3,7 +3,10 @@
 use std::fmt;
 use std::time::Duration;
 
+use cluster_decide::planning::release::rollback::Rollback;
+use cluster_decide::planning::release::variables::VariableChange;
 use cluster_decide::planning::stack;
+use cluster_decide::planning::temporary_stack::PreviewOptions;
 use cluster_types::scaling::AUTOSCALE_LABEL;
 use cluster_types::{
     Availability, Dependency, DrainSpec, EndpointMode, FileKind, FileMount, HealthSpec, NetworkAttachment, NetworkId, NetworkMode,
@@ -47,7 +50,15 @@ pub(crate) enum Operation {
     /// Deploys a stack.
     Deploy(Box<stack::StackSpec>),
     /// Returns a stack to an earlier release.
-    RollBackStack(String, cluster_decide::planning::release::rollback::Rollback),
+    RollBackStack(String, Rollback),
+    /// Gives a stack the images of the second one.
+    Promote(String, String),
+    /// Changes the stored variables of a stack.
+    SetVariables(String, VariableChange),
+    /// Deploys a stack as a preview.
+    DeployPreview(Box<stack::StackSpec>, PreviewOptions),
+    /// Begins the removal of a preview.
+    ClosePreview(String),
     /// Adds the backup target, with a short schedule.
     AddBackupTarget,
     /// Sends an HTTP request to a service that has scaled to zero.
@@ -132,6 +143,12 @@ pub(crate) enum SpecEdit {
 }
 
 impl Operation {
+    /// Returns whether the leader plans the operation only while no other one of its kind is in progress.
+    pub(crate) fn changes_stack(&self) -> bool {
+        let is_deploy = matches!(self, Self::Deploy(_) | Self::DeployPreview(..) | Self::ClosePreview(_));
+        is_deploy || matches!(self, Self::RollBackStack(..) | Self::Promote(..) | Self::SetVariables(..))
+    }
+
     /// Returns the operation that the same command performs next, if any.
     pub(super) fn follow_up(&self) -> Option<Self> {
         match self {
@@ -232,6 +249,10 @@ impl fmt::Display for Operation {
             Self::MoveVolumes(names, node) => write!(f, "move {} to node {}", names.join(" and "), node.short()),
             Self::Backups(name, action) => write!(f, "backups of {name}: {action:?}"),
             Self::RollBackStack(name, wanted) => write!(f, "roll back stack {name}: {wanted:?}"),
+            Self::Promote(name, source) => write!(f, "promote {source} to {name}"),
+            Self::SetVariables(name, change) => write!(f, "variables of {name}: {change:?}"),
+            Self::DeployPreview(desired, options) => write!(f, "preview for {:?}: {}", options.life, super::stack::describe(desired)),
+            Self::ClosePreview(name) => write!(f, "close preview {name}"),
             Self::Deploy(desired) => write!(f, "deploy {}: {}", desired.name, super::stack::describe(desired)),
             Self::Join(node, description) => write!(f, "join {} as {}", node.short(), description.hostname),
         }

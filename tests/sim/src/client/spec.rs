@@ -224,8 +224,8 @@ pub(crate) fn random_operation(view: &View, chance: &mut SeededRng) -> Option<Op
     {
         return Some(desired);
     }
-    if chance.percent(20) {
-        return Some(if chance.percent(40) { stack::random_deploy(view, chance) } else { data::random_operation(view, chance) });
+    if chance.percent(24) {
+        return Some(if chance.percent(50) { stack::random_deploy(view, chance) } else { data::random_operation(view, chance) });
     }
     let name = service(chance);
     let network = format!("net-{}", chance.below(NETWORKS));

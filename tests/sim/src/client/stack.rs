@@ -1,15 +1,23 @@
 //! Random deployments of one stack: a database with a volume, a migration job that must complete
-//! before the application starts, and a web frontend.
+//! before the application starts, and a web frontend. The stack also has a preview and a stored variable.
 //!
 //! Each service has a release label, which shows the deployment that it came from.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use cluster_decide::planning::release::rollback::Rollback;
+use cluster_decide::planning::release::variables::VariableChange;
 use cluster_decide::planning::stack::{StackService, StackSpec as DesiredStack};
+use cluster_decide::planning::temporary_stack::{PreviewOptions, expire};
+use cluster_decide::queries::releases::preview;
 use cluster_seeds::SeededRng;
 use cluster_state::View;
-use cluster_types::{Dependency, DependencyCondition, FailureAction, NamedAttachment, NetworkSpec, STACK_LABEL, ServiceMode, ServiceSpec};
+use cluster_types::variable::placeholder;
+use cluster_types::{
+    Dependency, DependencyCondition, FailureAction, FileMount, NamedAttachment, NetworkSpec, STACK_LABEL, ServiceMode, ServiceSpec,
+    Timestamp,
+};
 
 use super::data::{self, VolumeSetup};
 use super::operation::Operation;
@@ -18,46 +26,69 @@ use super::operation::Operation;
 pub(crate) const RELEASE_LABEL: &str = "release";
 
 const STACK: &str = "shop";
+const PREVIEW: &str = "shop-pr";
+const VARIABLE: &str = "KEY";
 const SERVICES: [&str; 4] = ["db", "migrate", "app", "web"];
 
 /// Returns the name of a random service of the stack.
 pub(super) fn service(chance: &mut SeededRng) -> String {
-    name(SERVICES[chance.index(SERVICES.len())])
-}
-
-fn name(service: &str) -> String {
-    format!("{STACK}-{service}")
+    format!("{STACK}-{}", SERVICES[chance.index(SERVICES.len())])
 }
 
 pub(super) fn random_deploy(view: &View, chance: &mut SeededRng) -> Operation {
-    if let Some((_, last)) = view.releases_of(STACK).last().filter(|_| chance.percent(30)) {
-        let to = chance.percent(50).then(|| 1 + chance.below(last.number));
-        return Operation::RollBackStack(
-            STACK.to_owned(),
-            Rollback { to, restores_secrets: chance.percent(30), runs_jobs: chance.percent(30) },
-        );
+    let (last, stack) = (view.releases_of(STACK).last().map(|(_, last)| last.number), STACK.to_owned());
+    match (chance.below(20), last) {
+        (0..=3, Some(last)) => {
+            let to = chance.percent(50).then(|| 1 + chance.below(last));
+            Operation::RollBackStack(
+                stack,
+                Rollback { to, restores_secrets: chance.percent(30), runs_jobs: chance.percent(30), ..Rollback::default() },
+            )
+        }
+        (4 | 5, _) => Operation::SetVariables(stack, random_variable(chance)),
+        (6..=9, _) => random_preview(view, chance),
+        _ => Operation::Deploy(random_stack(STACK, view, chance)),
     }
-    let network =
-        NetworkSpec { name: name("default"), labels: [(STACK_LABEL.to_owned(), STACK.to_owned())].into(), ..NetworkSpec::default() };
+}
+
+fn random_variable(chance: &mut SeededRng) -> VariableChange {
+    match chance.below(5) {
+        0 => VariableChange { removed: [VARIABLE.to_owned()].into(), ..VariableChange::default() },
+        value => VariableChange { values: [(VARIABLE.to_owned(), value.to_string())].into(), ..VariableChange::default() },
+    }
+}
+
+fn random_preview(view: &View, chance: &mut SeededRng) -> Operation {
+    if let Some(volume) = expire(view, Timestamp::default()).volumes.first().and_then(|id| view.named(*id)) {
+        return Operation::RemoveVolume(volume.name.clone(), false);
+    }
+    match chance.below(6) {
+        0 | 1 if preview(view, PREVIEW).is_some() => Operation::Promote(STACK.to_owned(), PREVIEW.to_owned()),
+        2 if preview(view, PREVIEW).is_some() => Operation::ClosePreview(PREVIEW.to_owned()),
+        _ => {
+            let life = Duration::from_secs(5 + chance.below(90));
+            let options = PreviewOptions { project: STACK.to_owned(), life, domain: String::new(), sleep_after: "off".to_owned() };
+            Operation::DeployPreview(random_stack(PREVIEW, view, chance), options)
+        }
+    }
+}
+
+fn random_stack(stack: &str, view: &View, chance: &mut SeededRng) -> Box<DesiredStack> {
+    let labels = [(STACK_LABEL.to_owned(), stack.to_owned())].into();
+    let network = NetworkSpec { name: format!("{stack}-default"), labels, ..NetworkSpec::default() };
     let services: Vec<&str> = if chance.percent(10) { Vec::new() } else { SERVICES.into_iter().filter(|_| chance.percent(85)).collect() };
     // A deployment without services takes the stack down, so its network is pruned.
     let networks = if services.is_empty() { Vec::new() } else { vec![network] };
-    let services = services.into_iter().map(|service| random(service, view, chance)).collect();
+    let services = services.into_iter().map(|service| random(stack, service, view, chance)).collect();
     let keeps_others = chance.percent(20);
     let prune_except = (!keeps_others).then(Vec::new);
-    Operation::Deploy(Box::new(DesiredStack {
-        name: STACK.to_owned(),
-        networks,
-        services,
-        keeps_others,
-        prune_except,
-        ..DesiredStack::default()
-    }))
+    Box::new(DesiredStack { name: stack.to_owned(), networks, services, keeps_others, prune_except, ..DesiredStack::default() })
 }
 
-fn random(service: &str, view: &View, chance: &mut SeededRng) -> StackService {
+fn random(stack: &str, service: &str, view: &View, chance: &mut SeededRng) -> StackService {
+    let name = |service: &str| format!("{stack}-{service}");
     let release = chance.below(3).to_string();
-    let labels = [(STACK_LABEL, STACK), (RELEASE_LABEL, release.as_str())].map(|(key, value)| (key.to_owned(), value.to_owned()));
+    let labels = [(STACK_LABEL, stack), (RELEASE_LABEL, release.as_str())].map(|(key, value)| (key.to_owned(), value.to_owned()));
     let mut spec = ServiceSpec { name: name(service), labels: BTreeMap::from(labels), ..ServiceSpec::default() };
     let has_default_update = chance.percent(70);
     let kind = match service {
@@ -69,6 +100,7 @@ fn random(service: &str, view: &View, chance: &mut SeededRng) -> StackService {
     spec.update.failure_action = if chance.percent(50) { FailureAction::Pause } else { FailureAction::Continue };
     let waits_for = |service, condition| vec![Dependency { service: name(service), condition }];
     match service {
+        "db" if stack == PREVIEW => VolumeSetup::of(&["shop-pr_data"]).apply(&mut spec),
         "db" => {
             VolumeSetup::of(&["data-shop-{{.Task.Slot}}"]).apply(&mut spec);
             spec.task.container.values = data::file_mounts(view, chance);
@@ -79,6 +111,11 @@ fn random(service: &str, view: &View, chance: &mut SeededRng) -> StackService {
         }
         "app" => spec.depends_on = waits_for("migrate", DependencyCondition::Completed),
         _ => spec.depends_on = waits_for("app", DependencyCondition::Started),
+    }
+    let mount = FileMount::of_variable(stack, VARIABLE);
+    if service != "db" && view.named_by_name(mount.kind.into(), &mount.name).is_some() && chance.percent(70) {
+        spec.task.container.env.push(format!("{VARIABLE}={}", placeholder(VARIABLE)));
+        spec.task.container.values.push(mount);
     }
     let network = NamedAttachment { network: name("default"), aliases: vec![service.to_owned()], address: None };
     // Later releases of the database's image declare a volume, which is created on the nodes of the

@@ -1,27 +1,33 @@
 //! Invariant: client requests are atomic. An applied deployment leaves the stack exactly as
-//! specified, even with concurrent deployments, a rejected entry changes nothing, and a release
-//! is undone as a whole.
+//! specified, even with concurrent deployments, a rejected entry changes nothing, a release
+//! is undone as a whole, and expiry removes only what belongs to a preview that is being closed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_decide::base::stack_objects::belongs_to;
 use cluster_decide::planning::stack::StackSpec;
+use cluster_decide::queries::releases::preview;
 use cluster_state::{Applied, View};
 use cluster_types::release::{Release, ReleaseState, ReleaseStep};
-use cluster_types::{Change, Entry, EntryMode, NamedStep, RequestId, obsolete_in};
+use cluster_types::{Change, Entry, EntryMode, EventKind, NamedStep, Object, RequestId, obsolete_in, stack_of};
 
 use super::CheckResult;
 use super::events::Events;
 use crate::client::RELEASE_LABEL;
 
-/// The desired stack of each proposed deployment.
+/// What the proposed entries are for.
 #[derive(Default)]
-pub(super) struct Stacks(BTreeMap<RequestId, StackSpec>);
+pub(super) struct Stacks {
+    /// The desired stack of each deployment.
+    deploys: BTreeMap<RequestId, StackSpec>,
+    /// The entries that remove expired previews.
+    pub(super) expiries: BTreeSet<RequestId>,
+}
 
 impl Stacks {
     /// Records that a leader proposed a deployment.
     pub(super) fn proposed(&mut self, request: RequestId, desired: &StackSpec) {
-        self.0.insert(request, desired.clone());
+        self.deploys.insert(request, desired.clone());
     }
 
     pub(super) fn follow(&mut self, entry: &Entry, applied: &Applied, view: &View, events: &Events) -> CheckResult {
@@ -29,13 +35,28 @@ impl Stacks {
             let changed = entry.changes.iter().map(|change| change.key()).find(|key| !events.matches_state(view, *key));
             return changed.map_or(Ok(()), |key| Err(format!("a rejected request changed {key}")));
         }
+        if self.expiries.remove(&entry.request) {
+            applied.events.iter().filter(|event| event.kind == EventKind::Removed).try_for_each(|it| check_expired(&it.object, view))?;
+        }
         let mut undone = applied.events.iter().filter_map(|event| event.object.object()?.content.release());
         undone.try_for_each(|release| if is_undoing(entry) { check_undone(release, view) } else { Ok(()) })?;
-        match self.0.remove(&entry.request) {
+        match self.deploys.remove(&entry.request) {
             Some(desired) if !applied.events.is_empty() => check_deployed(&desired, view),
             Some(_) | None => Ok(()),
         }
     }
+}
+
+fn check_expired(removed: &Object, view: &View) -> CheckResult {
+    let is_closing = |labels| stack_of(labels).and_then(|stack| preview(view, stack)).is_some_and(|(_, preview)| preview.is_closing);
+    let is_expired = match removed {
+        Object::Service(service) => is_closing(&service.spec.labels),
+        Object::Network(network) => is_closing(&network.spec.labels),
+        Object::Named(named) if named.content.preview().is_some() => view.services().all(|service| !belongs_to(service, &named.name)),
+        Object::Named(named) => is_closing(&named.labels),
+        _ => true,
+    };
+    if is_expired { Ok(()) } else { Err(format!("the expiry of a preview removed {}, which is still needed", removed.key())) }
 }
 
 fn is_undoing(entry: &Entry) -> bool {

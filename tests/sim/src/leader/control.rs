@@ -42,7 +42,7 @@ impl Manager {
             return send_reply(origin, Reply::NotLeading(None), context);
         }
         match &request.desired {
-            Operation::Deploy(_) | Operation::RollBackStack(..) => return self.queue_deploy(origin, request, context),
+            desired if desired.changes_stack() => return self.queue_deploy(origin, request, context),
             Operation::MoveVolumes(names, to) => return self.begin_move(origin, (names, *to), context),
             Operation::Backups(name, action) => return self.serve_backups(origin, request, (name, action), context),
             Operation::RemoveVolume(name, only_forget) => return self.remove_volume(origin, request, (name, *only_forget), context),
@@ -103,11 +103,6 @@ fn changes(view: &View, request: &Request, now: Timestamp) -> Result<Vec<Change>
         }
         Operation::File(kind, name, action) => versioned_file::changes(view, (*kind, name), action, request.key),
         Operation::Image(action) => image::changes(view, action, now, request.key),
-        Operation::Deploy(_)
-        | Operation::RollBackStack(..)
-        | Operation::RemoveVolume(..)
-        | Operation::MoveVolumes(..)
-        | Operation::Backups(..) => Err("it takes more than one look at the state".to_owned()),
         Operation::CreateNetwork(spec) => create_network(view, made.clone().next_id(), spec),
         Operation::LeaseBlock(node, name, lease_id) => leases::grant(view, *node, name, *lease_id).map_err(|refusal| refusal.to_string()),
         Operation::PublishName(node, network, block) => publish_name(view, *node, *network, *block),
@@ -141,6 +136,7 @@ fn changes(view: &View, request: &Request, now: Timestamp) -> Result<Vec<Change>
         Operation::Rebalance => Ok(rebalance::plan(view, now, None).iter().map(rebalance::Move::change).collect()),
         Operation::RemoveNode(id) => Ok(vec![Change::Remove { key: ObjectKey::Node(*id), expect: None }]),
         Operation::Join(id, description) => Ok(vec![Change::Create(Object::Node(Arc::new(new_node(*id, description))))]),
+        _ => Err("it takes more than one look at the state".to_owned()),
     }
 }
 

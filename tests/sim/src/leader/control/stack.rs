@@ -3,10 +3,12 @@
 
 use std::sync::Arc;
 
-use cluster_decide::planning::release::{self, NewRelease, PlannedRelease, rollback};
+use cluster_decide::planning::release::{self, NewRelease, PlannedRelease, Refusal, promotion, rollback, variables};
 use cluster_decide::planning::stack::{self, StackService, StackSpec as DesiredStack};
+use cluster_decide::planning::temporary_stack::{self, PreviewOptions};
+use cluster_decide::queries::releases::preview;
 use cluster_state::View;
-use cluster_types::{Change, Entry, EntryMode, RequestId, Timestamp};
+use cluster_types::{Change, Entry, EntryMode, Timestamp};
 
 use super::versioned_file;
 use crate::client::{Operation, Origin, Reply, Request};
@@ -42,7 +44,7 @@ impl Manager {
         match changes(&self.state.view(), request, self.now(context)) {
             Err(reason) => send_reply(origin, Reply::Refused(reason), context),
             Ok(changes) => {
-                if let Operation::Deploy(desired) = &request.desired {
+                if let Operation::Deploy(desired) | Operation::DeployPreview(desired, _) = &request.desired {
                     context.watch.deploys(request.key, desired);
                 }
                 let index = self.submit(origin, request.key, changes, context);
@@ -63,22 +65,42 @@ fn changes(view: &View, request: &Request, now: Timestamp) -> Result<Vec<Change>
     let (author, seed) = (super::author(), request.key.bits());
     let (stack, mut planned) = match &request.desired {
         _ if view.request(request.key).is_some() => return Ok(Vec::new()),
-        Operation::Deploy(desired) => {
-            let release = NewRelease { traits: release::of_deploy(view, desired, [].into()), may_undo: true, ..NewRelease::default() };
-            (&desired.name, PlannedRelease { plan: plan_deploy(view, desired, request.key)?, release, ..PlannedRelease::default() })
+        Operation::Deploy(desired) => (&desired.name, plan_deploy(view, desired, None, (now, seed))?),
+        Operation::DeployPreview(desired, options) => (&desired.name, plan_deploy(view, desired, Some(options), (now, seed))?),
+        Operation::RollBackStack(stack, wanted) => (stack, rollback::plan(view, stack, wanted, &author, seed).map_err(reason)?),
+        Operation::Promote(stack, source) => {
+            (stack, promotion::source(view, source, 0).and_then(|source| promotion::plan(view, stack, source, &author)).map_err(reason)?)
         }
-        Operation::RollBackStack(stack, wanted) => (stack, rollback::plan(view, stack, *wanted, &author, seed).map_err(|it| it.what)?),
+        Operation::SetVariables(stack, change) => (stack, variables::plan(view, stack, change, &author, seed).map_err(reason)?),
+        Operation::ClosePreview(name) => return Ok(temporary_stack::close(view, preview(view, name).ok_or("there is no such preview")?.0)),
         _ => return Err("it is no release".to_owned()),
     };
     release::record(view, stack, &mut planned.plan, &planned.release, &author, (now, seed));
     Ok(planned.plan.changes)
 }
 
-fn plan_deploy(view: &View, desired: &DesiredStack, key: RequestId) -> Result<stack::Plan, String> {
+fn reason(refusal: Refusal) -> String {
+    refusal.what
+}
+
+fn plan_deploy(
+    view: &View,
+    desired: &DesiredStack,
+    preview: Option<&PreviewOptions>,
+    at: (Timestamp, u128),
+) -> Result<PlannedRelease, String> {
     let service = |service: &StackService| Ok(StackService { spec: versioned_file::resolved(view, &service.spec)?, ..service.clone() });
     let services = desired.services.iter().map(service).collect::<Result<_, String>>()?;
-    let mut desired = DesiredStack { services, ..desired.clone() };
+    let (mut desired, author) = (DesiredStack { services, ..desired.clone() }, super::author());
+    temporary_stack::check_name(view, &desired.name, preview).map_err(reason)?;
+    preview.map(|options| desired.make_preview(options)).transpose().map_err(reason)?;
     desired.name_volumes(view);
-    let plan = stack::plan(view, &desired, &super::author(), key.bits());
-    plan.map_err(|problems| problems.first().map_or_else(String::new, ToString::to_string))
+    if preview.is_some() {
+        desired.mark_preview_volumes();
+    }
+    let plan = stack::plan(view, &desired, &author, at.1);
+    let mut plan = plan.map_err(|problems| problems.first().map_or_else(String::new, ToString::to_string))?;
+    preview.map(|options| temporary_stack::record(view, &desired.name, &mut plan, options, &author, at)).transpose().map_err(reason)?;
+    let release = NewRelease { traits: release::of_deploy(view, &desired, [].into()), may_undo: true, ..NewRelease::default() };
+    Ok(PlannedRelease { plan, release, ..PlannedRelease::default() })
 }
