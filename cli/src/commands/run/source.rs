@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use cluster_api::pb::Resolve;
+use cluster_api::pb::{ReleaseOptions, Resolve};
 use cluster_client::deploy::{DeployPlan, PlanOptions, with_dependencies};
 use cluster_client::{Client, Exit, Failure, NetworkView, ServiceView};
 use cluster_compose::stack::Stack;
@@ -36,7 +36,8 @@ pub(super) async fn service(client: &Client, run: &Run) -> Result<(ServiceSpec, 
 async fn from_files(client: &Client, run: &Run, mut application: Application, deployed: &[ServiceView]) -> Result<ServiceSpec, Failure> {
     let name = application.service(run.words.first().map_or("", String::as_str))?.spec.name.clone();
     let mut needed = if run.no_deps { BTreeSet::new() } else { with_dependencies(&application.stack, std::slice::from_ref(&name)) };
-    needed.retain(|other| deployed.iter().all(|view| view.name() != other));
+    needed.retain(|other| *other != name && deployed.iter().all(|view| view.name() != other));
+    check_no_second_writer(&application.stack, &needed, deployed)?;
     needed.insert(name.clone());
     application.retain(&needed);
     let current = deployed.iter().find(|view| view.name() == name).map(|view| &view.spec().task.container.image);
@@ -61,6 +62,23 @@ async fn from_files(client: &Client, run: &Run, mut application: Application, de
     Ok(spec)
 }
 
+/// Refuses to start a database beside the one that it replaces in the files, as after a rename that is not deployed.
+fn check_no_second_writer(stack: &Stack, missing: &BTreeSet<String>, deployed: &[ServiceView]) -> Result<(), Failure> {
+    let is_listed = |view: &ServiceView| stack.services.iter().any(|service| service.spec.name == view.name());
+    let writes = |spec: &ServiceSpec, name: &str| spec.task.container.writable_volumes().any(|volume| volume.name == name);
+    let obsolete = Vec::from_iter(deployed.iter().filter(|it| stack_of(&it.spec().labels) == Some(&stack.name) && !is_listed(it)));
+    for spec in stack.services.iter().map(|service| &service.spec).filter(|spec| missing.contains(&spec.name)) {
+        let mut volumes = spec.task.container.writable_volumes().filter(|volume| !volume.name.is_empty());
+        if let Some((volume, other)) =
+            volumes.find_map(|it| Some((&it.name, obsolete.iter().find(|other| writes(other.spec(), &it.name))?)))
+        {
+            let what = format!("the dependency {} would write to {volume} beside {}, which is not in the files", spec.name, other.name());
+            return Err(Failure::new("E0420", what).fix("deploy the files first, or pass --no-deps").note("Nothing was changed."));
+        }
+    }
+    Ok(())
+}
+
 /// Returns whether `pinned` is the image `tag` with a digest.
 fn is_pinned_form(pinned: &str, tag: &str) -> bool {
     pinned.parse::<ImageRef>().is_ok_and(|pinned| tag.parse::<ImageRef>().is_ok_and(|tag| ImageRef { digest: None, ..pinned } == tag))
@@ -74,7 +92,8 @@ fn is_other_repository(current: &str, own: &str) -> bool {
 /// Creates the networks, secrets, configs and dependencies. No deployed service is changed.
 async fn deploy_missing(client: &Client, run: &Run, stack: &Stack) -> Result<(), Failure> {
     stack.services.iter().for_each(|service| print::status(&format!("deploying the dependency {}", service.spec.name)));
-    let options = PlanOptions::new(false, Resolve::Changed);
+    let release = ReleaseOptions { is_unrecorded: true, ..ReleaseOptions::default() };
+    let options = PlanOptions { release, ..PlanOptions::new(false, Resolve::Changed) };
     let deployment = DeployPlan::new(client, stack, options, &|_| ()).await?.apply("", &show).await?;
     let flags = WaitFlags::with_timeout(run.timeout);
     let display = WaitDisplay::new(&flags);

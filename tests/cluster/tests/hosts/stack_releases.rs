@@ -202,3 +202,26 @@ fn an_undoing_does_not_downgrade_a_database_with_an_image_of_the_cluster() {
     }
     assert_eq!(["given", "built", "worker"].map(|name| cluster(&lab, &format!("exec shop-{name} cat /version"))), ["17\n", "17\n", "16\n"]);
 }
+
+#[test]
+fn a_one_off_command_ends_no_release_and_starts_no_second_database() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    let project = Project::new(&lab, "shop");
+    let write = |db: &str, program: &str| {
+        let services = [
+            format!("{db}: {{image: web, stop_grace_period: 1s, volumes: ['data:/data']}}"),
+            format!("site: {{image: web, command: sh -c '{program}', stop_grace_period: 1s, depends_on: [{db}]}}"),
+            "cache: {image: web, profiles: [tools]}, tool: {image: web, profiles: [tools], depends_on: [cache]}".to_owned(),
+        ];
+        project.write("compose.yaml", &format!("services: {{{}}}\nvolumes: {{data: }}", services.join(", ")));
+    };
+    write("db", "serve");
+    project.run_ok(&lab, "m1", "deploy");
+    write("pg", "sleep 3; false");
+    for command in ["deploy --yes --detach", "run -T tool true"] {
+        project.run_ok(&lab, "m1", command);
+    }
+    lab.until("the release is undone", || (results(&lab, "m1", "shop") == ["succeeded", "undone"]).then_some(()));
+    let refused = project.try_run(&lab, "m1", "run -T site true");
+    assert!(refused.err.contains("shop-pg would write to shop_data beside shop-db"), "{refused:?}");
+}

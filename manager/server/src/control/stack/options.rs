@@ -23,6 +23,7 @@ const MAX_COMMIT_BYTES: usize = 80;
 pub(super) struct Options {
     commit: String,
     may_undo: bool,
+    is_unrecorded: bool,
     public_variables: BTreeSet<String>,
     source: Option<Release>,
     preview: Option<PreviewOptions>,
@@ -30,7 +31,8 @@ pub(super) struct Options {
 
 impl Options {
     pub(super) fn parse(view: &View, request: &pb::DeployStackRequest) -> Result<Self, ApiError> {
-        let pb::ReleaseOptions { commit, may_undo, public_variables, source, preview } = request.release.clone().unwrap_or_default();
+        let pb::ReleaseOptions { commit, may_undo, public_variables, source, preview, is_unrecorded } =
+            request.release.clone().unwrap_or_default();
         if commit.len() > MAX_COMMIT_BYTES || !commit.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Err(FieldError::new("commit", format!("must have at most {MAX_COMMIT_BYTES} ASCII characters, and no spaces")).into());
         }
@@ -40,7 +42,7 @@ impl Options {
         source.iter().try_for_each(|source| scope::check_stack(view, &source.stack))?;
         let source = source.map(|source| promotion::source(view, &source.stack, source.number).cloned()).transpose().map_err(refused)?;
         let preview = preview.map(|preview| parse_preview(&request.name, preview)).transpose()?;
-        Ok(Self { commit, may_undo, public_variables: public_variables.into_iter().collect(), source, preview })
+        Ok(Self { commit, may_undo, is_unrecorded, public_variables: public_variables.into_iter().collect(), source, preview })
     }
 
     pub(super) fn is_preview(&self) -> bool {
@@ -76,6 +78,9 @@ impl Options {
     ) -> Result<Outcome, ApiError> {
         if let Some(preview) = &self.preview {
             temporary_stack::record(view, &desired.name, &mut plan, preview, author, at).map_err(refused)?;
+        }
+        if self.is_unrecorded {
+            return Outcome::of(view, plan);
         }
         let release = NewRelease {
             origin: self.source.as_ref().map_or(Origin::Deploy, |source| Origin::Promotion(source.stack.clone(), source.number)),

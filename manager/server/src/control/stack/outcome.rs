@@ -37,9 +37,13 @@ impl Outcome {
     ) -> Result<Self, ApiError> {
         let PlannedRelease { mut plan, release, notes, warnings } = planned;
         let number = release::record(view, stack, &mut plan, &release, author, at);
+        Ok(Self { warnings, notes, release: number.map(|number| (number, release.origin.to_string())), ..Self::of(view, plan)? })
+    }
+
+    /// Checks that the caller may make all changes of a plan.
+    pub(in crate::control) fn of(view: &View, plan: Plan) -> Result<Self, ApiError> {
         scope::check_changes(view, &plan.changes)?;
-        let (steps, release) = (plan.steps.iter().map(step_message).collect(), number.map(|number| (number, release.origin.to_string())));
-        Ok(Self { plan, steps, warnings, notes, release })
+        Ok(Self { steps: plan.steps.iter().map(step_message).collect(), plan, ..Self::default() })
     }
 
     /// Returns the outcome of a request that has been applied already.
