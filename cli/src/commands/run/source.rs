@@ -37,7 +37,7 @@ async fn from_files(client: &Client, run: &Run, mut application: Application, de
     let name = application.service(run.words.first().map_or("", String::as_str))?.spec.name.clone();
     let mut needed = if run.no_deps { BTreeSet::new() } else { with_dependencies(&application.stack, std::slice::from_ref(&name)) };
     needed.retain(|other| *other != name && deployed.iter().all(|view| view.name() != other));
-    check_no_second_writer(&application.stack, &needed, deployed)?;
+    application.check_no_second_writer(&needed, deployed)?;
     needed.insert(name.clone());
     application.retain(&needed);
     let current = deployed.iter().find(|view| view.name() == name).map(|view| &view.spec().task.container.image);
@@ -60,23 +60,6 @@ async fn from_files(client: &Client, run: &Run, mut application: Application, de
         spec.task.networks.push(NetworkAttachment { network, aliases: Vec::new(), address: None });
     }
     Ok(spec)
-}
-
-/// Refuses to start a database beside the one that it replaces in the files, as after a rename that is not deployed.
-fn check_no_second_writer(stack: &Stack, missing: &BTreeSet<String>, deployed: &[ServiceView]) -> Result<(), Failure> {
-    let is_listed = |view: &ServiceView| stack.services.iter().any(|service| service.spec.name == view.name());
-    let writes = |spec: &ServiceSpec, name: &str| spec.task.container.writable_volumes().any(|volume| volume.name == name);
-    let obsolete = Vec::from_iter(deployed.iter().filter(|it| stack_of(&it.spec().labels) == Some(&stack.name) && !is_listed(it)));
-    for spec in stack.services.iter().map(|service| &service.spec).filter(|spec| missing.contains(&spec.name)) {
-        let mut volumes = spec.task.container.writable_volumes().filter(|volume| !volume.name.is_empty());
-        if let Some((volume, other)) =
-            volumes.find_map(|it| Some((&it.name, obsolete.iter().find(|other| writes(other.spec(), &it.name))?)))
-        {
-            let what = format!("the dependency {} would write to {volume} beside {}, which is not in the files", spec.name, other.name());
-            return Err(Failure::new("E0420", what).fix("deploy the files first, or pass --no-deps").note("Nothing was changed."));
-        }
-    }
-    Ok(())
 }
 
 /// Returns whether `pinned` is the image `tag` with a digest.

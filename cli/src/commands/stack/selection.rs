@@ -6,7 +6,8 @@ use clap::Args;
 use cluster_api::pb;
 use cluster_client::deploy::{DeployPlan, retain_services, with_dependencies};
 use cluster_client::{Client, Exit, Failure, ServiceView, suggest};
-use cluster_compose::stack::{Stack, StackService};
+use cluster_compose::stack::{Stack, StackService, service_name};
+use cluster_types::stack_of;
 
 use super::files::ComposeFiles;
 
@@ -46,10 +47,11 @@ impl Selection {
         let names =
             self.services.iter().map(|name| Ok(application.service(name)?.spec.name.clone())).collect::<Result<Vec<_>, Failure>>()?;
         let names = if self.no_deps { names.into_iter().collect() } else { with_dependencies(&application.stack, &names) };
+        let deployed = client.all::<ServiceView>().await?;
+        application.check_no_second_writer(&names, &deployed)?;
         application.retain(&names);
         if self.no_deps {
             // The scheduler would wait forever for a dependency that is not deployed.
-            let deployed = client.all::<ServiceView>().await?;
             let exists = |name: &String| names.contains(name) || deployed.iter().any(|view| view.name() == name);
             application.stack.services.iter_mut().for_each(|service| service.spec.depends_on.retain(|other| exists(&other.service)));
         }
@@ -84,6 +86,25 @@ impl Application {
                 let keys = services.iter().map(|service| service.key.clone()).collect();
                 suggest::with_suggestions(failure, name, keys, "print the file: cluster config").note("Nothing was changed.")
             })
+    }
+
+    /// Checks that deploying only the named services starts no database beside the one that it replaces in the files,
+    /// as after a rename. Only a deploy of all services removes the earlier one.
+    pub(crate) fn check_no_second_writer(&self, names: &BTreeSet<String>, deployed: &[ServiceView]) -> Result<(), Failure> {
+        let stack = &self.stack.name;
+        let is_listed = |view: &ServiceView| self.keys.iter().any(|key| service_name(stack, key) == view.name());
+        let obsolete = Vec::from_iter(deployed.iter().filter(|view| stack_of(&view.spec().labels) == Some(stack) && !is_listed(view)));
+        let writer = |name: &str| obsolete.iter().find(|view| view.spec().task.container.writable_volumes().any(|it| it.name == name));
+        let specs = self.stack.services.iter().map(|service| &service.spec);
+        for spec in specs.filter(|spec| names.contains(&spec.name) && deployed.iter().all(|view| view.name() != spec.name)) {
+            let mut volumes = spec.task.container.writable_volumes().filter(|volume| !volume.name.is_empty());
+            if let Some((volume, other)) = volumes.find_map(|volume| Some((&volume.name, writer(&volume.name)?.name()))) {
+                let what = format!("{} would write to {volume} beside {other}, which is no longer in the files", spec.name);
+                let fix = format!("deploy all services, which removes it, or first run: cluster service rm {other}");
+                return Err(Failure::new("E0420", what).fix(fix).note("Nothing was changed."));
+            }
+        }
+        Ok(())
     }
 
     /// Keeps only the named services.

@@ -20,7 +20,8 @@ pub(super) async fn explain(client: &Client, mut failure: Failure, failed: &[Wai
     for (index, goal) in failed.iter().enumerate() {
         let Ok(view) = client.one::<ServiceView>(&goal.name).await else { continue };
         let Ok(tasks) = client.tasks_of(&view).await else { continue };
-        let suspects = tasks.iter().filter(|task| is_suspect(task, goal));
+        // The undoing of a release also stops the healthy tasks of its other services.
+        let suspects = tasks.iter().filter(|task| is_suspect(task, goal) && (index == 0 || task.task.status.state != TaskState::Shutdown));
         // The error already quotes the output that the first service's task reported itself.
         if let Some(task) = suspects.max_by_key(|task| task.task.meta.created).filter(|task| index > 0 || task.task.status.output.is_none())
             && let Ok(Some(lines)) = tokio::time::timeout(LOG_TIMEOUT, last_lines(client, task)).await

@@ -222,6 +222,8 @@ fn a_one_off_command_ends_no_release_and_starts_no_second_database() {
         project.run_ok(&lab, "m1", command);
     }
     lab.until("the release is undone", || (results(&lab, "m1", "shop") == ["succeeded", "undone"]).then_some(()));
-    let refused = project.try_run(&lab, "m1", "run -T site true");
-    assert!(refused.err.contains("shop-pg would write to shop_data beside shop-db"), "{refused:?}");
+    for command in ["run -T site true", "deploy --yes site"] {
+        let refused = project.try_run(&lab, "m1", command);
+        assert!(refused.err.contains("shop-pg would write to shop_data beside shop-db"), "{refused:?}");
+    }
 }

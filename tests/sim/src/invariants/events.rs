@@ -113,6 +113,7 @@ fn objects(view: &View) -> BTreeMap<ObjectKey, Object> {
         NamedKind::Alert,
         NamedKind::Silence,
         NamedKind::Release,
+        NamedKind::Preview,
     ]);
     let named = kinds.flat_map(|kind| view.named_of(kind, "")).cloned().map(Object::Named);
     cluster

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use cluster_types::ServiceSpec;
+use cluster_types::{Mount, MountKind, ServiceSpec};
 use serde_json::{Map, Value};
 
 /// The lists whose entries have no meaning without their order.
@@ -62,12 +62,28 @@ fn to_json(spec: &ServiceSpec, other: &ServiceSpec) -> Value {
     set(&mut data, "/task/placement/affinities", placement.affinities.iter().map(ToString::to_string).collect());
     set(&mut data, "/routes", spec.routes.iter().map(ToString::to_string).collect());
     set(&mut data, "/task/container/values", values.iter().map(|value| format!("{value} at {}", value.target)).collect());
+    if short_mounts(spec) != short_mounts(other) {
+        set(&mut data, "/task/container/mounts", short_mounts(spec));
+    }
     let uploads = spec.task.container.uploads().map(|(target, upload)| {
         let overwrite = if upload.overwrite_ms == 0 { String::new() } else { format!(", overwrite {}", upload.overwrite_ms) };
         format!("{} ({:.12}{overwrite}) at {target}", upload.source, upload.digest)
     });
     set(&mut data, "/task/container/compose/uploads", uploads.collect());
     data
+}
+
+/// Returns the mounts in Compose's short syntax, which leaves out their options.
+fn short_mounts(spec: &ServiceSpec) -> Vec<String> {
+    let describe = |Mount { kind, target, read_only }: &Mount| {
+        let source = match kind {
+            MountKind::Bind { source } => source,
+            MountKind::Tmpfs { .. } => "tmpfs",
+            MountKind::Volume(volume) => &volume.name,
+        };
+        format!("{source}:{target}{}", if *read_only { ":ro" } else { "" })
+    };
+    spec.task.container.mounts.iter().map(describe).collect()
 }
 
 fn set(data: &mut Value, field: &str, texts: Vec<String>) {
@@ -199,6 +215,13 @@ mod tests {
         old.task.container.env = vec!["a".to_owned(), "b".to_owned()];
         new.task.container.env = vec!["b".to_owned(), "a".to_owned()];
         assert_eq!(told(Some(&old), &new), ["task.container.env: a, b -> b, a"]);
+    }
+
+    #[test]
+    fn another_volume_is_shown_in_the_short_syntax() {
+        let [old, new] = ["one", "two"].map(|volume| crate::testbed::with_volume("db", volume));
+        let target = &old.task.container.mounts[0].target;
+        assert_eq!(told(Some(&old), &new), [format!("task.container.mounts: one:{target} -> two:{target}")]);
     }
 
     #[test]

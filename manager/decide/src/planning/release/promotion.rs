@@ -39,7 +39,7 @@ fn take_image(view: &View, source: &Release, stack: &str, spec: &mut ServiceSpec
     let key = spec.name.strip_prefix(&dns_label(stack)).unwrap_or(&spec.name);
     let Some(other) = source.services.get(&dns_label(&format!("{}{key}", source.stack))) else { return false };
     let (own, tested) = (without_pin(&spec.task.container.image), &other.task.container.image);
-    if own != without_pin(tested) && is_database(view, other, &source.services) {
+    if own.parse::<ImageRef>().ok() != without_pin(tested).parse().ok() && is_database(view, other, &source.services) {
         let tested = without_pin(tested);
         warnings.push(format!(
             "{} keeps {own} although {} runs {tested}, because a promotion does not upgrade a database",
