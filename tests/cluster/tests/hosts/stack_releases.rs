@@ -173,7 +173,7 @@ fn a_completed_service_does_not_run_again_and_a_running_migration_is_not_stopped
     project.run_ok(&lab, "m1", "rollback --yes --to 1");
     assert_eq!(log(), "1\n2\n");
 
-    write("serve", "1", "until [ -e /data/go ]; do sleep 0.1; done; echo migrated >>/data/log");
+    write("serve", "1", "until test -e /data/go; do sleep 0.1; done; echo migrated >>/data/log");
     project.run_ok(&lab, "m1", "deploy --yes --detach");
     lab.until_running("m1", "shop-migrate", 1);
     for command in ["rollback --yes", "env set KEY=2"] {
