@@ -53,10 +53,16 @@ impl Updates {
 
     fn lose(&mut self, node: NodeId, view: &View) {
         for (service, taken) in &mut self.taken {
-            let placed = |slot| view.tasks_of_slot(*service, slot).filter(|task| task.node.is_some());
-            taken.retain(|(slot, _)| {
-                *slot == 0 || placed(*slot).max_by_key(|task| task.meta.created).and_then(|task| task.node) != Some(node)
-            });
+            let is_last_here = |slot, counts: fn(&Task) -> bool| {
+                view.tasks_of_slot(*service, slot)
+                    .filter(|task| counts(task))
+                    .max_by_key(|task| task.meta.created)
+                    .and_then(|task| task.node)
+                    == Some(node)
+            };
+            // The lost node may have the stopped replica or its successor.
+            let is_lost = |slot| is_last_here(slot, |task| task.life.ran.is_some()) || is_last_here(slot, |task| task.node.is_some());
+            taken.retain(|(slot, _)| *slot == 0 || !is_lost(*slot));
         }
     }
 

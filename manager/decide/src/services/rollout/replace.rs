@@ -114,7 +114,10 @@ fn is_down(draft: &Draft<'_>, status: &UpdateStatus, slot: Slot<'_>) -> bool {
     // An old task that has restarted beside its successor is newer than that.
     let Some(new) = slot.wanted().next_back() else { return false };
     let is_coming = new.status.state < TaskState::Running && held_and_old(slot).is_none();
-    let before = slot.0.iter().rfind(|task| task.id != new.id && (task.life.ran.is_some() || task.life.ended.is_some()));
+    // A task of a superseded update that never started says nothing about this one.
+    let has_failed_alike =
+        |task: &Task| task.life.ended.is_some() && draft.spec_of(task).map(|it| &it.task) == draft.spec_of(new).map(|it| &it.task);
+    let before = slot.0.iter().rfind(|task| task.id != new.id && (task.life.ran.is_some() || has_failed_alike(task)));
     is_coming
         && before.is_some_and(|old| {
             let was_stopped = !old.should_run() && old.life.ended.is_none() && old.meta.updated >= status.given_up;
