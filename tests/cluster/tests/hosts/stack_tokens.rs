@@ -2,6 +2,8 @@
 #![expect(clippy::unwrap_used, reason = "a test should panic on any unexpected result")]
 #![expect(clippy::print_stderr, reason = "the test reports its measurements")]
 
+use std::time::Duration;
+
 use cluster_lab::lab::{CommandOutput, built_binary};
 use cluster_lab::{Lab, Project, binary};
 use serde_json::Value;
@@ -22,7 +24,6 @@ services:
     volumes: ["data:/data"]
     secrets: [key]
     configs: [note]
-  broken: {build: ., scale: 0, deploy: {placement: {constraints: [node.hostname == none]}}}
 volumes: {data: }
 secrets: {key: {file: private}}
 configs: {note: {file: private}}
@@ -68,15 +69,16 @@ impl Tenants {
         cluster_lab::traffic::serve(&lab, "m1", 9000);
         let others = [
             "deploy --detach --preview vault-pr",
-            "service scale -d vault-broken=1",
+            "service create -d --name vault-broken -l com.docker.stack.namespace=vault --mode replicated-job --restart-condition none web false",
             "alerts silence vault-web",
             "notify add --name vault-hook --stack vault http://127.0.0.1:9000/",
         ];
         commands.into_iter().chain(others).for_each(|command| drop(vault.run_ok(&lab, "m1", command)));
-        lab.until("vault has a problem", || lab.try_run("m1", &["status"]).out.contains("vault-broken").then_some(()));
         let token = lab.run_ok("m1", &["token", "create", "--role", "deploy", "--stack", "pr-*", "--domain", "*.pr.test", "ci"]).out;
         let tenants = Self { lab, own, token: token.trim().to_owned() };
         tenants.expect("deploy --yes", true);
+        let has_alert = || cluster(&tenants.lab, "alerts").contains("vault-broken").then_some(());
+        tenants.lab.until_after(Duration::from_secs(120), "vault has a lasting problem", has_alert);
         tenants
     }
 
