@@ -69,7 +69,7 @@ impl Tenants {
         cluster_lab::traffic::serve(&lab, "m1", 9000);
         let others = [
             "deploy --detach --preview vault-pr",
-            "service create -d --name vault-broken -l com.docker.stack.namespace=vault --mode replicated-job --restart-condition none web false",
+            "service create -d --name vault-broken -l com.docker.stack.namespace=vault --mode replicated-job --restart-condition none vault-web false",
             "alerts silence vault-web",
             "notify add --name vault-hook --stack vault http://127.0.0.1:9000/",
         ];
