@@ -217,7 +217,7 @@ fn the_views_agree_on_the_faults_of_releases() {
         expect_no_problem(&lab, name);
     }
     project.write("compose.yaml", &file("'false'"));
-    assert!(project.try_run(&lab, "m1", "deploy").err.contains("now: The last update of app-site was rolled back"));
+    assert!(project.try_run(&lab, "m1", "deploy").err.contains("was rolled back, because app-site failed"));
     views.expect(&lab, "app-site", "rolled-back", "service history");
     visitor.kill().and_then(|()| visitor.wait()).unwrap();
 }
@@ -380,7 +380,7 @@ fn a_release_on_the_wrong_port_does_not_succeed_as_a_canary_or_by_going_to_sleep
     assert_eq!(deploy(sleeper, 80, "--yes").code, 0);
     lab.until("the service is stopped", || lab.run_ok("m1", &["service", "ls"]).out.contains("0/0").then_some(()));
     let asleep = deploy(sleeper, 81, "--yes");
-    assert!(asleep.code == 7 && asleep.err.contains("closed port"), "{asleep:?}");
+    assert!(asleep.code == 8 && asleep.err.contains("nothing listens on that port"), "{asleep:?}");
 }
 
 #[test]
