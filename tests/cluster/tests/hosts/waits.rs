@@ -117,10 +117,15 @@ fn a_waiting_deploy_fails_if_the_stack_is_rolled_back() {
     let undone = std::thread::scope(|scope| {
         let deploy = scope.spawn(|| project.try_run(&lab, "m1", "deploy"));
         lab.until("the migration runs", || (!lab.running("m1", "app-migrate").is_empty()).then_some(()));
+        let refused = project.try_run(&lab, "m1", "stack rollback --yes app");
+        cluster(&lab, "service rm app-migrate");
         project.run_ok(&lab, "m1", "stack rollback --yes app");
+        assert!(refused.code != 0 && refused.err.contains("give it up first: cluster service rm app-migrate"), "{refused:?}");
         deploy.join().unwrap()
     });
-    assert!(undone.code == 8 && undone.err.contains("does not run this release"), "{undone:?}");
+    // Which of the two changes the deploy sees first depends on timing.
+    assert!([3, 8].contains(&undone.code), "{undone:?}");
+    assert_eq!(cluster(&lab, "exec app-shop sh -c 'echo $RELEASE'"), "1\n");
 }
 
 #[test]
