@@ -11,7 +11,7 @@ sources=$(dirname "$(readlink -f "$0")")
 side=$1 image=$2/probe.tar work=$2/$1
 status=0 timeout=180 pending=() optional=()
 files=(compose.yaml store.yaml)
-services=(plain web order_db Api.v2 names client tuned agent isolated sidecar store retired)
+services=(plain web order_db Api.v2 names clerk client tuned agent isolated sidecar store retired)
 
 run_docker() { docker compose --ansi never "${files[@]/#/--file=}" "$@"; }
 run_cluster() { "$CLUSTER_BIN" "$@"; }
@@ -144,7 +144,8 @@ step_up() {
     upstream.test short retired
   ask web 'resolve_hostname_of plain web; query plain order_db absent; reverse plain order_db; connect order_db plain; neighbor order_db'
   ask order_db 'resolve web web-back web-front plain upstream.test; connect web; connect_by_address plain'
-  ask client 'resolve printer.office.test upstream.test names web; query printer.office.test; connect names; mac_address'
+  ask clerk 'resolve printer.office.test upstream.test; query printer.office.test'
+  ask client 'resolve upstream.test names web; connect names; mac_address'
   for service in plain client; do ask $service egress "$upstream"; done
   ask sidecar 'resolve web order_db database; connect localhost; content /mnt/shared'
   ask agent 'resolve web upstream.test'

@@ -81,6 +81,13 @@ services:
     networks:
       office: {ipv4_address: 172.29.2.53}
 
+  # Some versions of Docker forward no queries of a container that has only internal networks.
+  clerk:
+    extends: *probe
+    environment: {PROBE: clerk}
+    dns: [172.29.2.53]
+    networks: [office, back]
+
   client:
     extends: *probe
     environment: {PROBE: client}
