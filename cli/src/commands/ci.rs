@@ -40,6 +40,9 @@ pub(crate) struct Init {
     /// Domain of the previews, and the only one that their token may route
     #[arg(long, value_name = "DOMAIN", value_parser = parse_word)]
     domain: Option<String>,
+    /// Imported or pushed image, such as a base image, that both tokens may use although another stack runs it
+    #[arg(long, value_name = "NAME")]
+    image: Vec<String>,
     /// Branch that is deployed to staging
     #[arg(long, value_name = "NAME", default_value = "main", value_parser = parse_word)]
     branch: String,
@@ -151,7 +154,7 @@ impl Init {
             access: pb::Access::Deploy.into(),
             life_ms: None,
             request_id: request_id(),
-            limits: Some(pb::TokenLimits { stacks: stacks.into(), domains }),
+            limits: Some(pb::TokenLimits { stacks: stacks.into(), domains, images: self.image.clone() }),
         };
         let domains = self.domain.iter().map(|domain| format!("*.{domain}")).collect();
         [

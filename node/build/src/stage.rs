@@ -271,7 +271,7 @@ impl Build<'_> {
             return Err(ImageError::NotAuthorized {
                 action: "pull",
                 reference: name.to_owned(),
-                reason: "it belongs to another stack".to_owned(),
+                reason: "it belongs to another stack; to share it, create the token with --image".to_owned(),
             });
         }
         let mut reference = name.to_owned();

@@ -62,7 +62,9 @@ pub(crate) fn start(
     let (sandbox, pb::Build { cache, hidden_repositories }) =
         sandbox.map_or_else(Default::default, |(network, limits)| (Some(network), limits));
     if let Some(name) = offered.iter().find(|name| hidden_repositories.contains(&name.cluster_repository())) {
-        return Err(ApiError::denied(format!("the image {} belongs to another stack", name.familiar())).into());
+        return Err(ApiError::denied(format!("the image {} belongs to another stack", name.familiar()))
+            .hint("to share it, create the token with --image")
+            .into());
     }
     let names: Vec<String> = names.iter().map(ToString::to_string).collect();
     let options = options_of(&asked, sandbox.is_some())?;

@@ -82,6 +82,9 @@ pub struct TokenLimits {
     /// The host names that the token may route. `*.example.com` stands for all names below that domain.
     /// If there are none, it may route any name that no other stack has.
     pub domains: Vec<String>,
+    /// The cluster's repositories that the token may read and run, although they belong to other stacks.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub images: Vec<String>,
 }
 
 /// Omits the digest, which is long and not useful in logs.

@@ -38,6 +38,9 @@ pub(crate) struct Create {
     /// other stack routes]
     #[arg(long, value_name = "HOST", requires = "stack")]
     domain: Vec<String>,
+    /// Also let it run this imported or pushed image, and build on it, although another stack runs it
+    #[arg(long, value_name = "NAME", requires = "stack")]
+    image: Vec<String>,
 }
 
 impl Create {
@@ -45,7 +48,7 @@ impl Create {
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         let life_ms = self.ttl.map(|ttl| u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX));
         let (name, access) = (self.name, pb::Access::from(self.role).into());
-        let limits = (!self.stack.is_empty()).then_some(pb::TokenLimits { stacks: self.stack, domains: self.domain });
+        let limits = (!self.stack.is_empty()).then_some(pb::TokenLimits { stacks: self.stack, domains: self.domain, images: self.image });
         if limits.is_some() {
             settings::require_releases(client, "tokens that are limited to stacks").await?;
         }

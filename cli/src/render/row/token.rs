@@ -8,8 +8,8 @@ use super::{Row, short_id};
 use crate::render::age;
 
 impl Row for TokenView {
-    const HEADINGS: &'static [&'static str] = &["ID", "NAME", "ROLE", "CREATED", "EXPIRES", "STACKS", "DOMAINS"];
-    const OPTIONAL: &'static [&'static str] = &["STACKS", "DOMAINS"];
+    const HEADINGS: &'static [&'static str] = &["ID", "NAME", "ROLE", "CREATED", "EXPIRES", "STACKS", "DOMAINS", "IMAGES"];
+    const OPTIONAL: &'static [&'static str] = &["STACKS", "DOMAINS", "IMAGES"];
 
     fn id(&self) -> String {
         self.named.id.to_string()
@@ -20,8 +20,9 @@ impl Row for TokenView {
         let ends = |end: Timestamp| if end <= now { "expired".to_owned() } else { format!("in {}", age::humanize(end.since(now))) };
         let ends = self.permit.expires.map_or_else(|| "when removed".to_owned(), ends);
         let created = age::ago(self.named.meta.created, now);
-        let (stacks, domains) = self.permit.limits.as_ref().map(|it| (it.stacks.join(", "), it.domains.join(", "))).unwrap_or_default();
-        vec![short_id(&self.id(), no_trunc), self.name().to_owned(), self.permit.access.to_string(), created, ends, stacks, domains]
+        let limits = self.permit.limits.clone().unwrap_or_default();
+        let cells = [short_id(&self.id(), no_trunc), self.name().to_owned(), self.permit.access.to_string(), created, ends];
+        cells.into_iter().chain([limits.stacks, limits.domains, limits.images].map(|list| list.join(", "))).collect()
     }
 
     fn json(&self) -> Value {
@@ -33,6 +34,7 @@ impl Row for TokenView {
             "ExpiresAt": self.permit.expires.map(rfc3339),
             "Stacks": self.permit.limits.as_ref().map(|limits| &limits.stacks),
             "Domains": self.permit.limits.as_ref().map(|limits| &limits.domains),
+            "Images": self.permit.limits.as_ref().map(|limits| &limits.images),
         })
     }
 }

@@ -178,9 +178,13 @@ impl<'v> Scope<'v> {
     }
 
     /// Returns whether the caller may read and run the images of a repository. That excludes those that other
-    /// stacks have built or run, unless one of its own stacks does too. Copies of external images are shared.
+    /// stacks have built or run, unless one of its own stacks does too or its limits name them. Copies of external
+    /// images are shared.
     #[must_use]
     pub fn may_read_repository(&self, repository: &str) -> bool {
+        if self.limits.as_ref().is_none_or(|limits| limits.images.iter().any(|name| name == repository)) {
+            return true;
+        }
         let named = self.named_after_own(repository, None);
         let builders = Vec::from_iter(images::tags(self.view, repository).filter_map(stack_of_named).map(|stack| self.has_stack(stack)));
         if named == Some(true) && !builders.contains(&false) {

@@ -193,8 +193,14 @@ pub fn record(
     (now, seed): (Timestamp, u128),
 ) -> Result<(), Refusal> {
     let domains = plan.services().flat_map(|service| &service.spec.routes).map(|route| route.host.clone()).collect();
-    let scope =
-        Scope::new(view, Some(Arc::new(TokenLimits { stacks: vec![stack.to_owned(), Preview::variables_of(&options.project)], domains })));
+    let scope = Scope::new(
+        view,
+        Some(Arc::new(TokenLimits {
+            stacks: vec![stack.to_owned(), Preview::variables_of(&options.project)],
+            domains,
+            images: Vec::new(),
+        })),
+    );
     for spec in plan.services().map(|service| &service.spec) {
         let mut written = spec.task.container.mounts.iter().filter(|mount| stores_data(mount));
         let path = written

@@ -231,7 +231,7 @@ fn releases_previews_and_limited_tokens_keep_their_stored_encoding() {
         vec![ReleaseStep::Begin, record, decide, ReleaseStep::Keep(id)],
         vec![Origin::Deploy, Origin::Rollback(1), Origin::Variables(vec!["KEY".into()])],
         ServiceStep::Restored { is_undo: true, runs: false },
-        TokenLimits { stacks: vec!["pr-*".into()], domains: vec!["*.test".into()] },
+        TokenLimits { stacks: vec!["pr-*".into()], domains: vec!["*.test".into()], images: vec!["postgres".into()] },
     );
     let mut bytes = Vec::new();
     codec::write(&mut bytes, &stored).unwrap();

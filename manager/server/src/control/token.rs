@@ -6,7 +6,7 @@ use std::time::Duration;
 use cluster_api::{ApiError, FieldError, pb};
 use cluster_decide::validate;
 use cluster_types::stack::check_pattern;
-use cluster_types::{AccessLevel, AccessToken, NamedContent, NamedKind, Timestamp, TokenLimits, TokenRecord, limits};
+use cluster_types::{AccessLevel, AccessToken, ImageRef, NamedContent, NamedKind, Timestamp, TokenLimits, TokenRecord, limits};
 use sha2::{Digest as _, Sha256};
 
 use super::caller::Requester;
@@ -49,8 +49,8 @@ fn parse_limits(access: AccessLevel, limits: Option<pb::TokenLimits>) -> Result<
     if access == AccessLevel::Operator {
         return Err(FieldError::new("stacks", "cannot limit an operator, who controls the hosts: use the role deploy or read"));
     }
-    if !(1..=MAX_PATTERNS).contains(&limits.stacks.len()) || limits.domains.len() > MAX_PATTERNS {
-        return Err(FieldError::new("stacks", format!("name 1 to {MAX_PATTERNS} stacks, and at most as many domains")));
+    if !(1..=MAX_PATTERNS).contains(&limits.stacks.len()) || limits.domains.len().max(limits.images.len()) > MAX_PATTERNS {
+        return Err(FieldError::new("stacks", format!("name 1 to {MAX_PATTERNS} stacks, and at most as many domains and images")));
     }
     limits.stacks.iter().try_for_each(|pattern| check_pattern(pattern)).map_err(|reason| FieldError::new("stacks", reason))?;
     for domain in &mut limits.domains {
@@ -58,7 +58,17 @@ fn parse_limits(access: AccessLevel, limits: Option<pb::TokenLimits>) -> Result<
         let checked = if domain == "*" { Err("`*` is no limit: leave the domains out".to_owned()) } else { validate::route_host(domain) };
         checked.map_err(|reason| FieldError::new("domains", reason))?;
     }
+    limits.images = limits.images.iter().map(|name| parse_repository(name)).collect::<Result<_, _>>()?;
     Ok(Some(limits))
+}
+
+/// A tag is refused, because the token could read all other tags too.
+fn parse_repository(name: &str) -> Result<String, FieldError> {
+    let image = name.parse::<ImageRef>().map_err(|reason| FieldError::new("images", reason.to_string()))?;
+    if name.rsplit('/').next().is_some_and(|last| last.contains([':', '@'])) {
+        return Err(FieldError::new("images", "name an image without a tag or digest, because the token gets all of its versions"));
+    }
+    Ok(image.cluster_repository())
 }
 
 /// Derives the token's secret from the request id and the CA key, which only managers have. A

@@ -32,12 +32,12 @@ impl From<&Preview> for pb::Preview {
 
 impl From<&TokenLimits> for pb::TokenLimits {
     fn from(limits: &TokenLimits) -> Self {
-        Self { stacks: limits.stacks.clone(), domains: limits.domains.clone() }
+        Self { stacks: limits.stacks.clone(), domains: limits.domains.clone(), images: limits.images.clone() }
     }
 }
 
 impl From<pb::TokenLimits> for TokenLimits {
-    fn from(pb::TokenLimits { stacks, domains }: pb::TokenLimits) -> Self {
-        Self { stacks, domains }
+    fn from(pb::TokenLimits { stacks, domains, images }: pb::TokenLimits) -> Self {
+        Self { stacks, domains, images }
     }
 }

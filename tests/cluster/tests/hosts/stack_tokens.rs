@@ -205,3 +205,28 @@ fn a_token_works_in_its_own_stacks_and_reaches_no_other() {
     tenants.expect("down --yes --volumes", true);
     assert_eq!(tenants.vault(), before);
 }
+
+#[test]
+fn a_token_runs_and_builds_on_the_images_that_it_is_given_but_cannot_replace_them() {
+    let lab = Lab::cluster(&["m1"], &["w1"]);
+    let (shop, own) = (Project::new(&lab, "shop"), Project::new(&lab, "pr-1"));
+    shop.write("Dockerfile", "FROM web\nRUN echo shared >/base\n");
+    shop.write("compose.yaml", "services: {db: {image: 'base:1'}}");
+    ["image build -t base:1 .", "deploy"].into_iter().for_each(|command| drop(shop.run_ok(&lab, "m1", command)));
+    own.write("Dockerfile", "FROM base:1\nRUN cp /base /copy\n");
+    own.write("compose.yaml", "services: {db: {image: 'base:1'}, web: {build: .}}");
+    let token = lab.run_ok("m1", &["token", "create", "--role", "deploy", "--stack", "pr-*", "one"]).out.trim().to_owned();
+    let mut tenants = Tenants { lab, own, token };
+    for command in ["deploy --yes db", "deploy --yes web"] {
+        assert!(tenants.expect(command, false).contains("--image"), "{command}");
+    }
+    let create =
+        |image: &str| tenants.lab.try_run("m1", &["token", "create", "--role", "deploy", "--stack", "pr-*", "--image", image, "two"]);
+    assert!(create("base:1").err.contains("without a tag"));
+    tenants.token = create("docker.io/library/base").out.trim().to_owned();
+    tenants.expect("deploy --yes", true);
+    assert!(tenants.expect("exec web cat /copy", true).contains("shared"));
+    for command in ["image build -t base:1 .", "image rm base:1", "exec shop-db true"] {
+        tenants.expect(command, false);
+    }
+}

@@ -72,7 +72,10 @@ impl Scope<'_> {
         let container = &spec.task.container;
         let images = container.uploads().map(|(_, upload)| &upload.image).chain([&container.image]);
         let repositories = images.filter_map(|image| image.parse::<ImageRef>().ok()).map(|image| image.cluster_repository());
-        repositories.filter(|it| !self.may_read_repository(it)).map(|it| format!("the image {it}")).collect()
+        repositories
+            .filter(|it| !self.may_read_repository(it))
+            .map(|it| format!("the image {it}, which needs a token with --image {it}"))
+            .collect()
     }
 
     /// A template counts as all existing volumes that it fits, and as the text before its first field.

@@ -9,7 +9,11 @@ use crate::planning::release::tests::{begin_deploy, cluster, finish, stack_of_im
 use crate::testbed::Testbed;
 
 fn limits(stack: &str, domains: &[&str]) -> Option<Arc<TokenLimits>> {
-    Some(Arc::new(TokenLimits { stacks: vec![stack.to_owned()], domains: domains.iter().map(ToString::to_string).collect() }))
+    Some(Arc::new(TokenLimits {
+        stacks: vec![stack.to_owned()],
+        domains: domains.iter().map(ToString::to_string).collect(),
+        images: Vec::new(),
+    }))
 }
 
 /// Returns a cluster with the stacks `shop` and `shop-test`, which routes `*.test`.
