@@ -7,7 +7,7 @@ use cluster_client::deploy::{
     DeployEvent, DeployPlan, PlanOptions, StackBuildEvent, build_images, request_overwrite, upload_images, use_own_image_names,
 };
 use cluster_client::releases::{self, StartedRelease};
-use cluster_client::{Client, Exit, Failure};
+use cluster_client::{Client, Exit, Failure, ServiceView};
 use cluster_compose::stack::Stack;
 
 use super::files::ComposeFiles;
@@ -153,6 +153,11 @@ impl Deploy {
 /// Builds the images, shows the plan, asks for confirmation on a terminal, applies the plan and
 /// waits for the services.
 pub(crate) async fn deploy(client: &Client, mut application: Application, how: &Settings) -> Result<(), Failure> {
+    let prune = how.prune && !application.is_partial;
+    if !prune && !application.keys.is_empty() {
+        let names = application.stack.services.iter().map(|service| service.spec.name.clone()).collect();
+        application.check_no_second_writer(&names, &client.all::<ServiceView>().await?)?;
+    }
     if how.no_build || how.release.promotes() {
         application.stack.services.iter_mut().for_each(|service| service.build = None);
     }
@@ -161,7 +166,7 @@ pub(crate) async fn deploy(client: &Client, mut application: Application, how: &
     let (commit, subject) = how.commit.clone().map_or_else(|| commit_of(&application.directory), |commit| (commit, String::new()));
     let (stack, message) = (&application.stack, if how.message.is_empty() && !how.release.promotes() { &subject } else { &how.message });
     let release = pb::ReleaseOptions { commit, may_undo: how.may_undo, ..how.release.options(&application) };
-    let options = PlanOptions { prune: how.prune && !application.is_partial, resolve: how.resolve, is_rollback: how.is_rollback, release };
+    let options = PlanOptions { prune, resolve: how.resolve, is_rollback: how.is_rollback, release };
     let plan = DeployPlan::new(client, stack, options, &show).await?;
     let planned = application.masked(&plan);
     confirm(client, &stack.name, &planned, (how.yes, if how.is_rollback { "rollback" } else { "deploy" }))?;

@@ -53,6 +53,7 @@ impl Down {
 /// A pipeline closes the preview of a pull request whether or not it has expired.
 async fn close(client: &Client, name: &str) -> Result<(), Failure> {
     if releases::previews(client).await?.iter().any(|preview| preview.name == name) {
+        print::status(&format!("removing {name}; this waits for every node that has its data"));
         releases::close_preview(client, name, true).await?;
         print::status(&format!("removed the preview {name} with its data"));
     } else if super::table::stack_services(client, name).await?.is_empty() {

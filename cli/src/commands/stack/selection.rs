@@ -7,7 +7,7 @@ use cluster_api::pb;
 use cluster_client::deploy::{DeployPlan, retain_services, with_dependencies};
 use cluster_client::{Client, Exit, Failure, ServiceView, suggest};
 use cluster_compose::stack::{Stack, StackService, service_name};
-use cluster_types::stack_of;
+use cluster_types::{ImageRef, Mount, MountKind, ServiceSpec, stack_of};
 
 use super::files::ComposeFiles;
 
@@ -47,16 +47,28 @@ impl Selection {
         let names =
             self.services.iter().map(|name| Ok(application.service(name)?.spec.name.clone())).collect::<Result<Vec<_>, Failure>>()?;
         let names = if self.no_deps { names.into_iter().collect() } else { with_dependencies(&application.stack, &names) };
-        let deployed = client.all::<ServiceView>().await?;
-        application.check_no_second_writer(&names, &deployed)?;
         application.retain(&names);
         if self.no_deps {
             // The scheduler would wait forever for a dependency that is not deployed.
+            let deployed = client.all::<ServiceView>().await?;
             let exists = |name: &String| names.contains(name) || deployed.iter().any(|view| view.name() == name);
             application.stack.services.iter_mut().for_each(|service| service.spec.depends_on.retain(|other| exists(&other.service)));
         }
         Ok(application)
     }
+}
+
+/// Returns a volume that a service and what looks like its earlier self both write to. Another program, such as a
+/// backup tool from a separate file, may share a volume.
+fn inherited_volume(service: &StackService, earlier: &ServiceSpec) -> Option<String> {
+    let (new, old) = (&service.spec.task.container, &earlier.task.container);
+    let repository = |image: &str| image.parse::<ImageRef>().ok().map(|image| image.cluster_repository());
+    let written = |mount: &Mount| match &mount.kind {
+        MountKind::Volume(volume) if !mount.read_only && !volume.name.is_empty() => Some((mount.target.clone(), volume.name.clone())),
+        _ => None,
+    };
+    let shared = new.mounts.iter().filter_map(written).find(|it| old.mounts.iter().filter_map(written).any(|other| other == *it));
+    shared.filter(|_| service.build.is_some() || repository(&new.image) == repository(&old.image)).map(|(_, volume)| volume)
 }
 
 impl Application {
@@ -88,19 +100,18 @@ impl Application {
             })
     }
 
-    /// Checks that deploying only the named services starts no database beside the one that it replaces in the files,
-    /// as after a rename. Only a deploy of all services removes the earlier one.
+    /// Checks that creating the named services starts no database beside the one that it replaces in the files, as
+    /// after a rename. Only a deploy that prunes removes the earlier one.
     pub(crate) fn check_no_second_writer(&self, names: &BTreeSet<String>, deployed: &[ServiceView]) -> Result<(), Failure> {
         let stack = &self.stack.name;
         let is_listed = |view: &ServiceView| self.keys.iter().any(|key| service_name(stack, key) == view.name());
         let obsolete = Vec::from_iter(deployed.iter().filter(|view| stack_of(&view.spec().labels) == Some(stack) && !is_listed(view)));
-        let writer = |name: &str| obsolete.iter().find(|view| view.spec().task.container.writable_volumes().any(|it| it.name == name));
-        let specs = self.stack.services.iter().map(|service| &service.spec);
-        for spec in specs.filter(|spec| names.contains(&spec.name) && deployed.iter().all(|view| view.name() != spec.name)) {
-            let mut volumes = spec.task.container.writable_volumes().filter(|volume| !volume.name.is_empty());
-            if let Some((volume, other)) = volumes.find_map(|volume| Some((&volume.name, writer(&volume.name)?.name()))) {
-                let what = format!("{} would write to {volume} beside {other}, which is no longer in the files", spec.name);
-                let fix = format!("deploy all services, which removes it, or first run: cluster service rm {other}");
+        let is_new = |name: &String| names.contains(name) && deployed.iter().all(|view| view.name() != name);
+        for service in self.stack.services.iter().filter(|service| is_new(&service.spec.name)) {
+            if let Some((volume, other)) = obsolete.iter().find_map(|other| Some((inherited_volume(service, other.spec())?, other.name())))
+            {
+                let what = format!("{} would write to {volume} beside {other}, which is no longer in the files", service.spec.name);
+                let fix = format!("run `cluster deploy` for all services, which removes it, or first run: cluster service rm {other}");
                 return Err(Failure::new("E0420", what).fix(fix).note("Nothing was changed."));
             }
         }
