@@ -3,6 +3,8 @@ x-application: &application
   image: shop-application
   environment:
     DATABASE_URL: postgresql://postgres:${PASSWORD}@db/postgres
+  # Each request looks up `db`, also while the test restarts the daemon that serves DNS.
+  dns_opt: ["timeout:1", "attempts:5"]
   depends_on:
     migrate: {condition: service_completed_successfully}
 
