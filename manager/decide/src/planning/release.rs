@@ -25,7 +25,7 @@ use super::stack::{Plan, stores_data};
 use crate::storage::images::tags;
 
 pub use self::compare::compare;
-pub use self::jobs::check_no_job_is_stopped;
+pub use self::jobs::{check_no_job_is_stopped, check_no_migration_is_stopped};
 pub use self::judge::{Decision, Review, Suspicion, review};
 pub use self::record::{id_of, of_deploy, record};
 

@@ -3,7 +3,10 @@
 use std::sync::Arc;
 
 use cluster_state::View;
-use cluster_types::{Cause, DesiredState, Service, ServiceMode, Task, TaskState, UpdateState, UpdateStatus, Version};
+use cluster_types::{
+    Cause, Dependency, DependencyCondition, DesiredState, Service, ServiceMode, ServiceSpec, Task, TaskState, UpdateState, UpdateStatus,
+    Version,
+};
 
 use super::job_order::{is_past_job, required_jobs};
 use crate::base::draft::Draft;
@@ -84,10 +87,20 @@ pub(crate) fn must_move(draft: &Draft<'_>, task: &Task) -> bool {
     is_asked && is_live(task) && task.holds_resources() && !comes_back() && !is_lost(task.node.and_then(|node| draft.node(node)))
 }
 
-/// Returns whether a task of a job is at work on a volume that keeps it on its node.
-pub(crate) fn is_pinned_job(view: &View, task: &Task) -> bool {
+/// Returns whether a drain lets a task of a job finish, because it could not run elsewhere or must not be interrupted.
+pub(crate) fn finishes_on_drained_node(view: &View, task: &Task) -> bool {
     let is_job = view.spec_of(task).is_some_and(|spec| matches!(spec.mode, ServiceMode::ReplicatedJob { .. }));
-    is_job && is_live(task) && task.status.state >= TaskState::Starting && view.pinning_volume(task).is_some()
+    let is_migration = || view.service(task.service).is_some_and(|service| is_migration(view, &service.spec));
+    is_job && is_live(task) && task.status.state >= TaskState::Starting && (view.pinning_volume(task).is_some() || is_migration())
+}
+
+/// Returns whether another service waits for a job to complete. Stopping such a job halfway, or running it twice at
+/// once, can damage data.
+pub(crate) fn is_migration(view: &View, spec: &ServiceSpec) -> bool {
+    let waits = |it: &Dependency| it.service == spec.name && it.condition == DependencyCondition::Completed;
+    matches!(spec.mode, ServiceMode::ReplicatedJob { .. })
+        && spec.schedule.is_none()
+        && view.services().any(|other| other.spec.depends_on.iter().any(waits))
 }
 
 pub(crate) fn is_live(task: &Task) -> bool {

@@ -9,14 +9,21 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
-use cluster_types::{Availability, Node, NodeId, NodeState, ObjectKey, Reservation, Service, ServiceMode, Task, TaskState};
+use cluster_state::View;
+use cluster_types::{
+    Availability, Node, NodeId, NodeLossPolicy, NodeState, ObjectKey, Reservation, Service, ServiceMode, ServiceSpec, Task, TaskState,
+};
 
 use crate::base::constraint;
 use crate::base::draft::{Draft, NewTask};
 use crate::base::node_loss::replacement_time;
-use crate::queries::replacements::{is_blocked_successor, is_pinned_job};
+use crate::queries::replacements::{finishes_on_drained_node, is_blocked_successor, is_migration};
 use crate::schedule::{RescheduleCheck, RetainedInstances};
+
+/// How long the node of a running migration must be down before the migration starts on another node.
+const MIGRATION_GRACE_PERIOD: Duration = Duration::from_secs(5 * 60);
 
 /// Reconciles each node that changed or whose timer expired.
 pub(crate) fn step(draft: &mut Draft<'_>) {
@@ -75,7 +82,7 @@ fn nodes_due(draft: &mut Draft<'_>) -> BTreeSet<NodeId> {
 fn evict_from_down_node(draft: &mut Draft<'_>, node: &Node, tasks: &[Arc<Task>], elsewhere: &mut Option<RescheduleCheck>) {
     let mut lost = Vec::new();
     for task in tasks {
-        let policy = draft.service(task.service).map(|service| service.spec.task.on_node_lost).unwrap_or_default();
+        let policy = draft.service(task.service).map(|service| policy_of(draft.view, &service.spec, task)).unwrap_or_default();
         match replacement_time(policy, node.status.since) {
             Some(at) if at > draft.now && is_live(task) => draft.wake_node(at, node.id),
             None if is_live(task) => {}
@@ -89,6 +96,16 @@ fn evict_from_down_node(draft: &mut Draft<'_>, node: &Node, tasks: &[Arc<Task>],
         }
     }
     evict_tasks(draft, node.id, &lost, "is down");
+}
+
+/// Returns the policy for a task. By default, a migration that its node has accepted gets time to finish, because
+/// the node may only be cut off from the managers.
+fn policy_of(view: &View, spec: &ServiceSpec, task: &Task) -> NodeLossPolicy {
+    let may_be_running = is_live(task) && task.status.state > TaskState::Assigned;
+    if spec.task.on_node_lost == NodeLossPolicy::default() && may_be_running && is_migration(view, spec) {
+        return NodeLossPolicy::Replace { after: MIGRATION_GRACE_PERIOD };
+    }
+    spec.task.on_node_lost
 }
 
 fn evict_tasks(draft: &mut Draft<'_>, node: NodeId, tasks: &[Arc<Task>], why: &str) {
@@ -115,7 +132,7 @@ fn replace_beside_successor(draft: &mut Draft<'_>, task: &Task) {
 
 /// Stops the tasks on a drained node, except replicas. The `migration` step stops those after it
 /// has started their replacements. Global services stop last, because the other tasks may rely on them.
-/// A job that could not run elsewhere may finish, up to the drain's deadline.
+/// A migration, or a job that could not run elsewhere, may finish, up to the drain's deadline.
 fn evict_from_drained_node(draft: &mut Draft<'_>, node: &Node, tasks: &[Arc<Task>]) {
     let moves = |draft: &Draft<'_>, task: &Task| {
         is_live(task) && draft.service(task.service).is_none_or(|service| matches!(service.spec.mode, ServiceMode::Replicated { .. }))
@@ -128,7 +145,7 @@ fn evict_from_drained_node(draft: &mut Draft<'_>, node: &Node, tasks: &[Arc<Task
         draft.recheck_node(node.id);
     }
     let deadline = node.spec.drain.deadline;
-    let may_finish = |task: &mut Arc<Task>| is_pinned_job(draft.view, task) && deadline.is_none_or(|at| at > draft.now);
+    let may_finish = |task: &mut Arc<Task>| finishes_on_drained_node(draft.view, task) && deadline.is_none_or(|at| at > draft.now);
     if others.extract_if(.., may_finish).count() > 0
         && let Some(at) = deadline
     {

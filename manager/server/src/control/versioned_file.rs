@@ -8,6 +8,7 @@ use std::sync::Arc;
 use cluster_api::status::{ApiError, ApiErrorKind, code};
 use cluster_api::{FieldError, pb};
 use cluster_decide::planning::influence::Target;
+use cluster_decide::planning::release::check_no_migration_is_stopped;
 use cluster_decide::validate;
 use cluster_state::View;
 use cluster_types::{
@@ -16,6 +17,7 @@ use cluster_types::{
 };
 
 use super::caller::Requester;
+use super::stack::outcome::refused;
 use super::{named, page, reference};
 use crate::core::{Core, Freshness};
 use crate::request::IdempotencyKey;
@@ -63,11 +65,12 @@ pub(super) async fn write(
     if request.plan_only {
         return Ok(pb::WriteValueResponse { value: Some(file_message(&view, &named)), is_new, services: Vec::new() });
     }
+    let behind = |service: &&Arc<Service>| !request.only_write && uses_other_version(&service.spec, named.id, number);
+    check_no_migration_is_stopped(&view, services_using(&view, named.id).filter(behind)).map_err(refused)?;
     if is_new {
         let step = NamedStep::Write { number, author: author.clone(), data: request.data.into() };
         view = core.propose(key, vec![Change::Named(named.id, step)]).await?;
     }
-    let behind = |service: &&Arc<Service>| !request.only_write && uses_other_version(&service.spec, named.id, number);
     let services: Vec<Arc<Service>> = services_using(&view, named.id).filter(behind).cloned().collect();
     let renew =
         |service: &Arc<Service>| Change::Service(service.id, ServiceStep::Renew { object: named.id, number, author: author.clone() });

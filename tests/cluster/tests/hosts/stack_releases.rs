@@ -222,8 +222,36 @@ fn a_one_off_command_ends_no_release_and_starts_no_second_database() {
         project.run_ok(&lab, "m1", command);
     }
     lab.until("the release is undone", || (results(&lab, "m1", "shop") == ["succeeded", "undone"]).then_some(()));
-    for command in ["run -T site true", "deploy --yes site"] {
+    for command in ["run -T site true", "deploy --yes site", "deploy --yes --no-prune", "up --detach"] {
         let refused = project.try_run(&lab, "m1", command);
         assert!(refused.err.contains("shop-pg would write to shop_data beside shop-db"), "{refused:?}");
     }
+}
+
+#[test]
+fn a_migration_runs_once_through_a_network_failure_a_drain_and_a_change_of_its_secret() {
+    let lab = Lab::cluster(&["m1"], &["w1", "w2"]);
+    let project = Project::new(&lab, "shop");
+    let migrate = "command: sh -c 'until test -e /go; do sleep 0.1; done', secrets: [key], \
+                   deploy: {placement: {constraints: ['node.role == worker']}}";
+    let site = "depends_on: {migrate: {condition: service_completed_successfully}}";
+    let services = format!("services: {{migrate: {{image: web, {migrate}}}, site: {{image: web, {site}}}}}");
+    project.write("compose.yaml", &format!("{services}\nsecrets: {{key: {{file: key}}}}"));
+    project.write("key", "one");
+    project.run_ok(&lab, "m1", "deploy --detach");
+    lab.until_running("m1", "shop-migrate", 1);
+    let node = lab.running("m1", "shop-migrate")[0]["Node"].as_str().unwrap().to_owned();
+    let is_down = || cluster(&lab, "node ls").lines().any(|line| line.contains(&node) && line.to_lowercase().contains("down"));
+    lab.unplug(&node);
+    lab.until("the node is down", || is_down().then_some(()));
+    lab.plug(&node);
+    lab.until("the node is back", || (!is_down()).then_some(()));
+    let drain = lab.try_run("m1", &["node", "drain", "--timeout", "3s", &node]);
+    assert!(drain.err.contains("it is a job that another service waits for"), "{drain:?}");
+    let refused = project.try_run(&lab, "m1", "secret update shop_key compose.yaml");
+    assert!(refused.err.contains("the job shop-migrate is running"), "{refused:?}");
+    // The job's exit may kill this command.
+    drop(lab.try_run("m1", &["exec", "shop-migrate", "touch", "/go"]));
+    lab.until("the release succeeds", || (results(&lab, "m1", "shop") == ["succeeded"]).then_some(()));
+    assert_eq!(lab.list("m1", &["service", "ps", "shop-migrate"]).len(), 1);
 }

@@ -9,6 +9,7 @@ use super::Refusal;
 use crate::base::stale::needs_restart;
 use crate::planning::stack::Plan;
 use crate::queries::releases;
+use crate::queries::replacements::is_migration;
 use crate::services::counts;
 use crate::validate;
 
@@ -48,10 +49,21 @@ pub fn check_no_job_is_stopped(view: &View, plan: &Plan) -> Result<(), Refusal> 
     let mut touched =
         plan.changes.iter().filter_map(|change| if let ObjectKey::Service(id) = change.key() { view.service(id) } else { None });
     let is_kept = |old: &Service| plan.services().any(|new| new.id == old.id && !needs_restart(&old.spec, &new.spec));
-    let Some(job) = touched.find(|service| is_at_work(view, service) && !is_kept(service)) else { return Ok(()) };
+    touched.find(|service| is_at_work(view, service) && !is_kept(service)).map_or(Ok(()), |job| Err(stopped_halfway(job)))
+}
+
+/// Checks that none of the services whose tasks are about to be replaced is a running migration.
+///
+/// # Errors
+/// One of them is.
+pub fn check_no_migration_is_stopped<'v>(view: &View, mut replaced: impl Iterator<Item = &'v Arc<Service>>) -> Result<(), Refusal> {
+    replaced.find(|service| is_at_work(view, service) && is_migration(view, &service.spec)).map_or(Ok(()), |job| Err(stopped_halfway(job)))
+}
+
+fn stopped_halfway(job: &Service) -> Refusal {
     let name = &job.spec.name;
-    Err(Refusal::new(
+    Refusal::new(
         format!("the job {name} is running, and would be stopped halfway"),
         format!("wait until it has ended, or give it up first: cluster service rm {name}"),
-    ))
+    )
 }

@@ -7,12 +7,12 @@ use cluster_state::View;
 use cluster_types::compose::upload::{is_upload_volume, request_overwrite};
 use cluster_types::release::{Origin, Release, ReleaseState};
 use cluster_types::volume::is_node_local;
-use cluster_types::{Author, FileKind, NamedKind, ServiceSpec, Timestamp};
+use cluster_types::{Author, FileKind, MountKind, NamedKind, ServiceSpec, Timestamp};
 
 use super::jobs::{check_no_job_is_stopped, keep_completed};
 use super::{NewRelease, PlannedRelease, Refusal, is_database};
 use crate::base::stack_objects::belongs_to;
-use crate::planning::stack::{Restoration, SecretVersions, restore};
+use crate::planning::stack::{Restoration, SecretVersions, restore, stores_data};
 use crate::queries::releases;
 use crate::queries::users::may_expand_to;
 
@@ -114,6 +114,7 @@ pub(super) fn check_volumes(view: &View, specs: &Specs) -> Result<(), Refusal> {
         let stored =
             spec.task.container.volumes().filter(|it| !it.name.is_empty() && is_node_local(&it.options) && !is_upload_volume(&it.name));
         if let Some(name) = stored.map(|volume| &volume.name).find(|name| !is_mounted(name) && !exists(name)) {
+            let name = name.replace("{{.Service.Name}}", &spec.name).replace("{{.Task.Slot}}", "1");
             let hint = format!("restore it: cluster volume restore {name}     or start with an empty one: cluster volume create {name}");
             return Err(Refusal::new(format!("{} cannot be rolled back, because its volume {name} no longer exists", spec.name), hint));
         }
@@ -141,6 +142,7 @@ fn explain(view: &View, wanted: &Restoration<'_>, planned: &mut PlannedRelease) 
                 .notes
                 .push(format!("the job {name} does not run again, and what it did to data is not undone; to run it, add --run-jobs"));
         }
+        planned.warnings.extend(current.iter().flat_map(|current| other_volumes(&current.spec, spec)));
         let is_downgraded = current.is_some_and(|current| current.spec.task.container.image != spec.task.container.image);
         if is_downgraded && is_database(view, spec, &wanted.release.services) {
             planned
@@ -149,4 +151,21 @@ fn explain(view: &View, wanted: &Restoration<'_>, planned: &mut PlannedRelease) 
         }
     }
     planned.notes.extend(kept.into_iter().map(|what| format!("{what} keeps its current value; to restore the earlier one, add --secrets")));
+}
+
+/// Warns about each path at which a service gets another volume than it has now.
+fn other_volumes(current: &ServiceSpec, earlier: &ServiceSpec) -> Vec<String> {
+    let by_target =
+        |spec: &ServiceSpec| {
+            let stored = spec.task.container.mounts.iter().filter(|mount| stores_data(mount));
+            BTreeMap::from_iter(stored.filter_map(|it| {
+                if let MountKind::Volume(volume) = &it.kind { Some((it.target.clone(), volume.name.clone())) } else { None }
+            }))
+        };
+    let (name, mounted) = (&earlier.name, by_target(current));
+    let describe = |(target, volume): (String, String)| {
+        let other = mounted.get(&target).filter(|other| **other != volume)?;
+        Some(format!("{name} gets the volume {volume} at {target} again, which lacks what has been written to {other}"))
+    };
+    by_target(earlier).into_iter().filter_map(describe).collect()
 }

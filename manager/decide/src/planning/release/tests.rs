@@ -244,3 +244,85 @@ fn an_undoing_starts_no_database_whose_volume_is_gone() {
     assert_eq!(results(&bed), [Succeeded, Failed]);
     assert!(bed.view().service_by_name("shop-db").is_none());
 }
+
+/// Returns a cluster of two nodes in which release 2 runs its migration, with the migration's ID and node.
+fn migrating() -> (Testbed, ServiceId, u128) {
+    let mut bed = cluster();
+    let mut second = node(2);
+    second.description.format = FormatVersion::NEWEST;
+    bed.apply(vec![Change::Create(Object::Node(Arc::new(second)))]);
+    deploy(&mut bed, &[("web", "web:1")]);
+    let mut next = stack_of_images("shop", &[("migrate", "web:2"), ("web", "web:2")]);
+    next.services[0].spec.mode = ServiceMode::ReplicatedJob { max_concurrent: 1, total: 1 };
+    next.services[1].spec.depends_on.push(Dependency { service: "shop-migrate".to_owned(), condition: DependencyCondition::Completed });
+    begin_deploy(&mut bed, &next);
+    run_for(&mut bed, 5);
+    let job = bed.view().service_by_name("shop-migrate").unwrap().id;
+    let home = *bed.running(job).keys().next().unwrap();
+    (bed, job, home)
+}
+
+fn run_for(bed: &mut Testbed, seconds: u32) {
+    for _ in 0..seconds * 4 {
+        bed.pass();
+        bed.agents();
+        review(&bed.view(), &[].into(), bed.now, seed(bed)).decisions.into_iter().for_each(|decision| bed.apply(decision.changes));
+        bed.advance(Duration::from_millis(250));
+    }
+}
+
+#[test]
+fn a_migration_on_a_lost_node_starts_elsewhere_only_after_five_minutes() {
+    let (mut bed, job, home) = migrating();
+    let first = bed.wanted(job)[0].id;
+    bed.set_node(home, NodeState::Down);
+    run_for(&mut bed, 290);
+    assert_eq!(Vec::from_iter(bed.wanted(job).iter().map(|task| task.id)), [first]);
+    run_for(&mut bed, 20);
+    assert_eq!(Vec::from_iter(bed.running(job).into_keys()), [3 - home]);
+    bed.end(bed.wanted(job)[0].id, TaskState::Complete);
+    finish(&mut bed);
+    assert_eq!(results(&bed), [Succeeded, Succeeded]);
+}
+
+#[test]
+fn a_migration_finishes_on_a_drained_node() {
+    let (mut bed, job, home) = migrating();
+    let first = bed.wanted(job)[0].id;
+    bed.update_node(home, |spec| spec.availability = Availability::Drain);
+    run_for(&mut bed, 60);
+    bed.end(first, TaskState::Complete);
+    finish(&mut bed);
+    assert_eq!((results(&bed), bed.view().tasks_of_service(job).count()), (vec![Succeeded, Succeeded], 1));
+}
+
+#[test]
+fn a_release_gets_a_result_although_the_node_of_its_database_never_returns() {
+    let (mut bed, job, _) = migrating();
+    bed.end(bed.wanted(job)[0].id, TaskState::Complete);
+    finish(&mut bed);
+    deploy(&mut bed, &[("db", "db:1"), ("web", "web:3")]);
+    let home = *bed.running(bed.view().service_by_name("shop-db").unwrap().id).keys().next().unwrap();
+    bed.set_node(home, NodeState::Down);
+    begin_deploy(&mut bed, &stack_of_images("shop", &[("db", "db:2"), ("web", "web:4")]));
+    run_for(&mut bed, 21 * 60);
+    assert_eq!((results(&bed).pop(), images(&bed).as_str()), (Some(UndoFailed), "db:1 web:3"));
+    bed.set_node(home, NodeState::Ready);
+    run_for(&mut bed, 60);
+    assert_eq!(results(&bed).pop(), Some(Undone));
+}
+
+#[test]
+fn a_rollback_warns_about_a_return_to_another_volume() {
+    let mut bed = cluster();
+    deploy(&mut bed, &[("db", "db:1")]);
+    let mut next = stack_of_images("shop", &[("db", "db:1")]);
+    next.services[0].spec.task.container.mounts = with_volume("shop-db", "shop_new").task.container.mounts;
+    begin_deploy(&mut bed, &next);
+    finish(&mut bed);
+    let warnings = rollback::plan(&bed.view(), "shop", &Rollback::default(), &Author::default(), seed(&bed)).unwrap().warnings;
+    assert!(
+        matches!(&warnings[..], [it] if it.contains("gets the volume shop_data") && it.ends_with("written to shop_new")),
+        "{warnings:?}"
+    );
+}

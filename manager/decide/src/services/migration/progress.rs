@@ -6,7 +6,7 @@ use std::sync::Arc;
 use cluster_state::View;
 use cluster_types::{NodeId, Task, TaskState};
 
-use crate::queries::replacements::is_pinned_job;
+use crate::queries::replacements::finishes_on_drained_node;
 
 /// The progress of a drain, which is complete when no tasks are left.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -44,8 +44,9 @@ fn is_replacement(task: &Task, other: &Arc<Task>) -> bool {
 /// Returns why a task has no working replacement: either the replacement cannot be scheduled, or
 /// the last replacement failed.
 fn blocking_reason(view: &View, task: &Task, replacement: Option<&Arc<Task>>) -> Option<String> {
-    if let Some((volume, _)) = view.pinning_volume(task).filter(|_| is_pinned_job(view, task)) {
-        return Some(format!("it is a job that uses volume {volume}, so it stays until it has finished; --deadline stops it earlier"));
+    if finishes_on_drained_node(view, task) {
+        let cause = view.pinning_volume(task).map_or("another service waits for".to_owned(), |(volume, _)| format!("uses volume {volume}"));
+        return Some(format!("it is a job that {cause}, so it stays until it has finished; --deadline stops it earlier"));
     }
     if let Some(reason) = replacement.and_then(|replacement| replacement.unschedulable_reason()) {
         return Some(reason.to_owned());
