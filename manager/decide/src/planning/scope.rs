@@ -7,12 +7,13 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
 use cluster_state::View;
-use cluster_types::backup::Subject;
+use cluster_types::backup::{Repository, Subject};
 use cluster_types::stack::matches_pattern;
 use cluster_types::{
     Change, FileKind, ImageRef, Named, NamedContent, NamedKind, Network, Object, ObjectKey, ServiceSpec, Task, TokenLimits, stack_of,
 };
 
+use crate::queries::backups::repositories;
 use crate::queries::ownership::{self, is_named_after, stack_of_named, stack_of_spec, strip_start};
 use crate::queries::routes;
 use crate::queries::users::services_using;
@@ -71,6 +72,13 @@ impl<'v> Scope<'v> {
         self.named_after_own(name, None) == Some(true)
     }
 
+    /// Returns whether the name of a volume, secret or config is derived from one of the caller's stacks. Compose puts
+    /// an underscore after the stack, so `shop-wiki_data` is never derived from `shop`.
+    fn has_data_name(&self, name: &str) -> bool {
+        let mut stacks = name.match_indices('_').map(|(end, _)| &name[..end]).peekable();
+        self.has_name(name) && (stacks.peek().is_none() || stacks.any(|stack| self.has_stack(stack)))
+    }
+
     /// Returns whether the caller may give a name to a new object with the label of `stack`, or without a label.
     fn may_name(&self, name: &str, stack: Option<&str>) -> bool {
         let is_shortened = |stack: &str| {
@@ -112,7 +120,11 @@ impl<'v> Scope<'v> {
     pub fn has_volume(&self, key: &str) -> bool {
         let name = key.split('@').next().unwrap_or_default();
         let mut volumes = self.view.volumes_named(name).peekable();
-        if volumes.peek().is_some() { volumes.all(|named| self.has_named(named)) } else { self.has_name(name) }
+        let is_backup = |stored: &Repository| matches!(&stored.subject, Subject::Volume(key) if key.split('@').next() == Some(name));
+        let backups = repositories(self.view).filter(|(_, stored)| self.is_limited() && is_backup(stored));
+        let mut owners = backups.filter_map(|(named, _)| stack_of(&named.labels)).peekable();
+        let is_recorded = volumes.peek().is_some() || owners.peek().is_some();
+        volumes.all(|named| self.has_named(named)) && owners.all(|stack| self.has_stack(stack)) && (is_recorded || self.has_data_name(name))
     }
 
     /// Returns whether one of the caller's services has a route with this name or host.
@@ -131,10 +143,10 @@ impl<'v> Scope<'v> {
             NamedContent::Release(_) | NamedContent::Preview(_) => by_label == Some(true),
             NamedContent::Value(_) => by_label.unwrap_or_else(|| {
                 let mut users = self.view.services().filter(|service| service.spec.task.container.uses(named.id));
-                self.has_name(&named.name) && users.all(|service| self.has_spec(&service.spec))
+                self.has_data_name(&named.name) && users.all(|service| self.has_spec(&service.spec))
             }),
             NamedContent::Volume(_) => by_label.unwrap_or_else(|| {
-                self.has_name(&named.name) && services_using(self.view, &named.name).all(|service| self.has_spec(&service.spec))
+                self.has_data_name(&named.name) && services_using(self.view, &named.name).all(|service| self.has_spec(&service.spec))
             }),
             NamedContent::Tag(_) | NamedContent::Manifest(_) => by_label != Some(false) && self.has_name(repository_of(&named.name)),
             NamedContent::BackupRepository(stored) => matches!(&stored.subject, Subject::Volume(key) if self.has_volume(key)),
@@ -161,7 +173,7 @@ impl<'v> Scope<'v> {
     #[must_use]
     pub fn has_object(&self, noun: &str, name: &str) -> bool {
         let has_file =
-            |kind: FileKind| self.view.named_by_name(kind.into(), name).map_or_else(|| self.has_name(name), |it| self.has_named(it));
+            |kind: FileKind| self.view.named_by_name(kind.into(), name).map_or_else(|| self.has_data_name(name), |it| self.has_named(it));
         match noun {
             _ if !self.is_limited() => true,
             "service" => self.has_service(name),
@@ -244,7 +256,9 @@ impl<'v> Scope<'v> {
             Object::Named(named) => {
                 let is_own = match named.content {
                     NamedContent::Value(_) | NamedContent::Volume(_) => {
-                        may_name(&named.name, stack_of_named(named)) && stack_of(&named.labels).is_none_or(|stack| self.has_stack(stack))
+                        let is_own =
+                            |stack: Option<&str>| stack.map_or(!is_new || self.has_data_name(&named.name), |it| self.has_stack(it));
+                        may_name(&named.name, stack_of_named(named)) && is_own(stack_of(&named.labels).or(stack_of_named(named)))
                     }
                     NamedContent::Tag(_) | NamedContent::Manifest(_) => self.may_name(repository_of(&named.name), stack_of_named(named)),
                     _ => self.has_named(named),

@@ -1,12 +1,12 @@
 //! Which stack an object belongs to. Its label decides. A secret, config, volume, network or image without
 //! one belongs to the stack that it is named after, as `shop_data` is after `shop`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_state::View;
 use cluster_types::alert::Problem;
 use cluster_types::stack::ONE_OFF_STACK_LABEL;
-use cluster_types::{FileKind, Named, NamedContent, NamedKind, ServiceSpec, stack_of};
+use cluster_types::{FileKind, Named, NamedContent, NamedKind, STACK_LABEL, ServiceSpec, stack_of};
 
 use super::routes;
 use super::users::services_using;
@@ -27,10 +27,20 @@ pub fn stack_of_named(named: &Named) -> Option<&str> {
     }
 }
 
-/// Returns all stacks that have an object, even if only a volume or a variable is left.
+/// Returns the labels for the record of a volume's backups, which outlives the volume and its services.
+#[must_use]
+pub fn labels_of_backups(view: &View, key: &str) -> BTreeMap<String, String> {
+    let name = key.split('@').next().unwrap_or_default();
+    let labeled = view.volumes_named(name).find_map(|named| stack_of_named(named));
+    let users = BTreeSet::from_iter(services_using(view, name).map(|service| stack_of_spec(&service.spec)));
+    let stack = labeled.or(users.first().copied().flatten().filter(|stack| users.len() == 1 && is_named_after(stack, name)));
+    stack.map(|stack| (STACK_LABEL.to_owned(), stack.to_owned())).into_iter().collect()
+}
+
+/// Returns all stacks that have an object, even if only a volume, a backup or a variable is left.
 #[must_use]
 pub fn stacks(view: &View) -> BTreeSet<&str> {
-    let kinds = [NamedKind::Volume, NamedKind::Preview, FileKind::Secret.into(), FileKind::Config.into()];
+    let kinds = [NamedKind::Volume, NamedKind::BackupRepository, NamedKind::Preview, FileKind::Secret.into(), FileKind::Config.into()];
     let named = kinds.into_iter().flat_map(|kind| view.named_of(kind, "")).filter_map(|named| stack_of_named(named));
     let networks = view.networks().filter_map(|network| stack_of(&network.spec.labels));
     view.services().filter_map(|service| stack_of_spec(&service.spec)).chain(named).chain(networks).collect()

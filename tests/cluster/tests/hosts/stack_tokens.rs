@@ -230,3 +230,24 @@ fn a_token_runs_and_builds_on_the_images_that_it_is_given_but_cannot_replace_the
         tenants.expect(command, false);
     }
 }
+
+#[test]
+fn the_data_of_a_removed_stack_does_not_pass_to_a_token_for_a_shorter_name() {
+    let lab = Lab::cluster(&["m1"], &["w1"]);
+    lab.create_hosts_target("m1", "--schedule never --verify never");
+    let own = Project::new(&lab, "shop");
+    own.write("compose.yaml", "services: {db: {image: web, stop_grace_period: 1s, volumes: ['data:/data']}}\nvolumes: {data: }");
+    cluster(&lab, "volume create shop-wiki_data");
+    for stack in ["shop", "shop_crm"] {
+        for command in ["deploy -p STACK", "exec STACK-db touch /data/file", "volume backup STACK_data", "down --yes --volumes -p STACK"] {
+            own.run_ok(&lab, "m1", &command.replace("STACK-", &format!("{}-", stack.replace('_', "-"))).replace("STACK", stack));
+        }
+    }
+    let token = lab.run_ok("m1", &["token", "create", "--role", "deploy", "--stack", "shop", "ci"]).out.trim().to_owned();
+    let tenants = Tenants { lab, own, token };
+    tenants.expect("volume restore --yes --file file -o copy shop_data", true);
+    for command in ["volume restore --yes --file file -o other shop_crm_data", "volume create shop_crm_data", "volume rm shop-wiki_data"] {
+        tenants.expect(command, false);
+    }
+    assert!(!tenants.expect("volume prune --yes", true).contains("wiki"));
+}

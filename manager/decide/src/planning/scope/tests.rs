@@ -56,3 +56,10 @@ fn a_service_reaches_no_volume_network_or_host_name_of_another_stack() {
     assert_eq!(hosts.map(|host| may_route(&[], host)), [true, false, false]);
     assert_eq!(hosts.map(|host| may_route(&["a.test"], host)), [false, true, false]);
 }
+
+#[test]
+fn the_data_of_a_stack_with_a_longer_name_stays_out_of_reach_without_that_stack() {
+    let view = two_stacks().view();
+    let names = ["shop_pg_data", "shop-data", "shop-wiki_data"];
+    assert_eq!(names.map(|name| Scope::new(&view, limits("shop", &[])).has_volume(name)), [true, true, false]);
+}

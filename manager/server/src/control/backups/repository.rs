@@ -10,6 +10,7 @@ use cluster_api::status::code;
 use cluster_api::{ApiError, pb};
 use cluster_backup_store::{Access, Grant, Process, RepositoryLock, S3Store, Store};
 use cluster_decide::queries::backups::recovery;
+use cluster_decide::queries::ownership::labels_of_backups;
 use cluster_decide::storage::backup::reverts::notice_newer_backups;
 use cluster_decide::storage::backup::{complete_list, detect_missed_shrink, is_known};
 use cluster_state::View;
@@ -94,9 +95,10 @@ impl Location {
         let id = existing.map_or_else(|| NamedId::from_bits(rand::random()), |record| record.id);
         let mut changes = Vec::from_iter(steps.into_iter().filter_map(readable).map(|step| Change::Named(id, NamedStep::Repository(step))));
         if existing.is_none() && !changes.is_empty() {
-            let content = NamedContent::BackupRepository(Box::new(self.record(view)));
-            let record =
-                Named { meta: Meta::default(), id, name: self.name(), labels: BTreeMap::new(), author: Author::default(), content };
+            let stored = self.record(view);
+            let labels = if let Subject::Volume(key) = &stored.subject { labels_of_backups(view, key) } else { BTreeMap::new() };
+            let content = NamedContent::BackupRepository(Box::new(stored));
+            let record = Named { meta: Meta::default(), id, name: self.name(), labels, author: Author::default(), content };
             changes.insert(0, Change::Create(Object::Named(Arc::new(record))));
         }
         Ok(changes)
