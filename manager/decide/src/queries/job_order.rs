@@ -2,9 +2,10 @@
 //! while the job was complete does not need it, because that run may be the migration of a later release.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use cluster_state::View;
-use cluster_types::{DependencyCondition, JobRun, JobStatus, Revision, Service, ServiceSpec, TaskState, Timestamp, Version};
+use cluster_types::{DependencyCondition, JobRun, JobStatus, Revision, Service, ServiceSpec, Task, TaskState, Timestamp, Version};
 
 use crate::base::stale::needs_restart;
 
@@ -14,13 +15,37 @@ pub(crate) fn required_jobs<'v>(view: &'v View, spec: &'v ServiceSpec) -> impl I
     required.filter_map(|dependency| view.service_by_name(&dependency.service)).map(AsRef::as_ref)
 }
 
+/// Returns whether a task has done the work of its service's current spec. Its completion no longer counts when that
+/// spec returns after another one, because the data may have changed since. After a rollback, it counts again if the
+/// repetition fails, because an earlier migration may be unable to run on later data.
+pub(crate) fn is_completion(view: &View, job: &Service, task: &Task) -> bool {
+    let is_current = |version: Version| view.spec(job.id, version).is_some_and(|spec| spec.task == job.spec.task);
+    let has_returned = || job.history.iter().any(|it| it.spec_version > task.spec_version && !is_current(it.spec_version));
+    let is_repeated = || job.spec.schedule.is_none() && (!is_rolled_back(job) || is_in_first_attempt(view, job));
+    task.status.state == TaskState::Complete && is_current(task.spec_version) && !(has_returned() && is_repeated())
+}
+
+/// Returns whether the current spec of a job has done its work, or was restored without a run.
+pub(crate) fn has_completed(view: &View, job: &Service) -> bool {
+    job.is_restored_job() || view.tasks_of_service(job.id).any(|task| is_completion(view, job, task))
+}
+
+/// Returns whether the last change to the containers of a service was a rollback.
+pub(crate) fn is_rolled_back(service: &Service) -> bool {
+    service.history.iter().rfind(|revision| revision.scaled.is_none()).is_some_and(|revision| revision.restores.is_some())
+}
+
+/// Returns whether a run of a job is about to start, or has neither ended nor failed once.
+pub(crate) fn is_in_first_attempt(view: &View, job: &Service) -> bool {
+    let Some(status) = job.job.as_ref().filter(|_| !job.is_restored_job()) else { return false };
+    let mut attempts = view.tasks_of_service(job.id).filter(|task| task.spec_version == job.spec_version).peekable();
+    let has_ended = |task: &Arc<Task>| task.failures > 0 || task.status.state.is_terminal();
+    if attempts.peek().is_none() { status.is_running() || status.cause < job.spec_version.0 } else { !attempts.any(has_ended) }
+}
+
 /// Returns a job that has yet to complete for a version of a service.
 pub(crate) fn awaited_job<'v>(view: &'v View, service: &Service, spec: &'v ServiceSpec) -> Option<&'v Service> {
-    let has_completed = |job: &Service| {
-        let mut completed = view.tasks_of_service(job.id).filter(|task| task.status.state == TaskState::Complete);
-        job.is_restored_job() || completed.any(|task| view.spec_of(task).is_some_and(|ran| ran.task == job.spec.task))
-    };
-    required_jobs(view, spec).find(|job| job.job.is_some() && !has_completed(job) && !has_passed(view, service, spec, job))
+    required_jobs(view, spec).find(|job| job.job.is_some() && !has_completed(view, job) && !has_passed(view, service, spec, job))
 }
 
 /// Returns a job that was deployed with a revision, never completed in that version, and has returned to an earlier
@@ -58,12 +83,19 @@ fn has_passed(view: &View, service: &Service, spec: &ServiceSpec, job: &Service)
     let Some(status) = &job.job else { return false };
     let is_same = |version: Version| view.spec(service.id, version).is_some_and(|other| !needs_restart(other, spec));
     let periods = Vec::from_iter(status.runs.iter().filter_map(|run| completed_period(view, job, status, run)));
-    let was_free = service.history.iter().enumerate().any(|(index, revision)| {
+    let revisions = service.history.iter().enumerate().filter(|(index, revision)| {
         let replaced = service.history.get(index + 1).map(|next| next.at);
         let overlaps = |period: &Range<Timestamp>| revision.at < period.end && replaced.is_none_or(|at| at >= period.start);
-        let is_restored = revision.restores.is_some() && follows_load(spec) && !periods.is_empty();
-        (is_restored || periods.iter().any(overlaps)) && is_same(revision.spec_version)
+        revision.restores.is_some() && follows_load(spec) && !periods.is_empty() || periods.iter().any(overlaps)
     });
+    let free = Vec::from_iter(revisions.map(|(_, revision)| revision));
+    // A version that is deployed again after another one needs the job again.
+    let is_deployed_again = |since: Version| {
+        let mut later = service.history.iter().filter(|revision| revision.spec_version > since);
+        later.find(|revision| is_same(revision.spec_version)).is_some_and(|revision| revision.restores.is_none())
+    };
+    let since = free.iter().rfind(|it| !is_same(it.spec_version) && is_deployed_again(it.spec_version)).map(|it| it.spec_version);
+    let was_free = free.iter().any(|revision| is_same(revision.spec_version) && Some(revision.spec_version) > since);
     let is_running = || view.tasks_of_service(service.id).any(|task| task.status.state == TaskState::Running && is_same(task.spec_version));
     was_free || !periods.is_empty() && is_running()
 }

@@ -11,7 +11,7 @@ use crate::base::draft::Draft;
 use crate::base::node_loss::is_lost;
 use crate::base::obstacle::Obstacle;
 use crate::base::stale::needs_restart;
-use crate::queries::job_order::is_past_job;
+use crate::queries::job_order::{has_completed, is_completion, is_in_first_attempt, is_past_job, is_rolled_back, required_jobs};
 
 /// How long a node that has returned may take to report which of its containers have died meanwhile.
 const REPORT_TIME: Duration = Duration::from_secs(5);
@@ -37,11 +37,20 @@ pub(super) fn unmet(draft: &Draft<'_>, dependent: ServiceId, spec: &ServiceSpec)
 }
 
 /// Returns whether a task of a Compose service replaces one with the same settings that had started.
-/// Docker restarts a container regardless of its dependencies.
+/// Docker restarts a container regardless of its dependencies. A version that returns after another one has run
+/// still waits for its jobs, unless it is a rollback and they fail.
 pub(super) fn is_restart(draft: &Draft<'_>, spec: &ServiceSpec, task: &Task) -> bool {
     let is_same = |old: &Task| old.iteration == task.iteration && draft.spec_of(old).is_some_and(|old| !needs_restart(old, spec));
     let has_started = |old: &Task| old.life.ran.is_some() || old.status.container.is_some();
-    spec.compose().is_some() && draft.view.tasks_of_slot(task.service, task.slot).any(|old| has_started(old) && is_same(old))
+    let started = || draft.view.tasks_of_slot(task.service, task.slot).filter(|old| has_started(old));
+    let has_returned = || {
+        started().filter(|old| old.spec_version <= task.spec_version).max_by_key(|old| old.spec_version).is_some_and(|old| !is_same(old))
+    };
+    let is_awaited = |job: &Service| {
+        !has_completed(draft.view, job)
+            && (is_in_first_attempt(draft.view, job) || !draft.service(task.service).is_some_and(|it| is_rolled_back(&it)))
+    };
+    spec.compose().is_some() && started().any(|old| is_same(old)) && !(has_returned() && required_jobs(draft.view, spec).any(is_awaited))
 }
 
 /// Returns whether a pending task is blocked by a dependency, or was at the last scheduling
@@ -67,10 +76,7 @@ fn satisfies(draft: &Draft<'_>, service: &Service, task: &Task, condition: Depen
         }
         DependencyCondition::Started => state == TaskState::Running || state == TaskState::Complete,
         DependencyCondition::Healthy => task.status.is_serving(),
-        // A completion counts only for the spec that the task ran.
-        DependencyCondition::Completed => {
-            state == TaskState::Complete && draft.spec_of(task).is_some_and(|spec| spec.task == service.spec.task)
-        }
+        DependencyCondition::Completed => is_completion(draft.view, service, task),
     }
 }
 

@@ -255,3 +255,32 @@ fn a_migration_runs_once_through_a_network_failure_a_drain_and_a_change_of_its_s
     lab.until("the release succeeds", || (results(&lab, "m1", "shop") == ["succeeded"]).then_some(()));
     assert_eq!(lab.list("m1", &["service", "ps", "shop-migrate"]).len(), 1);
 }
+
+#[test]
+fn a_secret_that_is_rotated_during_a_failing_release_keeps_its_value_and_the_release_is_undone() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    let project = Project::new(&lab, "shop");
+    cluster(&lab, "secret create key /etc/hostname");
+    let write = |site: &str, import: &str| {
+        let import = format!("import: {{image: web, command: sh -c '{import}', deploy: {{mode: replicated-job}}}}");
+        let update = "deploy: {update_config: {failure_action: rollback, monitor: 5s}}";
+        let site = format!("site: {{image: web, command: sh -c '{site}', secrets: [key], stop_grace_period: 1s, {update}}}");
+        project.write("compose.yaml", &format!("services: {{{site}, {import}}}\nsecrets: {{key: {{external: true}}}}"));
+    };
+    write("serve", "true");
+    project.run_ok(&lab, "m1", "deploy");
+    // The running job delays the undoing. The secret changes before the site's own rollback, and then after it.
+    for (site, is_late) in [("sleep 3; false", false), ("false", true)] {
+        write(site, "until test -e /go; do sleep 0.1; done");
+        project.write("new", site);
+        project.run_ok(&lab, "m1", "deploy --detach");
+        let has_failed =
+            || lab.until("the site is rolled back", || cluster(&lab, "service inspect shop-site").contains("\"serve\"").then_some(()));
+        is_late.then(has_failed);
+        project.run_ok(&lab, "m1", "secret update --detach key new");
+        lab.until_running("m1", "shop-import", 1);
+        drop(lab.try_run("m1", &["exec", "shop-import", "touch", "/go"]));
+        lab.until("the release is undone", || results(&lab, "m1", "shop").pop().filter(|it| it == "undone").map(drop));
+        assert_eq!(cluster(&lab, "exec shop-site cat /run/secrets/key"), site);
+    }
+}

@@ -7,7 +7,8 @@ use cluster_state::View;
 use cluster_types::outcome::RECONCILE_GRACE_PERIOD;
 use cluster_types::release::{ChangedService, Release, ReleaseState};
 use cluster_types::{
-    Cause, FailureAction, RolloutOutcome, RolloutReport, RolloutScope, Service, ServiceSpec, Task, TaskState, Timestamp, UpdateCause,
+    Cause, FailureAction, Revision, RolloutOutcome, RolloutReport, RolloutScope, Service, ServiceSpec, Task, TaskState, Timestamp,
+    UpdateCause,
 };
 
 use super::jobs::is_at_work;
@@ -109,8 +110,12 @@ impl Check<'_> {
     /// Returns what a revision after the release means for it, if anything.
     fn later_change(&self, service: &Service, wanted: &ServiceSpec, changed: &ChangedService) -> Option<Progress> {
         let (own, name) = (service.revision_of(changed.since), &wanted.name);
-        let last = service.history.last().filter(|last| last.number > own)?;
         let spec = &service.spec;
+        // A restart or a new version of a secret does not hide the rollback before it.
+        let is_same = |it: &&Revision| self.view.spec(service.id, it.spec_version).is_some_and(|other| !other.is_other_release(spec));
+        let mut later = service.history.iter().rev().take_while(|revision| revision.number > own);
+        let last =
+            later.clone().take_while(is_same).find(|it| it.restores.is_some() && wanted.is_other_release(spec)).or_else(|| later.next())?;
         match last.restores {
             Some(_) if last.author.is_automatic_rollback() => Some(Progress::Failed { reason: last.author.message.clone(), stays: false }),
             Some(_) if wanted.is_other_release(spec) => {

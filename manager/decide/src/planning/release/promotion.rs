@@ -19,7 +19,7 @@ use crate::services::autoscale::keep_count;
 /// Returns the release whose images a promotion takes. Number 0 is the one that the stack runs.
 ///
 /// # Errors
-/// There is no such release, or it has not succeeded.
+/// There is no such release, it has not succeeded, or the stack no longer runs its images.
 pub fn source<'v>(view: &'v View, stack: &str, number: u64) -> Result<&'v Release, Refusal> {
     let found = match number {
         0 => view.releases_of(stack).filter(|(_, release)| !release.result.state.is_reverted()).last(),
@@ -28,10 +28,24 @@ pub fn source<'v>(view: &'v View, stack: &str, number: u64) -> Result<&'v Releas
     let what = if number == 0 { "no release to promote".to_owned() } else { format!("no release {number}") };
     let (_, release) = found.ok_or_else(|| Refusal::missing(format!("stack {stack} has {what}"), stack))?;
     if release.result.state == ReleaseState::Succeeded {
-        return Ok(release);
+        return if number == 0 { check_running(view, release).map(|()| release) } else { Ok(release) };
     }
     let what = format!("release {} of {stack} cannot be promoted, because its result is `{}`", release.number, release.result.state.word());
     Err(Refusal::new(what, format!("choose one that has succeeded with --from {stack}@NUMBER; see: cluster history -p {stack}")))
+}
+
+/// Checks that no manual update or rollback has withdrawn an image of a release.
+fn check_running(view: &View, Release { stack, number, services, .. }: &Release) -> Result<(), Refusal> {
+    let is_withdrawn = |spec: &&Arc<ServiceSpec>| {
+        let is_other = |it: &Arc<Service>| it.spec.task.container.image != spec.task.container.image;
+        // An undoing leaves a database with its new image.
+        view.service_by_name(&spec.name).is_some_and(is_other) && !is_database(view, spec, services)
+    };
+    let Some(spec) = services.values().find(is_withdrawn) else { return Ok(()) };
+    Err(Refusal::new(
+        format!("{} no longer runs the image of release {number} of {stack}", spec.name),
+        format!("deploy {stack} again, or choose a release with --from {stack}@NUMBER; see: cluster history -p {stack}"),
+    ))
 }
 
 /// Gives a service of `stack` the image of its counterpart. Returns whether there is one, and adds any warning.

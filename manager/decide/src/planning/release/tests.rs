@@ -326,3 +326,64 @@ fn a_rollback_warns_about_a_return_to_another_volume() {
         "{warnings:?}"
     );
 }
+
+/// Returns a stack whose site and migration have this version.
+fn with_migration(version: u8, is_autoscaled: bool) -> StackSpec {
+    let image = format!("web:{version}");
+    let mut stack = stack_of_images("shop", &[("migrate", &image), ("web", &image)]);
+    stack.services.iter_mut().for_each(|service| service.spec.task.container.compose = Some(Default::default()));
+    stack.services[0].spec.mode = ServiceMode::ReplicatedJob { max_concurrent: 1, total: 1 };
+    let site = &mut stack.services[1].spec;
+    site.depends_on.push(Dependency { service: "shop-migrate".to_owned(), condition: DependencyCondition::Completed });
+    site.labels.extend(is_autoscaled.then(|| (scaling::AUTOSCALE_LABEL.to_owned(), "1..2".to_owned())));
+    stack
+}
+
+/// Checks that the site keeps its image until the migration has completed.
+fn complete_migration(bed: &mut Testbed, earlier: Option<&str>) {
+    run_for(bed, 10);
+    let view = bed.view();
+    let [job, site] = ["shop-migrate", "shop-web"].map(|name| view.service_by_name(name).unwrap().id);
+    let running = view.tasks_of_service(site).filter(|task| task.status.state == TaskState::Running);
+    assert_eq!(Vec::from_iter(running.map(|task| view.spec_of(task).unwrap().task.container.image.as_str())), Vec::from_iter(earlier));
+    let task = view.tasks_of_service(job).find(|task| task.status.state == TaskState::Running).unwrap();
+    bed.end(task.id, TaskState::Complete);
+    finish(bed);
+}
+
+#[test]
+fn a_version_that_returns_waits_for_its_migration_again() {
+    for is_autoscaled in [false, true] {
+        let mut bed = cluster();
+        for (version, earlier) in [(1, None), (2, Some("web:1")), (1, Some("web:2")), (2, Some("web:1"))] {
+            begin_deploy(&mut bed, &with_migration(version, is_autoscaled));
+            complete_migration(&mut bed, earlier);
+        }
+        roll_back(&mut bed, None).unwrap();
+        begin_deploy(&mut bed, &with_migration(2, is_autoscaled));
+        complete_migration(&mut bed, Some("web:1"));
+        assert_eq!((results(&bed), images(&bed).as_str()), (vec![Succeeded; 6], "web:2 web:2"));
+    }
+}
+
+#[test]
+fn a_rollback_that_runs_the_migration_waits_for_it() {
+    let mut bed = cluster();
+    for (version, earlier) in [(1, None), (2, Some("web:1"))] {
+        begin_deploy(&mut bed, &with_migration(version, false));
+        complete_migration(&mut bed, earlier);
+    }
+    let wanted = Rollback { runs_jobs: true, ..Rollback::default() };
+    let planned = rollback::plan(&bed.view(), "shop", &wanted, &Author::default(), seed(&bed)).unwrap();
+    begin(&mut bed, "shop", planned);
+    complete_migration(&mut bed, Some("web:2"));
+    assert_eq!((results(&bed), images(&bed).as_str()), (vec![Succeeded; 3], "web:1 web:1"));
+}
+
+#[test]
+fn an_image_that_was_withdrawn_by_hand_is_promoted_only_by_its_number() {
+    let mut bed = cluster();
+    deploy(&mut bed, &[("web", "web:2")]);
+    bed.update(bed.view().service_by_name("shop-web").unwrap().id, |spec| spec.task.container.image = "web:1".to_owned());
+    assert_eq!([0, 1].map(|number| promotion::source(&bed.view(), "shop", number).is_ok()), [false, true]);
+}

@@ -144,14 +144,18 @@ impl StackDraft<'_> {
         let named = view.named(mount.object).or_else(|| view.named_by_name(FileKind::Secret.into(), &mount.name))?;
         let version_in = |spec: &ServiceSpec| spec.task.container.values.iter().find(|it| it.object == named.id).map(|it| it.number);
         let mounted = view.service_by_name(service).and_then(|service| version_in(&service.spec));
-        let takes_earlier = match wanted.secrets {
-            SecretVersions::Current => false,
-            SecretVersions::Earlier => true,
-            SecretVersions::Unrotated => mounted == wanted.release.services.get(service).and_then(|spec| version_in(spec)),
+        // The automatic rollback of the service itself may have returned it to the earlier version already.
+        let rotated = view.service_by_name(service).zip(wanted.release.changed.get(service)).and_then(|(it, changed)| {
+            let later = it.history.iter().filter(|revision| revision.spec_version >= changed.since);
+            let newest = later.filter_map(|revision| version_in(view.spec(it.id, revision.spec_version)?)).max();
+            newest.filter(|_| newest > wanted.release.services.get(service).and_then(|spec| version_in(spec)))
+        });
+        let kept = match wanted.secrets {
+            SecretVersions::Unrotated if rotated.is_some() => rotated,
+            SecretVersions::Earlier | SecretVersions::Unrotated if named.id == mount.object => Some(mount.number),
+            _ => mounted,
         };
-        if !takes_earlier || named.id != mount.object {
-            (mount.object, mount.number) = (named.id, mounted.unwrap_or(named.latest_version()));
-        }
+        (mount.object, mount.number) = (named.id, kept.unwrap_or(named.latest_version()));
         Some(())
     }
 }
