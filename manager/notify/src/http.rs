@@ -9,22 +9,58 @@ use cluster_types::alert::{Channel, ChannelKind, DeliveryError, Notification};
 use reqwest::header::{CONTENT_TYPE, RETRY_AFTER};
 use reqwest::redirect::Policy;
 use reqwest::{Client, RequestBuilder, Response, Url};
+use serde_json::Value;
 
-use crate::{connection_error, payload};
+use crate::{connection_error, payload, reason};
+
+/// The limits for reading why a server has refused a request.
+const MAX_BODY_BYTES: usize = 16 << 10;
+const BODY_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) async fn send(channel: &Channel, url: Url, notification: &Notification, now: Timestamp) -> Result<(), DeliveryError> {
     let failed = |error: reqwest::Error| connection_error(channel, &error.without_url());
     let tls = cluster_trust::client_config(channel.ca.as_deref()).await?;
     // A redirect would turn the POST into a GET that seems to succeed, and could lead to any address.
     let client = Client::builder().user_agent("cluster").redirect(Policy::none()).tls_backend_preconfigured(tls).build().map_err(failed)?;
-    let response = request(&client, channel, url, notification, now).send().await.map_err(failed)?;
-    if response.status().is_success() {
+    let mut result = deliver(&client, channel, &url, notification, now).await;
+    // A Telegram group gets another ID when it becomes a supergroup.
+    if let Err((_, Some(chat))) = &result {
+        let mut moved = url.clone();
+        moved.query_pairs_mut().clear().append_pair("chat_id", &chat.to_string());
+        result = deliver(&client, channel, &moved, notification, now).await;
+    }
+    result.map_err(|(error, _)| error)
+}
+
+/// Sends one request. A failure includes the ID to which a Telegram chat has moved, if it has.
+async fn deliver(
+    client: &Client,
+    channel: &Channel,
+    url: &Url,
+    notification: &Notification,
+    now: Timestamp,
+) -> Result<(), (DeliveryError, Option<i64>)> {
+    let sent = request(client, channel, url.clone(), notification, now).send().await;
+    let response = sent.map_err(|error| (connection_error(channel, &error.without_url()).into(), None))?;
+    let (status, retry_after) = (response.status(), retry_after(&response, now));
+    if status.is_success() {
         return Ok(());
     }
-    Err(DeliveryError {
-        reason: format!("{} responded with {}", channel.host, response.status()),
-        retry_after: retry_after(&response, now),
-    })
+    let body = tokio::time::timeout(BODY_TIMEOUT, start_of_body(response)).await.unwrap_or_default();
+    let details = reason::of_response(&body, url).map(|text| format!(": {text}")).unwrap_or_default();
+    let json = serde_json::from_str::<Value>(&body).ok().filter(|_| channel.kind == ChannelKind::Telegram);
+    let error = DeliveryError { reason: format!("{} responded with {status}{details}", channel.host), retry_after, is_partial: false };
+    Err((error, json.and_then(|json| json["parameters"]["migrate_to_chat_id"].as_i64())))
+}
+
+async fn start_of_body(mut response: Response) -> String {
+    let mut body = Vec::new();
+    while body.len() < MAX_BODY_BYTES
+        && let Ok(Some(chunk)) = response.chunk().await
+    {
+        body.extend(chunk);
+    }
+    String::from_utf8_lossy(&body).into_owned()
 }
 
 fn request(client: &Client, channel: &Channel, mut url: Url, notification: &Notification, now: Timestamp) -> RequestBuilder {

@@ -1,12 +1,13 @@
 //! Formats notifications, and delivers them to webhooks, chat services and mail servers.
 //!
 //! Names, reasons and log lines are untrusted, so every format carries them as plain text. A channel's
-//! URL is a secret, so no error contains it or the body of a response, which could repeat it.
+//! URL is a secret, so its parts are removed from the reasons that servers give.
 
 mod destination;
 mod http;
 mod mail;
 mod payload;
+mod reason;
 mod text;
 
 use std::error::Error;
@@ -14,11 +15,17 @@ use std::time::Duration;
 
 use cluster_types::Timestamp;
 use cluster_types::alert::{Channel, ChannelKind, DeliveryError, Notification};
+use tokio::time::timeout;
 
 pub use self::destination::parse_channel;
 
 /// The time limit of a delivery.
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// The time limit of a mail. A server may take long to acknowledge a message that it has delivered already, and
+/// each retry would deliver another copy.
+const MAIL_TIMEOUT: Duration = Duration::from_secs(180);
+/// The time limit of a test mail, which must end before the request that waits for it.
+const TEST_MAIL_TIMEOUT: Duration = Duration::from_secs(14);
 
 /// Delivers a notification. `now` is the wall-clock time.
 ///
@@ -26,13 +33,15 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// The server did not accept the message in time.
 pub async fn send(channel: &Channel, notification: &Notification, now: Timestamp) -> Result<(), DeliveryError> {
     let url = destination::parse_url(&String::from_utf8_lossy(channel.url.bytes()))?;
-    let deliver = async {
-        match channel.kind {
-            ChannelKind::Mail => Ok(mail::send(channel, &url, notification).await?),
-            _ => http::send(channel, url, notification, now).await,
+    let is_test = notification.alerts.is_empty() && notification.release.is_none();
+    let (limit, delivered) = match channel.kind {
+        ChannelKind::Mail => {
+            let limit = if is_test { TEST_MAIL_TIMEOUT } else { MAIL_TIMEOUT };
+            (limit, timeout(limit, mail::send(channel, &url, notification, is_test)).await)
         }
+        _ => (TIMEOUT, timeout(TIMEOUT, http::send(channel, url, notification, now)).await),
     };
-    tokio::time::timeout(TIMEOUT, deliver).await.map_err(|_| format!("{} did not respond within {} s", channel.host, TIMEOUT.as_secs()))?
+    delivered.map_err(|_| format!("{} did not respond within {} s", channel.host, limit.as_secs()))?
 }
 
 /// Describes a failed connection by its innermost cause.

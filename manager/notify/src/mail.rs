@@ -1,19 +1,26 @@
 //! Delivers a notification to an SMTP server.
 
-use cluster_types::alert::{Channel, Notification};
+mod connection;
+
+use std::time::Duration;
+
+use cluster_types::alert::{Channel, DeliveryError, Notification};
+use lettre::Message;
 use lettre::message::header::{ContentType, HeaderName, HeaderValue};
 use lettre::message::{Mailbox, Mailboxes};
-use lettre::transport::smtp::authentication::Credentials;
-use lettre::transport::smtp::client::{Certificate, CertificateStore, Tls, TlsParameters};
-use lettre::transport::smtp::extension::ClientId;
+use lettre::transport::smtp::authentication::{Credentials, DEFAULT_MECHANISMS};
+use lettre::transport::smtp::client::AsyncSmtpConnection;
+use lettre::transport::smtp::commands::{Data, Mail, Rcpt};
+use lettre::transport::smtp::extension::{ClientId, Extension, MailBodyParameter, MailParameter};
 use lettre::transport::smtp::{self, SUBMISSION_PORT, SUBMISSIONS_PORT};
-use lettre::{AsyncSmtpTransport, AsyncTransport as _, Message, Tokio1Executor};
 use percent_encoding::percent_decode_str;
 use reqwest::Url;
 
-use crate::connection_error;
-use crate::text::{Text, shorten};
+use self::connection::{Server, Tls};
+use crate::text::Text;
+use crate::{connection_error, reason};
 
+const QUIT_TIMEOUT: Duration = Duration::from_secs(1);
 const FORM: &str = "use 'smtp://USER:PASSWORD@HOST:587?from=ADDRESS&to=ADDRESS', in quotes";
 
 /// The settings in a mail URL.
@@ -22,7 +29,7 @@ pub(crate) struct MailSettings {
     to: Vec<Mailbox>,
     credentials: Option<Credentials>,
     port: u16,
-    tls: fn(TlsParameters) -> Tls,
+    tls: Tls,
 }
 
 impl MailSettings {
@@ -31,8 +38,8 @@ impl MailSettings {
         let decode = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
         let credentials = url.password().map(|password| Credentials::new(decode(url.username()), decode(password)));
         let is_implicit_tls = url.scheme() == "smtps" || url.port() == Some(SUBMISSIONS_PORT);
-        let mut tls: fn(TlsParameters) -> Tls = match credentials {
-            _ if is_implicit_tls => Tls::Wrapper,
+        let mut tls = match credentials {
+            _ if is_implicit_tls => Tls::Implicit,
             Some(_) => Tls::Required,
             None => Tls::Opportunistic,
         };
@@ -43,7 +50,7 @@ impl MailSettings {
             match (key, value) {
                 ("from", _) => from = Some(decode(value).parse::<Mailbox>().map_err(invalid)?),
                 ("to", _) => to.extend(decode(value).parse::<Mailboxes>().map_err(invalid)?),
-                ("tls", "none") if !is_implicit_tls => tls = |_| Tls::None,
+                ("tls", "none") if !is_implicit_tls => tls = Tls::None,
                 _ => return Err(format!("the URL has a parameter other than from, to and tls=none: {FORM}")),
             }
         }
@@ -62,24 +69,58 @@ impl MailSettings {
         self.to.iter().fold(builder, |builder, to| builder.to(to.clone())).body(text.whole()).map_err(|error| error.to_string())
     }
 
-    fn transport(self, host: &str, ca: Option<&str>) -> Result<AsyncSmtpTransport<Tokio1Executor>, smtp::Error> {
-        let mut tls = TlsParameters::builder(host.to_owned());
-        if let Some(pem) = ca {
-            tls = tls.certificate_store(CertificateStore::None).add_root_certificate(Certificate::from_pem(pem.as_bytes())?);
+    /// Logs in and names the sender and the recipients. Returns those that the server has refused, with its reasons.
+    async fn begin(&self, connection: &mut AsyncSmtpConnection, content: &[u8]) -> Result<Vec<String>, smtp::Error> {
+        if let Some(credentials) = &self.credentials {
+            connection.auth(DEFAULT_MECHANISMS, credentials).await?;
         }
-        let builder = AsyncSmtpTransport::<Tokio1Executor>::builder_dangerous(host).port(self.port).tls((self.tls)(tls.build()?));
-        let builder = builder.hello_name(ClientId::Domain(self.from.email.domain().to_owned()));
-        Ok(self.credentials.into_iter().fold(builder, |builder, credentials| builder.credentials(credentials)).build())
+        let has_unicode = self.to.iter().chain([&self.from]).any(|mailbox| !mailbox.email.to_string().is_ascii());
+        let options = [
+            (has_unicode, Extension::SmtpUtfEight, MailParameter::SmtpUtfEight),
+            (!content.is_ascii(), Extension::EightBitMime, MailParameter::Body(MailBodyParameter::EightBitMime)),
+        ];
+        let options =
+            options.into_iter().filter(|(is_needed, feature, _)| *is_needed && connection.server_info().supports_feature(*feature));
+        let sender = Mail::new(Some(self.from.email.clone()), options.map(|(.., option)| option).collect());
+        connection.command(sender).await?;
+        let mut refused = Vec::new();
+        for Mailbox { email, .. } in &self.to {
+            match connection.command(Rcpt::new(email.clone(), Vec::new())).await {
+                Err(error) if error.status().is_some() => refused.push(format!("{email}: {error}")),
+                accepted => drop(accepted?),
+            }
+        }
+        Ok(refused)
     }
 }
 
-pub(crate) async fn send(channel: &Channel, url: &Url, notification: &Notification) -> Result<(), String> {
+/// Sends a message to the recipients that the server accepts. A test must reach all of them, or none.
+pub(crate) async fn send(channel: &Channel, url: &Url, notification: &Notification, is_test: bool) -> Result<(), DeliveryError> {
     let settings = MailSettings::parse(url)?;
-    let message = settings.message(notification, channel.includes_output)?;
-    let failed = |error: smtp::Error| match error.status() {
-        Some(_) => format!("{} rejected the message: {}", channel.host, shorten(&error.to_string(), 200)),
-        None => connection_error(channel, &error),
+    let content = settings.message(notification, channel.includes_output)?.formatted();
+    let rejected = |what: &str, text: &str| format!("{} rejected {what}: {}", channel.host, reason::without(text, url.password()));
+    let failed = |error: &(dyn std::error::Error + 'static)| match error.downcast_ref::<smtp::Error>().and_then(smtp::Error::status) {
+        Some(_) => rejected("the message", &error.to_string()),
+        None => connection_error(channel, error),
     };
-    let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
-    settings.transport(host, channel.ca.as_deref()).map_err(failed)?.send(message).await.map(drop).map_err(failed)
+    let (host, hello) = (url.host_str().unwrap_or_default(), ClientId::Domain(settings.from.email.domain().to_owned()));
+    let server = Server { host: host.trim_matches(['[', ']']), port: settings.port, tls: settings.tls, ca: channel.ca.as_deref() };
+    let mut connection = server.connect(&hello).await.map_err(|error| failed(&*error))?;
+    let refused = settings.begin(&mut connection, &content).await.map_err(|error| failed(&error))?;
+    let is_sent = refused.is_empty() || !is_test && refused.len() < settings.to.len();
+    if is_sent {
+        connection.command(Data).await.map_err(|error| failed(&error))?;
+        connection.message(&content).await.map_err(|error| failed(&error))?;
+    }
+    // A slow or missing response to QUIT does not make the delivery fail.
+    let _ = tokio::time::timeout(QUIT_TIMEOUT, connection.quit()).await;
+    if refused.is_empty() {
+        return Ok(());
+    }
+    let others = if is_sent { "; the other recipients got the message" } else { "" };
+    let reason = rejected(&format!("{} of {} recipients", refused.len(), settings.to.len()), &refused.join("; ")) + others;
+    Err(DeliveryError { reason, retry_after: None, is_partial: is_sent })
 }
+
+#[cfg(test)]
+mod tests;

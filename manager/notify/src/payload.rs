@@ -96,9 +96,12 @@ fn alert_json(id: NamedId, alert: &Alert, includes_output: bool) -> Value {
 }
 
 /// Telegram and the services that imitate Slack find mentions even in plain text, so an invisible
-/// character follows each `@`.
+/// character follows each `@` that starts a word. One within a word, as in `VOLUME@NODE`, mentions nobody.
 fn without_mentions(text: &str) -> String {
-    text.replace('@', "@\u{2060}")
+    let after = |at: usize| text[..at].ends_with(|it: char| it.is_ascii_alphanumeric());
+    text.char_indices()
+        .flat_map(|(at, character)| [character].into_iter().chain((character == '@' && !after(at)).then_some('\u{2060}')))
+        .collect()
 }
 
 fn escape_markdown(text: &str) -> String {

@@ -9,7 +9,7 @@ use super::*;
 
 const HOSTILE: &str = "<!channel> @everyone [a](http://b) `c`\r\nBcc: d@e.test =?utf-8?q?x?=";
 
-fn notification() -> Notification {
+pub(crate) fn notification() -> Notification {
     let [key, kind, name, summary, next] = [HOSTILE; 5].map(str::to_owned);
     let (details, output) = (vec![HOSTILE.to_owned(), "é".repeat(3_000)], "password".to_owned());
     let problem =
@@ -64,9 +64,9 @@ fn an_invalid_url_is_explained_without_repeating_it() {
 #[test]
 fn hostile_text_stays_text_and_fits() {
     for (url, field, limit, forbidden) in [
-        ("slack+https://a.test", "text", 4_000, &["<", "@e"][..]),
+        ("slack+https://a.test", "text", 4_000, &["<", " @e"][..]),
         ("discord+https://a.test", "content", 2_000, &[" [a]", " `c"]),
-        ("telegram://1:a@2", "text", 4_096, &["@e"]),
+        ("telegram://1:a@2", "text", 4_096, &[" @e"]),
         ("ntfy://a.test/b", "message", 4_096, &[]),
     ] {
         let text = body(url, true)[field].as_str().unwrap().to_owned();
@@ -78,6 +78,48 @@ fn hostile_text_stays_text_and_fits() {
     let settings = mail::MailSettings::parse(&"smtp://a.test?to=a+b@c.test".parse().unwrap()).unwrap();
     let mail = String::from_utf8(settings.message(&notification(), false).unwrap().formatted()).unwrap();
     assert!(mail.contains("To: a+b@c.test\r\n") && !mail.contains("\nBcc") && !mail.contains("=?utf-8?q?x"), "{mail}");
+}
+
+#[test]
+fn a_name_with_an_at_sign_can_be_pasted() {
+    for url in ["slack+https://a.test", "telegram://1:a@2"] {
+        assert!(body(url, false)["text"].as_str().unwrap().contains("d@e.test"), "{url}");
+    }
+}
+
+#[test]
+fn the_reason_of_a_server_is_shown_without_the_secrets_of_the_url() {
+    let url = "https://me:p%40ss@a.test/api/bot12:TOKEN/send?key=QUERYKEY".parse().unwrap();
+    for (body, expected) in [
+        (r#"{"ok":false,"description":"Bad Request: chat not found"}"#, Some("Bad Request: chat not found")),
+        (r#"{"message":"Unknown Webhook","code":10015}"#, Some("Unknown Webhook")),
+        (r#"{"error":"no \u0054OKEN"}"#, Some("no ***")),
+        ("no_service\n", Some("no_service")),
+        ("api:\x1b bot12:TOKEN?key=QUERYKEY for p@ss", Some("api:  ***:***?key=*** for ***")),
+        ("<html>TOKEN", None),
+        ("", None),
+    ] {
+        assert_eq!(reason::of_response(body, &url).as_deref(), expected);
+    }
+}
+
+#[tokio::test]
+async fn a_telegram_group_that_has_become_a_supergroup_gets_the_message() {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let channel =
+        parse_channel(&format!("telegram+http://{}/bot1:a/sendMessage?chat_id=-1", listener.local_addr().unwrap()), false).unwrap();
+    let respond = async |status: u16, body: &str| {
+        let (mut stream, mut request) = (listener.accept().await.unwrap().0, Vec::new());
+        while !request.ends_with(b"}") {
+            assert!(stream.read_buf(&mut request).await.unwrap() > 0);
+        }
+        let response = format!("HTTP/1.1 {status} X\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+        stream.write_all(response.as_bytes()).await.unwrap();
+        serde_json::from_str::<Value>(str::from_utf8(&request).unwrap().lines().last().unwrap()).unwrap()["chat_id"].clone()
+    };
+    let server = async { [respond(400, r#"{"parameters":{"migrate_to_chat_id":-1002}}"#).await, respond(200, "{}").await] };
+    let notification = notification();
+    assert_eq!(tokio::join!(send(&channel, &notification, Timestamp(0)), server), (Ok(()), ["-1".into(), "-1002".into()]));
 }
 
 #[test]

@@ -86,7 +86,7 @@ pub(crate) fn time(at: Timestamp) -> jiff::Timestamp {
 }
 
 /// Replaces the characters that break lines, control terminals or reorder text.
-fn printable(line: &str) -> String {
+pub(crate) fn printable(line: &str) -> String {
     line.replace(|character: char| character.is_control() || matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}'), " ")
 }
 

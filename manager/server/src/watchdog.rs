@@ -26,8 +26,8 @@ pub(crate) async fn run(core: &Core) {
             join_all(deliveries.iter().map(|delivery| cluster_notify::send(&delivery.channel, &delivery.notification, core.clock.wall())));
         for (delivery, result) in deliveries.iter().zip(results.await) {
             match result {
-                Ok(()) => watchdog.delivered(delivery.channel_id),
-                Err(error) => tracing::warn!(reason = error.reason, "failed to deliver a notification"),
+                Err(error) if !error.is_partial => tracing::warn!(reason = error.reason, "failed to deliver a notification"),
+                _ => watchdog.delivered(delivery.channel_id),
             }
         }
     }

@@ -79,11 +79,13 @@ pub struct DeliveryError {
     pub reason: String,
     /// The delay that the server has asked for.
     pub retry_after: Option<Duration>,
+    /// Whether some recipients have received the message, so that it must not be sent again.
+    pub is_partial: bool,
 }
 
 impl From<String> for DeliveryError {
     fn from(reason: String) -> Self {
-        Self { reason, retry_after: None }
+        Self { reason, retry_after: None, is_partial: false }
     }
 }
 

@@ -118,7 +118,7 @@ impl Outbox {
     pub fn finish(&mut self, delivery: &Delivery, result: Result<(), DeliveryError>, now: Timestamp) {
         let (state, is_heartbeat) = (self.0.entry(delivery.channel_id).or_default(), delivery.channel.kind == ChannelKind::Heartbeat);
         let delay = match &result {
-            Ok(()) => {
+            Ok(()) | Err(DeliveryError { is_partial: true, .. }) => {
                 state.receipts.extend(delivery.notification.alerts.iter().map(|(id, alert)| (*id, alert.announcements)));
                 let release = delivery.notification.release.as_ref().and_then(|named| named.content.release());
                 state.last_release = release.map_or(state.last_release, |release| release.decided);

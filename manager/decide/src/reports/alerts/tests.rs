@@ -208,7 +208,8 @@ fn a_silence_postpones_the_message_and_a_muted_service_sends_none() {
 #[test]
 fn a_failing_channel_is_retried_when_it_allows_and_gets_a_digest() {
     let mut cluster = Watched::new();
-    cluster.failure = Some(DeliveryError { reason: "status 429".to_owned(), retry_after: Some(Duration::from_secs(900)) });
+    cluster.failure =
+        Some(DeliveryError { reason: "status 429".to_owned(), retry_after: Some(Duration::from_secs(900)), is_partial: false });
     for number in 1..=8 {
         cluster.deploy(number, &format!("s{number}"), |spec| on_node(spec, 9));
     }
@@ -216,6 +217,15 @@ fn a_failing_channel_is_retried_when_it_allows_and_gets_a_digest() {
     cluster.failure = None;
     assert_eq!(cluster.run(20), ["8 alerts"]);
     assert!(cluster.problems().iter().all(|problem| problem.rule == Rule::ServiceDown));
+}
+
+#[test]
+fn a_message_that_some_recipients_got_is_a_problem_but_is_not_repeated() {
+    let mut cluster = Watched::new();
+    cluster.failure = Some(DeliveryError { is_partial: true, ..DeliveryError::from("bob was refused".to_owned()) });
+    cluster.deploy(1, "web", |spec| on_node(spec, 9));
+    cluster.run(20);
+    assert_eq!((cluster.attempts, cluster.problems().pop().unwrap().rule), (1, Rule::ChannelFailing));
 }
 
 #[test]
