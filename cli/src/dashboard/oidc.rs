@@ -2,9 +2,9 @@
 //! the two steps, so any replica can finish a login.
 
 mod grant;
+mod response;
 
 use std::error::Error;
-use std::fmt::Display;
 use std::time::Duration;
 
 use aws_lc_rs::digest::{SHA256, digest};
@@ -13,17 +13,16 @@ use cluster_client::Failure;
 use cluster_types::AccessLevel;
 use jsonwebtoken::jwk::Jwk;
 use jsonwebtoken::{AlgorithmFamily, DecodingKey, Validation};
-use reqwest::{RequestBuilder, Url};
-use serde::de::DeserializeOwned;
+use reqwest::Url;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 pub(crate) use self::grant::Grant;
+use self::response::{fetch, receive, unusable};
 use super::error::denied;
 use super::login::random_secret;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
-const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
 /// The settings for single sign-on.
 #[derive(Default, Serialize, Deserialize)]
@@ -33,6 +32,12 @@ pub(crate) struct OidcSettings {
     pub(crate) client_secret: String,
     pub(crate) ca: Option<String>,
     pub(crate) grants: Vec<Grant>,
+    /// The claim that lists a person's groups, unless it is `groups`.
+    #[serde(default)]
+    pub(crate) groups_claim: Option<String>,
+    /// The scopes to request beside `openid`, unless they are the usual ones.
+    #[serde(default)]
+    pub(crate) scopes: Vec<String>,
     /// The operator token that creates a token for each login.
     pub(crate) issuing_token: String,
 }
@@ -62,6 +67,17 @@ pub(crate) struct Provider<'a> {
 }
 
 impl OidcSettings {
+    /// Returns the scopes to request. Keycloak also advertises scopes that this client may not request, so `groups`
+    /// is requested only if a role depends on it.
+    fn scope(&self, supported: &[String]) -> String {
+        let needs_groups = self.groups_claim.is_none() && self.grants.iter().any(Grant::is_for_group);
+        match self.scopes.as_slice() {
+            [] if needs_groups && supported.iter().any(|scope| scope == "groups") => "openid email profile groups".to_owned(),
+            [] => "openid email profile".to_owned(),
+            scopes => scopes.iter().filter(|scope| *scope != "openid").fold("openid".to_owned(), |all, scope| all + " " + scope),
+        }
+    }
+
     pub(crate) async fn discover(&self) -> Result<Provider<'_>, Failure> {
         let tls = cluster_trust::client_config(self.ca.as_deref()).await.map_err(unusable)?;
         let builder = reqwest::Client::builder().https_only(true).timeout(TIMEOUT).redirect(reqwest::redirect::Policy::none());
@@ -78,12 +94,11 @@ impl Provider<'_> {
     /// Returns the URL of the provider's login page, and what the page must keep until it returns.
     pub(super) fn start(&self, redirect_uri: &str) -> Result<Value, Failure> {
         let (state, verifier) = (random_secret(), random_secret());
-        let has_groups = self.metadata.scopes_supported.iter().any(|scope| scope == "groups");
         let parameters = [
             ("response_type", "code"),
             ("client_id", &self.settings.client_id),
             ("redirect_uri", redirect_uri),
-            ("scope", if has_groups { "openid email profile groups" } else { "openid email profile" }),
+            ("scope", &self.settings.scope(&self.metadata.scopes_supported)),
             ("state", &state),
             ("nonce", &nonce(&verifier)),
             ("code_challenge", &hash(&verifier)),
@@ -97,33 +112,49 @@ impl Provider<'_> {
     pub(super) async fn finish(&self, redirect_uri: &str, code: &str, verifier: &str) -> Result<(String, AccessLevel), Failure> {
         let Self { settings, http, metadata } = self;
         let fields = [("grant_type", "authorization_code"), ("code", code), ("redirect_uri", redirect_uri), ("code_verifier", verifier)];
-        let body = form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).finish();
-        let [id, secret] =
-            [&settings.client_id, &settings.client_secret].map(|text| String::from_iter(form_urlencoded::byte_serialize(text.as_bytes())));
-        let request =
-            http.post(&metadata.token_endpoint).basic_auth(id, Some(secret)).header("content-type", "application/x-www-form-urlencoded");
-        let tokens: Tokens = fetch(request.body(body)).await?;
+        let tokens = self.exchange(&fields).await?;
         let keys = fetch(http.get(&metadata.jwks_uri)).await?;
-        let verified = verify(&tokens.id_token, &keys, (&metadata.issuer, &settings.client_id), verifier);
+        let verified = verify(&tokens.id_token, (&keys, &settings.client_secret), (&metadata.issuer, &settings.client_id), verifier);
         let mut claims = vec![verified.map_err(|reason| denied(format!("the provider's ID token is not valid: {reason}")))?];
         // Some providers put the address and the groups only here.
         if let Some(endpoint) = &metadata.userinfo_endpoint {
             let more: Value = fetch(http.get(endpoint).bearer_auth(&tokens.access_token)).await?;
             claims.extend((more["sub"] == claims[0]["sub"]).then_some(more));
         }
-        grant::identify(&settings.grants, &claims)
+        grant::identify(&settings.grants, &claims, settings.groups_claim.as_deref().unwrap_or("groups"))
+    }
+
+    /// Requests the tokens. A client is registered for sending its secret either in a header or in the body, and
+    /// the provider's metadata does not say which.
+    async fn exchange(&self, fields: &[(&str, &str)]) -> Result<Tokens, Failure> {
+        let (id, secret) = (self.settings.client_id.as_str(), self.settings.client_secret.as_str());
+        let encode = |text: &str| String::from_iter(form_urlencoded::byte_serialize(text.as_bytes()));
+        let request = |more: &[(&str, &str)]| {
+            let body = form_urlencoded::Serializer::new(String::new()).extend_pairs(fields.iter().chain(more)).finish();
+            self.http.post(&self.metadata.token_endpoint).header("content-type", "application/x-www-form-urlencoded").body(body)
+        };
+        let mut response = receive(request(&[]).basic_auth(encode(id), Some(encode(secret)))).await?;
+        if response.refuses_client() {
+            response = receive(request(&[("client_id", id), ("client_secret", secret)])).await?;
+        }
+        response.parse(&[secret, &encode(secret)])
     }
 }
 
 /// Returns the claims of an ID token that the provider has signed for this client and this login.
-fn verify(token: &str, keys: &Value, (issuer, client_id): (&str, &str), verifier: &str) -> Result<Value, Box<dyn Error + Send + Sync>> {
+fn verify(
+    token: &str,
+    (keys, secret): (&Value, &str),
+    (issuer, client_id): (&str, &str),
+    verifier: &str,
+) -> Result<Value, Box<dyn Error + Send + Sync>> {
     let header = jsonwebtoken::decode_header(token)?;
     let keys = keys["keys"].as_array().into_iter().flatten().filter_map(|key| Jwk::deserialize(key).ok());
     let keys = keys.filter(|key| header.kid.is_none() || key.common.key_id == header.kid);
-    let key = keys
-        .filter_map(|key| DecodingKey::from_jwk(&key).ok())
-        .find(|key| key.family() != AlgorithmFamily::Hmac)
-        .ok_or("its key is unknown")?;
+    let mut published = keys.filter_map(|key| DecodingKey::from_jwk(&key).ok()).filter(|key| key.family() != AlgorithmFamily::Hmac);
+    // Only the client's secret can be the key of an HMAC, because anybody can read the published keys.
+    let is_symmetric = AlgorithmFamily::Hmac.algorithms().contains(&header.alg);
+    let key = if is_symmetric { DecodingKey::from_secret(secret.as_bytes())? } else { published.next().ok_or("its key is unknown")? };
     let mut validation = Validation::new_for_family(key.family());
     validation.set_issuer(&[issuer]);
     validation.set_audience(&[client_id]);
@@ -143,23 +174,6 @@ fn nonce(verifier: &str) -> String {
     hash(&format!("nonce {verifier}"))
 }
 
-async fn fetch<T: DeserializeOwned>(request: RequestBuilder) -> Result<T, Failure> {
-    let failed = |error: reqwest::Error| unusable(cluster_trust::root_cause(&error));
-    let (mut response, mut body) = (request.send().await.and_then(reqwest::Response::error_for_status).map_err(failed)?, Vec::new());
-    while let Some(chunk) = response.chunk().await.map_err(failed)? {
-        body.extend(chunk);
-        if body.len() > MAX_RESPONSE_BYTES {
-            return Err(unusable("its response is larger than 1 MiB"));
-        }
-    }
-    serde_json::from_slice(&body).map_err(unusable)
-}
-
-fn unusable(reason: impl Display) -> Failure {
-    Failure::usage(format!("the identity provider cannot be used: {reason}"))
-        .fix("check its https:// URL, its certificate, and the client ID and secret")
-}
-
 #[cfg(test)]
 mod tests {
     use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair as _};
@@ -175,8 +189,13 @@ mod tests {
             let mut claims = json!({ "iss": "issuer", "aud": "client", "sub": "1", "exp": u32::MAX, "nonce": nonce("verifier") });
             claims[claim] = value;
             let signed = [json!({ "alg": algorithm }), claims].map(|part| encode(part.to_string().as_bytes())).join(".");
-            verify(&format!("{signed}.{}", encode(signer.sign(signed.as_bytes()).as_ref())), &keys, ("issuer", "client"), "verifier")
-                .is_ok()
+            verify(
+                &format!("{signed}.{}", encode(signer.sign(signed.as_bytes()).as_ref())),
+                (&keys, "secret"),
+                ("issuer", "client"),
+                "verifier",
+            )
+            .is_ok()
         };
         let signers = [(&provider, "EdDSA"), (&stranger, "EdDSA"), (&provider, "none"), (&provider, "HS256")];
         assert_eq!(
@@ -188,5 +207,53 @@ mod tests {
         {
             assert!(!is_accepted(&provider, "EdDSA", change.clone()), "{change:?}");
         }
+    }
+
+    #[test]
+    fn an_id_token_may_be_signed_with_the_secret_of_the_client_but_not_with_a_published_key() {
+        let keys = json!({ "keys": [{ "kty": "oct", "k": BASE64_URL_SAFE_NO_PAD.encode("published") }] });
+        let claims = json!({ "iss": "issuer", "aud": "client", "sub": "1", "exp": u32::MAX, "nonce": nonce("verifier") });
+        let is_accepted = |(key, secret): (&str, &str)| {
+            let token =
+                jsonwebtoken::encode(&Default::default(), &claims, &jsonwebtoken::EncodingKey::from_secret(key.as_bytes()).unwrap());
+            verify(&token.unwrap(), (&keys, secret), ("issuer", "client"), "verifier").is_ok()
+        };
+        assert_eq!([("secret", "secret"), ("published", "secret"), ("published", "")].map(is_accepted), [true, false, false]);
+    }
+
+    #[test]
+    fn the_scope_for_groups_is_requested_only_if_a_role_needs_it() {
+        let scope = |grant: &str, scopes: &[&str]| {
+            let (grants, scopes) = (vec![grant.parse().unwrap()], scopes.iter().map(ToString::to_string).collect());
+            OidcSettings { grants, scopes, ..OidcSettings::default() }.scope(&["groups".to_owned()])
+        };
+        assert_eq!(scope("domain:a.test=read", &[]), "openid email profile");
+        assert_eq!(scope("group:ops=read", &[]), "openid email profile groups");
+        assert_eq!(scope("group:ops=read", &["email", "openid", "teams"]), "openid email teams");
+    }
+
+    #[tokio::test]
+    async fn a_secret_that_is_refused_in_the_header_is_sent_in_the_body() {
+        use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let respond = async |status: u16, body: &str| {
+            let (mut stream, mut request) = (listener.accept().await.unwrap().0, Vec::new());
+            while !String::from_utf8_lossy(&request).contains("code=7") {
+                assert!(stream.read_buf(&mut request).await.unwrap() > 0);
+            }
+            let response = format!("HTTP/1.1 {status} X\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+            stream.write_all(response.as_bytes()).await.unwrap();
+            ["authorization: Basic", "client_secret=key"].map(|part| String::from_utf8_lossy(&request).contains(part))
+        };
+        let server =
+            async { [respond(400, r#"{"error":"invalid_client"}"#).await, respond(200, r#"{"id_token":"a","access_token":"b"}"#).await] };
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        let metadata = json!({ "issuer": url, "authorization_endpoint": url, "token_endpoint": url, "jwks_uri": url });
+        let settings = OidcSettings { client_secret: "key".to_owned(), ..OidcSettings::default() };
+        let tls = cluster_trust::client_config(None).await.unwrap();
+        let http = reqwest::Client::builder().no_proxy().tls_backend_preconfigured(tls).build().unwrap();
+        let provider = Provider { settings: &settings, http, metadata: serde_json::from_value(metadata).unwrap() };
+        let (tokens, requests) = tokio::join!(provider.exchange(&[("code", "7")]), server);
+        assert_eq!((tokens.unwrap().id_token.as_str(), requests), ("a", [[true, false], [false, true]]));
     }
 }

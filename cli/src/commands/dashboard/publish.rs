@@ -53,6 +53,12 @@ pub(crate) struct Publish {
     /// Give a role to group:NAME, email:ADDRESS or domain:DOMAIN; can be repeated
     #[arg(long, value_name = "WHO=ROLE", requires = "oidc_issuer")]
     oidc_allow: Vec<Grant>,
+    /// Claim that lists a person's groups, such as roles [default: groups]
+    #[arg(long, value_name = "NAME", requires = "oidc_issuer")]
+    oidc_groups_claim: Option<String>,
+    /// Scope to request; can be repeated [default: email, profile, and groups if a role needs it]
+    #[arg(long, value_name = "NAME", requires = "oidc_issuer")]
+    oidc_scope: Vec<String>,
     /// File with the CA certificate of the provider [default: this host's trust store]
     #[arg(long, value_name = "FILE", requires = "oidc_issuer")]
     oidc_ca_file: Option<PathBuf>,
@@ -109,6 +115,8 @@ impl Publish {
             client_secret: read_text(secret_file)?,
             ca: self.oidc_ca_file.as_deref().map(read_text).transpose()?,
             grants: self.oidc_allow.clone(),
+            groups_claim: self.oidc_groups_claim.clone(),
+            scopes: self.oidc_scope.clone(),
             issuing_token: String::new(),
         };
         settings.discover().await.map_err(|failure| failure.note("Nothing was changed."))?;

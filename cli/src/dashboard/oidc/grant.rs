@@ -39,8 +39,21 @@ impl FromStr for Grant {
     }
 }
 
+impl Grant {
+    pub(super) fn is_for_group(&self) -> bool {
+        matches!(self.0, People::Group(_))
+    }
+}
+
+/// Microsoft Entra has no `email_verified`, but the optional claim `xms_edov`.
 fn verified_email(claims: &Value) -> Option<&str> {
-    claims["email"].as_str().filter(|_| claims["email_verified"] == true || claims["email_verified"] == "true")
+    let verified = claims.get("email_verified").unwrap_or(&claims["xms_edov"]);
+    claims["email"].as_str().filter(|_| *verified == true || matches!(verified.as_str(), Some("true" | "1")))
+}
+
+/// Returns whether a claim lists a group. Some providers send a single group without a list.
+fn has_group(claim: &Value, name: &str) -> bool {
+    claim.as_array().map_or(claim == name, |groups| groups.iter().any(|group| group == name))
 }
 
 /// Returns whether the provider vouches that the person still belongs to `domain`. A personal Google
@@ -64,18 +77,22 @@ fn hosted_domain(claims: &[Value]) -> Option<&str> {
 }
 
 /// Returns the name and the highest role of the person whom these sets of claims describe.
-pub(super) fn identify(grants: &[Grant], claims: &[Value]) -> Result<(String, AccessLevel), Failure> {
+pub(super) fn identify(grants: &[Grant], claims: &[Value], groups_claim: &str) -> Result<(String, AccessLevel), Failure> {
     let email = claims.iter().find_map(verified_email);
     let own_domain = email.and_then(|email| email.rsplit_once('@')).map_or("", |(_, domain)| domain);
     let applies = |grant: &&Grant| match &grant.0 {
-        People::Group(name) => claims.iter().filter_map(|claims| claims["groups"].as_array()).flatten().any(|group| group == name),
+        People::Group(name) => claims.iter().any(|claims| has_group(&claims[groups_claim], name)),
         People::Email(address) => email.is_some_and(|email| email.eq_ignore_ascii_case(address)) && owns_mailbox(claims, own_domain),
         People::Domain(domain) => own_domain.eq_ignore_ascii_case(domain) && is_member(claims, domain),
     };
-    let name = email.or(claims.iter().find_map(|claims| claims["sub"].as_str())).unwrap_or_default();
+    let text = |key: &str| claims.iter().find_map(|claims| claims[key].as_str());
+    let name = email.or_else(|| ["preferred_username", "email", "sub"].into_iter().find_map(text)).unwrap_or_default();
     let role = grants.iter().filter(applies).map(|grant| grant.1).max();
-    let refusal =
-        || denied(format!("{name} has no role in this cluster")).fix("ask an operator to allow your group or your verified address");
+    let refusal = || {
+        let is_unverified = email.is_none() && !grants.iter().all(Grant::is_for_group);
+        let cause = if is_unverified { ", and the provider has sent no verified address" } else { "" };
+        denied(format!("{name} has no role in this cluster{cause}")).fix("ask an operator to allow your group or your verified address")
+    };
     Ok((name.to_owned(), role.ok_or_else(refusal)?))
 }
 
@@ -97,7 +114,7 @@ mod tests {
             ("me@gmail.com", None, Some(AccessLevel::Deploy)),
         ] {
             let claims = json!({ "iss": "https://accounts.google.com", "email": email, "email_verified": true, "hd": hosted });
-            assert_eq!(identify(&grants, &[claims]).ok().map(|(_, role)| role), expected, "{email} in {hosted:?}");
+            assert_eq!(identify(&grants, &[claims], "groups").ok().map(|(_, role)| role), expected, "{email} in {hosted:?}");
         }
     }
 
@@ -111,7 +128,27 @@ mod tests {
             ("x@a.test@evil-a.test", true, "", None),
         ] {
             let claims = json!({ "email": email, "email_verified": is_verified, "groups": [group] });
-            assert_eq!(identify(&grants, &[claims]).ok().map(|(_, role)| role), expected, "{email}");
+            assert_eq!(identify(&grants, &[claims], "groups").ok().map(|(_, role)| role), expected, "{email}");
+        }
+    }
+
+    #[test]
+    fn the_claims_of_entra_and_auth0_give_a_role_and_a_readable_name() {
+        let grants = ["domain:a.test=read", "group:ops=operator"].map(|text| text.parse().unwrap());
+        let identify = |more: Value| {
+            let mut claims = json!({ "sub": "x7Qz", "email": "ann@a.test", "groups": ["ops"] });
+            claims.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+            identify(&grants, &[claims], "https://a.test/teams").map_err(|failure| failure.what.clone())
+        };
+        assert_eq!(identify(json!({ "xms_edov": true })), Ok(("ann@a.test".to_owned(), AccessLevel::Read)));
+        for teams in [json!(["dev", "ops"]), json!("ops")] {
+            assert_eq!(identify(json!({ "https://a.test/teams": teams })), Ok(("ann@a.test".to_owned(), AccessLevel::Operator)));
+        }
+        for claims in [json!({}), json!({ "xms_edov": false }), json!({ "xms_edov": true, "email_verified": false })] {
+            assert_eq!(
+                identify(claims).unwrap_err(),
+                "ann@a.test has no role in this cluster, and the provider has sent no verified address"
+            );
         }
     }
 }
