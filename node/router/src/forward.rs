@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use crate::error_response::ErrorResponse;
 use crate::head::RequestHead;
-use crate::pool::{ConnectionPool, LoginKey, Logins, SendError, UpstreamConnection};
+use crate::pool::{ConnectionPool, LoginKey, Logins, SendError, Transport, UpstreamConnection};
 use crate::replica::InFlightRequest;
 use crate::response_body::{ResponseBody, UpstreamExchange};
 use crate::router::Router;
@@ -158,11 +158,13 @@ impl Forwarder<'_> {
         self.router.limits.hold + drain_timeout(&self.entry.service.routes.list).min(self.router.limits.hold)
     }
 
-    fn protocol(&self) -> AppProtocol {
+    fn protocol(&self) -> Transport {
         match self.entry.way.route.protocol {
-            AppProtocol::Http if self.head.is_grpc() => AppProtocol::H2c,
-            AppProtocol::H2c if self.head.upgrades() => AppProtocol::Http,
-            said => said,
+            AppProtocol::Http if self.head.is_grpc() => Transport::Http2,
+            AppProtocol::H2c if !self.head.upgrades() => Transport::Http2,
+            AppProtocol::Http | AppProtocol::H2c => Transport::Http1,
+            AppProtocol::Https if self.head.is_grpc() => Transport::Http2WithTls,
+            AppProtocol::Https => Transport::Http1WithTls,
         }
     }
 

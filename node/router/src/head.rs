@@ -49,7 +49,7 @@ pub(crate) struct RequestHead {
 }
 
 impl RequestHead {
-    pub(crate) fn parse(mut parts: Parts, has_body: bool, peer: &Peer, routing: &RoutingConfig) -> Result<Self, ErrorResponse> {
+    pub(crate) fn parse(mut parts: Parts, peer: &Peer, routing: &RoutingConfig) -> Result<Self, ErrorResponse> {
         let (named, rounds) = (authority(&parts)?, next_hop_count(&parts.headers)?);
         let host = normalize_host(&named).ok_or(ErrorResponse::bad_request("invalid Host header"))?;
         let mut codings = parts.headers.get_all(header::TRANSFER_ENCODING).iter();
@@ -65,7 +65,7 @@ impl RequestHead {
         let raw_target = (target != normalized).then_some(target);
         parts.uri = normalized.into();
         let is_trusted = !routing.proxy_protocol && routing.trusts(peer.address);
-        let may_upgrade = parts.version == Version::HTTP_11 && !has_body;
+        let may_upgrade = parts.version == Version::HTTP_11;
         sanitize_headers(&mut parts.headers, is_trusted, may_upgrade);
         parts.headers.reserve(ADDED_HEADER_COUNT);
         parts.headers.insert(&X_FORWARDED_HOST, named.clone());
@@ -109,10 +109,10 @@ impl RequestHead {
         self.parts.headers.insert("x-forwarded-server", server.clone());
     }
 
-    pub(crate) fn http2_request<B>(&self, body: B) -> Request<B> {
+    pub(crate) fn http2_request<B>(&self, scheme: Scheme, body: B) -> Request<B> {
         let mut parts = self.parts.clone();
         let authority = parts.headers.remove(header::HOST).and_then(|host| Authority::try_from(host.as_bytes()).ok());
-        let uri = Uri::builder().scheme("http").authority(authority.unwrap_or(Authority::from_static("localhost")));
+        let uri = Uri::builder().scheme(scheme.word()).authority(authority.unwrap_or(Authority::from_static("localhost")));
         (parts.uri, parts.version) = (uri.path_and_query(self.upstream_target()).build().unwrap_or_default(), Version::HTTP_2);
         Request::from_parts(parts, body)
     }

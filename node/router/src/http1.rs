@@ -11,7 +11,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::BytesMut;
-use http::{Method, Response};
+use http::{Method, Response, StatusCode};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 use tokio::sync::oneshot;
 use tokio_util::io::poll_read_buf;
@@ -63,8 +63,13 @@ impl Connection {
         (self.decoder, self.has_sent_request) = (ResponseDecoder::new(head.parts.method == Method::HEAD), false);
         let mut writer = Some(RequestWriter::new(&head.parts, head.upstream_target(), body));
         let response = poll_fn(|context| self.poll_response(&mut writer, context)).await.map_err(|_| SendError::Interrupted)?;
-        if let Some(writer) = writer {
-            self.upload_in_background(writer);
+        match writer {
+            // The new protocol begins after the body.
+            Some(mut writer) if response.status() == StatusCode::SWITCHING_PROTOCOLS => {
+                poll_fn(|context| writer.poll(&mut self.stream, context)).await.map_err(|_| SendError::Interrupted)?;
+            }
+            Some(writer) => self.upload_in_background(writer),
+            None => {}
         }
         Ok(response)
     }

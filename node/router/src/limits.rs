@@ -5,10 +5,11 @@ use std::time::Duration;
 /// The router's timeouts and limits.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Limits {
-    /// The timeout for a handshake, for a request's headers, and for every [`Self::pace`] bytes of
-    /// its body.
+    /// The timeout for a handshake, and for a request's headers.
     pub(crate) head: Duration,
-    /// The number of body bytes that a client must send within each [`Self::head`] period.
+    /// The timeout for every [`Self::pace`] bytes of a request's body. Uploads from a pipe or a mobile network pause.
+    pub(crate) body: Duration,
+    /// The number of body bytes that a client must send within each [`Self::body`] period.
     pub(crate) pace: usize,
     /// The timeout of an idle connection. It is longer than the idle timeouts of load balancers in
     /// front of the router.
@@ -30,7 +31,7 @@ pub(crate) struct Limits {
 
 impl Default for Limits {
     fn default() -> Self {
-        let [head, idle, stall, answer, hold] = [10, 620, 120, 60, 30].map(Duration::from_secs);
-        Self { head, pace: 2_400, idle, stall, answer, hold, held: 1_000, connections: 100_000, per_address: 10_000 }
+        let [head, body, idle, stall, answer, hold] = [10, 60, 620, 120, 60, 30].map(Duration::from_secs);
+        Self { head, body, pace: 14_400, idle, stall, answer, hold, held: 1_000, connections: 100_000, per_address: 10_000 }
     }
 }

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::task::{Wake, Waker};
 use std::time::{Duration, Instant};
 
-use cluster_types::route::AppProtocol;
+use cluster_types::Scheme;
 use parking_lot::Mutex;
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
@@ -39,10 +39,20 @@ const CLOSE_OBSERVATION_TTL: Duration = Duration::from_secs(10);
 /// The number of bytes buffered for a slow peer in each direction.
 pub(crate) const STREAM_BUFFER_BYTES: u32 = 256 << 10;
 
+/// How the router talks to a replica.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Transport {
+    Http1,
+    Http2,
+    Http1WithTls,
+    /// TLS with HTTP/2, or with HTTP/1.1 if the replica does not choose HTTP/2.
+    Http2WithTls,
+}
+
 /// The pool of idle connections to one port of one replica.
 pub(crate) struct ConnectionPool {
     pub(crate) address: SocketAddrV4,
-    pub(crate) protocol: AppProtocol,
+    pub(crate) protocol: Transport,
     cords: Arc<AbortableConnections>,
     free: Mutex<IdleConnections>,
     history: Mutex<PortHistory>,
@@ -77,7 +87,7 @@ impl Wake for CloseSignal {
 }
 
 impl ConnectionPool {
-    pub(crate) fn new(address: SocketAddrV4, protocol: AppProtocol, cords: Arc<AbortableConnections>) -> Arc<Self> {
+    pub(crate) fn new(address: SocketAddrV4, protocol: Transport, cords: Arc<AbortableConnections>) -> Arc<Self> {
         let signal = Arc::new(CloseSignal(Notify::new()));
         let on_close = Arc::clone(&signal).into();
         let pool = Arc::new(Self { address, protocol, cords, free: Mutex::default(), history: Mutex::default(), on_close });
@@ -135,12 +145,16 @@ impl ConnectionPool {
         stream.set_nodelay(true)?;
         let stream = self.cords.register(stream)?;
         match self.protocol {
-            AppProtocol::Http => Ok(UpstreamConnection::Http1(http1::Connection::new(stream))),
-            AppProtocol::Https => {
-                let stream = tokio::time::timeout(4 * CONNECT_TIMEOUT, tls::connect(stream, host)).await??;
-                Ok(UpstreamConnection::Http1(http1::Connection::new(stream)))
+            Transport::Http1 => Ok(UpstreamConnection::Http1(http1::Connection::new(stream))),
+            Transport::Http2 => UpstreamConnection::http2(stream, Scheme::Http, self.on_close.clone()).await,
+            Transport::Http1WithTls | Transport::Http2WithTls => {
+                let handshake = tls::connect(stream, host, self.protocol == Transport::Http2WithTls);
+                let stream = tokio::time::timeout(4 * CONNECT_TIMEOUT, handshake).await??;
+                match stream.get_ref().1.alpn_protocol() {
+                    Some(b"h2") => UpstreamConnection::http2(stream, Scheme::Https, self.on_close.clone()).await,
+                    _ => Ok(UpstreamConnection::Http1(http1::Connection::new(stream))),
+                }
             }
-            AppProtocol::H2c => UpstreamConnection::http2(stream, self.on_close.clone()).await,
         }
     }
 

@@ -8,14 +8,13 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering}
 use std::time::{Duration, Instant};
 
 use aws_lc_rs::digest::{SHA256, digest};
-use cluster_types::route::AppProtocol;
 use cluster_types::{EndpointView, NodeId, ServiceId};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{sleep, sleep_until};
 
 use crate::balance::{ReplicaLoad, decayed_latency, update_latency};
-use crate::pool::{self, AbortableConnections, ConnectionPool};
+use crate::pool::{self, AbortableConnections, ConnectionPool, Transport};
 use crate::refusal::{PortHistory, Refusal};
 
 /// A replica is ejected after this many consecutive failures. The next two constants are the
@@ -173,7 +172,7 @@ impl Replica {
         })
     }
 
-    pub(crate) fn pool(&self, port: u16, protocol: AppProtocol) -> Arc<ConnectionPool> {
+    pub(crate) fn pool(&self, port: u16, protocol: Transport) -> Arc<ConnectionPool> {
         let mut pools = self.pools.lock();
         pools.iter().find(|pool| (pool.address.port(), pool.protocol) == (port, protocol)).cloned().unwrap_or_else(|| {
             let pool = self.new_pool(port, protocol);
@@ -183,7 +182,7 @@ impl Replica {
     }
 
     /// Returns an empty pool that no other request can find.
-    pub(crate) fn new_pool(&self, port: u16, protocol: AppProtocol) -> Arc<ConnectionPool> {
+    pub(crate) fn new_pool(&self, port: u16, protocol: Transport) -> Arc<ConnectionPool> {
         ConnectionPool::new(SocketAddrV4::new(self.view.address, port), protocol, Arc::clone(&self.cords))
     }
 

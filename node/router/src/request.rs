@@ -2,13 +2,13 @@
 //! its route's middleware to a replica, and the response passes back through the same middleware in
 //! reverse order.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cluster_types::Scheme;
 use cluster_types::certificate::{CHALLENGE_PATH, SELF_CHECK_TOKEN};
 use cluster_types::route::ServiceUrl;
 use http::{Request, Response, StatusCode, header};
-use http_body::Body as _;
 use hyper::body::Incoming;
 use hyper::upgrade::OnUpgrade;
 
@@ -29,6 +29,8 @@ use crate::upload::Upload;
 
 /// The cookie that keeps a client on the same side of a canary split.
 const CANARY_COOKIE: &str = "cluster-canary";
+/// The most routes of one service and host name that keep a client on the same replica.
+const MAX_STICKY_COOKIES: usize = 16;
 
 /// A request with its matched route.
 pub(crate) struct RequestContext<'a> {
@@ -82,7 +84,7 @@ impl<'a> RequestContext<'a> {
     /// request itself.
     fn begin(router: &'a Router, peer: &'a Peer, request: Request<Incoming>) -> Result<Self, Box<Response<ResponseBody>>> {
         let ((parts, body), table) = (request.into_parts(), router.table.load());
-        let mut head = RequestHead::parse(parts, !body.is_end_stream(), peer, &table.all.routing).map_err(ErrorResponse::response)?;
+        let mut head = RequestHead::parse(parts, peer, &table.all.routing).map_err(ErrorResponse::response)?;
         if let Some(proof) = acme_challenge_response(&table, &head) {
             return Err(ResponseBody::text(StatusCode::OK, proof).into());
         }
@@ -151,11 +153,13 @@ impl<'a> RequestContext<'a> {
         };
         let mut response = pass.forward().await.unwrap_or_else(ErrorResponse::response);
         let moved = route.sticky.as_ref().zip(tries.last.as_ref()).filter(|(_, replica)| sticky != Some(&replica.mark));
-        let cookies = [
-            moved.map(|(name, replica)| format!("{name}={}; Path={}", replica.mark, route.path)),
-            lot.filter(|_| drawn.is_none()).map(|lot| format!("{CANARY_COOKIE}={lot}; Path=/")),
-        ];
-        for cookie in cookies.into_iter().flatten() {
+        let cookies = moved.into_iter().flat_map(|(name, replica)| {
+            // One cookie with the path `/` would replace that of another service with the same host name.
+            let related = entry.service.routes.list.iter().filter(|other| (&other.host, &other.sticky) == (&route.host, &route.sticky));
+            let paths = BTreeSet::from_iter(related.take(MAX_STICKY_COOKIES).chain([route]).map(|other| &other.path));
+            paths.into_iter().map(move |path| format!("{name}={}; Path={path}", replica.mark))
+        });
+        for cookie in cookies.chain(lot.filter(|_| drawn.is_none()).map(|lot| format!("{CANARY_COOKIE}={lot}; Path=/"))) {
             let secure = if head.scheme == Scheme::Https { "; Secure" } else { "" };
             response.headers_mut().append(header::SET_COOKIE, header_value(&format!("{cookie}; HttpOnly; SameSite=Lax{secure}")));
         }

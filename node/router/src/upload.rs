@@ -62,7 +62,7 @@ impl Upload {
     /// Wraps a request body. gRPC streams have no minimum rate, because they may be idle
     /// indefinitely.
     pub(crate) fn new(body: Incoming, limits: &Limits, head: &RequestHead) -> Self {
-        let limits = (limits.head, limits.pace);
+        let limits = (limits.body, limits.pace);
         let (length, pace) = (body.size_hint().exact(), (!head.is_grpc()).then_some(MinimumRate { limits, due: limits, waiting: None }));
         let source = |body| UploadState {
             body,

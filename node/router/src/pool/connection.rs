@@ -4,6 +4,7 @@ use std::error::Error as _;
 use std::io;
 use std::task::{Context, Poll, Waker};
 
+use cluster_types::Scheme;
 use http::{Response, Version};
 use http_body::{Body as _, SizeHint};
 use hyper::body::Incoming;
@@ -24,6 +25,7 @@ pub(crate) enum UpstreamConnection {
 
 pub(crate) struct Http2Connection {
     sender: http2::SendRequest<AttemptBody>,
+    scheme: Scheme,
     body: Option<Incoming>,
 }
 
@@ -37,7 +39,7 @@ pub(crate) enum SendError {
 
 impl UpstreamConnection {
     /// Starts HTTP/2 on a stream. `on_close` is woken when the connection ends.
-    pub(super) async fn http2(stream: impl ReplicaStream + 'static, on_close: Waker) -> io::Result<Self> {
+    pub(super) async fn http2(stream: impl ReplicaStream + 'static, scheme: Scheme, on_close: Waker) -> io::Result<Self> {
         let handshake =
             http2::Builder::new(TokioExecutor::new()).initial_stream_window_size(STREAM_BUFFER_BYTES).handshake(TokioIo::new(stream));
         let (sender, driver) = handshake.await.map_err(io::Error::other)?;
@@ -46,7 +48,7 @@ impl UpstreamConnection {
             let _ = driver.await;
             on_close.wake();
         });
-        Ok(Self::Http2(Box::new(Http2Connection { sender, body: None })))
+        Ok(Self::Http2(Box::new(Http2Connection { sender, scheme, body: None })))
     }
 
     /// Sends a request and returns the head of the response. The body is read from the connection.
@@ -99,7 +101,7 @@ impl UpstreamConnection {
 
 impl Http2Connection {
     async fn send(&mut self, head: &RequestHead, body: AttemptBody) -> Result<Response<()>, SendError> {
-        match self.sender.try_send_request(head.http2_request(body)).await {
+        match self.sender.try_send_request(head.http2_request(self.scheme, body)).await {
             Ok(response) => Ok(response.map(|body| self.body = Some(body))),
             Err(error) if error.message().is_some() || was_not_processed(error.error()) => Err(SendError::NotProcessed),
             Err(_) => Err(SendError::Interrupted),

@@ -8,11 +8,10 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use cluster_types::ServiceId;
-use cluster_types::route::AppProtocol;
 use http::{HeaderMap, header};
 use parking_lot::Mutex;
 
-use super::ConnectionPool;
+use super::{ConnectionPool, Transport};
 use crate::replica::Replica;
 
 /// The authentication schemes that give a connection an identity.
@@ -27,7 +26,7 @@ pub(crate) struct LoginKey {
     pub(crate) client: IpAddr,
     pub(crate) service: ServiceId,
     pub(crate) port: u16,
-    pub(crate) protocol: AppProtocol,
+    pub(crate) protocol: Transport,
 }
 
 /// A replica, and the connections on which a client has logged in to it.

@@ -12,10 +12,13 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-pub(crate) async fn connect<S: AsyncRead + AsyncWrite + Unpin>(stream: S, host: &str) -> io::Result<TlsStream<S>> {
+pub(crate) async fn connect<S: AsyncRead + AsyncWrite + Unpin>(stream: S, host: &str, offers_http2: bool) -> io::Result<TlsStream<S>> {
     let builder =
         ClientConfig::builder_with_provider(default_provider().into()).with_safe_default_protocol_versions().map_err(io::Error::other)?;
-    let config = builder.dangerous().with_custom_certificate_verifier(Arc::new(AcceptAnyCertificate)).with_no_client_auth();
+    let mut config = builder.dangerous().with_custom_certificate_verifier(Arc::new(AcceptAnyCertificate)).with_no_client_auth();
+    if offers_http2 {
+        config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+    }
     let name = ServerName::try_from(host.to_owned()).unwrap_or(std::net::Ipv4Addr::LOCALHOST.into());
     TlsConnector::from(Arc::new(config)).connect(name, stream).await
 }

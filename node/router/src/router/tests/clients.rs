@@ -8,7 +8,7 @@ use crate::control_socket::CertificateBundle;
 
 #[tokio::test]
 async fn a_slow_client_times_out_and_an_idle_one_does_not() {
-    let bed = TestRouter::with(Limits { head: 5 * MOMENT, ..Limits::default() }).await;
+    let bed = TestRouter::with(Limits { head: 5 * MOMENT, body: 5 * MOMENT, ..Limits::default() }).await;
     bed.echo(1).await;
     bed.serve("web", &["http://a"], &[1]);
     let mut resting = bed.client(GET).await;
@@ -195,4 +195,15 @@ async fn a_truncated_http_2_body_is_never_forwarded_as_complete() {
     assert_eq!(client.chunk().await.unwrap(), b"half");
     body.send_reset(h2::Reason::NO_ERROR);
     assert_eq!(client.chunk().await, None);
+}
+
+#[tokio::test]
+async fn an_upload_may_pause_for_longer_than_its_headers() {
+    let bed = TestRouter::with(Limits { head: 5 * MOMENT, ..Limits::default() }).await;
+    bed.echo(1).await;
+    bed.serve("web", &["http://a"], &[1]);
+    let mut client = bed.client("POST / HTTP/1.1\nHost: a\nContent-Length: 4\n\nbo").await;
+    sleep(15 * MOMENT).await;
+    client.send("dy").await;
+    assert!(client.receive().await.ends_with("\n\nbody"));
 }

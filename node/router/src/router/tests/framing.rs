@@ -153,3 +153,20 @@ async fn a_connection_is_tunneled_only_after_the_replica_accepts_the_upgrade() {
     assert_eq!(status(&client.receive().await), 101);
     assert_eq!([replica.line().await.unwrap(), client.line().await.unwrap()], ["early\n", "back\n"]);
 }
+
+#[tokio::test]
+async fn a_request_with_a_body_switches_protocols_after_that_body() {
+    let bed = TestRouter::new().await;
+    let listener = bed.scripted_replica("").await;
+    for (at_once, later) in [("body", ""), ("bo", "dy")] {
+        let mut client =
+            bed.client(&format!("POST / HTTP/1.1\nHost: a\nConnection: upgrade\nUpgrade: tcp\nContent-Length: 4\n\n{at_once}")).await;
+        let mut replica = RawConnection::accept(&listener).await;
+        assert_eq!(header(&replica.head().await.unwrap(), "upgrade"), Some("tcp"));
+        replica.send("HTTP/1.1 101 X\nconnection: upgrade\nupgrade: tcp\n\nback\n").await;
+        sleep(MOMENT).await;
+        client.send(&format!("{later} and more\n")).await;
+        assert_eq!(status(&client.receive().await), 101);
+        assert_eq!([replica.line().await.unwrap(), client.line().await.unwrap()], ["body and more\n", "back\n"]);
+    }
+}

@@ -190,3 +190,35 @@ async fn a_response_that_is_shorter_than_announced_is_logged_as_an_error() {
     until(|| !lines().is_empty()).await;
     assert!(lines()[0].text.contains(r#""status":502"#), "{}", lines()[0].text);
 }
+
+#[tokio::test]
+async fn the_sticky_routes_of_a_service_and_host_name_share_a_replica() {
+    let bed = TestRouter::new().await;
+    bed.echo(1).await;
+    bed.serve("web", &["http://a/api,sticky", "http://a/socket,sticky", "http://a/files", "http://b/other,sticky"], &[1]);
+    let response = bed.get("a/api", "").await;
+    let cookies = Vec::from_iter(response.lines().filter_map(|line| line.strip_prefix("set-cookie: ")?.split_once("; Path=")));
+    assert_eq!(Vec::from_iter(cookies.iter().map(|(_, rest)| rest.split(';').next().unwrap())), ["/api", "/socket"]);
+    assert_eq!(cookies[0].0, cookies[1].0);
+}
+
+#[tokio::test]
+async fn grpc_reaches_a_replica_with_tls_over_http2() {
+    let bed = TestRouter::new().await;
+    let listener = bed.scripted_replica("protocol=https").await;
+    let made = rcgen::generate_simple_self_signed(["other".to_owned()]).unwrap();
+    let config = rustls::ServerConfig::builder().with_no_client_auth().with_single_cert(vec![made.cert.into()], made.signing_key.into());
+    let mut config = config.unwrap();
+    config.alpn_protocols = vec![b"h2".to_vec()];
+    let (mut client, driver) = h2::client::handshake(TcpStream::connect(bed.plain).await.unwrap()).await.unwrap();
+    tokio::spawn(driver);
+    let request = http::Request::post("http://a/shop.Cart/Add").header("content-type", "application/grpc").body(()).unwrap();
+    let (response, _) = client.send_request(request, true).unwrap();
+    let stream = tokio_rustls::TlsAcceptor::from(Arc::new(config)).accept(RawConnection::accept(&listener).await.0).await.unwrap();
+    let mut replica = h2::server::handshake(stream).await.unwrap();
+    let (request, mut responder) = replica.accept().await.unwrap().unwrap();
+    assert_eq!(request.uri(), "https://a/shop.Cart/Add");
+    responder.send_response(http::Response::builder().header("grpc-status", "0").body(()).unwrap(), true).unwrap();
+    tokio::spawn(async move { replica.accept().await.is_none() });
+    assert_eq!(response.await.unwrap().headers()["grpc-status"], "0");
+}
