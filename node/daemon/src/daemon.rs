@@ -158,25 +158,28 @@ async fn resume(host: Host, containers: &Containers) -> Result<Arc<Membership>, 
     let publisher = registry.clone();
     let membership = Arc::new(Membership::resume(host, move || publisher.iter().for_each(NodeRegistry::publish_local_images)).await?);
     if let Some((registry, network)) = registry.zip(containers.network.clone()) {
-        registry.start(network);
-        cluster_async::spawn(update_registry(Arc::clone(&membership), registry));
+        cluster_async::spawn(run_registry(Arc::clone(&membership), registry, network));
     }
     Ok(membership)
 }
 
-/// Gives the registry the node's credentials and addresses whenever the membership changes.
-async fn update_registry(membership: Arc<Membership>, registry: Arc<NodeRegistry>) {
+/// Starts the registry with the node's credentials and addresses, and updates them whenever the membership changes.
+async fn run_registry(membership: Arc<Membership>, registry: Arc<NodeRegistry>, network: cluster_network::HostNetwork) {
     let mut changes = membership.changes();
-    changes.mark_changed();
+    set_node(&membership, &registry).await;
+    registry.start(network);
     while changes.changed().await.is_ok() {
-        let node = membership.node().await;
-        registry.set_node(node.map(|node| LocalNode {
-            credentials: node.credentials,
-            address: node.advertise.ip(),
-            managers: node.managers,
-            agent: node.agent,
-        }));
+        set_node(&membership, &registry).await;
     }
+}
+
+async fn set_node(membership: &Membership, registry: &NodeRegistry) {
+    registry.set_node(membership.node().await.map(|node| LocalNode {
+        credentials: node.credentials,
+        address: node.advertise.ip(),
+        managers: node.managers,
+        agent: node.agent,
+    }));
 }
 
 /// Starts the metrics endpoint, if an address is configured for it.

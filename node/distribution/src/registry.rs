@@ -42,6 +42,8 @@ impl NodeRegistry {
     /// Fails if the blob store cannot be opened.
     pub fn open(directory: std::path::PathBuf, images: ImageStore) -> Result<Self, DaemonError> {
         let blob_store = Arc::new(BlobStore::open(directory).map_err(DaemonError::host("failed to open the registry"))?);
+        // The agent starts before the registry, and may get a task at once.
+        images.await_cluster_registry(true);
         images.set_layer_sink(layer_sink(Arc::clone(&blob_store)));
         let link = Arc::new(ManagerConnections::default());
         images.set_logins(pull_through::login_provider(Arc::clone(&link)));
@@ -66,7 +68,7 @@ impl NodeRegistry {
         self.link.set(node);
     }
 
-    /// Starts the listeners and the garbage collector, which run until the daemon exits.
+    /// Starts the listeners and the garbage collector, which run until the daemon exits. The node must be set first.
     pub fn start(self: &Arc<Self>, network: cluster_network::HostNetwork) {
         cluster_async::spawn(listeners::serve_overlay(Arc::clone(self), network));
         cluster_async::spawn(listeners::serve_loopback(Arc::clone(self)));

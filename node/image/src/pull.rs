@@ -21,6 +21,7 @@ mod trust;
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use bytes::Bytes;
 use cluster_oci::Digest;
@@ -52,6 +53,8 @@ const MAX_CONCURRENT_DOWNLOADS: usize = 3;
 /// The estimated disk space per downloaded byte: the compressed layer, plus typically three times
 /// its size when unpacked.
 const DISK_SPACE_FACTOR: u64 = 4;
+/// How long a pull waits for this host's instance of the cluster registry while the daemon starts.
+const REGISTRY_START_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A user name and password.
 pub type Credentials = (String, String);
@@ -176,6 +179,8 @@ async fn fetch_cluster_first(
     credentials: Option<Credentials>,
     report: ProgressCallback,
 ) -> PullResult {
+    let mut awaits_registry = inner.awaits_registry.subscribe();
+    drop(tokio::time::timeout(REGISTRY_START_TIMEOUT, awaits_registry.wait_for(|is_awaited| !is_awaited)).await);
     let from = |registry| fetch(inner, image, registry, Arc::clone(&report));
     let external = sources::try_in_order(inner, image, credentials, Purpose::Transfer, from);
     let Some(near) = inner.own_registry.get().cloned() else {

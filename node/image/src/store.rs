@@ -95,6 +95,8 @@ pub(crate) struct Inner {
     pub(crate) logins: OnceLock<LoginProvider>,
     /// The address of the cluster registry on this host.
     pub(crate) own_registry: OnceLock<String>,
+    /// Whether this host's instance of the cluster registry is about to start.
+    pub(crate) awaits_registry: tokio::sync::watch::Sender<bool>,
     /// Held while layers are unpacked or deleted, so that these operations never see each other's
     /// partial state.
     building: Mutex<()>,
@@ -153,6 +155,7 @@ impl ImageStore {
             layer_sink: OnceLock::new(),
             logins: OnceLock::new(),
             own_registry: OnceLock::new(),
+            awaits_registry: tokio::sync::watch::Sender::new(false),
             building,
             saving,
             fresh,

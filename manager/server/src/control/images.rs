@@ -38,7 +38,12 @@ impl Images for ControlService {
         let (view, freshness) = self.core.read().await;
         check_readable(&view, &repository)?;
         let find = if vouched { images::find_verified } else { images::find };
+        let is_pinned = !digest.is_empty();
         let manifest = find(&view, &repository, &tag_or_digest(tag, digest)?).map(Into::into);
+        // A manager that has just restarted may not know the image yet, but another one may.
+        if manifest.is_none() && is_pinned && matches!(freshness, crate::core::Freshness::Stale) {
+            return Err(ApiError::unavailable("this manager does not know the image, and has no leader to ask").into());
+        }
         Ok(response_with_freshness((pb::FindImageResponse { manifest }, freshness)))
     }
 

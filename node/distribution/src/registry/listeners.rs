@@ -24,15 +24,25 @@ use super::{NodeRegistry, clock, now};
 
 /// The delay before retrying to bind a port.
 const RETRY_DELAY: Duration = Duration::from_secs(10);
+/// How long pulls wait for the loopback port, which another program may hold.
+const BIND_TIMEOUT: Duration = Duration::from_secs(1);
 const ADDRESS_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Serves clients on this host.
 pub(super) async fn serve_loopback(registry: Arc<NodeRegistry>) {
     let routes = registry.routes(true);
-    let listener = listen(Ipv4Addr::LOCALHOST.into()).await;
+    let mut listening = std::pin::pin!(listen(Ipv4Addr::LOCALHOST.into()));
+    let listener = match tokio::time::timeout(BIND_TIMEOUT, &mut listening).await {
+        Ok(listener) => listener,
+        Err(_) => {
+            registry.images.await_cluster_registry(false);
+            listening.await
+        }
+    };
     // Point the image store at this port only after binding it. Otherwise the store could pull
     // images from another program that is listening there.
     registry.images.set_cluster_registry(format!("{}:{REGISTRY_PORT}", Ipv4Addr::LOCALHOST));
+    registry.images.await_cluster_registry(false);
     listener::serve(listener, move |stream| std::future::ready(Ok((stream, routes.clone())))).await;
 }
 

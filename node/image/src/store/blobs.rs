@@ -57,6 +57,12 @@ impl ImageStore {
         let _ = self.inner.own_registry.set(address);
     }
 
+    /// Sets whether pulls wait for the cluster registry to start. Without it, they would look for the cluster's images
+    /// in external registries.
+    pub fn await_cluster_registry(&self, is_awaited: bool) {
+        self.inner.awaits_registry.send_replace(is_awaited);
+    }
+
     /// Sets the callback that receives layer blobs. Only the first call has an effect.
     pub fn set_layer_sink(&self, layer_sink: LayerSink) {
         let _ = self.inner.layer_sink.set(layer_sink);
