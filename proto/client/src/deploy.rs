@@ -252,7 +252,8 @@ impl Deployment<'_> {
         Ok(())
     }
 
-    /// Sets the number of replicas of a service, even if it was scaled manually before.
+    /// Sets the number of replicas of a service, even if it was scaled manually before. A deploy does that itself,
+    /// unless the managers are too old.
     pub async fn scale(&self, name: &str, replicas: u64, message: &str) -> Result<(), Failure> {
         if self.client.one::<ServiceView>(name).await?.spec().mode.tasks() == Some(replicas) {
             return Ok(());

@@ -1,7 +1,7 @@
 //! Diagnoses tasks that are waiting for another service, a volume or a node.
 
 use cluster_types::wording::excluded_nodes;
-use cluster_types::{Cause, NodeState, Task, TaskState};
+use cluster_types::{Cause, NodeLossPolicy, NodeState, Task, TaskState};
 
 use crate::dependencies::awaited;
 use crate::replicas::Replica;
@@ -57,9 +57,14 @@ pub(crate) fn on_unavailable_node(replica: &Replica<'_>) -> Finding {
     if let Some(finding) = snapshot.volumes.iter().filter(is_mounted).find_map(|volume| unavailable_volume(replica, volume)) {
         return finding;
     }
-    let outlook = match service.spec().task.on_node_lost.delay().map(|after| node.status.since.plus(after)) {
+    let (policy, due) = (service.spec().task.on_node_lost, |policy: NodeLossPolicy| Some(node.status.since.plus(policy.delay()?)));
+    let may_be_migration = service.spec().mode.is_job() && service.spec().schedule.is_none() && policy == NodeLossPolicy::default();
+    let outlook = match due(policy) {
         None => "The task is not replaced, because its node loss policy is `keep`.".to_owned(),
         Some(due) if due > snapshot.now => format!("Its replacement is due {}.", snapshot.due(due)),
+        Some(_) if let Some(due) = due(NodeLossPolicy::FOR_MIGRATIONS).filter(|due| may_be_migration && *due > snapshot.now) => {
+            format!("It may still be running, so if a service waits for it, its replacement is due {}.", snapshot.due(due))
+        }
         Some(_) => "The task is replaced as soon as another node can run it.".to_owned(),
     };
     let finding = replica.report(FindingKind::NodeUnavailable, Severity::Failing, format!("{name} is on {host}, which is down."));

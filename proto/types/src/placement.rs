@@ -158,6 +158,9 @@ pub enum NodeLossPolicy {
 }
 
 impl NodeLossPolicy {
+    /// What replaces the default for a running job that another service waits for, such as a migration.
+    pub const FOR_MIGRATIONS: Self = Self::Replace { after: Duration::from_secs(5 * 60) };
+
     /// Returns how long the node must be down before its tasks are replaced, or `None` if they never
     /// are.
     #[must_use]

@@ -145,6 +145,14 @@ impl ServiceSpec {
         self.depends_on.iter().map(|dependency| dependency.service.as_str()).chain(self.task.parent())
     }
 
+    /// Returns whether this service waits for the completion of a job that has no schedule, such as a migration.
+    #[must_use]
+    pub fn waits_for_job(&self, job: &Self) -> bool {
+        matches!(job.mode, ServiceMode::ReplicatedJob { .. })
+            && job.schedule.is_none()
+            && self.depends_on.iter().any(|it| it.service == job.name && it.condition == crate::DependencyCondition::Completed)
+    }
+
     /// Returns whether the cluster runs the service for its own purposes, such as a restore test.
     #[must_use]
     pub fn is_internal(&self) -> bool {

@@ -165,7 +165,8 @@ pub(crate) async fn deploy(client: &Client, mut application: Application, how: &
     build(client, &mut application.stack).await?;
     let (commit, subject) = how.commit.clone().map_or_else(|| commit_of(&application.directory), |commit| (commit, String::new()));
     let (stack, message) = (&application.stack, if how.message.is_empty() && !how.release.promotes() { &subject } else { &how.message });
-    let release = pb::ReleaseOptions { commit, may_undo: how.may_undo, ..how.release.options(&application) };
+    let scaled = how.scale.iter().map(|(name, _)| name.clone()).collect();
+    let release = pb::ReleaseOptions { commit, scaled, may_undo: how.may_undo, ..how.release.options(&application) };
     let options = PlanOptions { prune, resolve: how.resolve, is_rollback: how.is_rollback, release };
     let plan = DeployPlan::new(client, stack, options, &show).await?;
     let planned = application.masked(&plan);

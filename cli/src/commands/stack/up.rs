@@ -92,6 +92,9 @@ impl Up {
             let missing: BTreeSet<String> = names.filter(|name| deployed.iter().all(|view| view.name() != name)).collect();
             application.retain(&missing);
         }
+        if self.force_recreate {
+            check_no_migration_is_stopped(&application, &deployed)?;
+        }
         let mut scale = Vec::new();
         for (key, replicas) in &self.scale {
             let name = application.service(key)?.spec.name.clone();
@@ -129,4 +132,15 @@ impl Up {
             print::status(&format!("warning: these services are no longer in the Compose files: {}; {fix}", orphans.join(", ")));
         }
     }
+}
+
+/// Checks that the selected services include neither a running migration nor what it depends on.
+fn check_no_migration_is_stopped(application: &Application, deployed: &[ServiceView]) -> Result<(), Failure> {
+    let is_selected = |name: &str| application.stack.services.iter().any(|service| service.spec.name == name);
+    let is_running = |job: &&ServiceView| job.running > 0 && deployed.iter().any(|other| other.spec().waits_for_job(job.spec()));
+    let is_affected = |job: &&ServiceView| is_selected(job.name()) || job.spec().dependencies().any(is_selected);
+    let Some(name) = deployed.iter().filter(is_running).find(is_affected).map(ServiceView::name) else { return Ok(()) };
+    Err(Failure::new("E0420", format!("the job {name} is running, and would be stopped halfway"))
+        .fix(format!("wait until it has ended, or give it up first: cluster service rm {name}"))
+        .note("Nothing was changed."))
 }

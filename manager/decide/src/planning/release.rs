@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cluster_state::View;
-use cluster_types::release::{Origin, Traits};
+use cluster_types::release::{ChangedService, Origin, Release, Traits};
 use cluster_types::{ImageRef, ServiceSpec, stack_of};
 
 use super::stack::{Plan, stores_data};
@@ -74,6 +74,14 @@ impl Refusal {
     fn missing(what: String, stack: &str) -> Self {
         Self { is_missing: true, what, hint: format!("list the releases: cluster history -p {stack}") }
     }
+}
+
+/// Returns the services whose number of replicas a release has changed.
+fn rescaled_by(release: &Release) -> impl Iterator<Item = String> {
+    let is_rescaled = |(name, changed): &(&String, &ChangedService)| {
+        changed.before.as_ref().zip(release.services.get(*name)).is_some_and(|(old, new)| old.mode != new.mode)
+    };
+    release.changed.iter().filter(is_rescaled).map(|(name, _)| name.clone())
 }
 
 /// Returns whether a service looks like a database, whose earlier version may be unable to read the data of a later

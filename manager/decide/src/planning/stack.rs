@@ -78,6 +78,8 @@ pub struct StackService {
     pub networks: Vec<NamedAttachment>,
     /// Whether an existing service keeps its replica count, because the files do not set one.
     pub keeps_scale: bool,
+    /// Whether an existing service gets the requested replica count even if that count has not changed.
+    pub forces_scale: bool,
     /// The paths that its image declares with `VOLUME`, or `None` if the image could not be
     /// inspected.
     pub image_volumes: Option<Vec<String>>,
@@ -318,7 +320,7 @@ impl<'a> StackDraft<'a> {
         }
         if let Some(old) = &old {
             keep_volume_seeds(&view, &old.spec, &mut spec);
-            spec.mode = mode(&old.spec, &spec);
+            spec.mode = if desired.forces_scale { spec.mode } else { mode(&old.spec, &spec) };
             spec.task.force_update = old.spec.task.force_update;
         }
         // Normalize the order, so that an irrelevant reordering is not a change.

@@ -3,10 +3,7 @@
 use std::sync::Arc;
 
 use cluster_state::View;
-use cluster_types::{
-    Cause, Dependency, DependencyCondition, DesiredState, Service, ServiceMode, ServiceSpec, Task, TaskState, UpdateState, UpdateStatus,
-    Version,
-};
+use cluster_types::{Cause, DesiredState, Service, ServiceMode, ServiceSpec, Task, TaskState, UpdateState, UpdateStatus, Version};
 
 use super::job_order::{is_past_job, required_jobs};
 use crate::base::draft::Draft;
@@ -97,10 +94,7 @@ pub(crate) fn finishes_on_drained_node(view: &View, task: &Task) -> bool {
 /// Returns whether another service waits for a job to complete. Stopping such a job halfway, or running it twice at
 /// once, can damage data.
 pub(crate) fn is_migration(view: &View, spec: &ServiceSpec) -> bool {
-    let waits = |it: &Dependency| it.service == spec.name && it.condition == DependencyCondition::Completed;
-    matches!(spec.mode, ServiceMode::ReplicatedJob { .. })
-        && spec.schedule.is_none()
-        && view.services().any(|other| other.spec.depends_on.iter().any(waits))
+    spec.mode.is_job() && view.services().any(|other| other.spec.waits_for_job(spec))
 }
 
 pub(crate) fn is_live(task: &Task) -> bool {

@@ -9,7 +9,6 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use cluster_state::View;
 use cluster_types::{
@@ -21,9 +20,6 @@ use crate::base::draft::{Draft, NewTask};
 use crate::base::node_loss::replacement_time;
 use crate::queries::replacements::{finishes_on_drained_node, is_blocked_successor, is_migration};
 use crate::schedule::{RescheduleCheck, RetainedInstances};
-
-/// How long the node of a running migration must be down before the migration starts on another node.
-const MIGRATION_GRACE_PERIOD: Duration = Duration::from_secs(5 * 60);
 
 /// Reconciles each node that changed or whose timer expired.
 pub(crate) fn step(draft: &mut Draft<'_>) {
@@ -103,7 +99,7 @@ fn evict_from_down_node(draft: &mut Draft<'_>, node: &Node, tasks: &[Arc<Task>],
 fn policy_of(view: &View, spec: &ServiceSpec, task: &Task) -> NodeLossPolicy {
     let may_be_running = is_live(task) && task.status.state > TaskState::Assigned;
     if spec.task.on_node_lost == NodeLossPolicy::default() && may_be_running && is_migration(view, spec) {
-        return NodeLossPolicy::Replace { after: MIGRATION_GRACE_PERIOD };
+        return NodeLossPolicy::FOR_MIGRATIONS;
     }
     spec.task.on_node_lost
 }

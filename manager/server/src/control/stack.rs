@@ -197,7 +197,17 @@ fn parse_request(view: &View, request: &pb::DeployStackRequest) -> Result<StackS
         let networks = wanted.networks.iter().cloned().map(NamedAttachment::try_from).collect::<Result<_, _>>()?;
         let (has_default_update, volumes_from) = (wanted.default_update, wanted.volumes_from.clone().into_iter().collect());
         let (keeps_scale, has_build, is_background) = (wanted.keep_scale, wanted.has_build, wanted.is_background);
-        Ok(StackService { spec, networks, keeps_scale, image_volumes: None, has_default_update, volumes_from, has_build, is_background })
+        Ok(StackService {
+            spec,
+            networks,
+            keeps_scale,
+            forces_scale: false,
+            image_volumes: None,
+            has_default_update,
+            volumes_from,
+            has_build,
+            is_background,
+        })
     };
     Ok(StackSpec {
         name: request.name.clone(),

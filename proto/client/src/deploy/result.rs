@@ -17,7 +17,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const DECISION_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Shows the progress of the stack's services, and then waits until the release has its result. Number 0 means
-/// that there is no release. A failure names the uploaded files that do not have the version that their specs ask for.
+/// that the command has created no release. A failure names the uploaded files that do not have the version that their specs ask for.
 pub(crate) async fn await_release(
     client: &Client,
     stack: &Stack,
@@ -42,6 +42,7 @@ async fn follow(
     observer: WaitObserver<'_>,
 ) -> Result<(), Failure> {
     let deadline = timeout.map(|timeout| Instant::now() + timeout);
+    let number = if number == 0 { release_in_progress(client, stack).await? } else { number };
     let waited = await_healthy(client, stack, changed, timeout, observer).await;
     if number == 0 {
         return waited;
@@ -70,6 +71,15 @@ async fn follow(
         }
         (_, waited) => waited,
     }
+}
+
+/// Returns the number of a release that may still undo some of these services, or 0. A deploy that changes nothing,
+/// such as a repeated one, shares its result.
+async fn release_in_progress(client: &Client, stack: &Stack) -> Result<u64, Failure> {
+    let is_selected = |name: &String| stack.services.iter().any(|service| service.spec.name == *name);
+    let is_shared =
+        |it: &&ReleaseView| it.state() == ReleaseState::InProgress && it.content.may_undo && it.content.changed.iter().any(is_selected);
+    Ok(releases::list(client, &stack.name).await?.iter().find(is_shared).map_or(0, |release| release.content.number))
 }
 
 /// Returns the release once it has a result, waits for a user, or the time is up. If a later release has taken

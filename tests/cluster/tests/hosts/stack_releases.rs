@@ -176,7 +176,7 @@ fn a_completed_service_does_not_run_again_and_a_running_migration_is_not_stopped
     write("serve", "1", "until test -e /data/go; do sleep 0.1; done; echo migrated >>/data/log");
     project.run_ok(&lab, "m1", "deploy --yes --detach");
     lab.until_running("m1", "shop-migrate", 1);
-    for command in ["rollback --yes", "env set KEY=2"] {
+    for command in ["rollback --yes", "env set KEY=2", "up --force-recreate"] {
         assert!(run(command).err.contains("the job shop-migrate is running"), "{command}");
     }
     cluster(&lab, "exec shop-files touch /data/go");
@@ -282,5 +282,60 @@ fn a_secret_that_is_rotated_during_a_failing_release_keeps_its_value_and_the_rel
         drop(lab.try_run("m1", &["exec", "shop-import", "touch", "/go"]));
         lab.until("the release is undone", || results(&lab, "m1", "shop").pop().filter(|it| it == "undone").map(drop));
         assert_eq!(cluster(&lab, "exec shop-site cat /run/secrets/key"), site);
+    }
+}
+
+#[test]
+fn a_count_from_up_returns_with_its_release_and_a_manual_one_stays() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    let project = Project::new(&lab, "shop");
+    let site = "site: {image: web, stop_grace_period: 1s, depends_on: {migrate: {condition: service_completed_successfully}}}";
+    for (command, exit, code, replicas) in [
+        ("up", 0, 0, 1),
+        ("up --scale site=0", 1, 8, 1),
+        ("up --scale site=0", 0, 0, 0),
+        ("rollback --yes", 0, 0, 1),
+        ("up --scale site=0", 0, 0, 0),
+        ("scale site=2", 0, 0, 2),
+        ("up --scale site=0", 1, 8, 2),
+        ("up", 1, 8, 2),
+    ] {
+        project
+            .write("compose.yaml", &format!("services: {{{site}, migrate: {{image: web, restart: 'no', command: sh -c 'exit {exit}'}}}}"));
+        let output = project.try_run(&lab, "m1", command);
+        assert_eq!((output.code, lab.running("m1", "shop-site").len()), (code, replicas), "{command}: {output:?}");
+    }
+}
+
+#[test]
+fn a_deploy_without_changes_shares_the_result_of_the_release_in_progress() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    let project = Project::new(&lab, "shop");
+    write(&project, 1, ["serve", "serve"]);
+    project.run_ok(&lab, "m1", "deploy");
+    write(&project, 2, ["sh -c \"sleep 4; false\"", "serve"]);
+    project.run_ok(&lab, "m1", "deploy --detach");
+    let repeated = project.try_run(&lab, "m1", "up --no-build worker");
+    assert!(repeated.code == 8 && repeated.err.contains("release 2 of shop"), "{repeated:?}");
+}
+
+#[test]
+fn a_daemon_that_gets_a_task_as_it_starts_finds_the_image_in_the_cluster() {
+    let managers = ["m1", "m2", "m3"];
+    let mut lab = Lab::cluster(&managers, &[]);
+    let project = Project::new(&lab, "shop");
+    let everywhere = "deploy: {mode: global, update_config: {parallelism: 0, monitor: 1s, failure_action: rollback}}";
+    let after = "depends_on: {migrate: {condition: service_completed_successfully}}";
+    let site = format!("site: {{build: ., stop_grace_period: 0s, {everywhere}, {after}}}");
+    project.write("compose.yaml", &format!("services: {{{site}, migrate: {{build: ., restart: 'no', command: sleep 0.4}}}}"));
+    for release in 1..=8 {
+        let leader = lab.leader(&managers);
+        let other = if leader == "m1" { "m2" } else { "m1" };
+        project.write("Dockerfile", &format!("FROM web\nLABEL release={release}\n"));
+        project.run_ok(&lab, other, "deploy --detach");
+        lab.kill_daemon(&leader, "KILL");
+        lab.start(&leader);
+        let result = lab.until("the release ends", || results(&lab, other, "shop").pop().filter(|it| it != "in progress"));
+        assert_eq!(result, "succeeded", "{}", cluster(&lab, &format!("history -p shop {release}")));
     }
 }

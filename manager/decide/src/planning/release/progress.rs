@@ -1,5 +1,6 @@
 //! How far each service of a release has come, on its way to the release or back from it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,8 +8,8 @@ use cluster_state::View;
 use cluster_types::outcome::RECONCILE_GRACE_PERIOD;
 use cluster_types::release::{ChangedService, Release, ReleaseState};
 use cluster_types::{
-    Cause, FailureAction, Revision, RolloutOutcome, RolloutReport, RolloutScope, Service, ServiceSpec, Task, TaskState, Timestamp,
-    UpdateCause,
+    Cause, FailureAction, Revision, RolloutOutcome, RolloutReport, RolloutScope, Service, ServiceMode, ServiceSpec, Task, TaskState,
+    Timestamp, UpdateCause,
 };
 
 use super::jobs::is_at_work;
@@ -142,6 +143,8 @@ impl Check<'_> {
             // The whole message also says that the update is paused, which an undoing ends.
             RolloutOutcome::Paused => self.failed(service, service.update.as_ref().map_or("", |update| update.detail()).to_owned()),
             RolloutOutcome::Failing | RolloutOutcome::JobFailed | RolloutOutcome::RolledBack => self.failed(service, report.reason),
+            // A drain adds a replacement that may fit nowhere, but the replica keeps serving.
+            RolloutOutcome::Unschedulable if self.is_served(service) => Progress::Done,
             RolloutOutcome::Unschedulable => {
                 let lacks_room = |task: &&&Task| task.status.cause().is_none_or(|cause| !cause.is_wait() && cause != Cause::NodeDown);
                 let unplaced = wanted.iter().filter(|task| task.status.placement_error().is_some()).filter(lacks_room);
@@ -150,6 +153,13 @@ impl Check<'_> {
             }
             RolloutOutcome::InProgress | RolloutOutcome::Succeeded => self.in_progress(service, &wanted, scope),
         }
+    }
+
+    /// Returns whether each replica has a task with the current settings that serves.
+    fn is_served(&self, service: &Service) -> bool {
+        let serving = counts::running_tasks(self.view, service).filter(|task| task.status.is_serving() && self.is_current(service, task));
+        let slots = BTreeSet::from_iter(serving.map(|task| task.slot)).len() as u64;
+        matches!(service.spec.mode, ServiceMode::Replicated { replicas } if slots >= replicas)
     }
 
     fn is_current(&self, service: &Service, task: &Task) -> bool {

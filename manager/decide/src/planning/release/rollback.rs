@@ -10,7 +10,7 @@ use cluster_types::volume::is_node_local;
 use cluster_types::{Author, FileKind, MountKind, NamedKind, ServiceSpec, Timestamp};
 
 use super::jobs::{check_no_job_is_stopped, keep_completed};
-use super::{NewRelease, PlannedRelease, Refusal, is_database};
+use super::{NewRelease, PlannedRelease, Refusal, is_database, rescaled_by};
 use crate::base::stack_objects::belongs_to;
 use crate::planning::stack::{Restoration, SecretVersions, restore, stores_data};
 use crate::queries::releases;
@@ -52,7 +52,9 @@ pub fn plan(view: &View, stack: &str, request: &Rollback, author: &Author, seed:
     let is_server = |name: &&String| holder.traits.background.contains(*name) && last.interrupted.contains(*name);
     let runs = specs.keys().filter(|name| request.runs_jobs || is_server(name) || is_serving_job(view, holder, name)).cloned().collect();
     let secrets = if request.restores_secrets { SecretVersions::Earlier } else { SecretVersions::Current };
-    let wanted = Restoration { release: holder, specs, secrets, runs, is_undo: false };
+    let later = view.releases_of(stack).map(|(_, it)| it).filter(|it| it.number > request.to.unwrap_or(last.number - 1));
+    let rescaled = later.filter(|it| !it.result.state.is_reverted()).flat_map(rescaled_by).collect();
+    let wanted = Restoration { release: holder, specs, secrets, runs, rescaled, is_undo: false };
     let plan = restore(view, &wanted, |_| author.clone(), seed).map_err(|problems| {
         let causes = Vec::from_iter(problems.iter().map(ToString::to_string)).join("; ");
         Refusal::new(format!("{stack} cannot be rolled back: {causes}"), "correct that, or deploy the earlier Compose file".to_owned())

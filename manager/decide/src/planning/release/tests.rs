@@ -387,3 +387,16 @@ fn an_image_that_was_withdrawn_by_hand_is_promoted_only_by_its_number() {
     bed.update(bed.view().service_by_name("shop-web").unwrap().id, |spec| spec.task.container.image = "web:1".to_owned());
     assert_eq!([0, 1].map(|number| promotion::source(&bed.view(), "shop", number).is_ok()), [false, true]);
 }
+
+#[test]
+fn a_database_that_keeps_serving_on_a_drained_node_counts_as_restored() {
+    let (mut bed, job, _) = migrating();
+    bed.end(bed.wanted(job)[0].id, TaskState::Complete);
+    finish(&mut bed);
+    deploy(&mut bed, &[("db", "db:1")]);
+    let home = *bed.running(bed.view().service_by_name("shop-db").unwrap().id).keys().next().unwrap();
+    bed.update_node(home, |spec| spec.availability = Availability::Drain);
+    run_for(&mut bed, 5);
+    deploy(&mut bed, &[("db", "db:2")]);
+    assert_eq!((results(&bed).pop(), images(&bed).as_str()), (Some(Undone), "db:1"));
+}

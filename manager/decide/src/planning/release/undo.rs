@@ -6,11 +6,11 @@ use cluster_state::View;
 use cluster_types::release::{ChangedService, Origin, Release, ReleaseResult, ReleaseState};
 use cluster_types::{Author, Change, ServiceSpec, TaskState, bug};
 
-use super::is_database;
 use super::jobs::{has_completed, keep_completed};
 use super::progress::Progress;
 use super::record::decide;
 use super::rollback::check_volumes;
+use super::{is_database, rescaled_by};
 use crate::planning::stack::{Restoration, SecretVersions, restore};
 use crate::queries::releases::Stored;
 
@@ -26,7 +26,14 @@ pub(super) fn plan(view: &View, stored: Stored<'_>, all: &[(&str, Progress)], mu
     let returned = returned.iter().filter(|(name, _)| !was_removed_by_hand(name) && (**name == failure.service || !bug!(UndoneInPart)));
     let mut specs = BTreeMap::from_iter(returned.map(|(name, changed)| ((*name).clone(), changed.before.clone())));
     specs.values_mut().flatten().for_each(|spec| keep_completed(view, &release.stack, spec));
-    let wanted = Restoration { release, specs, secrets: SecretVersions::Unrotated, runs: release.interrupted.clone(), is_undo: true };
+    let wanted = Restoration {
+        release,
+        specs,
+        secrets: SecretVersions::Unrotated,
+        runs: release.interrupted.clone(),
+        rescaled: rescaled_by(release).collect(),
+        is_undo: true,
+    };
     let author = |name: &str| match name == failure.service {
         true => Author { by: Author::ROLLOUT.to_owned(), message: failure.reason.clone() },
         false => Author {

@@ -38,6 +38,8 @@ pub(crate) struct Restoration<'r> {
     pub(crate) secrets: SecretVersions,
     /// The jobs that run again if their specs change.
     pub(crate) runs: BTreeSet<String>,
+    /// The services whose replica count a reverted release has changed. The others keep their manual scaling.
+    pub(crate) rescaled: BTreeSet<String>,
     /// Whether this undoes a failed release, so that the rollback settings apply.
     pub(crate) is_undo: bool,
 }
@@ -91,6 +93,9 @@ impl StackDraft<'_> {
             }
         }
         if let Some(old) = &old {
+            if !wanted.rescaled.contains(&spec.name) {
+                spec.mode = mode(&old.spec, &spec);
+            }
             if is_equivalent(&old.spec, &spec) {
                 return;
             }
@@ -167,20 +172,18 @@ fn missing_file_reason(mount: &FileMount) -> String {
     }
 }
 
-/// Returns whether a service differs from an earlier spec only through restarts, scaling, or settings for one deploy.
+/// Returns whether a service differs from an earlier spec only through restarts or settings for one deploy.
 fn is_equivalent(current: &ServiceSpec, earlier: &ServiceSpec) -> bool {
-    let mut earlier =
-        ServiceSpec { mode: mode(current, earlier), update: earlier.update.with_canaries_of(current.update), ..earlier.clone() };
+    let mut earlier = ServiceSpec { update: earlier.update.with_canaries_of(current.update), ..earlier.clone() };
     earlier.task.force_update = current.task.force_update;
     earlier.labels.remove(DEPLOY_LABEL);
     earlier.labels.extend(current.labels.get(DEPLOY_LABEL).map(|number| (DEPLOY_LABEL.to_owned(), number.clone())));
     earlier == *current
 }
 
-/// Keeps manual scaling, and avoids restarts that the return does not need. The tasks that still run the
+/// Avoids restarts that the return does not need. The tasks that still run the
 /// earlier spec match it only with its own restart counter.
 fn adapt(current: &ServiceSpec, spec: &mut ServiceSpec, is_undo: bool) {
-    spec.mode = mode(current, spec);
     let own = std::mem::replace(&mut spec.task.force_update, current.task.force_update);
     // Another counter would start a scheduled job at once.
     if needs_restart(current, spec) && spec.schedule.is_none() {

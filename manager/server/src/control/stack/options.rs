@@ -25,13 +25,14 @@ pub(super) struct Options {
     may_undo: bool,
     is_unrecorded: bool,
     public_variables: BTreeSet<String>,
+    scaled: Vec<String>,
     source: Option<Release>,
     preview: Option<PreviewOptions>,
 }
 
 impl Options {
     pub(super) fn parse(view: &View, request: &pb::DeployStackRequest) -> Result<Self, ApiError> {
-        let pb::ReleaseOptions { commit, may_undo, public_variables, source, preview, is_unrecorded } =
+        let pb::ReleaseOptions { commit, may_undo, public_variables, source, preview, is_unrecorded, scaled } =
             request.release.clone().unwrap_or_default();
         if commit.len() > MAX_COMMIT_BYTES || !commit.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Err(FieldError::new("commit", format!("must have at most {MAX_COMMIT_BYTES} ASCII characters, and no spaces")).into());
@@ -42,7 +43,7 @@ impl Options {
         source.iter().try_for_each(|source| scope::check_stack(view, &source.stack))?;
         let source = source.map(|source| promotion::source(view, &source.stack, source.number).cloned()).transpose().map_err(refused)?;
         let preview = preview.map(|preview| parse_preview(&request.name, preview)).transpose()?;
-        Ok(Self { commit, may_undo, is_unrecorded, public_variables: public_variables.into_iter().collect(), source, preview })
+        Ok(Self { commit, may_undo, is_unrecorded, public_variables: public_variables.into_iter().collect(), scaled, source, preview })
     }
 
     pub(super) fn is_preview(&self) -> bool {
@@ -62,6 +63,7 @@ impl Options {
         let mut warnings =
             self.source.as_ref().map(|source| desired.promote(view, source)).transpose().map_err(refused)?.unwrap_or_default();
         desired.keep_own_images(view);
+        desired.services.iter_mut().for_each(|service| service.forces_scale = self.scaled.contains(&service.spec.name));
         warnings
             .extend(self.preview.as_ref().map(|preview| desired.make_preview(preview)).transpose().map_err(refused)?.unwrap_or_default());
         Ok(warnings)
