@@ -339,3 +339,17 @@ fn a_daemon_that_gets_a_task_as_it_starts_finds_the_image_in_the_cluster() {
         assert_eq!(result, "succeeded", "{}", cluster(&lab, &format!("history -p shop {release}")));
     }
 }
+
+#[test]
+fn a_restored_service_gets_the_secret_that_the_stack_runs_with() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    let project = Project::new(&lab, "shop");
+    let site = "site: {image: web, command: sh -c 'grep -q good /run/secrets/key && exec serve', secrets: [key]}";
+    for (key, worker, code) in [("good", "worker: {image: web, secrets: [key]}", 0), ("good", "", 0), ("bad", "", 8)] {
+        project.write("key", key);
+        project.write("compose.yaml", &format!("services: {{{site}, {worker}}}\nsecrets: {{key: {{file: key}}}}"));
+        assert_eq!(project.try_run(&lab, "m1", "deploy --yes").code, code);
+    }
+    project.run_ok(&lab, "m1", "rollback --yes --to 1");
+    assert_eq!(cluster(&lab, "exec shop-worker cat /run/secrets/key"), "good");
+}

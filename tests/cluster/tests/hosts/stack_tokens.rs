@@ -226,6 +226,8 @@ fn a_token_runs_and_builds_on_the_images_that_it_is_given_but_cannot_replace_the
     tenants.token = create("docker.io/library/base").out.trim().to_owned();
     tenants.expect("deploy --yes", true);
     assert!(tenants.expect("exec web cat /copy", true).contains("shared"));
+    tenants.own.write("compose.yaml", "services: {db: {image: 'base:1'}, web: {build: ., image: shop/app}}");
+    assert!(tenants.expect("deploy --yes --no-build", true).contains("no changes"));
     for command in ["image build -t base:1 .", "image rm base:1", "exec shop-db true"] {
         tenants.expect(command, false);
     }

@@ -98,9 +98,13 @@ impl StackSpec {
         for spec in self.services.iter_mut().filter(|service| service.has_build).map(|service| &mut service.spec) {
             let Some(image) = spec.task.container.image.parse::<ImageRef>().ok().filter(|image| image.digest.is_none()) else { continue };
             let Some(old) = view.service_by_name(&spec.name).filter(|old| belongs_to(old, &self.name)) else { continue };
-            let tag = view.named_by_name(NamedKind::Tag, &format!("{}:{}", image.cluster_repository(), image.tag.unwrap_or_default()));
+            let tag_of = |it: &ImageRef| view.named_by_name(NamedKind::Tag, &format!("{}:{}", it.cluster_repository(), it.tag.as_deref()?));
+            let tag = tag_of(&image);
+            // A limited token builds under another name, so nothing in the cluster has the one in the file.
+            let builder = old.spec.task.container.image.parse().ok().and_then(|running| stack_of(&tag_of(&running)?.labels));
+            let is_renamed = tag.is_none() && image.tag.as_deref() == Some("latest") && builder == Some(&self.name);
             let is_foreign = tag.and_then(|tag| stack_of(&tag.labels)).is_some_and(|builder| builder != self.name);
-            if is_foreign || promoted > tag.map(|tag| tag.meta.updated) {
+            if is_foreign || is_renamed || promoted > tag.map(|tag| tag.meta.updated) {
                 spec.task.container.image.clone_from(&old.spec.task.container.image);
             }
         }

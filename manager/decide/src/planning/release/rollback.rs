@@ -156,7 +156,7 @@ fn explain(view: &View, wanted: &Restoration<'_>, planned: &mut PlannedRelease) 
 }
 
 /// Warns about each path at which a service gets another volume than it has now.
-fn other_volumes(current: &ServiceSpec, earlier: &ServiceSpec) -> Vec<String> {
+pub(super) fn other_volumes(current: &ServiceSpec, earlier: &ServiceSpec) -> Vec<String> {
     let by_target =
         |spec: &ServiceSpec| {
             let stored = spec.task.container.mounts.iter().filter(|mount| stores_data(mount));

@@ -400,3 +400,17 @@ fn a_database_that_keeps_serving_on_a_drained_node_counts_as_restored() {
     deploy(&mut bed, &[("db", "db:2")]);
     assert_eq!((results(&bed).pop(), images(&bed).as_str()), (Some(Undone), "db:1"));
 }
+
+#[test]
+fn a_database_whose_new_image_has_another_volume_returns_to_its_data() {
+    let mut bed = cluster();
+    deploy(&mut bed, &[("db", "postgres:15"), ("web", "web:1")]);
+    let mut next = stack_of_images("shop", &[("db", "postgres:16"), ("web", "broken")]);
+    next.services[0].spec.task.container.mounts = with_volume("shop-db", "shop_new").task.container.mounts;
+    next.services[1].spec.depends_on.push(Dependency { service: "shop-db".to_owned(), condition: DependencyCondition::Healthy });
+    begin_deploy(&mut bed, &next);
+    finish(&mut bed);
+    assert_eq!((results(&bed), images(&bed).as_str()), (vec![Succeeded, Undone], "postgres:15 web:1"));
+    let notes = bed.view().releases_of("shop").last().unwrap().1.result.notes.clone();
+    assert!(matches!(&notes[..], [it] if it.ends_with("written to shop_new.")), "{notes:?}");
+}

@@ -1,17 +1,17 @@
 //! Plans the undoing of a failed release, and says what it cannot undo.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_state::View;
 use cluster_types::release::{ChangedService, Origin, Release, ReleaseResult, ReleaseState};
-use cluster_types::{Author, Change, ServiceSpec, TaskState, bug};
+use cluster_types::{Author, Change, Mount, MountKind, ServiceSpec, TaskState, VolumeMount, bug};
 
 use super::jobs::{has_completed, keep_completed};
 use super::progress::Progress;
 use super::record::decide;
-use super::rollback::check_volumes;
+use super::rollback::{check_volumes, other_volumes};
 use super::{is_database, rescaled_by};
-use crate::planning::stack::{Restoration, SecretVersions, restore};
+use crate::planning::stack::{Restoration, SecretVersions, restore, stores_data};
 use crate::queries::releases::Stored;
 
 /// Returns the changes that give every service of a release its earlier spec, and that record `failure`.
@@ -49,8 +49,14 @@ pub(super) fn plan(view: &View, stored: Stored<'_>, all: &[(&str, Progress)], mu
         Ok(plan) => {
             failure.notes = job_notes(view, release).chain(variable_note(release)).collect();
             failure.notes.extend(held.iter().map(|(name, _)| {
-                format!("{name} keeps its new image, because the earlier one may be unable to read the data that it has written.")
+                format!(
+                    "{name} keeps its new image with all its new settings and secrets, because the earlier image may be unable to read \
+                     the data that it has written. If the previous version needs the earlier settings, deploy them, or use rollback --to."
+                )
             }));
+            let returning = wanted.specs.iter().filter(|(name, _)| has_run(view, release, name));
+            let pairs = returning.filter_map(|(name, earlier)| release.services.get(name).zip(earlier.as_ref()));
+            failure.notes.extend(pairs.flat_map(|(failed, earlier)| other_volumes(failed, earlier)).map(|note| note + "."));
             failure.notes.extend(all.iter().filter_map(|(name, progress)| match progress {
                 Progress::Replaced(_) if wanted.specs.contains_key(*name) => Some(format!("The manual update of {name} was undone too.")),
                 Progress::Replaced(_) if view.service_by_name(name).is_none() => {
@@ -68,10 +74,15 @@ pub(super) fn plan(view: &View, stored: Stored<'_>, all: &[(&str, Progress)], mu
     }
 }
 
-/// Returns whether a release has given a database another image.
+/// Returns whether a release has given a database another image, and that image the data of the earlier one.
 fn is_upgraded(view: &View, release: &Release, name: &str, changed: &ChangedService) -> bool {
-    let specs = release.services.get(name).zip(changed.before.as_ref());
-    specs.is_some_and(|(new, old)| new.task.container.image != old.task.container.image && is_database(view, new, &release.services))
+    let Some((new, old)) = release.services.get(name).zip(changed.before.as_ref()) else { return false };
+    let source = |mount: &Mount| match &mount.kind {
+        MountKind::Volume(VolumeMount { name, .. }) | MountKind::Bind { source: name } if stores_data(mount) => Some(name.clone()),
+        _ => None,
+    };
+    let [new_data, old_data] = [new, old].map(|spec| BTreeSet::from_iter(spec.task.container.mounts.iter().filter_map(source)));
+    new.task.container.image != old.task.container.image && !new_data.is_disjoint(&old_data) && is_database(view, new, &release.services)
 }
 
 /// Returns whether a container of a service has run since the release changed it.

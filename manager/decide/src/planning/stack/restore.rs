@@ -160,7 +160,9 @@ impl StackDraft<'_> {
             SecretVersions::Earlier | SecretVersions::Unrotated if named.id == mount.object => Some(mount.number),
             _ => mounted,
         };
-        (mount.object, mount.number) = (named.id, kept.unwrap_or(named.latest_version()));
+        // The latest version may be one whose release was undone.
+        let in_use = || view.services().filter(|it| belongs_to(it, self.stack)).filter_map(|it| version_in(&it.spec)).max();
+        (mount.object, mount.number) = (named.id, kept.or_else(in_use).unwrap_or(named.latest_version()));
         Some(())
     }
 }
