@@ -29,6 +29,7 @@ use self::slot_states::JobSlotStates;
 use crate::base::constraint;
 use crate::base::draft::{Draft, NewTask};
 use crate::base::slots::SlotKey;
+use crate::base::stale::needs_restart;
 
 /// Reconciles the jobs that changed or whose timer expired. If nodes changed, also reconciles all
 /// active global jobs.
@@ -66,7 +67,8 @@ fn advance(draft: &mut Draft<'_>, service: &Service) {
 }
 
 /// Stops tasks that belong to another run, whose result is committed in the job status, or whose
-/// slot exceeds `total`. Returns whether it stopped any.
+/// slot exceeds `total`. It also stops a scheduled task that still waits with earlier settings, which may be those of
+/// an undone release. Returns whether it stopped any.
 fn stop_obsolete_tasks(draft: &mut Draft<'_>, service: &Service, status: &JobStatus) -> bool {
     let stored = draft.view.service(service.id).and_then(|service| service.job.clone()).unwrap_or_default();
     let is_booked = |task: &Task| stored.iteration == task.iteration && (stored.ended.is_some() || stored.settled.contains(task.slot));
@@ -74,8 +76,12 @@ fn stop_obsolete_tasks(draft: &mut Draft<'_>, service: &Service, status: &JobSta
         ServiceMode::ReplicatedJob { total, .. } => task.slot > total && !task.status.state.is_terminal(),
         ServiceMode::Replicated { .. } | ServiceMode::Global | ServiceMode::GlobalJob => false,
     };
-    let slots = draft.slots(service.id);
-    let is_over = |task: &Task| task.iteration != status.iteration || is_booked(task) || is_beyond(task);
+    let (slots, view) = (draft.slots(service.id), draft.view);
+    let is_outdated = |task: &Task| {
+        let is_waiting = service.spec.schedule.is_some() && task.status.state < TaskState::Assigned;
+        is_waiting && view.spec_of(task).is_some_and(|spec| needs_restart(spec, &service.spec))
+    };
+    let is_over = |task: &Task| task.iteration != status.iteration || is_booked(task) || is_beyond(task) || is_outdated(task);
     let over: Vec<&Arc<Task>> = slots.tasks().iter().filter(|task| task.should_run() && is_over(task)).collect();
     over.iter().for_each(|task| draft.stop(task));
     !over.is_empty()

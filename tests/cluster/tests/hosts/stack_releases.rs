@@ -353,3 +353,25 @@ fn a_restored_service_gets_the_secret_that_the_stack_runs_with() {
     project.run_ok(&lab, "m1", "rollback --yes --to 1");
     assert_eq!(cluster(&lab, "exec shop-worker cat /run/secrets/key"), "good");
 }
+
+#[test]
+fn an_undoing_drops_a_scheduled_run_that_waits_and_names_one_that_it_stops() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    let project = Project::new(&lab, "shop");
+    let common = "image: web, stop_grace_period: 1s, volumes: ['data:/data']";
+    let (after, often) = ("depends_on: {migrate: {condition: service_completed_successfully}}", "x-schedule: '* * * * * *'");
+    let write = |version: u8, migration: &str, more: &str| {
+        let report = format!("report: {{{common}, {after}, {often}, command: sh -c 'echo {version} >>/data/log'}}");
+        let migrate = format!("migrate: {{image: web, restart: 'no', command: sh -c '{migration}'}}");
+        project.write("compose.yaml", &format!("services: {{files: {{{common}}}, {report}, {migrate}, {more}}}\nvolumes: {{data: }}"));
+    };
+    write(1, "true", "");
+    project.run_ok(&lab, "m1", "deploy");
+    write(2, "sleep 4; false", &format!("bill: {{{common}, {often}, command: sleep 600}}"));
+    let failed = project.try_run(&lab, "m1", "deploy");
+    assert!(failed.code == 8 && failed.err.contains("shop-bill is removed, which stops its current run"), "{failed:?}");
+    let log = || cluster(&lab, "exec shop-files sh -c 'touch /data/log; cat /data/log'");
+    let before = log().len();
+    let after = lab.until("the job runs again", || Some(log()).filter(|log| log.len() > before));
+    assert!(!after.contains('2'), "{after}");
+}

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cluster_state::View;
-use cluster_types::{ObjectKey, Service, ServiceMode, ServiceSpec, ServiceState};
+use cluster_types::{Change, ObjectKey, Service, ServiceMode, ServiceSpec, ServiceState};
 
 use super::Refusal;
 use crate::base::stale::needs_restart;
@@ -39,6 +39,14 @@ pub(super) fn is_at_work(view: &View, service: &Service) -> bool {
     let last = cluster_types::stack_of(&spec.labels).and_then(|stack| releases::latest(view, stack));
     let may_never_exit = last.is_some_and(|(_, release)| release.traits.background.contains(&spec.name));
     spec.mode.is_job() && spec.schedule.is_none() && !may_never_exit && counts::running_tasks(view, service).any(|task| task.failures == 0)
+}
+
+/// Describes the scheduled runs that a plan stops by removing their jobs.
+pub(super) fn stopped_runs(view: &View, plan: &Plan) -> Vec<String> {
+    let removed = |change: &Change| if let Change::Remove { key: ObjectKey::Service(id), .. } = change { view.service(*id) } else { None };
+    let is_running = |job: &&Arc<Service>| job.spec.schedule.is_some() && counts::running_tasks(view, job).next().is_some();
+    let describe = |job: &Arc<Service>| format!("{} is removed, which stops its current run halfway", job.spec.name);
+    plan.changes.iter().filter_map(removed).filter(is_running).map(describe).collect()
 }
 
 /// Checks that a plan stops no job halfway, which can damage data.

@@ -9,7 +9,7 @@ use cluster_types::release::{Origin, Release, ReleaseState};
 use cluster_types::volume::is_node_local;
 use cluster_types::{Author, FileKind, MountKind, NamedKind, ServiceSpec, Timestamp};
 
-use super::jobs::{check_no_job_is_stopped, keep_completed};
+use super::jobs::{check_no_job_is_stopped, keep_completed, stopped_runs};
 use super::{NewRelease, PlannedRelease, Refusal, is_database, rescaled_by};
 use crate::base::stack_objects::belongs_to;
 use crate::planning::stack::{Restoration, SecretVersions, restore, stores_data};
@@ -66,7 +66,7 @@ pub fn plan(view: &View, stack: &str, request: &Rollback, author: &Author, seed:
         traits: target.unwrap_or(last).traits.clone(),
         may_undo: true,
     };
-    let mut planned = PlannedRelease { plan, release, ..PlannedRelease::default() };
+    let mut planned = PlannedRelease { warnings: stopped_runs(view, &plan), plan, release, ..PlannedRelease::default() };
     explain(view, &wanted, &mut planned);
     let unproven = target.filter(|target| target.result.state != ReleaseState::Succeeded);
     let skips_jobs = !request.runs_jobs && planned.plan.services().any(|service| service.spec.mode.is_job());

@@ -6,7 +6,7 @@ use cluster_state::View;
 use cluster_types::release::{ChangedService, Origin, Release, ReleaseResult, ReleaseState};
 use cluster_types::{Author, Change, Mount, MountKind, ServiceSpec, TaskState, VolumeMount, bug};
 
-use super::jobs::{has_completed, keep_completed};
+use super::jobs::{has_completed, keep_completed, stopped_runs};
 use super::progress::Progress;
 use super::record::decide;
 use super::rollback::{check_volumes, other_volumes};
@@ -48,6 +48,7 @@ pub(super) fn plan(view: &View, stored: Stored<'_>, all: &[(&str, Progress)], mu
     match restored {
         Ok(plan) => {
             failure.notes = job_notes(view, release).chain(variable_note(release)).collect();
+            failure.notes.extend(stopped_runs(view, &plan).into_iter().map(|note| note + "."));
             failure.notes.extend(held.iter().map(|(name, _)| {
                 format!(
                     "{name} keeps its new image with all its new settings and secrets, because the earlier image may be unable to read \
