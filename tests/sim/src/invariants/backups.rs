@@ -65,6 +65,11 @@ impl Backups {
             _ => return Ok(()),
         };
         let (host, directory) = arrived.ok_or_else(|| format!("volume {} was assigned data that its node has not received", named.name))?;
+        // What an abandoned move has left is set aside as another volume, but is only a copy of the original directory.
+        let is_original = |(id, current): (&NamedId, &u64)| *current == directory && *id != named.id && view.named(*id).is_some();
+        if volume.pending.is_none() && self.current.iter().any(is_original) {
+            return Ok(());
+        }
         self.current.insert(named.id, directory);
         self.homes.insert(directory, host);
         let is_lost = |node: NodeId| view.node(node).is_none_or(|node| node.status.state == NodeState::Down);

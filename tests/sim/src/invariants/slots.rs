@@ -55,14 +55,21 @@ impl Slots {
             self.pairs.remove(&place);
             return Ok(());
         }
-        let is_known = self.pairs.get(&place).is_some_and(|pair| ids.is_subset(pair));
+        // The old task of a pair is replaced in its own version if it is lost while its successor cannot start.
+        let is_blocked = |task: &&Task| task.node.is_none() && running.iter().any(|old| old.spec_version < task.spec_version);
+        let is_renewed = |pair: &BTreeSet<TaskId>| running.iter().any(|task| is_blocked(task) && pair.contains(&task.id));
+        let is_known = self.pairs.get(&place).is_some_and(|pair| ids.is_subset(pair) || is_renewed(pair));
         if running.len() == 2 && (is_known || starts_first(view, service) || running.iter().any(|task| self.is_leaving_node(view, task))) {
             self.pairs.insert(place, ids);
             return Ok(());
         }
-        let words: Vec<String> = running.iter().map(|task| format!("{} ({})", task.id.short(), task.status.state)).collect();
+        let describe = |task: &Task| {
+            let (id, state, version) = (task.id.short(), task.status.state, task.spec_version.0);
+            format!("{id} ({state}, desired {:?}, spec {version}, created at {})", task.desired, task.meta.created.0)
+        };
+        let words = Vec::from_iter(view.tasks_of_slot(service, slot).map(|task| describe(task)));
         let (service, count) = (service.short(), running.len());
-        Err(format!("slot {slot} of service {service} has {count} tasks that should be running: {}", words.join(", ")))
+        Err(format!("slot {slot} of service {service} has {count} tasks that should be running, among: {}", words.join(", ")))
     }
 
     fn is_leaving_node(&self, view: &View, task: &Task) -> bool {
