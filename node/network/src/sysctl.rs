@@ -83,9 +83,11 @@ pub(crate) fn configure_interface(link: &str, has_ipv6: bool) -> bool {
     // filtering would drop them. The kernel uses the higher of the values for `all` and for the
     // interface. Setting loose mode (2) on our interfaces therefore overrides a host-wide strict
     // mode (1) without weakening the other interfaces.
-    let rp_filter = if has_value("ipv4/conf/all/rp_filter", "0") { "0" } else { "2" };
-    let changed = set_all(&format!("ipv4/conf/{link}"), &[("rp_filter", rp_filter)]);
-    changed | set_all(&format!("ipv6/conf/{link}"), ipv6_sysctls(has_ipv6)) | set_all(&format!("ipv4/conf/{link}"), &INTERFACE_SYSCTLS)
+    // udev gives each new interface the distribution's default, so a change is expected and not reported.
+    if !["all", link].iter().all(|name| has_value(&format!("ipv4/conf/{name}/rp_filter"), "0")) {
+        set_all(&format!("ipv4/conf/{link}"), &[("rp_filter", "2")]);
+    }
+    set_all(&format!("ipv6/conf/{link}"), ipv6_sysctls(has_ipv6)) | set_all(&format!("ipv4/conf/{link}"), &INTERFACE_SYSCTLS)
 }
 
 /// The sysctls of a container's namespace. New interfaces have no IPv6, but the existing loopback

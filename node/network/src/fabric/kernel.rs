@@ -21,7 +21,7 @@ pub(crate) mod entry;
 mod read;
 mod translate;
 
-/// The protocol number that marks routes and policy rules as managed by this crate.
+/// The protocol number that marks routes as managed by this crate.
 pub(crate) const ROUTE_PROTOCOL: RouteProtocol = RouteProtocol::Other(67);
 /// The maximum number of netlink requests in flight.
 const MAX_CONCURRENT_REQUESTS: usize = 64;

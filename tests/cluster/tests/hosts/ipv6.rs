@@ -48,6 +48,14 @@ fn hosts_with_only_ipv6_serve_clients_and_keep_containers_isolated() {
 
     let settings = || sh(&lab, "w1", "sysctl -n net.ipv6.conf.all.forwarding net.ipv6.conf.eth0.accept_ra");
     assert_eq!(settings(), "1\n2\n");
+    // This is what ifupdown does when it brings an interface up.
+    sh(&lab, "w1", "sysctl -qw net.ipv6.conf.eth0.accept_ra=1; ip addr add 2001:db8:1::2/64 dev eth0 nodad");
+    lab.until("the host accepts advertisements again", || (settings() == "1\n2\n").then_some(()));
+    assert_eq!(
+        sh(&lab, "w1", "(ip -d -4 rule; ip -d -6 rule) | grep -v 'proto kernel' | wc -l").trim(),
+        "0",
+        "networkd would remove these"
+    );
     lab.run_ok("m1", &["update", "--ipv6=false"]);
     lab.until("the host's settings are restored", || (settings() == "0\n1\n").then_some(()));
     lab.run_ok("m1", &["update", "--ipv6"]);

@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use netlink_packet_route::AddressFamily;
 use netlink_packet_route::neighbour::{NeighbourAddress, NeighbourAttribute, NeighbourFlags, NeighbourMessage, NeighbourState};
-use netlink_packet_route::route::{RouteAttribute, RouteMessage, RouteMetric, RouteScope, RouteType};
+use netlink_packet_route::route::{RouteAttribute, RouteMessage, RouteMetric, RouteProtocol, RouteScope, RouteType};
 use netlink_packet_route::rule::{RuleAction, RuleAttribute, RuleMessage};
 use rtnetlink::{Error, Handle, RouteMessageBuilder};
 
@@ -52,7 +52,10 @@ impl EntryWriter<'_> {
                 request.execute().await
             }
             Message::Route(message) => self.handle.route().add(message).replace().execute().await,
-            Message::Rule(message) => {
+            Message::Rule(mut message) => {
+                // systemd-networkd deletes all other rules whenever it configures a link. Earlier versions
+                // used another protocol, so a removal names none.
+                message.attributes.push(RuleAttribute::Protocol(RouteProtocol::Kernel));
                 let mut request = self.handle.rule().add();
                 *request.message_mut() = message;
                 request.execute().await
@@ -125,7 +128,6 @@ impl EntryWriter<'_> {
     fn policy(&self, policy: PolicyRule) -> RuleMessage {
         let mut message = RuleMessage::default();
         message.header.family = AddressFamily::Inet;
-        message.attributes.push(RuleAttribute::Protocol(ROUTE_PROTOCOL));
         let first = self.places.priority;
         let (action, more) = match policy {
             PolicyRule::Skip => (
