@@ -4,7 +4,7 @@
 mod discovery;
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use cluster_types::VolumeMount;
 use cluster_types::volume::{DRIVER_OPTION, plugin};
@@ -19,6 +19,10 @@ use discovery::Plugin;
 
 /// How long a call may take. A plugin may have to create a disk and attach it to the host.
 const CALL_TIMEOUT: Duration = Duration::from_secs(120);
+/// How long a mount waits for a plugin that refuses connections, as in Docker.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(30);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+const UNMOUNT_RETRIES: u32 = 3_600;
 const MAX_RESPONSE_BYTES: u64 = 1 << 20;
 
 fn plugin_volumes(container: &Container) -> Vec<(&VolumeMount, &str)> {
@@ -31,7 +35,7 @@ pub(super) async fn mount_all(container: &Container) -> Result<(), String> {
     for (volume, name) in plugin_volumes(container) {
         let (link, id) = (container.directory.plugin_mount(&volume.name), container.record.config.task.to_string());
         let mounted = async {
-            let path = mount(&discovery::find(Path::new("/"), name)?, volume, &id).await?;
+            let path = mount(&reach(name).await?, volume, &id).await?;
             std::os::unix::fs::symlink(path, &link).map_err(|error| error.to_string())
         };
         if !link.is_symlink() {
@@ -41,20 +45,64 @@ pub(super) async fn mount_all(container: &Container) -> Result<(), String> {
     Ok(())
 }
 
-/// Releases the container's plugin volumes, so that another node can attach them.
+/// Releases the container's plugin volumes, so that another node can attach them. A plugin that is
+/// away is asked again in the background, because the daemon may be starting before its plugins.
 pub(super) async fn unmount_all(container: &Container) {
-    for (volume, name) in plugin_volumes(container) {
+    for (volume, plugin) in plugin_volumes(container) {
         let link = container.directory.plugin_mount(&volume.name);
         let request = json!({ "Name": volume.name, "ID": container.record.config.task.to_string() });
-        let unmounted = async {
-            call(&discovery::find(Path::new("/"), name)?, "VolumeDriver.Unmount", &request).await?;
-            std::fs::remove_file(&link).map_err(|error| error.to_string())
-        };
-        if link.is_symlink()
-            && let Err(reason) = unmounted.await
-        {
-            tracing::warn!(reason, volume = volume.name, plugin = name, "failed to unmount a volume");
+        let unmount = Unmount { root: "/".into(), plugin: plugin.to_owned(), request, link };
+        if unmount.link.is_symlink() && !unmount.attempt().await {
+            cluster_async::spawn(unmount.repeat(RETRY_INTERVAL));
         }
+    }
+}
+
+/// The release of one mount of a volume.
+struct Unmount {
+    root: PathBuf,
+    plugin: String,
+    request: Value,
+    /// The symlink that stands for the mount until the plugin has released it.
+    link: PathBuf,
+}
+
+impl Unmount {
+    /// Returns whether the plugin has answered.
+    async fn attempt(&self) -> bool {
+        let Ok(plugin) = discovery::find(&self.root, &self.plugin) else { return false };
+        if UnixStream::connect(&plugin.socket).await.is_err() {
+            return false;
+        }
+        match call(&plugin, "VolumeDriver.Unmount", &self.request).await {
+            // The container's directory may be gone by now.
+            Ok(_) => drop(std::fs::remove_file(&self.link)),
+            Err(reason) => tracing::warn!(reason, volume = %self.request["Name"], plugin = self.plugin, "failed to unmount a volume"),
+        }
+        true
+    }
+
+    async fn repeat(self, interval: Duration) {
+        tracing::warn!(volume = %self.request["Name"], plugin = self.plugin, "cannot reach a plugin to unmount a volume; trying again");
+        for _ in 0..UNMOUNT_RETRIES {
+            tokio::time::sleep(interval).await;
+            if self.attempt().await {
+                return;
+            }
+        }
+        tracing::warn!(volume = %self.request["Name"], plugin = self.plugin, "gave up unmounting a volume, because its plugin is away");
+    }
+}
+
+/// Finds a plugin, and waits for one that is restarting.
+async fn reach(name: &str) -> Result<Plugin, String> {
+    let deadline = Instant::now() + RESTART_TIMEOUT;
+    loop {
+        let plugin = discovery::find(Path::new("/"), name)?;
+        if Instant::now() >= deadline || UnixStream::connect(&plugin.socket).await.is_ok() {
+            return Ok(plugin);
+        }
+        tokio::time::sleep(RETRY_INTERVAL).await;
     }
 }
 
@@ -64,10 +112,16 @@ async fn mount(plugin: &Plugin, volume: &VolumeMount, id: &str) -> Result<PathBu
     if !activated["Implements"].as_array().is_some_and(|kinds| kinds.contains(&json!("VolumeDriver"))) {
         return Err("it is not a volume plugin".to_owned());
     }
-    if !call(plugin, "VolumeDriver.Get", &json!({ "Name": volume.name })).await.is_ok_and(|found| found["Volume"].is_object()) {
+    let exists =
+        async || call(plugin, "VolumeDriver.Get", &json!({ "Name": volume.name })).await.is_ok_and(|found| found["Volume"].is_object());
+    if !exists().await {
         let mut options = volume.options.clone();
         options.remove(DRIVER_OPTION);
-        call(plugin, "VolumeDriver.Create", &json!({ "Name": volume.name, "Opts": options })).await?;
+        // Another replica, on this node or another, may have created it in the meantime.
+        match call(plugin, "VolumeDriver.Create", &json!({ "Name": volume.name, "Opts": options })).await {
+            Err(reason) if !exists().await => return Err(reason),
+            Ok(_) | Err(_) => {}
+        }
     }
     let mounted = call(plugin, "VolumeDriver.Mount", &json!({ "Name": volume.name, "ID": id })).await?;
     let path = mounted["Mountpoint"].as_str().filter(|path| path.starts_with('/')).ok_or("it returned no mount point")?;
@@ -135,5 +189,34 @@ mod tests {
         assert_eq!(requests[2], r#"/VolumeDriver.Create {"Name":"db","Opts":{"size":"5"}}"#);
         let (failed, requests) = mount_with(&[activated, (200, json!({ "Volume": {} })), (200, json!({ "Err": "it is busy" }))]).await;
         assert_eq!((failed.unwrap_err().as_str(), requests.len()), ("VolumeDriver.Mount: it is busy", 3));
+    }
+
+    #[tokio::test]
+    async fn a_volume_that_another_replica_has_just_created_is_mounted() {
+        let start =
+            [(200, json!({ "Implements": ["VolumeDriver"] })), (500, json!({ "Err": "not found" })), (500, json!({ "Err": "exists" }))];
+        let rest = [(200, json!({ "Volume": {} })), (200, json!({ "Mountpoint": "/mnt/db" }))];
+        assert_eq!(mount_with(&[&start[..], &rest].concat()).await.0.unwrap(), Path::new("/mnt/db"));
+        assert_eq!(mount_with(&[&start[..], &start[1..2]].concat()).await.0.unwrap_err(), "VolumeDriver.Create: exists");
+    }
+
+    #[tokio::test]
+    async fn an_unmount_reaches_a_plugin_that_returns_later() {
+        let root = tempfile::tempdir().unwrap();
+        let (directory, link) = (root.path().join("run/docker/plugins"), root.path().join("link"));
+        std::fs::create_dir_all(&directory).unwrap();
+        std::os::unix::fs::symlink("/mnt/db", &link).unwrap();
+        let unmount = Unmount { root: root.path().into(), plugin: "nas".into(), request: json!({ "Name": "db" }), link: link.clone() };
+        assert!(!unmount.attempt().await && link.is_symlink());
+        let repeated = tokio::spawn(unmount.repeat(Duration::from_millis(10)));
+        let listener = UnixListener::bind(directory.join("nas.sock")).unwrap();
+        let mut request = Vec::new();
+        while !request.ends_with(b"}") {
+            let mut stream = listener.accept().await.unwrap().0;
+            while !request.ends_with(b"}") && stream.read_buf(&mut request).await.unwrap() > 0 {}
+            let _ = stream.write_all(b"HTTP/1.0 200 OK\r\n\r\n{}").await;
+        }
+        repeated.await.unwrap();
+        assert!(request.starts_with(b"POST /VolumeDriver.Unmount") && !link.is_symlink());
     }
 }
