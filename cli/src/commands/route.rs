@@ -1,6 +1,7 @@
 //! `cluster route`: lists HTTP routes and configures the settings that they share.
 
 mod ls;
+mod maintenance;
 mod settings;
 
 use clap::Subcommand;
@@ -19,6 +20,8 @@ pub(crate) enum Route {
     /// Remove a named set of route options
     #[command(visible_alias = "remove", alias = "forget")]
     Rm(settings::Rm),
+    /// Set, turn on or list the pages that are shown instead of a service
+    Maintenance(maintenance::Maintenance),
     /// Show or change the settings for all routes
     Settings(settings::Settings),
 }
@@ -30,6 +33,7 @@ impl Route {
             Self::Ls(ls) => ls.run(client).await,
             Self::Define(define) => define.run(client).await,
             Self::Rm(rm) => rm.run(client).await,
+            Self::Maintenance(maintenance) => maintenance.run(client).await,
             Self::Settings(settings) => settings.run(client).await,
         }
     }

@@ -11,9 +11,9 @@ use cluster_api::{ApiError, FieldError};
 use cluster_client::{BlockView, Failure, NetworkView, NodeView, ServiceView, TaskView};
 use cluster_types::{
     Author, Availability, BlockOwner, ContainerSpec, ContainerStatus, DEFAULT_NETWORK, DesiredState, Endpoint, EndpointAffinity, Meta,
-    Mount, MountKind, Network, NetworkAttachment, NetworkId, NetworkSpec, Node, NodeDescription, NodeId, NodeNetwork, NodeSpec, NodeState,
-    NodeStatus, Platform, Protocol, PublishMode, PublishedPort, RaftMember, Reservation, Role, Service, ServiceId, ServiceMode,
-    ServiceSpec, Task, TaskAddress, TaskId, TaskSpec, TaskState, TaskStatus, Timestamp, Version,
+    Network, NetworkAttachment, NetworkId, NetworkSpec, Node, NodeDescription, NodeId, NodeNetwork, NodeSpec, NodeState, NodeStatus,
+    Platform, Protocol, PublishMode, PublishedPort, RaftMember, Reservation, Role, Service, ServiceId, ServiceMode, ServiceSpec, Task,
+    TaskAddress, TaskId, TaskSpec, TaskState, TaskStatus, Timestamp, Version,
 };
 
 use super::color::Colors;
@@ -74,7 +74,7 @@ pub(crate) fn service(name: &str, mode: ServiceMode, running: u64) -> ServiceVie
         image: "shop/web:1.9".into(),
         env: vec!["A=1".into()],
         hosts: vec!["db:10.0.0.9".into()],
-        mounts: vec![Mount { kind: MountKind::Bind { source: "/data".into() }, target: "/data".into(), read_only: true }],
+        mounts: vec![crate::spec::mount::mount("type=bind,source=/data,target=/data,readonly").unwrap()],
         ..ContainerSpec::default()
     };
     let spec = ServiceSpec {

@@ -30,8 +30,8 @@ pub(crate) struct HostAccessFlags {
     /// Cgroup namespace to use: host or private
     #[arg(long, value_name = "MODE", value_parser = parse_namespace_mode)]
     cgroupns: Option<bool>,
-    /// Set a security option: seccomp=unconfined, seccomp=builtin, systempaths=unconfined or
-    /// no-new-privileges
+    /// Set a security option: seccomp=unconfined, seccomp=builtin, systempaths=unconfined,
+    /// no-new-privileges, apparmor=PROFILE or label=OPTION
     #[arg(long, value_name = "OPTION", value_parser = security)]
     security_opt: Vec<SecurityOption>,
     /// Access granted through a mounted /var/run/docker.sock: none, read (default), or full
@@ -57,16 +57,7 @@ impl HostAccessFlags {
                 isolation.shares.extend(is_hosts.then_some(shared));
             }
         }
-        for option in &self.security_opt {
-            match *option {
-                SecurityOption::NoNewPrivileges(kept) => container.no_new_privileges = kept,
-                SecurityOption::Protection(guard, is_there) => {
-                    isolation.without.retain(|other| *other != guard);
-                    isolation.without.extend((!is_there).then_some(guard));
-                }
-                SecurityOption::NoEffect | SecurityOption::Unsupported => {}
-            }
-        }
+        self.security_opt.iter().for_each(|option| option.apply(container));
     }
 }
 
@@ -133,11 +124,8 @@ fn parse_namespace_mode(text: &str) -> Result<bool, String> {
 }
 
 fn security(text: &str) -> Result<SecurityOption, String> {
-    match SecurityOption::parse(text) {
-        Some(SecurityOption::Unsupported) => Err(format!("`{text}`: AppArmor and SELinux are not supported; remove this option")),
-        Some(option) => Ok(option),
-        None => Err(format!("`{text}` is not supported: use seccomp=unconfined, systempaths=unconfined or no-new-privileges")),
-    }
+    let known = "no-new-privileges, seccomp=unconfined, systempaths=unconfined, apparmor=PROFILE, label=disable or label=type:TYPE";
+    SecurityOption::parse(text).ok_or_else(|| format!("`{text}` is not supported: use {known}"))
 }
 
 /// Parses `SOURCE[:TARGET][:ACCESS]`, or a CDI name such as `vendor.com/gpu=0`.

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use cluster_client::spec::value;
-use cluster_types::{Mount, MountKind, VolumeMount};
+use cluster_types::{Mount, MountKind, MountSharing, VolumeMount};
 
 #[derive(Default)]
 struct MountOptions {
@@ -15,6 +15,7 @@ struct MountOptions {
     size: Option<u64>,
     mode: Option<u32>,
     volume: VolumeMount,
+    sharing: MountSharing,
 }
 
 /// Parses a mount in Docker's syntax.
@@ -24,7 +25,7 @@ pub(crate) fn mount(text: &str) -> Result<Mount, String> {
         parts.set(&part)?;
     }
     let target = parts.target.clone().ok_or_else(|| format!("`{text}` has no target"))?;
-    Ok(Mount { read_only: parts.read_only, kind: parts.kind(text)?, target })
+    Ok(Mount { read_only: parts.read_only, sharing: parts.sharing, kind: parts.kind(text)?, target })
 }
 
 /// Splits at commas. As in Docker, a quoted field may contain commas:
@@ -56,11 +57,15 @@ impl MountOptions {
             "volume-driver" => drop(driver(&given()?)?),
             "volume-opt" => drop(insert(&mut self.volume.options, &given()?)?),
             "volume-label" => drop(insert(&mut self.volume.labels, &given()?)?),
+            "bind-propagation" => {
+                self.sharing.propagation = given().map(|mode| if mode == "private" { "rprivate".into() } else { mode })?.parse()?
+            }
+            "relabel" => self.sharing.relabel = Some(given()?.parse()?),
             key if key.starts_with("bind-") || key.starts_with("volume-") || key == "consistency" => {
                 return Err(format!("the mount option `{key}` is not supported yet"));
             }
             other => {
-                let keys = "type, source, target, readonly, volume-nocopy, volume-opt, volume-label, tmpfs-size or tmpfs-mode";
+                let keys = "type, source, target, readonly, relabel, bind-propagation, volume-nocopy, volume-opt, volume-label, tmpfs-size or tmpfs-mode";
                 return Err(format!("unknown mount option `{other}`: use {keys}"));
             }
         }

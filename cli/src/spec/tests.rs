@@ -111,9 +111,12 @@ fn host_access_and_logging_options_can_be_set_changed_and_removed() {
     let changed = update(&made, &line.split_whitespace().collect::<Vec<_>>()).unwrap();
     insta::assert_snapshot!(json(&changed), @r#"[{"privileged":false,"devices":[{"source":"v.com/gpu=0","target":"","access":""},{"source":"/dev/sda","target":"/dev/disk","access":"rwm"}],"device_rules":[],"shares":["ipc"],"without":[]},{"driver":"local","options":{"max-size":"1m"}}]"#);
     assert!(changed.task.container.dns_search.is_empty());
-    for wrong in
-        [["--pid", "container:x"], ["--security-opt", "seccomp=own.json"], ["--security-opt", "apparmor=mine"], ["--log-driver", "splunk"]]
-    {
+    for wrong in [
+        ["--pid", "container:x"],
+        ["--security-opt", "seccomp=own.json"],
+        ["--security-opt", "label=kind:mine"],
+        ["--log-driver", "splunk"],
+    ] {
         assert!(create(&[&wrong[..], &["a"]].concat()).is_err(), "{wrong:?}");
     }
 }

@@ -166,7 +166,7 @@ fn cluster_objects() -> Vec<Change> {
         name: "bench".to_owned(),
         incarnation: 0,
         ca: CaRoot { certificate: String::new(), key: String::new() },
-        join: JoinSecrets { worker: secret.clone(), manager: secret },
+        join: JoinSecrets { worker: secret.clone(), manager: secret, limited: Vec::new() },
         network,
         given_up: Vec::new(),
         encryption: None,

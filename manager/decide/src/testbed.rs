@@ -70,7 +70,12 @@ pub(crate) fn spec(name: &str, replicas: u64) -> ServiceSpec {
 pub(crate) fn with_volume(name: &str, volume: &str) -> ServiceSpec {
     let (mut spec, volume) = (spec(name, 1), cluster_types::VolumeMount { name: volume.to_owned(), ..Default::default() });
     let kind = cluster_types::MountKind::Volume(volume);
-    spec.task.container.mounts.push(cluster_types::Mount { kind, target: "/data".to_owned(), read_only: false });
+    spec.task.container.mounts.push(cluster_types::Mount {
+        kind,
+        target: "/data".to_owned(),
+        read_only: false,
+        sharing: Default::default(),
+    });
     spec
 }
 
@@ -91,7 +96,7 @@ pub(crate) fn cluster() -> Cluster {
         name: "test".to_owned(),
         incarnation: 0,
         ca: CaRoot { certificate: String::new(), key: String::new() },
-        join: JoinSecrets { worker: secret.clone(), manager: secret },
+        join: JoinSecrets { worker: secret.clone(), manager: secret, limited: Vec::new() },
         network: NetworkPool::large(),
         given_up: Vec::new(),
         encryption: None,

@@ -16,6 +16,7 @@ pub(crate) use probe::ProbeHandler;
 pub use root::{digest, generate_root};
 pub(crate) use service::CaService;
 pub use service::issue_own_certificate;
+pub(crate) use token::check_limits as check_join_limits;
 pub use token::{JoinTokenError, join_secret, join_token};
 
 /// An error from issuing a certificate.

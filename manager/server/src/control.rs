@@ -24,6 +24,7 @@ mod explain;
 mod history;
 mod image_volumes;
 mod images;
+mod join_tokens;
 mod logs;
 mod named;
 mod network;
@@ -94,7 +95,7 @@ impl Control for ControlService {
     }
 
     async fn get_join_token(&self, request: Request<pb::GetJoinTokenRequest>) -> Result<Response<pb::GetJoinTokenResponse>, Status> {
-        change!(self, cluster::join_token, request, "GetJoinToken")
+        change!(self, join_tokens::get, request, "GetJoinToken")
     }
 
     async fn update_cluster(&self, request: Request<pb::UpdateClusterRequest>) -> Result<Response<pb::UpdateClusterResponse>, Status> {

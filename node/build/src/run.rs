@@ -162,8 +162,12 @@ fn config(
     let task = TaskId::from_bits(rand::random());
     let script = |(path, _): &(String, String)| FileMount { mode: 0o755, ..FileMount::newest(FileKind::Config, "script", path) };
     let shm = Some(options.shm_size).filter(|size| *size > 0 && mounted.targets().all(|target| target != SHM_PATH));
-    let shm =
-        shm.map(|size| Mount { kind: MountKind::Tmpfs { size: Some(size), mode: None }, target: SHM_PATH.to_owned(), read_only: false });
+    let shm = shm.map(|size| Mount {
+        kind: MountKind::Tmpfs { size: Some(size), mode: None },
+        target: SHM_PATH.to_owned(),
+        read_only: false,
+        sharing: Default::default(),
+    });
     let container = ContainerSpec {
         image: task.to_string(),
         command: Some(run.command.clone()),

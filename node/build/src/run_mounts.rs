@@ -68,7 +68,8 @@ impl RunMounts {
     }
 
     fn mount(&mut self, target: String, read_only: bool, kind: MountKind) {
-        self.mounts.push(cluster_types::Mount { kind, target, read_only });
+        let sharing = cluster_types::MountSharing { relabel: Some(cluster_types::Relabel::Shared), ..Default::default() };
+        self.mounts.push(cluster_types::Mount { kind, target, read_only, sharing });
     }
 
     fn secret(&mut self, secret: &Secret, target: Option<&str>, secrets: &BTreeMap<String, Payload>) -> Result<(), String> {

@@ -3,6 +3,8 @@
 
 use cluster_api::pb;
 use cluster_network::health::{Check, Outcome};
+use cluster_runtime::confinement::{self, HostSupport, Support};
+use cluster_types::confinement::DEFAULT_PROFILE;
 use cluster_types::wording::NetworkPart;
 use cluster_types::{NodeNetwork, REGISTRY_PORT};
 
@@ -22,6 +24,7 @@ pub(crate) async fn diagnose(config: &DaemonConfig, containers: &Containers, sta
     match &containers.network {
         Some(network) => {
             checks.insert(0, host_requirements().await);
+            checks.insert(1, confinement(confinement::host_support(true).await));
             let ports = [[config.listen.port(), REGISTRY_PORT], ROUTE_PORTS].concat();
             checks.extend(network.diagnose(&ports).await);
             checks.extend(tunnels(network).await);
@@ -39,6 +42,24 @@ async fn host_requirements() -> Check {
             Check::new("host", Outcome::Failed, format!("this host lacks {what}")).fix(fix)
         }
         Err(error) => Check::new("host", Outcome::Failed, error.to_string()),
+    }
+}
+
+fn confinement(HostSupport { apparmor, selinux }: HostSupport) -> Check {
+    let check = |outcome, detail: String| Check::new("confinement", outcome, detail);
+    match (apparmor, selinux) {
+        (_, Support::Ready(policy)) if policy.is_enforcing => {
+            check(Outcome::Passed, format!("new containers get their own SELinux labels, of the type {}", policy.process_type))
+        }
+        (_, Support::Ready(_)) => {
+            check(Outcome::Warning, "SELinux is permissive, so it does not confine containers".to_owned()).fix("enforce it: setenforce 1")
+        }
+        (_, Support::Unusable(reason)) => check(Outcome::Warning, format!("SELinux is active, but containers get no labels: {reason}"))
+            .fix("install the package container-selinux or policycoreutils, and run this command again"),
+        (Support::Ready(_), _) => check(Outcome::Passed, format!("new containers get the AppArmor profile {DEFAULT_PROFILE}")),
+        (Support::Unusable(reason), _) => check(Outcome::Warning, format!("AppArmor is active, but containers get no profile: {reason}"))
+            .fix("install the package apparmor, and run this command again"),
+        (Support::Inactive, Support::Inactive) => check(Outcome::Skipped, "this host uses neither AppArmor nor SELinux".to_owned()),
     }
 }
 

@@ -77,13 +77,16 @@ fn host() -> Value {
 }
 
 fn capabilities() -> Value {
+    let (has_apparmor, has_selinux) = cluster_runtime::confinement::active_modules();
+    let security_options = [(has_apparmor, "apparmor"), (true, "seccomp,profile=builtin"), (has_selinux, "selinux"), (true, "cgroupns")];
+    let security_options = Vec::from_iter(security_options.iter().filter(|(is_on, _)| *is_on).map(|(_, name)| format!("name={name}")));
     let plugins =
         json!({ "Volume": ["local"], "Network": ["bridge", "host", "null", "overlay"], "Log": LogDriver::ALL.map(LogDriver::as_str) });
     json!({
         "ServerVersion": ENGINE_VERSION, "Driver": "overlay2", "DriverStatus": [], "LoggingDriver": "json-file", "Plugins": plugins, "CgroupDriver": "cgroupfs",
         "MemoryLimit": true, "SwapLimit": true, "CpuCfsPeriod": true, "CpuCfsQuota": true, "CPUShares": true, "CPUSet": true, "PidsLimit": true,
         "IPv4Forwarding": true, "OomKillDisable": !cluster_runtime::embedded::has_cgroup_v2(), "Debug": false, "Labels": [], "ExperimentalBuild": false, "Runtimes": { "runc": {} },
-        "DefaultRuntime": "runc", "LiveRestoreEnabled": true, "SecurityOptions": ["name=seccomp,profile=builtin", "name=cgroupns"],
+        "DefaultRuntime": "runc", "LiveRestoreEnabled": true, "SecurityOptions": security_options,
         "IndexServerAddress": format!("https://index.{}/v1/", cluster_types::DEFAULT_REGISTRY),
         "RegistryConfig": { "InsecureRegistryCIDRs": ["127.0.0.0/8"], "IndexConfigs": {}, "Mirrors": [] },
     })

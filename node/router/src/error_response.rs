@@ -38,6 +38,11 @@ impl ErrorResponse {
         Self { status: 400, why }
     }
 
+    /// Returns the status if the error means that no replica has answered.
+    pub(crate) fn outage_status(self) -> Option<StatusCode> {
+        StatusCode::from_u16(self.status).ok().filter(|_| matches!(self.status, 502..=504))
+    }
+
     /// Builds the HTTP response.
     pub(crate) fn response(self) -> Response<ResponseBody> {
         let mut response = ResponseBody::text(StatusCode::from_u16(self.status).unwrap_or_default(), format!("{}\n", self.why));

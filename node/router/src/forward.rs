@@ -155,6 +155,9 @@ impl Forwarder<'_> {
     /// Returns how long a request may wait. It includes drain time, because the next replica may
     /// start only after the previous one has drained.
     fn queue_timeout(&self) -> Duration {
+        if self.entry.page.is_some() && self.head.parts.method.is_safe() && !self.entry.service.routes.may_sleep {
+            return crate::maintenance::MAX_WAIT.min(self.router.limits.hold);
+        }
         self.router.limits.hold + drain_timeout(&self.entry.service.routes.list).min(self.router.limits.hold)
     }
 

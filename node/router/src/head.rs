@@ -4,6 +4,7 @@
 
 pub(crate) mod path;
 
+use std::borrow::Cow;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use cluster_types::{RoutingConfig, Scheme};
@@ -14,6 +15,7 @@ use http::{Method, Request, Uri, Version};
 
 use crate::error_response::ErrorResponse;
 use crate::listener::Peer;
+use crate::listener::scanner::{RawQuery, percent_encode};
 
 pub(crate) const EVENT_STREAM_TYPE: &str = "text/event-stream";
 /// The address of a client that a trusted load balancer has described in a form that cannot be read.
@@ -25,6 +27,8 @@ static X_FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-prot
 static X_REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
 /// Counts how many times a request has passed through the cluster's routers, to detect loops.
 static X_CLUSTER_ROUNDS: HeaderName = HeaderName::from_static("x-cluster-rounds");
+/// The host of an HTTP/1.0 request that names none. No route can have this name.
+const UNNAMED_HOST: &str = "_";
 /// The number of headers that the router adds to a request.
 const ADDED_HEADER_COUNT: usize = 7;
 /// The hop-by-hop headers, in addition to those listed in `Connection`.
@@ -65,8 +69,7 @@ impl RequestHead {
         let raw_target = (target != normalized).then_some(target);
         parts.uri = normalized.into();
         let is_trusted = !routing.proxy_protocol && routing.trusts(peer.address);
-        let may_upgrade = parts.version == Version::HTTP_11;
-        sanitize_headers(&mut parts.headers, is_trusted, may_upgrade);
+        sanitize_headers(&mut parts.headers, is_trusted, parts.version);
         parts.headers.reserve(ADDED_HEADER_COUNT);
         parts.headers.insert(&X_FORWARDED_HOST, named.clone());
         parts.headers.insert(header::HOST, named);
@@ -122,15 +125,24 @@ impl RequestHead {
         let mut aside = Self { raw_target: None, ..self.clone() };
         (aside.parts.method, aside.parts.uri) = (Method::GET, target.parse().map_err(|_| ErrorResponse::MISSING_DEPENDENCY)?);
         strip_hop_by_hop(&mut aside.parts.headers, |name| name.starts_with("content-") || name.starts_with("if-") || name == "range");
-        for (name, said) in [("host", host), ("x-forwarded-method", self.parts.method.as_str()), ("x-forwarded-uri", self.target())] {
+        for (name, said) in [("host", host), ("x-forwarded-method", self.parts.method.as_str())] {
             aside.parts.headers.insert(name, header_value(said));
         }
+        let original = HeaderValue::from_bytes(&self.with_raw_query(self.target()));
+        aside.parts.headers.insert("x-forwarded-uri", original.map_err(|_| ErrorResponse::bad_request("invalid request target"))?);
         Ok(aside)
     }
 
     /// Returns the path and query that the replica receives.
     pub(crate) fn upstream_target(&self) -> &str {
         self.raw_target.as_ref().map_or_else(|| self.target(), PathAndQuery::as_str)
+    }
+
+    /// Gives a target the query as the client sent it, if that had to be encoded.
+    pub(crate) fn with_raw_query<'a>(&self, target: &'a str) -> Cow<'a, [u8]> {
+        let raw = self.parts.extensions.get::<RawQuery>();
+        let restored = raw.and_then(|RawQuery(raw)| Some([target.strip_suffix(&percent_encode(raw))?.as_bytes(), raw].concat()));
+        restored.map_or(Cow::Borrowed(target.as_bytes()), Cow::Owned)
     }
 
     /// Returns the normalized path and the query.
@@ -190,8 +202,8 @@ impl RequestHead {
     }
 
     pub(crate) fn cookie(&self, name: &str) -> Option<&str> {
-        let all = str::from_utf8(self.parts.headers.get(header::COOKIE)?.as_bytes()).ok()?;
-        all.split(';').find_map(|cookie| cookie.trim().strip_prefix(name)?.strip_prefix('='))
+        let all = self.parts.headers.get_all(header::COOKIE).iter().flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
+        all.filter_map(|cookie| str::from_utf8(cookie).ok()).find_map(|cookie| cookie.trim().strip_prefix(name)?.strip_prefix('='))
     }
 
     /// Returns whether the request can be retried. Only the method matters, even for an upgrade
@@ -231,8 +243,14 @@ fn new_request_id() -> HeaderValue {
 fn authority(parts: &Parts) -> Result<HeaderValue, ErrorResponse> {
     let mut named = parts.headers.get_all(header::HOST).iter();
     match (named.next(), named.next(), parts.uri.authority().map(Authority::as_str)) {
-        (None, _, Some(authority)) if parts.version == Version::HTTP_2 => Ok(header_value(authority)),
-        (Some(host), None, authority) if authority.is_none_or(|it| it.as_bytes().eq_ignore_ascii_case(host.as_bytes())) => Ok(host.clone()),
+        (Some(host), None, None) => Ok(host.clone()),
+        (None, _, Some(authority)) if parts.version != Version::HTTP_11 => Ok(header_value(authority)),
+        // Health checks of load balancers send this. Only a route for `*` matches it.
+        (None, _, None) if parts.version == Version::HTTP_10 => Ok(HeaderValue::from_static(UNNAMED_HOST)),
+        // A cache in front of the router might store the response under the other name.
+        (Some(host), None, Some(authority)) if normalize_host(host) == normalize_host(&header_value(authority)) => {
+            Ok(header_value(authority))
+        }
         _ => Err(ErrorResponse::bad_request("the request must have exactly one Host header, which must match the request target")),
     }
 }
@@ -255,12 +273,13 @@ fn next_hop_count(headers: &HeaderMap) -> Result<HeaderValue, ErrorResponse> {
 /// Replaces the client's hop-by-hop headers with the headers needed for the upstream connection.
 /// This runs before the router adds its own headers, so a client cannot get those removed by
 /// listing them in `Connection`.
-fn sanitize_headers(headers: &mut HeaderMap, is_trusted: bool, may_upgrade: bool) {
+fn sanitize_headers(headers: &mut HeaderMap, is_trusted: bool, version: Version) {
     let takes_trailers = has_token(headers, &header::TE, "trailers");
     // Upgrades to HTTP/2 are not forwarded, because the client could then send requests that bypass
     // routing.
     let is_http = |word: &str| ["h2", "http/"].iter().any(|front| has_normalized_prefix(word, front));
-    let upgrade = headers.get(header::UPGRADE).filter(|_| may_upgrade && has_token(headers, &header::CONNECTION, "upgrade"));
+    let upgrade =
+        headers.get(header::UPGRADE).filter(|_| version == Version::HTTP_11 && has_token(headers, &header::CONNECTION, "upgrade"));
     let upgrade = upgrade.filter(|it| it.to_str().is_ok() && !header_tokens(headers, &header::UPGRADE).any(is_http)).cloned();
     // Remove `Expect`, which the router handles itself, and `Proxy`, which a CGI program would turn
     // into the `HTTP_PROXY` environment variable.
@@ -276,7 +295,7 @@ fn sanitize_headers(headers: &mut HeaderMap, is_trusted: bool, may_upgrade: bool
     }
     // Join multiple `Cookie` headers into one. HTTP/2 sends each cookie as a separate header, but
     // older servers read only the first.
-    if headers.get_all(header::COOKIE).iter().nth(1).is_some() {
+    if version == Version::HTTP_2 && headers.get_all(header::COOKIE).iter().nth(1).is_some() {
         let all = headers.get_all(header::COOKIE).iter().map(HeaderValue::as_bytes).collect::<Vec<_>>().join(&b"; "[..]);
         headers.insert(header::COOKIE, HeaderValue::from_bytes(&all).unwrap_or_else(|_| header_value("")));
     }

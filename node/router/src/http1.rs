@@ -2,7 +2,7 @@
 //! copying them first. hyper's client needs a task per connection and three channels per request.
 
 mod request;
-mod response;
+pub(crate) mod response;
 
 use std::future::poll_fn;
 use std::io;
@@ -61,7 +61,7 @@ impl Connection {
             return Err(SendError::NotProcessed);
         }
         (self.decoder, self.has_sent_request) = (ResponseDecoder::new(head.parts.method == Method::HEAD), false);
-        let mut writer = Some(RequestWriter::new(&head.parts, head.upstream_target(), body));
+        let mut writer = Some(RequestWriter::new(&head.parts, &head.with_raw_query(head.upstream_target()), body));
         let response = poll_fn(|context| self.poll_response(&mut writer, context)).await.map_err(|_| SendError::Interrupted)?;
         match writer {
             // The new protocol begins after the body.

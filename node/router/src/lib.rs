@@ -24,6 +24,7 @@ mod incoming_body;
 mod limits;
 mod listener;
 mod load;
+mod maintenance;
 mod middleware;
 mod path_guard;
 mod pool;
@@ -43,3 +44,9 @@ mod upload;
 
 pub use control_socket::{AccessLogLine, AccessLogQuery};
 pub use routers::Routers;
+
+/// The router's own HTTP/1 parsers, for the fuzzer that compares them with hyper's.
+pub mod parsers {
+    pub use crate::http1::response::{BodyStep, ResponseDecoder};
+    pub use crate::listener::scanner::{RequestScanner, ScannedHead};
+}

@@ -6,6 +6,7 @@
 
 mod connection_limit;
 mod proxy_protocol;
+pub(crate) mod scanner;
 mod timeouts;
 
 use std::convert::Infallible;
@@ -31,6 +32,7 @@ use tokio::time::timeout;
 
 pub(crate) use self::connection_limit::ConnectionLimiter;
 use self::connection_limit::ConnectionPermit;
+use self::scanner::ScannedHead;
 pub(crate) use self::timeouts::ActiveRequest;
 use self::timeouts::{ActivityTracker, IdleReason, TrackedStream, first_bytes};
 use crate::error_response::ErrorResponse;
@@ -43,12 +45,13 @@ use crate::{request, tls};
 /// The delay before retrying after `accept` fails, for example because no file descriptors are
 /// left.
 pub(crate) const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(20);
-/// The maximum size of an HTTP/1 request's headers.
+/// The limits of an HTTP/1 request's headers.
 const MAX_HEADER_BYTES: usize = 64 << 10;
+const MAX_HEADER_FIELDS: usize = 1_000;
 /// The HTTP/2 limits: concurrent streams, header list size, and the flow control window of a
 /// connection.
 const H2_MAX_CONCURRENT_STREAMS: u32 = 100;
-const H2_MAX_HEADER_LIST_BYTES: u32 = 32 << 10;
+const H2_MAX_HEADER_LIST_BYTES: u32 = 64 << 10;
 const H2_CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
 /// How long to keep reading from a client before closing. Closing with unread data would reset the
 /// connection and discard the response.
@@ -147,6 +150,7 @@ impl ClientConnection {
         builder.max_header_size(MAX_HEADER_BYTES).max_buf_size(STREAM_BUFFER_BYTES as usize).header_read_timeout(None);
         // Copying a response behind its headers is cheaper than a vectored write.
         builder.writev(false);
+        builder.max_headers(MAX_HEADER_FIELDS).title_case_headers(true);
         let service = service_fn(|request| Arc::clone(self).handle_request(request));
         let mut connection = builder.serve_connection(TokioIo::new(stream), service).with_upgrades();
         let ended = tokio::select! {
@@ -155,11 +159,11 @@ impl ClientConnection {
             lull = self.activity.wait_for_inactivity(&self.router.limits) => if lull == IdleReason::TimedOut { return None } else { None },
         };
         let (mut stream, unread) = connection.into_parts().map(|parts| (parts.io.into_inner(), parts.read_buf))?;
-        // The bytes are copied because a slice would keep the whole buffer alive.
-        stream.unread = [unread, stream.unread].concat().into();
         match ended {
+            // Between requests, hyper can have read only empty lines.
             None => return Some(stream),
-            Some(Ok(())) if stream.unread.is_empty() && self.activity.is_idle() && !self.router.retired.is_cancelled() => {}
+            Some(Ok(()))
+                if unread.is_empty() && stream.unread.is_empty() && self.activity.is_idle() && !self.router.retired.is_cancelled() => {}
             Some(_) => drop(timeout(LINGER_TIMEOUT, stream.linger()).await),
         }
         None
@@ -184,22 +188,26 @@ impl ClientConnection {
         futures::future::select(connection, last).await;
     }
 
-    fn handle_request(self: Arc<Self>, request: Request<Incoming>) -> impl Future<Output = Result<Response<ResponseBody>, Infallible>> {
+    fn handle_request(self: Arc<Self>, mut request: Request<Incoming>) -> impl Future<Output = Result<Response<ResponseBody>, Infallible>> {
         let is_last = request.headers().contains_key(header::CONNECTION) && has_token(request.headers(), &header::CONNECTION, "close");
-        let mut busy = self.activity.begin(!request.body().is_end_stream(), is_last);
+        let (mut busy, scanned) = self.activity.begin(!request.body().is_end_stream(), is_last);
         let (is_h2, is_head) = (request.version() == Version::HTTP_2, request.method() == Method::HEAD);
         busy.place = is_h2.then(|| self.router.crowd.try_acquire(self.counts_as, &self.router.limits).ok()).flatten();
+        let is_upgrade = scanned.as_ref().is_some_and(ScannedHead::is_upgrade);
+        let checked = if is_h2 { Ok(()) } else { scanned.ok_or(ScannedHead::UNKNOWN).and_then(|scanned| scanned.apply(&mut request)) };
         async move {
-            let mut response = if busy.had_length && request.headers().contains_key(header::TRANSFER_ENCODING) {
-                ErrorResponse::bad_request("the request has both Content-Length and Transfer-Encoding headers").response()
+            let mut response = if let Err(reason) = checked {
+                ErrorResponse::bad_request(reason).response()
             } else if is_h2 && busy.place.is_none() {
                 ErrorResponse::TOO_MANY_REQUESTS.response()
             } else {
                 request::handle(&self.router, &self.peer, request).await
             };
-            if response.status() == StatusCode::SWITCHING_PROTOCOLS {
-                self.activity.mark_upgraded();
-            } else if self.router.retired.is_cancelled() {
+            let is_upgraded = response.status() == StatusCode::SWITCHING_PROTOCOLS;
+            if is_upgrade {
+                self.activity.record_upgrade(is_upgraded);
+            }
+            if !is_upgraded && self.router.retired.is_cancelled() {
                 response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
             }
             if is_h2 && is_head {

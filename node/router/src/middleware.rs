@@ -5,7 +5,7 @@ mod basic_auth;
 mod gzip;
 
 use cluster_types::Scheme;
-use cluster_types::route::{CLOSED_MIDDLEWARE, Middleware, ServiceUrl};
+use cluster_types::route::{CLOSED_MIDDLEWARE, COOKIE_PREFIX, Middleware, ServiceUrl};
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, header};
 use http_body_util::{BodyExt as _, Limited};
 use ipnet::IpNet;
@@ -32,7 +32,8 @@ pub(crate) enum CompiledMiddleware {
     Strip(Vec<String>),
     Prefix(String),
     BasicAuth(BasicAuthUsers),
-    ForwardAuth(ServiceUrl, Vec<HeaderName>),
+    /// The headers go to the service, and the cookies to the client.
+    ForwardAuth(ServiceUrl, Vec<HeaderName>, Vec<String>),
     Addresses {
         list: Vec<IpNet>,
         get_in: bool,
@@ -59,7 +60,9 @@ impl CompiledMiddleware {
             Middleware::Prefix(path) => Self::Prefix(path),
             Middleware::BasicAuth(lines) => Self::BasicAuth(BasicAuthUsers::of(&lines)),
             Middleware::ForwardAuth(target, names) => {
-                Self::ForwardAuth(target, names.iter().map(|name| name.parse().ok()).collect::<Option<_>>()?)
+                let headers = names.iter().filter(|name| !name.starts_with(COOKIE_PREFIX)).map(|name| name.parse().ok());
+                let cookies = names.iter().filter_map(|name| name.strip_prefix(COOKIE_PREFIX)).map(str::to_owned);
+                Self::ForwardAuth(target, headers.collect::<Option<_>>()?, cookies.collect())
             }
             Middleware::Allow(list) => Self::Addresses { list, get_in: true },
             Middleware::Deny(list) => Self::Addresses { list, get_in: false },
@@ -92,7 +95,7 @@ impl CompiledMiddleware {
             Self::Strip(prefixes) => strip(head, prefixes)?,
             Self::Prefix(prefix) => head.edit_path(|path| Some(format!("{}{path}", prefix.trim_end_matches('/'))))?,
             Self::BasicAuth(users) => users.authenticate(&head.parts.headers).await.ok_or(ErrorResponse::UNAUTHORIZED)?,
-            Self::ForwardAuth(target, names) => return forward_auth(visit, target, names).await,
+            Self::ForwardAuth(target, names, cookies) => return forward_auth(visit, target, names, cookies).await,
             Self::Addresses { list, get_in }
                 if head.client == head::UNKNOWN_CLIENT || list.iter().any(|range| range.contains(&head.client)) != *get_in =>
             {
@@ -186,6 +189,7 @@ async fn forward_auth(
     visit: &mut RequestContext<'_>,
     target: &ServiceUrl,
     names: &[HeaderName],
+    cookies: &[String],
 ) -> Result<Option<Response<ResponseBody>>, ErrorResponse> {
     let said = visit.send_subrequest(target, &target.path).await?;
     if !said.status().is_success() {
@@ -195,10 +199,27 @@ async fn forward_auth(
         head::remove(&mut visit.head.parts.headers, name);
         visit.head.parts.headers.extend(said.headers().get_all(name).iter().map(|text| (name.clone(), text.clone())));
     }
+    let is_listed = |cookie: &&HeaderValue| cookies.iter().any(|name| name.as_bytes() == cookie_name(cookie));
+    visit.renewed_cookies.extend(said.headers().get_all(header::SET_COOKIE).iter().filter(is_listed).cloned());
     // Read the response body in the background, because the connection cannot be reused until the
     // body has been read.
     cluster_async::spawn(tokio::time::timeout(std::time::Duration::from_secs(1), Limited::new(said.into_body(), 64 << 10).collect()));
     Ok(None)
+}
+
+fn cookie_name(cookie: &HeaderValue) -> &[u8] {
+    cookie.as_bytes().split(|byte| *byte == b'=').next().unwrap_or_default().trim_ascii()
+}
+
+/// Adds `Set-Cookie` headers to a response, in place of its own with the same names.
+pub(crate) fn set_cookies(headers: &mut HeaderMap, cookies: &[HeaderValue]) {
+    if cookies.is_empty() {
+        return;
+    }
+    let is_kept = |own: &&HeaderValue| cookies.iter().all(|cookie| cookie_name(cookie) != cookie_name(own));
+    let all: Vec<HeaderValue> = headers.get_all(header::SET_COOKIE).iter().filter(is_kept).chain(cookies).cloned().collect();
+    headers.remove(header::SET_COOKIE);
+    all.into_iter().for_each(|cookie| _ = headers.append(header::SET_COOKIE, cookie));
 }
 
 /// Replaces the body of a response with an error page. The status and other headers, such as

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use cluster_types::Scheme;
 use cluster_types::certificate::{CHALLENGE_PATH, SELF_CHECK_TOKEN};
 use cluster_types::route::ServiceUrl;
-use http::{Request, Response, StatusCode, header};
+use http::{HeaderValue, Request, Response, StatusCode, header};
 use hyper::body::Incoming;
 use hyper::upgrade::OnUpgrade;
 
@@ -16,7 +16,7 @@ use crate::error_response::ErrorResponse;
 use crate::forward::Forwarder;
 use crate::head::{RequestHead, has_token, header_value};
 use crate::listener::Peer;
-use crate::middleware::redirect;
+use crate::middleware::{redirect, set_cookies};
 use crate::path_guard;
 use crate::pool::Logins;
 use crate::response_body::ResponseBody;
@@ -39,6 +39,8 @@ pub(crate) struct RequestContext<'a> {
     entry: RouteEntry,
     pub(crate) head: RequestHead,
     pub(crate) upload: Upload,
+    /// The `Set-Cookie` values from authentication services that go to the client.
+    pub(crate) renewed_cookies: Vec<HeaderValue>,
 }
 
 /// Handles a client's request and returns the response.
@@ -106,11 +108,21 @@ impl<'a> RequestContext<'a> {
         let Some(entry) = found.cloned() else {
             return Err(path_guard::use_normalized(&mut head).err().unwrap_or(ErrorResponse::NO_ROUTE).response().into());
         };
+        if let Some(page) = entry.page.as_ref().filter(|page| page.is_on_for(head.client)) {
+            return Err(page.response(StatusCode::SERVICE_UNAVAILABLE).into());
+        }
         path_guard::check(&table, &entry, &mut head).map_err(ErrorResponse::response)?;
         if entry.way.route.label.is_some() {
             head.add_traefik_headers(&router.hostname);
         }
-        Ok(Self { router, logins: &peer.logins, entry, upload: Upload::new(body, &router.limits, &head), head })
+        Ok(Self {
+            router,
+            logins: &peer.logins,
+            entry,
+            upload: Upload::new(body, &router.limits, &head),
+            head,
+            renewed_cookies: Vec::new(),
+        })
     }
 
     /// Returns whether the route was converted from Traefik labels.
@@ -129,6 +141,7 @@ impl<'a> RequestContext<'a> {
                 Err(refusal) => break refusal.response(),
             }
         };
+        set_cookies(response.headers_mut(), &self.renewed_cookies);
         for step in way.steps[..passed].iter().rev() {
             step.on_response(self, &mut response).await;
         }
@@ -136,7 +149,7 @@ impl<'a> RequestContext<'a> {
     }
 
     async fn forward(&self, tries: &mut Attempts) -> Response<ResponseBody> {
-        let Self { router, logins, entry, head, upload } = self;
+        let Self { router, logins, entry, head, upload, renewed_cookies: _ } = self;
         let (route, canary) = (&entry.way.route, entry.service.routes.canary);
         let sticky = route.sticky.as_ref().and_then(|name| head.cookie(name));
         let drawn = canary.and_then(|_| head.cookie(CANARY_COOKIE)?.parse().ok());
@@ -151,7 +164,10 @@ impl<'a> RequestContext<'a> {
             desired: ReplicaPreference { sticky, lot, tried: Vec::new() },
             tries,
         };
-        let mut response = pass.forward().await.unwrap_or_else(ErrorResponse::response);
+        let mut response = pass.forward().await.unwrap_or_else(|error| match entry.page.as_ref().zip(error.outage_status()) {
+            Some((page, status)) => page.response(status),
+            None => error.response(),
+        });
         let moved = route.sticky.as_ref().zip(tries.last.as_ref()).filter(|(_, replica)| sticky != Some(&replica.mark));
         let cookies = moved.into_iter().flat_map(|(name, replica)| {
             // One cookie with the path `/` would replace that of another service with the same host name.

@@ -62,9 +62,13 @@ struct EventStream {
 
 impl ResponseBody {
     pub(crate) fn text(status: StatusCode, text: String) -> Response<Self> {
-        let mut response = Response::new(Self { source: BodySource::Local(text.into()), ..Self::default() });
+        Self::local(status, "text/plain; charset=utf-8", text.into())
+    }
+
+    pub(crate) fn local(status: StatusCode, media_type: &'static str, body: Bytes) -> Response<Self> {
+        let mut response = Response::new(Self { source: BodySource::Local(body), ..Self::default() });
         *response.status_mut() = status;
-        response.headers_mut().insert(header::CONTENT_TYPE, header::HeaderValue::from_static("text/plain; charset=utf-8"));
+        response.headers_mut().insert(header::CONTENT_TYPE, header::HeaderValue::from_static(media_type));
         response
     }
 

@@ -14,6 +14,7 @@ use cluster_types::{NodeId, Route, RoutingConfig, RoutingView, Scheme, ServiceId
 use regex::Regex;
 
 use crate::head::RequestHead;
+use crate::maintenance::MaintenancePage;
 use crate::middleware::CompiledMiddleware;
 use crate::replica::Replica;
 use crate::service::UpstreamService;
@@ -27,6 +28,8 @@ pub(crate) struct RoutingTable {
     /// The routes by host, highest rank first. Wildcard hosts are stored without the leading `*`,
     /// so the key of the catch-all host `*` is the empty string.
     hosts: HashMap<String, Vec<RouteEntry>>,
+    /// The pages of `all`, in the same order.
+    pages: Vec<Arc<MaintenancePage>>,
     /// The services by name and alias.
     named: HashMap<String, Vec<Arc<UpstreamService>>>,
 }
@@ -36,6 +39,7 @@ pub(crate) struct RoutingTable {
 pub(crate) struct RouteEntry {
     pub(crate) service: Arc<UpstreamService>,
     pub(crate) way: Arc<CompiledRoute>,
+    pub(crate) page: Option<Arc<MaintenancePage>>,
 }
 
 /// A route with its rule and middleware compiled.
@@ -57,6 +61,7 @@ impl RoutingTable {
         if let Some(ViewItem::Routing(all)) = view.get(&ViewKey::Routing).map(|item| &**item) {
             table.all = all.clone();
         }
+        table.pages = table.all.routing.maintenance.iter().map(|page| Arc::new(MaintenancePage::of(page))).collect();
         let are_chains_same = table.all.routing.chains == old.all.routing.chains;
         for item in view.values() {
             match &**item {
@@ -83,7 +88,9 @@ impl RoutingTable {
 
     fn add(&mut self, service: Arc<UpstreamService>) {
         for way in &service.ways {
-            let entry = RouteEntry { service: Arc::clone(&service), way: Arc::clone(way) };
+            let (routing, mut pages) = (&self.all.routing, self.all.routing.maintenance.iter().zip(&self.pages));
+            let page = routing.maintenance_of(&way.route).and_then(|own| pages.find(|(page, _)| page.scope == own.scope));
+            let entry = RouteEntry { service: Arc::clone(&service), way: Arc::clone(way), page: page.map(|(_, page)| Arc::clone(page)) };
             self.hosts.entry(way.route.host.trim_start_matches(ANY_HOST).to_owned()).or_default().push(entry);
         }
         for name in service.view.networks.iter().take(1).flat_map(|network| &network.aliases).chain([&service.view.name]) {
@@ -114,7 +121,7 @@ impl RoutingTable {
         match near.or_else(|| named.iter().find(|service| named.len() == 1 || service.view.name == target.host)) {
             Some(service) => {
                 let way = service.ways.iter().min_by_key(|way| Some(way.route.port) != target.port)?;
-                Some(RouteEntry { service: Arc::clone(service), way: Arc::clone(way) })
+                Some(RouteEntry { service: Arc::clone(service), way: Arc::clone(way), page: None })
             }
             // Only an exact host matches, so that a wildcard route's service never receives
             // authentication requests while the intended service is missing.

@@ -77,8 +77,12 @@ pub(crate) fn socket_directory(
 /// Returns the spec's mounts with the Docker socket mounts replaced. The socket of a real Docker
 /// daemon on the host is never mounted.
 pub(crate) fn mounts(spec: &ContainerSpec, directory: Option<&Path>) -> Vec<Mount> {
-    let bind =
-        |source: &str, target: &str| Mount { kind: MountKind::Bind { source: source.into() }, target: target.into(), read_only: true };
+    let bind = |source: &str, target: &str| Mount {
+        kind: MountKind::Bind { source: source.into() },
+        target: target.into(),
+        read_only: true,
+        sharing: Default::default(),
+    };
     let mut all: Vec<Mount> = spec.mounts.iter().filter(|mount| !is_socket_mount(mount)).cloned().collect();
     if let Some(directory) = directory {
         // The directory is shared, so it is read-only to keep a container from removing or
@@ -121,7 +125,12 @@ mod tests {
     fn the_access_label_selects_the_socket_directory_only_if_the_socket_is_mounted() {
         let dir = tempfile::tempdir().unwrap();
         let sockets = DockerSockets(dir.path().to_owned());
-        let socket = Mount { kind: MountKind::Bind { source: "/run/docker.sock".into() }, target: "/d".into(), read_only: false };
+        let socket = Mount {
+            kind: MountKind::Bind { source: "/run/docker.sock".into() },
+            target: "/d".into(),
+            read_only: false,
+            sharing: Default::default(),
+        };
         let spec = |mounts: &[Mount], access: Option<&str>| ContainerSpec {
             mounts: mounts.to_vec(),
             labels: access.map(|access| (DOCKER_ACCESS_LABEL.to_owned(), access.to_owned())).into_iter().collect(),

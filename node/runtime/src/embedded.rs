@@ -126,6 +126,8 @@ impl EmbeddedRuntime {
         };
         let runtime = Self { shared: Arc::new(shared) };
         adopt::adopt(&runtime.shared).await?;
+        // The first container would otherwise wait for this.
+        cluster_async::spawn(crate::confinement::host_support(false));
         cluster_async::spawn(log_archive::maintain(Arc::downgrade(&runtime.shared)));
         Ok(runtime)
     }

@@ -9,6 +9,7 @@ mod async_fd;
 mod base_layer;
 mod cgroup;
 pub mod changes;
+pub mod confinement;
 pub mod devices;
 pub mod disk;
 mod docker_socket;

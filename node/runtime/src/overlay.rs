@@ -26,6 +26,8 @@ pub(crate) struct Overlay {
     /// The read-only layers, topmost first.
     pub(crate) lower: Vec<PathBuf>,
     pub(crate) upper: Option<Upper>,
+    /// The SELinux context that all files appear to have.
+    pub(crate) context: Option<String>,
 }
 
 /// The writable layer of an overlay.
@@ -70,6 +72,7 @@ impl Overlay {
     fn configure(&self, context: &OwnedFd) -> Result<(), Errno> {
         self.lower.iter().try_for_each(|layer| fsconfig_set_string(context, "lowerdir+", layer))?;
         DISABLED.into_iter().try_for_each(|feature| fsconfig_set_string(context, feature, "off"))?;
+        self.context.iter().try_for_each(|label| fsconfig_set_string(context, "context", label))?;
         let Some(upper) = &self.upper else { return Ok(()) };
         fsconfig_set_string(context, "upperdir", &upper.dir)?;
         fsconfig_set_string(context, "workdir", &upper.work)?;
@@ -109,7 +112,7 @@ pub fn readable(layers: &[PathBuf]) -> io::Result<OwnedFd> {
     match layers {
         [] => Ok(create(&fsopen("tmpfs", FsOpenFlags::FSOPEN_CLOEXEC)?)?),
         [only] => open_directory(only),
-        several => Overlay { lower: topmost_first(several), upper: None }.detached(),
+        several => Overlay { lower: topmost_first(several), upper: None, context: None }.detached(),
     }
 }
 
@@ -123,5 +126,5 @@ pub fn writable(layers: &[PathBuf], upper: &Path, work: &Path) -> io::Result<Own
         return open_directory(upper);
     }
     let upper = Upper { dir: upper.to_owned(), work: work.to_owned(), is_volatile: true };
-    Overlay { lower: topmost_first(layers), upper: Some(upper) }.detached()
+    Overlay { lower: topmost_first(layers), upper: Some(upper), context: None }.detached()
 }

@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use crate::ContainerConfig;
 use crate::base_layer;
 use crate::cgroup::Layout;
+use crate::confinement::{Confinement, Label};
 use crate::devices::DeviceEdits;
 use crate::log::LogLimits;
 use crate::process_id::ProcessId;
@@ -76,9 +77,22 @@ pub struct Record {
     /// The main process of the container whose PID or IPC namespace this one joins.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) parent: Option<ProcessId>,
+    /// The profile and the label. This is `None` if the container is older than that feature.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub confinement: Option<Confinement>,
 }
 
 impl Record {
+    /// Returns the SELinux contexts, if the container has any.
+    pub(crate) fn label(&self) -> Option<&Label> {
+        self.confinement.as_ref()?.label.as_ref()
+    }
+
+    /// Returns the SELinux context of the file systems that are created for the container.
+    pub(crate) fn mount_context(&self) -> Option<String> {
+        self.label().map(|label| label.file.clone())
+    }
+
     /// Returns the process whose PID namespace the container joins, if any.
     pub(crate) fn pid_parent(&self) -> Option<ProcessId> {
         self.parent.filter(|_| self.config.spec.joins().is_some_and(|joins| joins.pid))

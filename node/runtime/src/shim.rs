@@ -22,6 +22,7 @@
 //!   the container's command.
 
 mod attach;
+mod confinement;
 mod copy;
 mod credentials;
 mod empty_mount_ns;

@@ -83,6 +83,8 @@ pub(crate) struct Spec {
     /// The generated files in `/etc`, followed by the requested mounts.
     pub(crate) mounts: Vec<Mount>,
     pub(crate) is_read_only: bool,
+    /// The SELinux context of the new file systems.
+    pub(crate) mount_context: Option<String>,
     pub(crate) process: Process,
 }
 
@@ -118,6 +120,7 @@ pub(crate) fn build(record: &Record, directory: &ContainerDir, accounts: &Accoun
         masked,
         mounts: mounts::container_mounts(record, directory)?,
         is_read_only: container.read_only,
+        mount_context: record.mount_context(),
         process: process(record, accounts, container.tty)?,
     })
 }

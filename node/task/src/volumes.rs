@@ -45,7 +45,7 @@ mod tests {
     fn held(volume: &str, desired: DesiredState, state: TaskState) -> TrackedTask {
         let kind = MountKind::Volume(VolumeMount { name: volume.to_owned(), ..VolumeMount::default() });
         let mut spec = TaskSpec::default();
-        spec.container.mounts = vec![Mount { kind, target: "/data".to_owned(), read_only: false }];
+        spec.container.mounts = vec![Mount { kind, target: "/data".to_owned(), read_only: false, sharing: Default::default() }];
         let assignment = TaskAssignment { spec: Arc::new(spec), ..assignment(desired) };
         let mut held = TrackedTask::adopted(Some(Arc::new(assignment)), TaskMemory::default(), true);
         held.memory.status.state = state;

@@ -27,6 +27,10 @@ pub async fn require_support_for(client: &Client, spec: &cluster_types::ServiceS
     if !spec.settings.is_empty() && fetch(client).await?.format < spec.settings.format().0 {
         return Err(too_old(&format!("the settings of {}", spec.name)));
     }
+    if spec.task.container.isolation.confinement.is_required() && fetch(client).await?.format < cluster_types::FormatVersion::CONFINEMENT.0
+    {
+        return Err(too_old(&format!("the AppArmor profile or SELinux label of {}", spec.name)));
+    }
     if !spec.is_elastic() || fetch(client).await?.supports_scaling { Ok(()) } else { Err(too_old("autoscaling and sleep")) }
 }
 

@@ -115,6 +115,7 @@ kinds! {
     Overloaded = "overloaded", "exceeds its CPU or memory threshold";
     LogPattern = "log-pattern", "has logged a line that matches one of its patterns";
     Other = "other", "has a problem";
+    Maintenance = "maintenance", "has a route that shows its maintenance page";
     Canary = "canary", "has canaries that are waiting for promotion";
     Starting = "starting", "is still starting";
     Updating = "updating", "is being updated";

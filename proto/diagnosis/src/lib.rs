@@ -22,7 +22,7 @@ use cluster_types::{PublishedPort, Route, TaskId};
 pub use self::finding::{Attention, Finding, FindingKind, NextStep, Origin, Severity};
 use self::replicas::Availability;
 pub use self::snapshot::{ServiceFacts, Snapshot, VolumeFacts};
-pub use self::traffic::{blocked_route, ejected_replicas, published_ports, unapplied_labels};
+pub use self::traffic::{blocked_route, ejected_replicas, in_maintenance, published_ports, unapplied_labels};
 
 /// The part of a service to diagnose.
 #[derive(Debug, Clone, PartialEq, Eq)]

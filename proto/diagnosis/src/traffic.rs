@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_types::alert::Rule;
+use cluster_types::route::MaintenanceScope;
 use cluster_types::wording::{NetworkPart, RouteObstacle};
 use cluster_types::{Node, NodeNetwork, NodeState, Protocol, PublishMode, PublishedPort, Route, Service, Task};
 
@@ -184,4 +185,17 @@ pub fn ejected_replicas(service: &str, ejections: &BTreeSet<(String, String)>) -
             .with_step("replace the containers", format!("cluster service restart {service}"))
             .with_logs_step()
     })
+}
+
+/// Describes a route whose maintenance page is on. A user has asked for that, so nobody is notified.
+#[must_use]
+pub fn in_maintenance(service: &str, route: &Route, scope: &MaintenanceScope) -> Finding {
+    let headline = format!("the route {} shows its maintenance page", route.name());
+    let summary = format!("The route {} shows its maintenance page instead of {service}.", route.name());
+    let scope = if scope.host.contains('*') { format!("'{scope}'") } else { scope.to_string() };
+    let finding = Finding::new(FindingKind::Maintenance, Severity::Waiting, service, summary)
+        .with_attention(Attention::Problem)
+        .with_rule(Rule::RouteBlocked, headline)
+        .with_step("turn it off", format!("cluster route maintenance --off {scope}"));
+    Finding { route: Some(route.name()), ..finding }
 }

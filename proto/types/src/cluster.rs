@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::overlay::{OverlayConfig, Transport};
-use crate::{ClusterId, Meta, NetworkPool, NodeId, Timestamp, UnlockKey};
+use crate::{ClusterId, Meta, NetworkPool, NodeId, RequestId, Role, Timestamp, UnlockKey};
 
 /// The cluster-wide settings. The state has exactly one such object.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,7 +24,7 @@ pub struct Cluster {
     pub incarnation: u64,
     /// The certificate authority.
     pub ca: CaRoot,
-    /// The secrets of the two join tokens.
+    /// The secrets of the join tokens.
     pub join: JoinSecrets,
     /// The pool from which addresses are allocated.
     pub network: NetworkPool,
@@ -158,6 +158,23 @@ pub struct JoinSecrets {
     pub worker: JoinSecret,
     /// The secret for joining as a manager.
     pub manager: JoinSecret,
+    /// The secrets of the tokens that expire or can be used up, the oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub limited: Vec<LimitedJoinSecret>,
+}
+
+/// The secret of a join token that expires or can be used up.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct LimitedJoinSecret {
+    /// The request that created the token.
+    pub request: RequestId,
+    /// The role that the token grants.
+    pub role: Role,
+    /// The secret and its expiry.
+    pub secret: JoinSecret,
+    /// The number of nodes that may still join, if it is limited.
+    pub uses_left: Option<u32>,
 }
 
 /// The secret of one join token.

@@ -7,6 +7,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::backup::Bucket;
+use crate::route::Chain;
 use crate::volume::plugin;
 use crate::{
     Change, Cluster, Mount, MountKind, Named, NamedContent, NamedStep, Network, NetworkStep, Node, NodeLossPolicy, NodeStep, Object,
@@ -75,8 +76,11 @@ impl FormatVersion {
     pub const LISTENING_PORTS: Self = Self(23);
     /// Releases, previews, stored variables, and the tokens and channels that are limited to stacks.
     pub const RELEASES: Self = Self(24);
+    /// Options for AppArmor and SELinux, mount propagation, maintenance pages, the cookies of forward
+    /// authentication, and join tokens with limits.
+    pub const CONFINEMENT: Self = Self(25);
     /// The newest format that this binary supports.
-    pub const NEWEST: Self = Self::RELEASES;
+    pub const NEWEST: Self = Self::CONFINEMENT;
 
     /// Returns whether this is the format that all binaries support.
     #[must_use]
@@ -143,7 +147,10 @@ impl Named {
     #[must_use]
     pub fn format(&self) -> FormatVersion {
         match &self.content {
-            NamedContent::Release(_) | NamedContent::Preview(_) => FormatVersion::RELEASES,
+            NamedContent::Routing(routing) if !routing.maintenance.is_empty() => FormatVersion::CONFINEMENT,
+            NamedContent::Routing(routing) if routing.chains.values().any(Chain::passes_cookies) => FormatVersion::CONFINEMENT,
+            NamedContent::Release(release) => release.services.values().map(|spec| spec.format()).fold(FormatVersion::RELEASES, Ord::max),
+            NamedContent::Preview(_) => FormatVersion::RELEASES,
             NamedContent::Token(token) if token.limits.is_some() => FormatVersion::RELEASES,
             NamedContent::Channel(channel) if channel.has_selection() => FormatVersion::RELEASES,
             NamedContent::Token(_) => FormatVersion::NAMED,
@@ -175,6 +182,7 @@ impl Cluster {
     #[must_use]
     pub fn format(&self) -> FormatVersion {
         match (self.node_timeout, &self.encryption) {
+            _ if !self.join.limited.is_empty() => FormatVersion::CONFINEMENT,
             _ if self.kept_releases.is_some() => FormatVersion::RELEASES,
             _ if self.overlay.is_some() || self.ipv6 || self.manager_policy.is_some() => FormatVersion::TUNNELS,
             _ if self.ca_rotation.is_some() || !self.ca_lineage.is_empty() => FormatVersion::TUNNELS,
@@ -190,7 +198,8 @@ impl Service {
     /// Returns the format that a node must support to read this service.
     #[must_use]
     pub fn format(&self) -> FormatVersion {
-        if self.job.as_ref().is_some_and(|job| job.is_restored) { FormatVersion::RELEASES } else { self.spec.format() }
+        let is_restored = self.job.as_ref().is_some_and(|job| job.is_restored);
+        self.spec.format().max(if is_restored { FormatVersion::RELEASES } else { FormatVersion::FIRST })
     }
 }
 
@@ -202,6 +211,9 @@ impl ServiceSpec {
         let has_volume = container.mounts.iter().any(|mount| matches!(mount.kind, MountKind::Volume(_)));
         let asks = self.task.sidecar_of().is_some() || self.task.networks.iter().any(|attachment| attachment.address.is_some());
         let words = [
+            (!container.isolation.confinement.is_default(), FormatVersion::CONFINEMENT),
+            (container.mounts.iter().any(|mount| !mount.sharing.is_default()), FormatVersion::CONFINEMENT),
+            (self.routes.iter().any(|route| route.chain.passes_cookies()), FormatVersion::CONFINEMENT),
             (container.has_variables(), FormatVersion::RELEASES),
             (container.uploads().any(|(_, upload)| upload.overwrite_ms > 0), FormatVersion::GENERATIONS),
             (self.is_elastic(), FormatVersion::SCALING),

@@ -7,6 +7,8 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+use crate::{ConfinementOptions, ContainerSpec};
+
 /// A container's exceptions to isolation from its host. By default there are none.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
@@ -23,6 +25,9 @@ pub struct Isolation {
     pub shares: BTreeSet<HostNamespace>,
     /// The protections that are disabled.
     pub without: BTreeSet<Protection>,
+    /// The options for AppArmor and SELinux.
+    #[serde(skip_serializing_if = "ConfinementOptions::is_default")]
+    pub confinement: ConfinementOptions,
 }
 
 impl Isolation {
@@ -138,20 +143,20 @@ impl<'a> DeviceRule<'a> {
 }
 
 /// Docker's `--security-opt`, in either of its forms: `seccomp=unconfined`, `seccomp:unconfined`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SecurityOption {
     /// Sets whether processes are prevented from gaining privileges.
     NoNewPrivileges(bool),
     /// Enables or disables a protection.
     Protection(Protection, bool),
-    /// Requests behavior that every container already has.
-    NoEffect,
-    /// Requests a protection that is not implemented.
-    Unsupported,
+    /// Selects an AppArmor profile.
+    Profile(String),
+    /// Changes the SELinux label.
+    Label(String),
 }
 
 impl SecurityOption {
-    /// Parses an option. Returns `None` if it is unknown or names a custom profile.
+    /// Parses an option. Returns `None` if it is unknown or names a custom seccomp profile.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let (name, value) = text.split_once(['=', ':']).unwrap_or((text, ""));
@@ -161,12 +166,22 @@ impl SecurityOption {
             ("seccomp", "unconfined") => Self::Protection(Protection::Seccomp, false),
             ("seccomp", "builtin") => Self::Protection(Protection::Seccomp, true),
             ("systempaths", "unconfined") => Self::Protection(Protection::Paths, false),
-            // Containers are never confined by AppArmor or SELinux, so disabling either has no
-            // effect.
-            ("apparmor", "unconfined") | ("label", "disable") => Self::NoEffect,
-            ("apparmor" | "label", _) => Self::Unsupported,
+            ("apparmor", name) if !name.is_empty() => Self::Profile(name.to_owned()),
+            ("label", option) if ConfinementOptions::default().set_label(option) => Self::Label(option.to_owned()),
             _ => return None,
         })
+    }
+
+    /// Applies the option to a container.
+    pub fn apply(&self, container: &mut ContainerSpec) {
+        let isolation = &mut container.isolation;
+        match self {
+            Self::NoNewPrivileges(is_on) => container.no_new_privileges = *is_on,
+            Self::Protection(protection, true) => _ = isolation.without.remove(protection),
+            Self::Protection(protection, false) => _ = isolation.without.insert(*protection),
+            Self::Profile(name) => isolation.confinement.set_profile(name),
+            Self::Label(option) => _ = isolation.confinement.set_label(option),
+        }
     }
 }
 
@@ -184,14 +199,15 @@ mod tests {
 
     #[test]
     fn security_options_accept_a_colon_or_an_equals_sign() {
-        use SecurityOption::{NoEffect, NoNewPrivileges, Protection as Of, Unsupported};
+        use SecurityOption::{Label, NoNewPrivileges, Profile, Protection as Of};
         for (text, option) in [
             ("no-new-privileges", Some(NoNewPrivileges(true))),
             ("no-new-privileges:false", Some(NoNewPrivileges(false))),
             ("seccomp:unconfined", Some(Of(Protection::Seccomp, false))),
             ("systempaths=unconfined", Some(Of(Protection::Paths, false))),
-            ("label:disable", Some(NoEffect)),
-            ("label=type:x", Some(Unsupported)),
+            ("label:disable", Some(Label("disable".into()))),
+            ("apparmor:web", Some(Profile("web".into()))),
+            ("label=kind:x", None),
             ("seccomp=./own.json", None),
             ("seccomp", None),
         ] {

@@ -124,13 +124,15 @@ fn cgroup_host_access(options: &CgroupOptions) -> Option<String> {
 }
 
 fn isolation_host_access(isolation: &Isolation) -> Vec<String> {
-    let Isolation { privileged, devices, device_rules, shares, without } = isolation;
+    let Isolation { privileged, devices, device_rules, shares, without, confinement } = isolation;
     let privileged = privileged.then(|| "privileged mode".to_owned());
     let devices = devices.iter().map(|device| format!("the device {}", device.source));
     let rules = device_rules.iter().map(|rule| format!("the device rule {rule}"));
     let shares = shares.iter().map(|shared| shared.description().to_owned());
     let without = without.iter().map(|guard| guard.description().to_owned());
-    privileged.into_iter().chain(devices).chain(rules).chain(shares).chain(without).collect()
+    // Any profile or label may allow more than the default.
+    let confinement = confinement.texts().map(|option| format!("the security option {option}"));
+    privileged.into_iter().chain(devices).chain(rules).chain(shares).chain(without).chain(confinement).collect()
 }
 
 /// Describes the host access that a volume grants, if any. A volume with a `device` option mounts
@@ -157,7 +159,7 @@ mod tests {
 
     #[test]
     fn options_that_grant_host_access_are_reported() {
-        let mount = |kind| Mount { kind, target: "/x".into(), read_only: true };
+        let mount = |kind| Mount { kind, target: "/x".into(), read_only: true, sharing: Default::default() };
         let mounts = |kind| ContainerSpec { mounts: vec![mount(kind)], ..ContainerSpec::default() };
         let volume = |kind: &str| {
             let options = [("type", kind), ("device", "/etc")].map(|(key, value)| (key.to_owned(), value.to_owned()));
@@ -194,6 +196,7 @@ mod tests {
             (service(adds("ALL"), NetworkMode::Default), Some("the capability ALL")),
             (service(open(|open| open.privileged = true), NetworkMode::Default), Some("privileged mode")),
             (service(open(|open| open.shares = [HostNamespace::Pid].into()), NetworkMode::None), Some("the processes of its host")),
+            (service(open(|open| open.confinement.set_profile("a")), NetworkMode::None), Some("the security option apparmor=a")),
             (service(open(|open| open.without = [Protection::Seccomp].into()), NetworkMode::None), Some("any system call")),
             (service(open(|open| open.device_rules = vec!["c 1:1 r".into()]), NetworkMode::None), Some("the device rule c 1:1 r")),
         ] {

@@ -4,6 +4,7 @@
 //! the wire. `decide::validate` validates routes, and `cluster-router` serves them.
 
 pub mod archive;
+mod maintenance;
 mod middleware;
 mod options;
 mod routing;
@@ -16,7 +17,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-pub use self::middleware::{Chain, Middleware, ServiceUrl, parse_addresses};
+pub use self::maintenance::{MAX_PAGE_BYTES, Maintenance, MaintenanceScope};
+pub use self::middleware::{COOKIE_PREFIX, Chain, Middleware, ServiceUrl, parse_addresses};
 pub use self::routing::{ROUTER_LABEL, RoutingConfig};
 pub use self::rule::{Matcher, Rule};
 pub use self::traffic::{LATENCY_BUCKETS, ResponseStats, RouteTraffic};

@@ -396,6 +396,9 @@ pub struct Mount {
     pub target: String,
     /// Whether the mount is read-only.
     pub read_only: bool,
+    /// The propagation and the SELinux label.
+    #[serde(default, skip_serializing_if = "crate::MountSharing::is_default")]
+    pub sharing: crate::MountSharing,
 }
 
 /// The type and source of a mount.

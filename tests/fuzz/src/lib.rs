@@ -7,6 +7,7 @@
 
 mod compose;
 mod dockerfile;
+mod http1;
 mod images;
 mod log;
 mod requests;
@@ -19,9 +20,10 @@ pub type Target = Box<dyn Fn(&[u8])>;
 type TargetConstructor = fn() -> Target;
 
 /// The targets by name. Each name is also a directory in `corpus`.
-const TARGETS: [(&str, TargetConstructor); 6] = [
+const TARGETS: [(&str, TargetConstructor); 7] = [
     ("compose", compose::open),
     ("dockerfile", dockerfile::open),
+    ("http1", http1::open),
     ("images", images::open),
     ("log", log::open),
     ("requests", requests::open),

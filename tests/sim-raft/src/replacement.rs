@@ -177,7 +177,7 @@ fn cluster() -> Object {
         ca: CaRoot { certificate: String::new(), key: String::new() },
         ca_rotation: None,
         ca_lineage: Vec::new(),
-        join: JoinSecrets { worker: secret.clone(), manager: secret },
+        join: JoinSecrets { worker: secret.clone(), manager: secret, limited: Vec::new() },
         network: NetworkPool::large(),
         overlay: None,
         ipv6: false,

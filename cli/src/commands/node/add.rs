@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use cluster_api::pb;
 use cluster_client::spec::value;
-use cluster_client::{Client, Destination, Exit, Failure, NodeView, call_with_timeout};
-use cluster_types::{NodeState, Role};
+use cluster_client::{Client, Destination, Exit, Failure, NodeView, call_with_timeout, request_id};
+use cluster_types::{FormatVersion, NodeState, Role};
 use futures::future::join_all;
 
 use crate::commands::batch::BatchResults;
@@ -21,6 +21,8 @@ use cluster_client::setup::{HostState, SetupRequest, SetupRole};
 
 /// The timeout for a new node to become ready.
 const READY_TIMEOUT: Duration = Duration::from_secs(300);
+/// How long the hosts' join token is valid. It includes the upload of the binary.
+const TOKEN_TTL_MS: u64 = 3_600_000;
 /// The interval between readiness checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -83,13 +85,21 @@ impl Add {
             let failure = Failure::usage(format!("{} hosts cannot share the address {advertise}", self.machines.len()));
             return Err(failure.fix("specify an interface, such as --advertise-addr eth1, or add the hosts one at a time"));
         }
-        let role = if self.manager { pb::Role::ManagerNode } else { pb::Role::WorkerNode };
-        let request = pb::GetJoinTokenRequest { role: role.into(), ..Default::default() };
-        let found = call_with_timeout(client.control().get_join_token(request)).await?;
+        let found = self.join_token(client).await?;
         let cluster = client.read(client.control().get_cluster(pb::GetClusterRequest {})).await?;
         let data_port = cluster.network.unwrap_or_default().data_port;
         let address = found.addresses.into_iter().next().ok_or_else(|| Failure::new("E0501", "no manager has reported its address"))?;
         Ok(SetupRole::Further { cluster: cluster.id, token: found.token, address, advertise, data_port })
+    }
+
+    /// Creates a token for these hosts alone. While a node is too old for that, returns the permanent token.
+    async fn join_token(&self, client: &Client) -> Result<pb::GetJoinTokenResponse, Failure> {
+        let role = if self.manager { pb::Role::ManagerNode } else { pb::Role::WorkerNode };
+        let mut request = pb::GetJoinTokenRequest { role: role.into(), request_id: request_id(), ..Default::default() };
+        if client.all::<NodeView>().await?.iter().all(|view| view.node.supports(FormatVersion::CONFINEMENT)) {
+            (request.ttl_ms, request.uses) = (Some(TOKEN_TTL_MS), u32::try_from(self.machines.len()).ok());
+        }
+        call_with_timeout(client.control().get_join_token(request)).await
     }
 
     /// Joins one checked host and waits until it is ready. The host rolls back its changes unless

@@ -100,12 +100,12 @@ impl Settings {
     }
 }
 
-async fn get_routing(client: &Client) -> Result<(pb::Routing, u64), Failure> {
+pub(super) async fn get_routing(client: &Client) -> Result<(pb::Routing, u64), Failure> {
     let got = client.read(client.control().get_routing(pb::GetRoutingRequest {})).await?;
     Ok((got.routing.unwrap_or_default(), got.version))
 }
 
-async fn set_routing(client: &Client, routing: pb::Routing, expect: u64) -> Result<(), Failure> {
+pub(super) async fn set_routing(client: &Client, routing: pb::Routing, expect: u64) -> Result<(), Failure> {
     call_with_timeout(client.control().set_routing(pb::SetRoutingRequest { request_id: request_id(), routing: Some(routing), expect }))
         .await
         .map(drop)

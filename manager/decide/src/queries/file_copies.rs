@@ -190,7 +190,7 @@ mod tests {
         let labels = [(COPY_LABEL.to_owned(), COPY_UNCHANGED.to_owned())].into();
         let kind = MountKind::Volume(VolumeMount { name: "app.copy".to_owned(), labels, ..VolumeMount::default() });
         let mut spec = spec("web", replicas);
-        spec.task.container.mounts = vec![Mount { kind, target: "/app.db".to_owned(), read_only: false }];
+        spec.task.container.mounts = vec![Mount { kind, target: "/app.db".to_owned(), read_only: false, sharing: Default::default() }];
         spec
     }
 

@@ -9,8 +9,13 @@ use cluster_types::{Event, NamedKind, Object, Protocol, Route, RoutingConfig, Sc
 /// Returns the cluster-wide routing settings.
 #[must_use]
 pub fn routing(view: &View) -> &RoutingConfig {
-    static NOTHING: RoutingConfig =
-        RoutingConfig { chains: BTreeMap::new(), entry_points: BTreeMap::new(), trusted: Vec::new(), proxy_protocol: false };
+    static NOTHING: RoutingConfig = RoutingConfig {
+        chains: BTreeMap::new(),
+        entry_points: BTreeMap::new(),
+        trusted: Vec::new(),
+        proxy_protocol: false,
+        maintenance: Vec::new(),
+    };
     view.named_by_name(NamedKind::Routing, RoutingConfig::NAME).and_then(|named| named.content.routing()).unwrap_or(&NOTHING)
 }
 

@@ -31,7 +31,8 @@ fn create(bed: &mut Testbed, number: u128, replicas: u64, edit: impl FnOnce(&mut
 
 fn mount(spec: &mut ServiceSpec, name: &str) {
     let volume = VolumeMount { name: name.to_owned(), ..VolumeMount::default() };
-    spec.task.container.mounts = vec![Mount { kind: MountKind::Volume(volume), target: "/data".to_owned(), read_only: false }];
+    spec.task.container.mounts =
+        vec![Mount { kind: MountKind::Volume(volume), target: "/data".to_owned(), read_only: false, sharing: Default::default() }];
 }
 
 fn reason(bed: &Testbed, service: ServiceId) -> String {

@@ -38,6 +38,9 @@ pub(super) fn check(problems: &mut Problems, container: &ContainerSpec) {
             problems.add("", format!("{} is not a valid device rule: use the form `c 189:* rmw`", Quoted(rule)));
         }
     });
+    if let Err(reason) = isolation.confinement.check() {
+        problems.add("isolation.confinement", reason);
+    }
     if let Some(access) = container.labels.get(DOCKER_ACCESS_LABEL).filter(|access| !["none", "read", "full"].contains(&access.as_str())) {
         problems.add("labels", format!("invalid value for label {DOCKER_ACCESS_LABEL} ({}): must be none, read or full", Quoted(access)));
     }

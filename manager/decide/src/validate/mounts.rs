@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use cluster_types::{Mount, MountKind};
+use cluster_types::{Mount, MountKind, Propagation};
 
 use super::syntax::{self, Quoted};
 use super::{Problems, volumes};
@@ -20,6 +20,9 @@ pub(super) fn check(problems: &mut Problems, mounts: &[Mount]) {
     for (place, mount) in mounts.iter().enumerate() {
         problems.within(&format!("mounts[{place}]"), |problems| {
             source(problems, &mount.kind);
+            if mount.sharing.propagation != Propagation::Private && !matches!(mount.kind, MountKind::Bind { .. }) {
+                problems.add("sharing", "only a bind mount can have a propagation: remove that option");
+            }
             if !mount.may_cover_kernel_path() {
                 target(problems, &mount.target);
             }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use cluster_state::View;
 use cluster_types::certificate::ChallengeType;
-use cluster_types::route::{ANY_HOST, CLOSED_MIDDLEWARE, Chain, MAX_REGEX_BYTES, Middleware, Rule};
+use cluster_types::route::{ANY_HOST, CLOSED_MIDDLEWARE, COOKIE_PREFIX, Chain, MAX_PAGE_BYTES, MAX_REGEX_BYTES, Middleware, Rule};
 use cluster_types::{Issuer, NetworkMode, Route, RoutingConfig, ServiceId, ServiceSpec};
 
 use super::syntax::{Quoted, is_dns_label};
@@ -18,6 +18,8 @@ const MAX_HOST_CHARS: usize = 253;
 /// The maximum size of a service's routes, and of the cluster-wide settings. Each is sent to every
 /// node within one message.
 const MAX_ROUTES_BYTES: usize = 128 << 10;
+/// The maximum size of all maintenance pages, which every node receives in one message.
+const MAX_ALL_PAGES_BYTES: usize = 256 << 10;
 /// The maximum drain time of a route. It limits how long an old router keeps running after its
 /// replacement starts.
 const MAX_DRAIN: Duration = Duration::from_secs(24 * 3_600);
@@ -71,7 +73,9 @@ fn middleware(middleware: &Middleware) -> Result<(), String> {
         Middleware::Strip(paths) => paths.iter().try_for_each(|front| path(front)),
         Middleware::Prefix(front) => path(front),
         Middleware::BasicAuth(users) => users.iter().try_for_each(|line| user(line)),
-        Middleware::ForwardAuth(_, headers) => headers.iter().try_for_each(|name| header(name, "")),
+        Middleware::ForwardAuth(_, headers) => {
+            headers.iter().try_for_each(|name| name.strip_prefix(COOKIE_PREFIX).map_or_else(|| header(name, ""), token))
+        }
         Middleware::RequestHeader(name, value) | Middleware::ResponseHeader(name, value) => header(name, value),
         Middleware::Use(name) => token(name),
         Middleware::ToHttps { .. } | Middleware::Allow(_) | Middleware::Deny(_) => Ok(()),
@@ -140,8 +144,21 @@ fn ensure(holds: bool, why_not: impl FnOnce() -> String) -> Result<(), String> {
 
 /// Validates the cluster-wide routing settings.
 pub(super) fn routing(problems: &mut Problems, routing: &RoutingConfig) {
-    if cluster_state::codec::routing_size(routing) > MAX_ROUTES_BYTES {
+    let page_bytes: usize = routing.maintenance.iter().map(|maintenance| maintenance.page.len()).sum();
+    if page_bytes > MAX_ALL_PAGES_BYTES {
+        let reason = format!("the pages exceed {} KiB in total: make them smaller, or remove one", MAX_ALL_PAGES_BYTES >> 10);
+        return problems.add("maintenance", reason);
+    }
+    if cluster_state::codec::routing_size(routing) > MAX_ROUTES_BYTES + page_bytes {
         return problems.add("", format!("the route settings exceed {MAX_ROUTES_BYTES} bytes in total"));
+    }
+    let mut scopes = BTreeSet::new();
+    for maintenance in &routing.maintenance {
+        let scope = maintenance.scope.to_string();
+        let fits = ensure(maintenance.page.len() <= MAX_PAGE_BYTES, || format!("the page exceeds {} KiB", MAX_PAGE_BYTES >> 10));
+        if let Err(reason) = fits.and_then(|()| ensure(scopes.insert(scope.clone()), || "is specified twice".to_owned())) {
+            problems.add("maintenance", format!("{}: {reason}", Quoted(&scope)));
+        }
     }
     let sound = |name: &str, chain: &Chain| {
         ensure(chain.uses().next().is_none(), || "cannot refer to another named set: list its options instead".to_owned())?;

@@ -30,7 +30,7 @@ fn port(target: u16, published: u16) -> PublishedPort {
 }
 
 fn bind(source: &str, target: &str) -> Mount {
-    Mount { kind: MountKind::Bind { source: source.to_owned() }, target: target.to_owned(), read_only: false }
+    Mount { kind: MountKind::Bind { source: source.to_owned() }, target: target.to_owned(), read_only: false, sharing: Default::default() }
 }
 
 #[test]
@@ -62,7 +62,12 @@ fn a_spec_that_uses_everything_is_accepted() {
         container.stop_signal = Some("SIGRTMIN+3".to_owned());
         container.mounts = vec![
             bind("/", "/data"),
-            Mount { kind: MountKind::Tmpfs { size: Some(1), mode: Some(0o1777) }, target: "/dev/shm".to_owned(), read_only: true },
+            Mount {
+                kind: MountKind::Tmpfs { size: Some(1), mode: Some(0o1777) },
+                target: "/dev/shm".to_owned(),
+                read_only: true,
+                sharing: Default::default(),
+            },
         ];
     });
     assert_eq!(problems, [] as [&str; 0]);

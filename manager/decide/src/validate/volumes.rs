@@ -94,7 +94,8 @@ mod tests {
         let options = options.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
         let volume = VolumeMount { name: name.to_owned(), options, ..VolumeMount::default() };
         let mut spec = spec("web", 1);
-        spec.task.container.mounts = vec![Mount { kind: MountKind::Volume(volume), target: "/data".to_owned(), read_only: false }];
+        spec.task.container.mounts =
+            vec![Mount { kind: MountKind::Volume(volume), target: "/data".to_owned(), read_only: false, sharing: Default::default() }];
         spec
     }
 

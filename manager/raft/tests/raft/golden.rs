@@ -238,3 +238,29 @@ fn releases_previews_and_limited_tokens_keep_their_stored_encoding() {
     assert_eq!(bytes, fs::read(cluster_golden::golden_paths("releases").remove(0)).unwrap());
     assert_eq!(stored, codec::read(&bytes).unwrap());
 }
+
+#[test]
+fn confinement_maintenance_and_join_limits_are_stored_with_format_25() {
+    use cluster_types::*;
+    let mut spec = ServiceSpec::default();
+    let container = &mut spec.task.container;
+    for option in ["apparmor=web", "label=disable", "label=user:u", "label=role:r", "label=type:t", "label=filetype:f", "label=level:s0"] {
+        SecurityOption::parse(option).unwrap().apply(container);
+    }
+    for modes in [["slave", "z"], ["rslave", "Z"], ["shared", "shared"], ["rshared", "z"], ["private", "Z"]] {
+        let mut sharing = MountSharing::default();
+        assert!(modes.iter().all(|mode| sharing.set(mode)));
+        container.mounts.push(Mount { kind: MountKind::Bind { source: "/a".into() }, target: "/a".into(), read_only: false, sharing });
+    }
+    spec.routes = vec!["http://a,forward-auth=http://login user cookie:session".parse().unwrap()];
+    let allowed = vec!["10.0.0.0/8".parse().unwrap()];
+    let page = route::Maintenance { scope: "a/api".parse().unwrap(), page: "sorry".into(), is_on: true, allowed };
+    let secret = JoinSecret { words: [1, 2], expires: Some(Timestamp(3)) };
+    let limited =
+        vec![LimitedJoinSecret { request: RequestId::from_bits(4), role: Role::Manager, secret: secret.clone(), uses_left: Some(5) }];
+    let join = JoinSecrets { worker: secret.clone(), manager: secret, limited };
+    let (stored, mut bytes) = ((spec, RoutingConfig { maintenance: vec![page], ..Default::default() }, join), Vec::new());
+    codec::write(&mut bytes, &stored).unwrap();
+    assert_eq!(bytes, fs::read(cluster_golden::golden_paths("confinement").remove(0)).unwrap());
+    assert_eq!((stored.0.format(), &stored), (FormatVersion::CONFINEMENT, &codec::read(&bytes).unwrap()));
+}

@@ -14,7 +14,6 @@ use cluster_api::status::ApiError;
 use cluster_api::{FieldError, pb};
 use tokio::sync::Semaphore;
 
-use super::service::check_join_token;
 use crate::core::{Core, require_cluster};
 use crate::prober::{Probe, ProbeResult, Prober};
 
@@ -95,7 +94,7 @@ enum ProbeError {
 /// Applies the same token check as `Issue`. A follower retries once, because it may not have
 /// received a new token yet.
 async fn check_token(core: &Core, request: &pb::ProbeRequest) -> Result<(), ApiError> {
-    let check = || check_join_token(core, &core.raft.view(), &request.token, &request.address);
+    let check = || super::service::check_token(core, &core.raft.view(), &request.token, &request.address, false);
     let mut checked = check();
     if checked.is_err() && core.term().is_none() {
         tokio::time::sleep(REPLICATION_LAG).await;

@@ -77,7 +77,8 @@ fn next_phase(cluster: &Cluster, now: Timestamp) -> Result<Cluster, CaError> {
         Some(CaRotation::Distributing(new)) => {
             next.ca = new.clone();
             // Whoever had the former key could also read the join secrets.
-            next.join = JoinSecrets { worker: join_secret(rand::random(), None), manager: join_secret(rand::random(), None) };
+            next.join =
+                JoinSecrets { worker: join_secret(rand::random(), None), manager: join_secret(rand::random(), None), limited: Vec::new() };
             next.ca_lineage.push(format!("{}{}", cluster.ca.certificate, root::cross_sign(cluster.id, &cluster.ca, new, now)?));
             next.ca_lineage.drain(..next.ca_lineage.len().saturating_sub(MAX_LINEAGE));
             Some(CaRotation::Reissuing(cluster.ca.certificate.clone()))

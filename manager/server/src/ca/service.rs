@@ -20,6 +20,9 @@ use crate::core::{Core, manager_addresses, require_cluster};
 use crate::node_description;
 use crate::request::IdempotencyKey;
 
+/// How often an admission is repeated because another change of the cluster object came first.
+const MAX_ADMISSION_ATTEMPTS: u32 = 500;
+
 /// The CA service of one manager.
 #[derive(Clone)]
 pub(crate) struct CaService {
@@ -90,12 +93,26 @@ fn peer_identity<T>(request: &Request<T>) -> Result<Identity, Status> {
 /// Admits a node: creates its node object, then issues its certificate.
 async fn issue(core: &Core, request: pb::IssueRequest, from: Option<IpAddr>) -> Result<pb::IssueResponse, ApiError> {
     // Check the token against the local state first, so that only plausible callers can trigger a
-    // quorum read.
-    check_join_token(core, &core.raft.view(), &request.token, &request.advertise_address)?;
-    let id = node_id(&request.csr_pem)?;
+    // quorum read. A node whose response was lost may have used up the token itself.
+    check_token(core, &core.raft.view(), &request.token, &request.advertise_address, true)?;
+    let (id, mut attempt) = (node_id(&request.csr_pem)?, 0);
+    let view = loop {
+        match admit(core, id, &request).await {
+            // Nodes that join together compete to count the uses of their token.
+            Err(error) if error.kind == ApiErrorKind::Conflict && attempt < MAX_ADMISSION_ATTEMPTS => attempt += 1,
+            admitted => break admitted?,
+        }
+    };
+    let node = view.node(id).ok_or_else(removed_node_error)?;
+    tracing::info!(node = %id, role = ?node.spec.role, hostname = node.description.hostname, "admitted a node");
+    core.issue_certificate(&view, node, &request.csr_pem, from)
+}
+
+/// Creates a node unless it exists, and counts the use of its token in the same step.
+async fn admit(core: &Core, id: NodeId, request: &pb::IssueRequest) -> Result<Arc<View>, ApiError> {
     let view = core.read_current().await?;
-    let role = check_join_token(core, &view, &request.token, &request.advertise_address)?;
-    let node = new_node(id, role, &request)?;
+    let token = check_token(core, &view, &request.token, &request.advertise_address, view.node(id).is_some())?;
+    let node = new_node(id, token.role, request)?;
     if !node.supports(view.format()) {
         let message = format!(
             "this host runs version {} of cluster, which does not support all features that this cluster uses",
@@ -108,23 +125,27 @@ async fn issue(core: &Core, request: pb::IssueRequest, from: Option<IpAddr>) -> 
     if view.was_removed(id) {
         return Err(removed_node_error());
     }
-    let view = match view.node(id) {
-        Some(_) => view,
-        None => core.propose(admission_key(id), vec![Change::Create(Object::Node(Arc::new(node)))]).await?,
-    };
-    let node = view.node(id).ok_or_else(removed_node_error)?;
-    tracing::info!(node = %id, ?role, hostname = node.description.hostname, "admitted a node");
-    core.issue_certificate(&view, node, &request.csr_pem, from)
+    if view.node(id).is_some() {
+        return Ok(view);
+    }
+    let cluster = require_cluster(&view)?;
+    let expect = cluster.meta.version;
+    let counted = token::after_use(cluster, &token).map(|used| Change::Update { object: Object::Cluster(Arc::new(used)), expect });
+    let key = IdempotencyKey::hashed(&["Issue", &id.to_string(), &expect.0.to_string()]);
+    core.propose(key, [Change::Create(Object::Node(Arc::new(node)))].into_iter().chain(counted).collect()).await
 }
 
-/// Validates a join token and returns the role that it grants. `address` is only used for logging.
-pub(super) fn check_join_token(core: &Core, view: &View, token: &str, address: &str) -> Result<Role, ApiError> {
+/// Validates a join token. `address` is only used for logging.
+pub(super) fn check_token(core: &Core, view: &View, token: &str, address: &str, may_be_used_up: bool) -> Result<JoinToken, ApiError> {
     let invalid = |message: String| ApiError::new(ApiErrorKind::Denied, code::TOKEN, message);
     let wanted: JoinToken = token.parse().map_err(|error: cluster_types::token::InvalidToken| invalid(error.to_string()))?;
-    token::check(require_cluster(view)?, &wanted, core.clock.wall()).map_err(|refused| {
-        tracing::warn!(%refused, address, "rejected a join request");
-        invalid(refused.to_string())
-    })
+    match token::check(require_cluster(view)?, &wanted, core.clock.wall()) {
+        Err(refused) if refused != token::JoinTokenError::UsedUp || !may_be_used_up => {
+            tracing::warn!(%refused, address, "rejected a join request");
+            Err(invalid(refused.to_string()))
+        }
+        Ok(_) | Err(_) => Ok(wanted),
+    }
 }
 
 /// Derives the node id from the public key, so that retrying after a lost response does not create
@@ -134,11 +155,6 @@ fn node_id(request_pem: &str) -> Result<NodeId, ApiError> {
     let digest = Sha256::digest(rcgen::PublicKeyData::subject_public_key_info(&key));
     let (first, _) = digest.split_at(16);
     Ok(NodeId::from_bits(first.iter().fold(0, |bits, byte| bits << 8 | u128::from(*byte))))
-}
-
-/// Returns the idempotency key for creating a node, which is the same for every retry.
-fn admission_key(id: NodeId) -> IdempotencyKey {
-    IdempotencyKey::hashed(&["Issue", &id.to_string()])
 }
 
 fn removed_node_error() -> ApiError {

@@ -1,6 +1,6 @@
 //! Builds join tokens from the replicated secrets, and validates the tokens of joining nodes.
 
-use cluster_types::{Cluster, JoinSecret, JoinToken, Role, Timestamp};
+use cluster_types::{Cluster, JoinSecret, JoinToken, LimitedJoinSecret, Role, Timestamp};
 
 use super::{CaError, digest};
 
@@ -14,20 +14,15 @@ pub enum JoinTokenError {
     /// The token's secret does not match the current one.
     #[error("the join token is invalid or was rotated; get the current one with `cluster join-token worker` on a manager")]
     Wrong,
-    /// The token has expired.
-    #[error(
-        "the join token expired at {expired_ms} ms (current time: {now_ms} ms); create a \
-         new one with `cluster join-token worker --rotate` on a manager"
-    )]
-    Expired {
-        /// The expiry time.
-        expired_ms: u64,
-        /// The manager's current time.
-        now_ms: u64,
-    },
+    /// The token expired this long ago.
+    #[error("the join token expired {} s ago; create another with `cluster join-token --ttl 1h ROLE` on a manager", .0.as_secs())]
+    Expired(std::time::Duration),
+    /// The token has admitted as many nodes as it may.
+    #[error("the join token has been used as often as it may; create another with `cluster join-token --uses 1 ROLE` on a manager")]
+    UsedUp,
 }
 
-/// Returns the join token for `role`, for display to an operator.
+/// Returns the permanent join token for `role`, for display to an operator.
 ///
 /// # Errors
 /// Fails if the root certificate in the state cannot be parsed.
@@ -43,19 +38,39 @@ pub fn join_secret(bits: u128, expires: Option<Timestamp>) -> JoinSecret {
     JoinSecret { words, expires }
 }
 
-/// Checks that `token` is valid at `now`, and returns its role.
+/// Checks that `token` admits another node at `now`, and returns its role.
 pub(super) fn check(cluster: &Cluster, token: &JoinToken, now: Timestamp) -> Result<Role, JoinTokenError> {
     if digest(&cluster.ca.certificate).ok() != Some(token.ca_digest) {
         return Err(JoinTokenError::OtherCluster);
     }
-    let secret = secret(cluster, token.role);
+    let limited = cluster.join.limited.iter().find(|limited| is_secret_of(limited, token));
+    let secret = limited.map_or_else(|| secret(cluster, token.role), |limited| &limited.secret);
     if !constant_time_eq(secret.bits(), token.secret) {
         return Err(JoinTokenError::Wrong);
     }
+    check_limits(secret, limited.and_then(|limited| limited.uses_left), now).map(|()| token.role)
+}
+
+/// Checks that a secret has not expired and is not used up.
+pub(crate) fn check_limits(secret: &JoinSecret, uses_left: Option<u32>, now: Timestamp) -> Result<(), JoinTokenError> {
     match secret.expires {
-        Some(expires) if expires <= now => Err(JoinTokenError::Expired { expired_ms: expires.0, now_ms: now.0 }),
-        Some(_) | None => Ok(token.role),
+        Some(expires) if expires <= now => Err(JoinTokenError::Expired(now.since(expires))),
+        _ if uses_left == Some(0) => Err(JoinTokenError::UsedUp),
+        Some(_) | None => Ok(()),
     }
+}
+
+/// Returns the cluster after one more use of a token, if its uses are counted.
+pub(super) fn after_use(cluster: &Cluster, token: &JoinToken) -> Option<Cluster> {
+    let index = cluster.join.limited.iter().position(|limited| is_secret_of(limited, token))?;
+    let mut cluster = cluster.clone();
+    let uses_left = cluster.join.limited[index].uses_left.as_mut()?;
+    *uses_left = uses_left.saturating_sub(1);
+    Some(cluster)
+}
+
+fn is_secret_of(limited: &LimitedJoinSecret, token: &JoinToken) -> bool {
+    constant_time_eq(limited.secret.bits(), token.secret) && limited.role == token.role
 }
 
 fn secret(cluster: &Cluster, role: Role) -> &JoinSecret {
@@ -78,7 +93,7 @@ mod tests {
 
     fn cluster(expires: Option<Timestamp>) -> Cluster {
         let id = ClusterId::from_bits(1);
-        let join = JoinSecrets { worker: join_secret(7 << 64 | 5, expires), manager: join_secret(9, None) };
+        let join = JoinSecrets { worker: join_secret(7 << 64 | 5, expires), manager: join_secret(9, None), limited: Vec::new() };
         let ca = generate_root(id, Timestamp(1_700_000_000_000)).unwrap();
         Cluster {
             meta: Meta::default(),
@@ -125,10 +140,27 @@ mod tests {
     }
 
     #[test]
-    fn an_expired_token_error_reports_the_expiry_and_current_time() {
+    fn a_limited_token_admits_its_role_until_it_is_used_up_or_expires() {
+        let mut cluster = cluster(None);
+        let (request, secret) = (cluster_types::RequestId::from_bits(1), join_secret(11, Some(Timestamp(100))));
+        cluster.join.limited.push(LimitedJoinSecret { request, role: Role::Worker, secret, uses_left: Some(2) });
+        let permanent = join_token(&cluster, Role::Worker).unwrap();
+        let token = JoinToken { secret: 11, ..permanent };
+        assert_eq!(check(&cluster, &JoinToken { role: Role::Manager, ..token }, Timestamp(1)), Err(JoinTokenError::Wrong));
+        assert!(matches!(check(&cluster, &token, Timestamp(100)), Err(JoinTokenError::Expired(_))));
+        for _ in 0..2 {
+            assert_eq!(check(&cluster, &token, Timestamp(99)), Ok(Role::Worker));
+            cluster = after_use(&cluster, &token).unwrap();
+        }
+        assert_eq!(check(&cluster, &token, Timestamp(99)), Err(JoinTokenError::UsedUp));
+        assert_eq!((check(&cluster, &permanent, Timestamp(200)), after_use(&cluster, &permanent)), (Ok(Role::Worker), None));
+    }
+
+    #[test]
+    fn an_expired_token_error_says_how_long_ago_it_expired() {
         let cluster = cluster(Some(Timestamp(100)));
         let token = join_token(&cluster, Role::Worker).unwrap();
         assert_eq!(check(&cluster, &token, Timestamp(99)), Ok(Role::Worker));
-        assert_eq!(check(&cluster, &token, Timestamp(100)), Err(JoinTokenError::Expired { expired_ms: 100, now_ms: 100 }));
+        assert_eq!(check(&cluster, &token, Timestamp(3_100)), Err(JoinTokenError::Expired(std::time::Duration::from_secs(3))));
     }
 }

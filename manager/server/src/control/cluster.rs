@@ -1,4 +1,4 @@
-//! Control methods for cluster settings, join tokens and the managers' unlock key.
+//! Control methods for cluster settings and the managers' unlock key.
 
 mod settings;
 
@@ -9,10 +9,10 @@ use cluster_api::{ApiError, FieldError, pb};
 use cluster_decide::nodes::liveness;
 use cluster_state::View;
 use cluster_types::release::{DEFAULT_KEPT_RELEASES, MAX_KEPT_RELEASES};
-use cluster_types::{Change, Cluster, EncryptionConfig, JoinSecrets, Object, Role, UnlockKey, limits};
+use cluster_types::{Change, Cluster, EncryptionConfig, Object, UnlockKey, limits};
 
 use crate::ca;
-use crate::core::{Core, Freshness, ManagerPresence, manager_addresses, require_cluster};
+use crate::core::{Core, Freshness, ManagerPresence, require_cluster};
 use crate::request::IdempotencyKey;
 
 /// Returns the cluster's identity, settings and object counts.
@@ -157,34 +157,6 @@ async fn replace(core: &Core, key: IdempotencyKey, view: &Arc<View>, wanted: Clu
         return Ok(Arc::clone(view));
     }
     core.propose(key, vec![Change::Update { object: Object::Cluster(Arc::new(wanted)), expect: cluster.meta.version }]).await
-}
-
-/// Returns the join token for a role, after rotating it if requested.
-pub(super) async fn join_token(
-    core: &Core,
-    key: IdempotencyKey,
-    request: pb::GetJoinTokenRequest,
-) -> Result<pb::GetJoinTokenResponse, ApiError> {
-    let role = Role::from(request.role());
-    let mut view = core.read_current().await?;
-    if request.rotate {
-        let cluster = require_cluster(&view)?;
-        let change = Change::Update { object: Object::Cluster(Arc::new(with_rotated_secret(cluster, role))), expect: cluster.meta.version };
-        view = core.propose(key, vec![change]).await?;
-    }
-    let token = ca::join_token(require_cluster(&view)?, role).map_err(|error| ApiError::internal(error.to_string()))?;
-    Ok(pb::GetJoinTokenResponse { token: token.to_string(), addresses: manager_addresses(&view) })
-}
-
-/// Returns the cluster with a new join secret for one role. The secret does not expire, and is
-/// valid until it is rotated.
-fn with_rotated_secret(cluster: &Cluster, role: Role) -> Cluster {
-    let secret = ca::join_secret(rand::random(), None);
-    let join = match role {
-        Role::Worker => JoinSecrets { worker: secret, manager: cluster.join.manager.clone() },
-        Role::Manager => JoinSecrets { manager: secret, worker: cluster.join.worker.clone() },
-    };
-    Cluster { join, ..cluster.clone() }
 }
 
 fn count(number: usize) -> u32 {

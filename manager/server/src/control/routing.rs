@@ -23,8 +23,12 @@ pub(super) async fn set(
     by: &Requester,
     request: pb::SetRoutingRequest,
 ) -> Result<pb::SetRoutingResponse, ApiError> {
-    let routing = RoutingConfig::try_from(required("routing", request.routing)?)?;
+    let keeps_pages = request.routing.as_ref().is_some_and(|routing| routing.maintenance.is_none());
+    let mut routing = RoutingConfig::try_from(required("routing", request.routing)?)?;
     let view = core.read_current().await?;
+    if keeps_pages {
+        routing.maintenance.clone_from(&routes::routing(&view).maintenance);
+    }
     if version(&view) != request.expect && view.request(key.request()).is_none() {
         return Err(ApiError::conflict("the route settings were changed by another request").hint("run the command again"));
     }
@@ -36,10 +40,23 @@ pub(super) async fn set(
         ))
         .hint("remove it from that route first"));
     }
+    check_pages(&view, &routing)?;
     let content = NamedContent::Routing(routing);
     named::reject_problems(validate::content(RoutingConfig::NAME, &content))?;
     core.upsert_named(key, stored_routing(&view), RoutingConfig::NAME, by.author(String::new())?, content).await?;
     Ok(pb::SetRoutingResponse {})
+}
+
+/// Checks that a new page, or one that is turned on, has a route. It would otherwise seem to protect a site.
+fn check_pages(view: &View, routing: &RoutingConfig) -> Result<(), ApiError> {
+    let stored = &routes::routing(view).maintenance;
+    let mut changed =
+        routing.maintenance.iter().filter(|page| !stored.iter().any(|old| old.scope == page.scope && old.is_on >= page.is_on));
+    match changed.find(|page| !routes::all(view).any(|(_, route)| page.scope.includes(route))) {
+        Some(page) => Err(ApiError::precondition(format!("there is no route at or below {}", page.scope))
+            .hint("use the host name of a route, and at most its path: cluster route ls")),
+        None => Ok(()),
+    }
 }
 
 fn stored_routing(view: &View) -> Option<&Named> {

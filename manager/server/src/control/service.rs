@@ -247,7 +247,8 @@ pub(super) fn check_spec(view: &View, spec: &mut ServiceSpec, of: Option<&Servic
     // Check the scope before the validation, whose errors name other services.
     crate::scope::of(view).check_spec(spec).map_err(|reason| crate::scope::denied(&reason))?;
     let has_traefik_labels = spec.labels.keys().chain(spec.task.container.labels.keys()).any(|key| key.starts_with("traefik."));
-    let notes = if has_traefik_labels { blocking::run(|| labels::apply(view, spec)) } else { labels::apply(view, spec) };
+    let mut notes = if has_traefik_labels { blocking::run(|| labels::apply(view, spec)) } else { labels::apply(view, spec) };
+    notes.extend(cluster_decide::planning::older_nodes::remove_ignored_options(view, spec));
     let check = || of.map_or_else(|| validate::service(spec), |service| validate::update(&service.spec, spec));
     let may_have_patterns = !spec.routes.is_empty() || !spec.alert_policy().log_patterns.is_empty();
     let mut problems = if may_have_patterns { blocking::run(check) } else { check() };

@@ -136,7 +136,11 @@ impl NewCluster {
     }
 
     fn cluster(&self, now: Timestamp) -> Cluster {
-        let join = JoinSecrets { worker: ca::join_secret(rand::random(), None), manager: ca::join_secret(rand::random(), None) };
+        let join = JoinSecrets {
+            worker: ca::join_secret(rand::random(), None),
+            manager: ca::join_secret(rand::random(), None),
+            limited: Vec::new(),
+        };
         let (name, ca) = (self.birth.name.clone(), self.root.clone());
         Cluster {
             meta: Meta::default(),

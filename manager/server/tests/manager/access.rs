@@ -79,7 +79,7 @@ async fn the_deploy_role_gets_no_host_access() {
     let mut reaching = spec("agent", 1);
     let container = reaching.task.as_mut().unwrap().container.as_mut().unwrap();
     let bind = pb::mount::Kind::Bind(pb::BindMount { source: "/etc".into() });
-    container.mounts.push(pb::Mount { target: "/host".into(), read_only: true, kind: Some(bind) });
+    container.mounts.push(pb::Mount { target: "/host".into(), read_only: true, kind: Some(bind), sharing: Vec::new() });
     let refusal = control(&bed, &text).create_service(create(&reaching)).await.unwrap_err();
     assert!(refusal.message().contains("the bind mount of /etc"), "{refusal}");
 

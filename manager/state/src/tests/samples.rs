@@ -102,7 +102,7 @@ pub(super) fn cluster(number: u128) -> Arc<Cluster> {
         name: "test".to_owned(),
         incarnation: 0,
         ca: CaRoot { certificate: "certificate".to_owned(), key: "key".to_owned() },
-        join: JoinSecrets { worker: secret.clone(), manager: secret },
+        join: JoinSecrets { worker: secret.clone(), manager: secret, limited: Vec::new() },
         network: NetworkPool::large(),
         given_up: Vec::new(),
         encryption: None,

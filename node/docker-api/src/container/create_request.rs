@@ -42,7 +42,7 @@ pub(super) fn parse(body: &Value, name: &str, image: &Image) -> Result<CreateReq
         ..StandaloneSpec::default()
     };
     host.apply(&mut desired, &mut warnings)?;
-    mounts::add(&host, &mut desired, &mut warnings)?;
+    mounts::add(&host, &mut desired)?;
     go::read::<Resources>(given)?.apply(&mut desired)?;
     desired.given = json!({ "Config": config, "HostConfig": given });
     Ok(CreateRequest { desired, host, warnings })

@@ -111,7 +111,7 @@ pub(super) fn network_mode(container: &Container) -> String {
 pub(super) fn mounts(plain: &StandaloneEngine, container: &Container) -> Vec<Value> {
     let shown = container.desired.spec.container.mounts.iter().filter_map(|mount| {
         let what = match &mount.kind {
-            MountKind::Bind { source } => json!({ "Type": "bind", "Source": source, "Propagation": "rprivate" }),
+            MountKind::Bind { source } => json!({ "Type": "bind", "Source": source, "Propagation": mount.sharing.propagation.word() }),
             MountKind::Volume(volume) => {
                 json!({ "Type": "volume", "Name": volume.name, "Source": plain.volume_path(&volume.name).to_str(), "Driver": "local", "Propagation": "" })
             }

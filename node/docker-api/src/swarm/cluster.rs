@@ -75,7 +75,7 @@ fn has_autolock(cluster: &pb::GetClusterResponse) -> bool {
 }
 
 async fn token(client: &Client, role: pb::Role, rotate: bool) -> Result<String, ApiError> {
-    let request = pb::GetJoinTokenRequest { role: role.into(), rotate, request_id: request_id() };
+    let request = pb::GetJoinTokenRequest { role: role.into(), rotate, request_id: request_id(), ..Default::default() };
     let token = call_with_timeout(client.control().get_join_token(request)).await?.token;
     Ok(token.parse::<JoinToken>().map_err(ApiError::internal)?.docker_form())
 }

@@ -47,18 +47,18 @@ impl From<io::Error> for WriteError {
 }
 
 impl<B: Body<Data = Bytes> + Unpin> RequestWriter<B> {
-    pub(super) fn new(Parts { method, headers, .. }: &Parts, target: &str, body: B) -> Self {
+    pub(super) fn new(Parts { method, headers, .. }: &Parts, target: &[u8], body: B) -> Self {
         let mut output = Vec::with_capacity(INITIAL_BUFFER_BYTES);
-        append(&mut output, [method.as_str(), " ", target, " HTTP/1.1\r\n"].map(str::as_bytes));
+        append(&mut output, [method.as_str().as_bytes(), b" ", target, b" HTTP/1.1\r\n"]);
         append_fields(&mut output, headers, |name| name != header::CONTENT_LENGTH && name != header::TRANSFER_ENCODING);
         let framing = match content_length(headers).ok().flatten() {
             Some(remaining) => {
-                append(&mut output, ["content-length: ", &remaining.to_string(), "\r\n"].map(str::as_bytes));
+                append(&mut output, ["Content-Length: ", &remaining.to_string(), "\r\n"].map(str::as_bytes));
                 Framing::Length { remaining }
             }
             None if body.is_end_stream() => Framing::Length { remaining: 0 },
             None => {
-                output.extend_from_slice(b"transfer-encoding: chunked\r\n");
+                output.extend_from_slice(b"Transfer-Encoding: chunked\r\n");
                 let declared = header_tokens(headers, &header::TRAILER).filter_map(|name| name.parse().ok());
                 Framing::Chunked { declared_trailers: declared.filter(may_be_trailer).collect() }
             }
@@ -131,7 +131,23 @@ impl<B: Body<Data = Bytes> + Unpin> RequestWriter<B> {
 
 fn append_fields(output: &mut Vec<u8>, fields: &HeaderMap, is_included: impl Fn(&HeaderName) -> bool) {
     for (name, value) in fields.iter().filter(|(name, _)| is_included(name)) {
+        let start = output.len();
         append(output, [name.as_ref(), b": ", value.as_bytes(), b"\r\n"]);
+        capitalize(&mut output[start..start + name.as_str().len()]);
+    }
+}
+
+/// Gives a header's name its usual spelling, which some servers require although they should not.
+fn capitalize(name: &mut [u8]) {
+    let mut is_first = true;
+    for byte in &mut *name {
+        if is_first {
+            byte.make_ascii_uppercase();
+        }
+        is_first = *byte == b'-';
+    }
+    if name.starts_with(b"Sec-Websocket-") {
+        name["Sec-Web".len()] = b'S';
     }
 }
 
@@ -154,7 +170,7 @@ mod tests {
         let (parts, ()) = http::Request::post("/").header(header.0, header.1).body(()).unwrap().into_parts();
         let trailers = Frame::trailers(trailers.iter().map(|name| (HeaderName::from_static(name), 1.into())).collect());
         let frames = data.iter().map(|data| Frame::data(Bytes::from(*data))).chain([trailers]).map(io::Result::Ok);
-        let (mut writer, mut output) = (RequestWriter::new(&parts, "/", StreamBody::new(futures::stream::iter(frames))), Vec::new());
+        let (mut writer, mut output) = (RequestWriter::new(&parts, b"/", StreamBody::new(futures::stream::iter(frames))), Vec::new());
         assert!(writer.poll(&mut output, &mut Context::from_waker(Waker::noop()))?.is_ready());
         Ok(String::from_utf8(output).unwrap().replace("\r\n", "|"))
     }
@@ -162,13 +178,13 @@ mod tests {
     #[test]
     fn a_body_must_have_its_declared_length() {
         let with_length = |length| encode(("content-length", length), &["ab", "c"], &[]);
-        assert_eq!(with_length("3").unwrap(), "POST / HTTP/1.1|content-length: 3||abc");
+        assert_eq!(with_length("3").unwrap(), "POST / HTTP/1.1|Content-Length: 3||abc");
         assert_eq!(["2", "4"].map(with_length), [Err(WriteError::Body), Err(WriteError::Body)]);
     }
 
     #[test]
     fn empty_chunks_and_undeclared_or_forbidden_trailers_are_left_out() {
         let request = encode(("trailer", "Sum, host, x-real-ip"), &["a", "", "0123456789"], &["sum", "host", "x-real-ip", "other"]);
-        assert_eq!(request.unwrap().split_once("transfer-encoding: chunked||").unwrap().1, "1|a|A|0123456789|0|sum: 1||");
+        assert_eq!(request.unwrap().split_once("Transfer-Encoding: chunked||").unwrap().1, "1|a|A|0123456789|0|Sum: 1||");
     }
 }

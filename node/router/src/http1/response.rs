@@ -14,13 +14,13 @@ use crate::head::{has_token, header_tokens};
 
 /// The limits of the headers, and separately of the trailers.
 const MAX_SECTION_BYTES: usize = 256 << 10;
-const MAX_FIELDS: usize = 100;
+const MAX_FIELDS: usize = 1_000;
 /// The maximum length of the line with a chunk's size and extensions.
 const MAX_CHUNK_LINE_BYTES: usize = 16 << 10;
 
 /// The state of decoding one response.
 #[derive(Default)]
-pub(super) struct ResponseDecoder {
+pub struct ResponseDecoder {
     is_for_head_request: bool,
     keeps_alive: bool,
     expected: Expected,
@@ -40,20 +40,28 @@ enum Expected {
 }
 
 /// The result of decoding a part of a body.
-pub(super) enum BodyStep {
+pub enum BodyStep {
+    /// Data or the trailers.
     Frame(Frame<Bytes>),
+    /// The input ends before the next frame.
     NeedsInput,
+    /// The body is complete.
     End,
 }
 
 impl ResponseDecoder {
-    pub(super) fn new(is_for_head_request: bool) -> Self {
+    /// Creates a decoder for the response to one request.
+    #[must_use]
+    pub fn new(is_for_head_request: bool) -> Self {
         Self { is_for_head_request, ..Self::default() }
     }
 
     /// Takes the head of the final response from `input`, if it is complete. Interim responses are
     /// skipped.
-    pub(super) fn head(&mut self, input: &mut BytesMut) -> io::Result<Option<Response<()>>> {
+    ///
+    /// # Errors
+    /// The head is malformed or too large.
+    pub fn head(&mut self, input: &mut BytesMut) -> io::Result<Option<Response<()>>> {
         loop {
             input.advance(input.iter().take_while(|byte| matches!(byte, b'\r' | b'\n')).count());
             // A server of another protocol might never send an empty line.
@@ -74,7 +82,10 @@ impl ResponseDecoder {
     }
 
     /// Takes the next frame of the body from `input`.
-    pub(super) fn body(&mut self, input: &mut BytesMut) -> io::Result<BodyStep> {
+    ///
+    /// # Errors
+    /// A chunk or a trailer is malformed.
+    pub fn body(&mut self, input: &mut BytesMut) -> io::Result<BodyStep> {
         loop {
             match &mut self.expected {
                 Expected::Data(0) => return Ok(BodyStep::End),
@@ -106,7 +117,10 @@ impl ResponseDecoder {
     }
 
     /// Handles a connection that was closed while the body needed input.
-    pub(super) fn end_of_input(&mut self) -> io::Result<()> {
+    ///
+    /// # Errors
+    /// The body is incomplete.
+    pub fn end_of_input(&mut self) -> io::Result<()> {
         let Expected::DataUntilClose = self.expected else { return Err(io::ErrorKind::UnexpectedEof.into()) };
         (self.expected, self.keeps_alive) = (Expected::Data(0), false);
         Ok(())
@@ -142,7 +156,11 @@ impl ResponseDecoder {
 fn parse_head(section: &Bytes) -> io::Result<(Response<()>, bool)> {
     let mut fields = [const { MaybeUninit::uninit() }; MAX_FIELDS];
     let mut parsed = httparse::Response::new(&mut []);
-    if ParserConfig::default().parse_response_with_uninit_headers(&mut parsed, section, &mut fields) != Ok(Status::Complete(section.len()))
+    // The head is rebuilt for the client, so these old forms cannot confuse it.
+    let mut config = ParserConfig::default();
+    config.allow_multiple_spaces_in_response_status_delimiters(true).allow_spaces_after_header_name_in_responses(true);
+    if config.allow_obsolete_multiline_headers_in_responses(true).parse_response_with_uninit_headers(&mut parsed, section, &mut fields)
+        != Ok(Status::Complete(section.len()))
     {
         return Err(invalid("header"));
     }
@@ -177,9 +195,17 @@ fn header_map(section: &Bytes, fields: &[Header<'_>]) -> io::Result<HeaderMap> {
     let mut map = HeaderMap::with_capacity(if fields.is_empty() { 0 } else { fields.len().max(12) });
     for field in fields {
         let name = HeaderName::from_bytes(field.name.as_bytes()).map_err(|_| invalid("header name"))?;
-        map.append(name, HeaderValue::from_maybe_shared(section.slice_ref(field.value)).map_err(|_| invalid("header value"))?);
+        let value =
+            HeaderValue::from_maybe_shared(section.slice_ref(field.value)).or_else(|_| HeaderValue::from_bytes(&unfold(field.value)));
+        map.append(name, value.map_err(|_| invalid("header value"))?);
     }
     Ok(map)
+}
+
+/// Joins the lines of a value with spaces (RFC 9112, 5.2).
+#[cold]
+fn unfold(value: &[u8]) -> Vec<u8> {
+    value.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii).collect::<Vec<_>>().join(&b' ')
 }
 
 /// Determines how the end of a body is marked (RFC 9112, 6.3).

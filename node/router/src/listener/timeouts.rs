@@ -13,10 +13,10 @@ use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 use tokio::sync::Notify;
 
+use super::scanner::{RequestScanner, ScannedHead};
 use super::{ClientStream, ConnectionPermit};
 use crate::limits::Limits;
 
-const CONTENT_LENGTH_PREFIX: &[u8] = b"content-length:";
 /// The size of the first read, before hyper allocates its buffers. It is enough for the headers of
 /// many requests.
 const INITIAL_READ_BYTES: usize = 512;
@@ -35,8 +35,9 @@ pub(super) struct ActivityTracker {
 struct State {
     /// Whether the connection carries HTTP/1.
     is_text: bool,
-    /// The request headers that are being received.
-    head: Option<HeaderScanner>,
+    /// Whether the timeout for a request's head is running, although none of it may have arrived.
+    awaits_head: bool,
+    scanner: RequestScanner,
     /// The number of requests in flight, and how many of them have response data that the client
     /// has not read.
     open: usize,
@@ -55,18 +56,6 @@ struct State {
     ended: Option<Waker>,
 }
 
-/// Scans raw HTTP/1 request headers for `Content-Length`, so that we can reject a request that also
-/// has `Transfer-Encoding`. hyper silently drops `Content-Length` in that case, but a load balancer
-/// in front of the router may have used it to find the end of the request.
-#[derive(Default)]
-struct HeaderScanner {
-    column: usize,
-    is_other_line: bool,
-    has_length: bool,
-    has_lines: bool,
-    is_whole: bool,
-}
-
 /// The reason why a connection is inactive.
 #[derive(PartialEq, Eq)]
 pub(super) enum IdleReason {
@@ -80,7 +69,6 @@ pub(super) enum IdleReason {
 pub(crate) struct ActiveRequest {
     activity: Arc<ActivityTracker>,
     is_untaken: bool,
-    pub(super) had_length: bool,
     pub(super) place: Option<ConnectionPermit>,
 }
 
@@ -96,27 +84,22 @@ pub(super) struct TrackedStream {
 impl ActivityTracker {
     /// Creates a tracker. For HTTP/1, the header timeout starts immediately.
     pub(super) fn new(is_h2: bool) -> Arc<Self> {
-        Arc::new(Self {
-            state: Mutex::new(State { is_text: !is_h2, head: (!is_h2).then(HeaderScanner::default), ..State::default() }),
-            ..Self::default()
-        })
+        Arc::new(Self { state: Mutex::new(State { is_text: !is_h2, awaits_head: !is_h2, ..State::default() }), ..Self::default() })
     }
 
-    pub(super) fn begin(self: &Arc<Self>, has_body: bool, is_last: bool) -> ActiveRequest {
+    /// Records the start of a request. For HTTP/1, it also returns what was scanned of it.
+    pub(super) fn begin(self: &Arc<Self>, has_body: bool, is_last: bool) -> (ActiveRequest, Option<ScannedHead>) {
         let mut state = self.state.lock();
-        (state.open, state.had_body, state.is_closing) = (state.open + 1, has_body, is_last);
+        (state.open, state.had_body, state.is_closing, state.awaits_head) = (state.open + 1, has_body, is_last, false);
         self.record_progress(&mut state);
-        ActiveRequest {
-            activity: Arc::clone(self),
-            is_untaken: false,
-            place: None,
-            had_length: state.head.take().is_some_and(|head| head.has_length),
-        }
+        (ActiveRequest { activity: Arc::clone(self), is_untaken: false, place: None }, state.scanner.next_head())
     }
 
-    /// Stops scanning the stream for HTTP headers after a protocol upgrade.
-    pub(super) fn mark_upgraded(&self) {
-        self.state.lock().is_text = false;
+    /// Records the answer to an upgrade request. After an upgrade, the stream is no longer scanned.
+    pub(super) fn record_upgrade(&self, is_accepted: bool) {
+        let mut state = self.state.lock();
+        state.is_text &= !is_accepted;
+        state.scanner.decline_upgrade();
     }
 
     /// Returns whether every request that the client started has been read and answered.
@@ -163,15 +146,17 @@ impl ActivityTracker {
     /// Records a read. While a request is in flight, the end of input is not reported yet, because
     /// we cannot tell a client that is gone from one that has half-closed the connection and is
     /// waiting for its response.
-    fn record_read(&self, bytes: &[u8], waker: &Waker) -> Poll<()> {
+    fn record_read(&self, bytes: &mut [u8], waker: &Waker) -> Poll<()> {
         let mut state = self.state.lock();
         if state.is_text && state.open > 0 && bytes.is_empty() {
             state.ended.replace(waker.clone()).is_none().then(|| self.record_progress(&mut state));
             return Poll::Pending;
         }
-        if state.is_text && state.open == 0 {
-            state.head.is_none().then(|| self.record_progress(&mut state));
-            state.head.get_or_insert_default().scan(bytes);
+        if state.is_text && state.open == 0 && !std::mem::replace(&mut state.awaits_head, true) {
+            self.record_progress(&mut state);
+        }
+        if state.is_text {
+            state.scanner.scan(bytes);
         }
         Poll::Ready(())
     }
@@ -179,34 +164,17 @@ impl ActivityTracker {
 
 impl State {
     fn is_idle(&self) -> bool {
-        matches!(self, Self { is_text: true, head: None, open: 0, had_body: false, is_clogged: false, .. })
+        matches!(self, Self { is_text: true, awaits_head: false, open: 0, had_body: false, is_clogged: false, .. })
+            && self.scanner.is_between_requests()
     }
 
     fn limit(&self, limits: &Limits) -> Duration {
         match self {
             Self { untaken: 1.., .. } => limits.stall,
-            Self { head: Some(_), .. } | Self { ended: Some(_), .. } => limits.head,
+            Self { awaits_head: true, .. } | Self { ended: Some(_), .. } => limits.head,
+            Self { open: 0, .. } if self.scanner.is_in_head() => limits.head,
             Self { open: 0, .. } => limits.idle,
             _ => Duration::MAX,
-        }
-    }
-}
-
-impl HeaderScanner {
-    fn scan(&mut self, bytes: &[u8]) {
-        for byte in bytes {
-            match byte {
-                _ if self.is_whole => return,
-                b'\r' => {}
-                b'\n' if self.column == 0 => self.is_whole = self.has_lines,
-                b'\n' => (self.column, self.is_other_line, self.has_lines) = (0, false, true),
-                _ if self.is_other_line => {}
-                _ => {
-                    self.is_other_line = CONTENT_LENGTH_PREFIX.get(self.column) != Some(&byte.to_ascii_lowercase());
-                    self.column += 1;
-                    self.has_length |= !self.is_other_line && self.column == CONTENT_LENGTH_PREFIX.len();
-                }
-            }
         }
     }
 }
@@ -268,7 +236,7 @@ impl AsyncRead for TrackedStream {
             0 => ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?,
             count => buffer.put_slice(&self.unread.split_to(count)),
         }
-        self.activity.record_read(&buffer.filled()[before..], context.waker()).map(Ok)
+        self.activity.record_read(&mut buffer.filled_mut()[before..], context.waker()).map(Ok)
     }
 }
 

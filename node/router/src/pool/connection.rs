@@ -17,6 +17,9 @@ use crate::http1::{self, ReplicaStream};
 use crate::incoming_body::{FramePoll, poll_incoming};
 use crate::upload::AttemptBody;
 
+/// The maximum size of the headers of an HTTP/2 response.
+const MAX_HEADER_LIST_BYTES: u32 = 256 << 10;
+
 /// A connection to a replica.
 pub(crate) enum UpstreamConnection {
     Http1(Box<http1::Connection>),
@@ -40,8 +43,10 @@ pub(crate) enum SendError {
 impl UpstreamConnection {
     /// Starts HTTP/2 on a stream. `on_close` is woken when the connection ends.
     pub(super) async fn http2(stream: impl ReplicaStream + 'static, scheme: Scheme, on_close: Waker) -> io::Result<Self> {
-        let handshake =
-            http2::Builder::new(TokioExecutor::new()).initial_stream_window_size(STREAM_BUFFER_BYTES).handshake(TokioIo::new(stream));
+        let handshake = http2::Builder::new(TokioExecutor::new())
+            .initial_stream_window_size(STREAM_BUFFER_BYTES)
+            .max_header_list_size(MAX_HEADER_LIST_BYTES)
+            .handshake(TokioIo::new(stream));
         let (sender, driver) = handshake.await.map_err(io::Error::other)?;
         cluster_async::spawn(async move {
             // Any error is also returned to the request that uses the connection.

@@ -5,6 +5,7 @@ mod drain;
 mod exchanges;
 mod framing;
 mod identity;
+mod maintenance;
 mod middleware;
 mod paths;
 mod replicas;
@@ -210,7 +211,7 @@ fn status(answer: &str) -> u16 {
 /// Returns the first header with this name, from an echo response's own headers or else from the
 /// echoed request.
 fn header<'a>(message: &'a str, name: &str) -> Option<&'a str> {
-    message.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
+    message.lines().find_map(|line| line.split_once(": ").filter(|(own, _)| own.eq_ignore_ascii_case(name))).map(|(_, value)| value)
 }
 
 async fn until(holds: impl Fn() -> bool) {

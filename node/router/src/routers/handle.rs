@@ -197,8 +197,18 @@ pub(super) async fn call_without_timeout<T: DeserializeOwned>(
 /// Removes the newer fields. An older router would reject the view and be killed, along with the
 /// connections that it still serves.
 fn remove_new_fields(item: &mut Arc<cluster_types::ViewItem>) {
-    if let cluster_types::ViewItem::Service(service) = Arc::make_mut(item) {
-        service.routes.iter_mut().flat_map(|routes| &mut routes.list).for_each(|route| route.raw_path = false);
-        service.routes.iter_mut().for_each(|routes| routes.may_sleep = false);
+    match Arc::make_mut(item) {
+        cluster_types::ViewItem::Service(cluster_types::ServiceView { routes: Some(routes), .. }) => {
+            routes.may_sleep = false;
+            for route in &mut routes.list {
+                route.raw_path = false;
+                route.chain.remove_cookies();
+            }
+        }
+        cluster_types::ViewItem::Routing(all) => {
+            all.routing.maintenance.clear();
+            all.routing.chains.values_mut().for_each(|chain| drop(chain.remove_cookies()));
+        }
+        _ => {}
     }
 }

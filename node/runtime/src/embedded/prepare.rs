@@ -12,6 +12,7 @@ use super::config::LocalImage;
 use super::container::Container;
 use super::{Shared, etc_files, failed, uploads, volumes};
 use crate::cgroup::{parent, scope};
+use crate::confinement::{self, Confinement, choice};
 use crate::process_id::ProcessId;
 use crate::record::{self, Record, private_dir};
 use crate::{ContainerConfig, ImageLease, RuntimeError, devices, docker_socket};
@@ -46,12 +47,33 @@ pub(super) async fn acquire_resources(shared: &Shared, config: &ContainerConfig)
         docker_socket::socket_directory(shared.config.docker.as_ref(), &config.spec.container, config.standalone.is_none())?;
     let cgroup = cgroup(shared, config)?;
     let parent = parent_process(shared, config)?;
+    let confinement = Some(confine(shared, config, docker_socket.is_some()).await.map_err(RuntimeError::Rejected)?);
     let attachment = attach(shared, config).await?;
-    let mut record = Record { cgroup, edits, docker_socket, upload_images, parent, ..record(shared, config, image, attachment) };
+    let mut record =
+        Record { confinement, cgroup, edits, docker_socket, upload_images, parent, ..record(shared, config, image, attachment) };
     if let Some(parent) = name_parent(shared, config) {
         inherit_hostname(&mut record, &parent.record);
     }
     Ok((record, Box::new((hold, leases))))
+}
+
+/// Chooses the container's AppArmor profile and SELinux label.
+async fn confine(shared: &Shared, config: &ContainerConfig, has_docker_socket: bool) -> Result<Confinement, String> {
+    let (host, container) = (confinement::host_support(false).await, &config.spec.container);
+    let parent = config.network_parent.filter(|_| config.spec.joins().is_some()).and_then(|task| shared.find(task).ok());
+    let is_other = |other: &&Arc<Container>| {
+        other.record.label().is_some() && other.record.config.task != config.task && other.phase() != ContainerPhase::Exited
+    };
+    let others: Vec<Arc<Container>> = shared.map().values().filter(is_other).cloned().collect();
+    let request = choice::Request {
+        task: config.task,
+        container,
+        has_docker_socket,
+        parent: parent.map(|parent| parent.record.confinement.clone().unwrap_or_default()),
+        others: others.iter().filter_map(|other| Some((&other.record.config.spec.container, other.record.label()?))).collect(),
+    };
+    let chosen = choice::choose(&request, &host)?;
+    choice::check_with_policy(container, &chosen).map(|()| chosen)
 }
 
 /// Returns the main process of the container whose PID or IPC namespace this one joins.
@@ -114,6 +136,7 @@ pub(super) fn record(shared: &Shared, config: &ContainerConfig, image: LocalImag
         docker_socket: None,
         upload_images: Vec::new(),
         parent: None,
+        confinement: None,
     }
 }
 

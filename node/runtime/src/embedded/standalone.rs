@@ -31,7 +31,9 @@ impl EmbeddedRuntime {
         }
         remove::kill_and_wait(&self.shared, &old).await?;
         remove::detach(&self.shared, config.task).await?;
-        let (record, hold) = prepare::acquire_resources(&self.shared, config).await?;
+        let (mut record, hold) = prepare::acquire_resources(&self.shared, config).await?;
+        // A container of an earlier version may depend on being unconfined, and a restart does not replace it.
+        record.confinement.take_if(|_| old.record.confinement.is_none());
         if let Err(error) = clear_run_state(&old.directory).and_then(|()| prepare::write_directory(&self.shared, &record)) {
             remove::detach(&self.shared, config.task).await?;
             return Err(failed("write the container's directory")(error));

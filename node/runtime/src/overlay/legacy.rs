@@ -18,6 +18,7 @@ use super::{DISABLED, Overlay, open_directory};
 pub(super) fn mount_at(overlay: &Overlay, target: &Path) -> io::Result<()> {
     let lower = overlay.lower.iter().map(|layer| open_directory(layer)).collect::<io::Result<Vec<_>>>()?;
     let mut options = lower_options(lower.iter().map(OwnedFd::as_raw_fd));
+    options.extend(overlay.context.iter().map(|context| format!(",context=\"{context}\"")));
     let mut writable = Vec::new();
     if let Some(upper) = &overlay.upper {
         let (dir, work) = (open_directory(&upper.dir)?, open_directory(&upper.work)?);
@@ -85,7 +86,7 @@ mod tests {
             path
         };
         let upper = Upper { dir: directory("upper"), work: directory("work"), is_volatile: true };
-        Overlay { lower: (0..layers).map(layer).collect(), upper: Some(upper) }
+        Overlay { lower: (0..layers).map(layer).collect(), upper: Some(upper), context: None }
     }
 
     #[test]

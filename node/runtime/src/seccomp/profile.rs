@@ -103,6 +103,6 @@ pub(super) const CONDITIONAL: &[(&str, &[ArgumentTest])] = &[
     ("socket", &[ArgumentTest::Below(38), ArgumentTest::Equal(39), ArgumentTest::Above(40)]),
     // i386 multiplexes all socket calls through this one. Call 1 is `socket` with the family behind
     // a pointer, which would bypass the rule above. Docker closes that gap with AppArmor or
-    // SELinux, which this runtime does not use.
+    // SELinux, which not every host has.
     ("socketcall", &[ArgumentTest::Above(1)]),
 ];

@@ -59,7 +59,7 @@ fn enter_empty_namespace() -> io::Result<File> {
     unshare(CloneFlags::CLONE_NEWNS)?;
     let namespace = File::open("/proc/self/ns/mnt")?;
     mount_change("/", MountPropagationFlags::REC | MountPropagationFlags::PRIVATE)?;
-    let root = mount::empty()?;
+    let root = mount::empty(None)?;
     mount::attach(&root, File::open("/")?)?;
     fchdir(&root)?;
     pivot_root(".", ".")?;

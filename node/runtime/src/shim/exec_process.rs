@@ -19,6 +19,7 @@ use nix::unistd::Pid;
 use rustix::fs::{Mode, OFlags};
 use rustix::pipe::{PipeFlags, pipe_with};
 
+use super::confinement::PendingConfinement;
 use super::{credentials, fork, init, program, root, stdio};
 use crate::cgroup::ExecCgroup;
 use crate::process_id::ProcessId;
@@ -113,6 +114,7 @@ impl ExecProcess<'_> {
     fn prepare(&self, streams: &Streams<'_>) -> io::Result<()> {
         self.group.join()?;
         std::fs::write("/proc/self/oom_score_adj", self.credentials.oom_score.to_string())?;
+        let confinement = PendingConfinement::open(&self.house.record.confinement.clone().unwrap_or_default())?;
         nix::unistd::setsid()?;
         let all = CloneFlags::CLONE_NEWNS
             | CloneFlags::CLONE_NEWNET
@@ -132,7 +134,7 @@ impl ExecProcess<'_> {
         }
         nix::unistd::dup2_stdout(streams.output)?;
         nix::unistd::dup2_stderr(streams.errors)?;
-        credentials::apply(&self.credentials)?;
+        confinement.apply(|| credentials::apply(&self.credentials))?;
         fork::default_signals();
         Ok(SigSet::empty().thread_set_mask()?)
     }

@@ -18,6 +18,7 @@ use rustix::process::umask;
 
 use super::empty_mount_ns::EmptyMountNamespace;
 use super::launch::{LaunchError, failed};
+use super::mount::HostMounts;
 use super::{mount, resolve_path};
 use crate::devices::Device;
 use crate::spec::{Mount, MountSource, Spec};
@@ -33,8 +34,10 @@ const DEV_SYMLINKS: [(&str, &str); 5] = [
 
 /// Builds the file system and makes it the root of the calling process, which must already be in
 /// the container's other namespaces. Returns the container's `/dev/null`.
-pub(super) fn enter(void: &EmptyMountNamespace, root: BorrowedFd<'_>, spec: &Spec) -> Result<OwnedFd, LaunchError> {
-    let (dev, system, asked) = (create_mount(&spec.dev)?, create_mounts(&spec.system)?, create_mounts(&spec.mounts)?);
+pub(super) fn enter(void: &EmptyMountNamespace, root: BorrowedFd<'_>, spec: &Spec, host: &HostMounts) -> Result<OwnedFd, LaunchError> {
+    let create = |desired: &Mount| create_mount(desired, spec.mount_context.as_deref(), host);
+    let create_all = |mounts: &[Mount]| mounts.iter().map(create).collect::<Result<Vec<_>, _>>();
+    let (dev, system, asked) = (create(&spec.dev)?, create_all(&spec.system)?, create_all(&spec.mounts)?);
     void.enter(root).map_err(failed("enter the container's root file system"))?;
     attach(root, &spec.dev, &dev, Path::new(&spec.dev.target))?;
     fill_dev(root, &dev, &spec.devices)?;
@@ -65,13 +68,9 @@ fn link_controllers(root: BorrowedFd<'_>, links: &[(String, String)]) -> Result<
     links.iter().try_for_each(|(name, target)| symlinkat(target, resolve_path::open(root, Path::new("sys/fs/cgroup"))?, name))
 }
 
-fn create_mounts(mounts: &[Mount]) -> Result<Vec<OwnedFd>, LaunchError> {
-    mounts.iter().map(create_mount).collect()
-}
-
-fn create_mount(desired: &Mount) -> Result<OwnedFd, LaunchError> {
-    mount::create(desired).map_err(|error| match (&desired.source, error.kind()) {
-        (MountSource::Tree(source), io::ErrorKind::NotFound) => {
+fn create_mount(desired: &Mount, context: Option<&str>, host: &HostMounts) -> Result<OwnedFd, LaunchError> {
+    mount::create(desired, context, host).map_err(|error| match (&desired.source, error.kind()) {
+        (MountSource::Tree(source) | MountSource::Slave(source) | MountSource::Shared(source), io::ErrorKind::NotFound) => {
             invalid_mount(format!("invalid mount: the bind source path does not exist: {}", source.display()))
         }
         _ => mount_error(desired, &error),
@@ -138,7 +137,7 @@ fn protect_paths(root: BorrowedFd<'_>, spec: &Spec, null: &OwnedFd) -> io::Resul
         match (resolve_path::is_directory(&place)?, &empty) {
             (false, _) => mount::attach(mount::clone_mount(null)?, place)?,
             (true, Some(first)) => mount::attach(mount::clone_mount(first)?, place)?,
-            (true, None) => mount::attach(empty.insert(mount::empty()?).as_fd(), place)?,
+            (true, None) => mount::attach(empty.insert(mount::empty(spec.mount_context.as_deref())?).as_fd(), place)?,
         }
     }
     Ok(())

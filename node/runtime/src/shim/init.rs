@@ -12,6 +12,7 @@ use nix::sys::signal::{SigSet, Signal};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::{Pid, setpgid};
 
+use super::confinement::PendingConfinement;
 use super::launch::LaunchError;
 use super::{credentials, fork, program, stdio, trim_memory};
 use crate::spec::{Init, Process};
@@ -21,15 +22,21 @@ pub(crate) const START_FAILED_EXIT_CODE: i32 = 128;
 
 /// Runs the command. Start errors are reported on the monitor's socket `monitor`. If the container
 /// has a terminal, its master side is sent through `console`.
-pub(super) fn run(process: &Process, init: Option<Init>, monitor: &OwnedFd, console: Option<&OwnedFd>) -> i32 {
+pub(super) fn run(
+    process: &Process,
+    confinement: PendingConfinement,
+    init: Option<Init>,
+    monitor: &OwnedFd,
+    console: Option<&OwnedFd>,
+) -> i32 {
     let terminal = match console.map(|console| stdio::create_terminal(console, process.uid)).transpose() {
         Ok(terminal) => terminal,
         Err(error) => return report(monitor, format!("cannot create the container's terminal: {error}"), START_FAILED_EXIT_CODE),
     };
     // Close descriptors before following any user-supplied path, because each host descriptor is an
     // escape route through `/proc` (CVE-2024-21626).
-    let kept: Vec<_> = std::iter::once(monitor).chain(&terminal).map(|kept| kept.as_fd()).collect();
-    if let Err(error) = fork::close_all_except(&kept).and_then(|()| credentials::apply(process)) {
+    let kept: Vec<_> = std::iter::once(monitor).chain(&terminal).map(|kept| kept.as_fd()).chain(confinement.descriptors()).collect();
+    if let Err(error) = fork::close_all_except(&kept).and_then(|()| confinement.apply(|| credentials::apply(process))) {
         return report(monitor, format!("cannot set the user and privileges of the container's process: {error}"), START_FAILED_EXIT_CODE);
     }
     let execute = || execute(process, init, terminal.as_ref(), monitor);

@@ -13,11 +13,12 @@ use cluster_types::{Cause, HostNamespace};
 use nix::sched::{CloneFlags, setns, unshare};
 use nix::unistd::Pid;
 
+use super::confinement::{self, PendingConfinement};
 use super::empty_mount_ns::EmptyMountNamespace;
 use super::message::{self, Reply};
 use super::stdio::ContainerStdio;
 use super::versioned_files::Contents;
-use super::{filesystem, fork, init, loopback, parent, resolve_path, root, staging, versioned_files, volumes};
+use super::{filesystem, fork, init, loopback, mount, parent, resolve_path, root, staging, versioned_files, volumes};
 use crate::cgroup::SKIPPED_SETTINGS_FILE;
 use crate::docker_socket;
 use crate::record::{ContainerDir, Record};
@@ -144,7 +145,8 @@ impl Launch<'_> {
         // launcher joins the cgroup later.
         let group = layout.unified(cgroup).filter(|_| !staging::is_needed(self.record)).map(File::open);
         let group = group.transpose().map_err(failed("open the container's cgroup"))?;
-        let (socket, monitor) = message::pair().map_err(failed("create a socket pair"))?;
+        let (socket, monitor) =
+            confinement::with_socket_label(self.record.label(), message::pair).map_err(failed("create a socket pair"))?;
         if let Some(process) = self.record.pid_parent() {
             parent::enter(process, "pid").map_err(failed("join the PID namespace"))?;
         }
@@ -172,8 +174,8 @@ impl Launch<'_> {
 
     /// The launcher's main function. Returns the container's exit code.
     fn run(mut self, is_in_group: bool, monitor: &OwnedFd) -> i32 {
-        let process = match self.set_up_container(is_in_group) {
-            Ok(process) => process,
+        let (process, confinement) = match self.set_up_container(is_in_group) {
+            Ok(prepared) => prepared,
             Err(error) => {
                 error.report(monitor);
                 return init::START_FAILED_EXIT_CODE;
@@ -184,16 +186,19 @@ impl Launch<'_> {
             return init::START_FAILED_EXIT_CODE;
         }
         // `init::run` closes all descriptors, so exit without dropping their owners.
-        fork::exit_now(init::run(&process, spec::init(self.record), monitor, self.streams.console.as_ref()))
+        fork::exit_now(init::run(&process, confinement, spec::init(self.record), monitor, self.streams.console.as_ref()))
     }
 
-    fn set_up_container(&mut self, is_in_group: bool) -> Result<Process, LaunchError> {
+    fn set_up_container(&mut self, is_in_group: bool) -> Result<(Process, PendingConfinement), LaunchError> {
         let Record { layout, cgroup, config, .. } = self.record;
         // Make this process non-dumpable, because a process that could inspect it could use its
         // open host file descriptors.
         nix::sys::prctl::set_dumpable(false)
             .and_then(|()| nix::unistd::setsid())
             .map_err(failed("isolate the container's init process"))?;
+        let confinement = PendingConfinement::open(&self.record.confinement.clone().unwrap_or_default());
+        let confinement = confinement.map_err(failed("confine the container"))?;
+        let host = mount::HostMounts::open(self.record).map_err(failed("open the host's mount namespace"))?;
         let (root, spec) = self.prepare_root()?;
         let groups = layout
             .joiner(layout.directories(cgroup).into_iter().filter(|_| !is_in_group))
@@ -204,13 +209,13 @@ impl Launch<'_> {
             parent::enter(process, "ipc").map_err(failed("join the IPC namespace"))?;
         }
         set_hostname(&spec).map_err(failed("set the container's hostname"))?;
-        let null = filesystem::enter(self.void, root.as_fd(), &spec)?;
+        let null = filesystem::enter(self.void, root.as_fd(), &spec, &host)?;
         groups.enter().map_err(failed("join the container's cgroup"))?;
         if !config.spec.container.isolation.shares_namespace(HostNamespace::Cgroup) {
             unshare(CloneFlags::CLONE_NEWCGROUP).map_err(failed("create the container's cgroup namespace"))?;
         }
         self.streams.install(&null, spec.process.uid).map_err(failed("set up the container's standard streams"))?;
-        Ok(spec.process)
+        Ok((spec.process, confinement))
     }
 
     /// Performs the steps that need the host's file system and network. Returns the root mount and
@@ -218,7 +223,7 @@ impl Launch<'_> {
     fn prepare_root(&mut self) -> Result<(OwnedFd, Spec), LaunchError> {
         let is_staged = staging::is_needed(self.record);
         if is_staged {
-            staging::enter(self.directory).map_err(failed("mount the staging tmpfs"))?;
+            staging::enter(self.directory, self.record).map_err(failed("mount the staging tmpfs"))?;
         }
         let root = root::create(self.directory, self.record, is_staged).map_err(failed("mount the root file system"))?;
         resolve_path::check_system_dirs(root.as_fd()).map_err(LaunchError::Rejected)?;
@@ -236,9 +241,11 @@ impl Launch<'_> {
     fn stage_files(&mut self, root: BorrowedFd<'_>, process: &mut Process) -> Result<(), LaunchError> {
         let ((sizes, file), wanted) = (std::mem::take(&mut self.values), &self.record.config.spec.container.values);
         let contents = Contents::of(wanted, &sizes, file).map_err(failed("read the container's secrets and configs"))?;
-        versioned_files::unpack(&self.directory.staged_files(), &contents).map_err(failed("write the container's secrets and configs"))?;
+        versioned_files::unpack(&self.directory.staged_files(), &contents, self.record.mount_context().as_deref())
+            .map_err(failed("write the container's secrets and configs"))?;
         volumes::stage(self.directory, self.record, root, &contents)?;
         volumes::create_bind_sources(self.record)
+            .and_then(|()| volumes::relabel_binds(self.directory, self.record))
             .and_then(|()| volumes::stage_isolated_binds(self.directory, self.record))
             .map_err(|error| error.because(Cause::Mount))?;
         if self.record.docker_socket.is_some() {

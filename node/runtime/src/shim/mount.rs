@@ -2,32 +2,81 @@
 //! and is then attached to a target that is also a descriptor. No path is resolved twice, so it
 //! cannot be swapped in between (CVE-2021-30465).
 
+use std::fs::File;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd as _, OwnedFd};
 use std::path::Path;
 
-use rustix::fs::CWD;
+use nix::sched::{CloneFlags, setns};
+use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
 use rustix::mount::{
     FsMountFlags, FsOpenFlags, MountAttrFlags, MoveMountFlags, OpenTreeFlags, fsconfig_create, fsconfig_set_flag, fsconfig_set_string,
     fsmount, fsopen, move_mount, open_tree,
 };
 
+use crate::confinement::relabel;
+use crate::record::Record;
 use crate::spec::{Mount, MountSource};
 
-/// Creates a detached mount from a spec. Unless it is attached, it disappears when the descriptor
-/// is closed.
-pub(super) fn create(mount: &Mount) -> io::Result<OwnedFd> {
-    let copy = |path: &Path, how| copy(CWD, path, how).and_then(|copy| restrict(&copy, mount.flags).map(|()| copy));
-    match &mount.source {
-        MountSource::New(kind, options) => new(kind, options, mount.flags),
-        MountSource::Path(path) => copy(path, OpenTreeFlags::empty()),
-        MountSource::Tree(path) => copy(path, OpenTreeFlags::AT_RECURSIVE),
-        MountSource::Link(path) => copy(path, OpenTreeFlags::AT_SYMLINK_NOFOLLOW),
-        MountSource::Parent(parent) => super::parent::with_mounts(*parent, || copy(Path::new(&mount.target), OpenTreeFlags::empty())),
+/// The host's mount namespace, if a mount is shared with it. The launcher's own copy only receives mounts.
+pub(super) struct HostMounts(Option<File>);
+
+impl HostMounts {
+    pub(super) fn open(record: &Record) -> io::Result<Self> {
+        let is_needed = record.config.spec.container.mounts.iter().any(|mount| mount.sharing.propagation.is_shared());
+        is_needed.then(|| File::open("/proc/self/ns/mnt")).transpose().map(Self)
+    }
+
+    fn copy_shared(&self, path: &Path) -> io::Result<OwnedFd> {
+        let own = File::open("/proc/self/ns/mnt")?;
+        self.0.iter().try_for_each(|host| setns(host, CloneFlags::CLONE_NEWNS))?;
+        let copied = check_shared(path).and_then(|()| copy(CWD, path, OpenTreeFlags::AT_RECURSIVE));
+        setns(own, CloneFlags::CLONE_NEWNS)?;
+        copied
     }
 }
 
-pub(super) fn new(kind: &str, options: &[String], flags: MountAttrFlags) -> io::Result<OwnedFd> {
+/// Fails unless a path is on a shared mount. The container's mounts would otherwise stay hidden.
+fn check_shared(path: &Path) -> io::Result<()> {
+    let id = statx(CWD, path, AtFlags::empty(), StatxFlags::MNT_ID)?.stx_mnt_id;
+    let (mounts, start) = (String::from_utf8_lossy(&std::fs::read("/proc/self/mountinfo")?).into_owned(), format!("{id} "));
+    let fields = mounts.lines().find(|line| line.starts_with(&start)).and_then(|line| line.split(" - ").next()).unwrap_or_default();
+    if fields.split(' ').any(|field| field.starts_with("shared:")) {
+        return Ok(());
+    }
+    let point = fields.split(' ').nth(4).unwrap_or("/");
+    Err(io::Error::other(format!("{} is not on a shared mount: run `mount --make-shared {point}` on the host", path.display())))
+}
+
+/// Creates a detached mount from a spec. Unless it is attached, it disappears when the descriptor
+/// is closed. `context` is the SELinux context for a new file system.
+pub(super) fn create(mount: &Mount, context: Option<&str>, host: &HostMounts) -> io::Result<OwnedFd> {
+    let with_flags = |copy: OwnedFd, propagation| set_attributes(&copy, mount.flags, libc::AT_RECURSIVE, propagation).map(|()| copy);
+    let private = |path: &Path, how| with_flags(copy(CWD, path, how)?, libc::MS_PRIVATE);
+    match &mount.source {
+        MountSource::New(kind, options) => new_with_context(kind, options, mount.flags, context),
+        MountSource::Path(path) => private(path, OpenTreeFlags::empty()),
+        MountSource::Tree(path) => private(path, OpenTreeFlags::AT_RECURSIVE),
+        MountSource::Slave(path) => with_flags(copy(CWD, path, OpenTreeFlags::AT_RECURSIVE)?, libc::MS_SLAVE),
+        MountSource::Shared(path) => with_flags(host.copy_shared(path)?, libc::MS_SHARED),
+        MountSource::Link(path) => private(path, OpenTreeFlags::AT_SYMLINK_NOFOLLOW),
+        MountSource::Parent(parent) => super::parent::with_mounts(*parent, || private(Path::new(&mount.target), OpenTreeFlags::empty())),
+    }
+}
+
+pub(super) fn new_with_context(kind: &str, options: &[String], flags: MountAttrFlags, context: Option<&str>) -> io::Result<OwnedFd> {
+    match (kind, context) {
+        ("tmpfs" | "devpts", Some(context)) => new(kind, &[options, &[format!("context={context}")]].concat(), flags),
+        // This file system already exists with its namespace, so it takes no options.
+        ("mqueue", Some(context)) => {
+            let mount = new(kind, options, flags)?;
+            relabel::file(&cluster_paths::descriptor_path(&mount).join("."), context).map(|()| mount)
+        }
+        _ => new(kind, options, flags),
+    }
+}
+
+fn new(kind: &str, options: &[String], flags: MountAttrFlags) -> io::Result<OwnedFd> {
     let system = fsopen(kind, FsOpenFlags::FSOPEN_CLOEXEC)?;
     fsconfig_set_string(&system, "source", kind)?;
     for option in options.iter().filter(|option| propagation(option).is_none()) {
@@ -54,8 +103,8 @@ fn propagation(option: &str) -> Option<u64> {
 }
 
 /// Creates an empty, read-only tmpfs.
-pub(super) fn empty() -> io::Result<OwnedFd> {
-    new("tmpfs", &["ro".to_owned()], MountAttrFlags::MOUNT_ATTR_RDONLY)
+pub(super) fn empty(context: Option<&str>) -> io::Result<OwnedFd> {
+    new_with_context("tmpfs", &["ro".to_owned()], MountAttrFlags::MOUNT_ATTR_RDONLY, context)
 }
 
 /// Creates a detached bind mount of an open file or directory.
@@ -74,7 +123,7 @@ pub(super) fn attach(mount: impl AsFd, place: impl AsFd) -> io::Result<()> {
 
 /// Makes an open file or directory read-only, without affecting submounts.
 pub(super) fn make_read_only(open: impl AsFd) -> io::Result<()> {
-    let set = |mount: &dyn AsFd| set_attributes(mount, MountAttrFlags::MOUNT_ATTR_RDONLY, 0);
+    let set = |mount: &dyn AsFd| set_attributes(mount, MountAttrFlags::MOUNT_ATTR_RDONLY, 0, libc::MS_PRIVATE);
     match set(&open) {
         // Flags can only be set on the root of a mount, so bind-mount the path onto itself.
         Err(error) if error.raw_os_error() == Some(libc::EINVAL) => {
@@ -86,20 +135,15 @@ pub(super) fn make_read_only(open: impl AsFd) -> io::Result<()> {
 
 /// Checks that the kernel has `mount_setattr`, on a mount that is never attached.
 pub(crate) fn probe_mount_setattr() -> io::Result<()> {
-    restrict(&empty()?, MountAttrFlags::MOUNT_ATTR_NOSUID)
+    set_attributes(&empty(None)?, MountAttrFlags::MOUNT_ATTR_NOSUID, libc::AT_RECURSIVE, libc::MS_PRIVATE)
 }
 
-/// Adds flags to a mount and all its submounts.
-fn restrict(mount: &OwnedFd, flags: MountAttrFlags) -> io::Result<()> {
-    set_attributes(mount, flags, libc::AT_RECURSIVE)
-}
-
-/// Sets mount flags. Also makes the mount private, because a clone of a host mount would otherwise
-/// propagate mounts in both directions.
-fn set_attributes(mount: &dyn AsFd, flags: MountAttrFlags, how: libc::c_int) -> io::Result<()> {
+/// Sets mount flags and the propagation. A clone of a host mount would otherwise propagate mounts in
+/// both directions.
+fn set_attributes(mount: &dyn AsFd, flags: MountAttrFlags, how: libc::c_int, propagation: libc::c_ulong) -> io::Result<()> {
     let attr_set = u64::from(flags.bits());
     let times = if attr_set & libc::MOUNT_ATTR__ATIME == 0 { 0 } else { libc::MOUNT_ATTR__ATIME };
-    mount_setattr(mount, how, &libc::mount_attr { attr_set, attr_clr: times, propagation: libc::MS_PRIVATE, userns_fd: 0 })
+    mount_setattr(mount, how, &libc::mount_attr { attr_set, attr_clr: times, propagation, userns_fd: 0 })
 }
 
 fn mount_setattr(mount: &dyn AsFd, how: libc::c_int, desired: &libc::mount_attr) -> io::Result<()> {

@@ -19,7 +19,7 @@ use crate::spec;
 /// the process exits.
 pub(super) fn enter(directory: &ContainerDir) -> io::Result<()> {
     let record: Record = record::load(&directory.container())?.ok_or_else(|| io::Error::other("the container has been removed"))?;
-    staging::enter(directory)?;
+    staging::enter(directory, &record)?;
     let root = root::mount_in_staging(directory, &record)?;
     volumes::stage(directory, &record, root.as_fd(), &Contents::of(&[], &[], Vec::new())?).map_err(io::Error::other)?;
     let mut volumes = (0..).map(|place| directory.volume(place));

@@ -14,6 +14,7 @@ use rustix::fs::{AtFlags, Mode, OFlags, readlinkat, symlinkat, unlinkat};
 
 use super::{mount, resolve_path, staging};
 use crate::base_layer::{MTAB_DIR_NAME, MTAB_TARGET};
+use crate::confinement::relabel;
 use crate::overlay::{Overlay, Upper};
 use crate::record::{ContainerDir, Record, private_dir};
 use crate::spec::Accounts;
@@ -29,7 +30,7 @@ pub(super) fn create(directory: &ContainerDir, record: &Record, is_staged: bool)
     }
     // The `mount(2)` fallback needs a mount point, so it uses the staging directory.
     if !is_staged {
-        staging::enter(directory)?;
+        staging::enter(directory, record)?;
     }
     mount::clone_mount(mount_in_staging(directory, record)?)
 }
@@ -42,8 +43,14 @@ pub(super) fn mount_in_staging(directory: &ContainerDir, record: &Record) -> io:
 }
 
 fn overlay(directory: &ContainerDir, record: &Record) -> io::Result<Overlay> {
+    label_layers(record, &record.layers)?;
     let upper = Upper { dir: directory.upper(), work: directory.work(), is_volatile: !record.config.is_durable() };
-    Ok(Overlay { lower: prepare(directory, record)?, upper: Some(upper) })
+    Ok(Overlay { lower: prepare(directory, record)?, upper: Some(upper), context: record.mount_context() })
+}
+
+/// Lets the container map the files of some layers, which SELinux checks below the overlay.
+pub(super) fn label_layers(record: &Record, layers: &[PathBuf]) -> io::Result<()> {
+    record.label().map_or(Ok(()), |label| layers.iter().try_for_each(|layer| relabel::once(layer, &label.layer)))
 }
 
 /// Creates the overlay's directories and returns its lower layers, topmost first.

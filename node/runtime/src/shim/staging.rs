@@ -2,6 +2,7 @@
 //! volumes, secrets and configs there, because they need a path before they can be mounted into the
 //! container. Most containers have none of these and skip the cost of copying the namespace.
 
+use std::ffi::CString;
 use std::io;
 
 use cluster_types::MountKind;
@@ -19,10 +20,12 @@ pub(super) fn is_needed(record: &Record) -> bool {
 
 /// Enters a new mount namespace and mounts the staging tmpfs. Both disappear when the calling
 /// process leaves the namespace or exits.
-pub(super) fn enter(directory: &ContainerDir) -> io::Result<()> {
+pub(super) fn enter(directory: &ContainerDir, record: &Record) -> io::Result<()> {
     unshare(CloneFlags::CLONE_NEWNS)?;
     // Mounts made here must not propagate to the host.
     mount_change("/", MountPropagationFlags::REC | MountPropagationFlags::DOWNSTREAM)?;
     private_dir(&directory.staging())?;
-    Ok(mount("tmpfs", directory.staging(), "tmpfs", MountFlags::NOSUID | MountFlags::NODEV, c"mode=0700,size=4m")?)
+    let context = record.mount_context().map(|context| format!(",context=\"{context}\"")).unwrap_or_default();
+    let options = CString::new(format!("mode=0700,size=4m{context}"))?;
+    Ok(mount("tmpfs", directory.staging(), "tmpfs", MountFlags::NOSUID | MountFlags::NODEV, options.as_c_str())?)
 }

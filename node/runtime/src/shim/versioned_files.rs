@@ -112,7 +112,7 @@ impl<'a> Contents<'a> {
 }
 
 /// Creates the files in `dir`, each named after its index in the spec.
-pub(super) fn unpack(dir: &Path, contents: &Contents<'_>) -> io::Result<()> {
+pub(super) fn unpack(dir: &Path, contents: &Contents<'_>, context: Option<&str>) -> io::Result<()> {
     let files = || contents.places.iter().enumerate().filter(|(_, (value, _))| !value.fills);
     // tmpfs allocates whole pages, so add slack for each file when sizing the mount.
     let page = crate::page::size() as u64;
@@ -121,7 +121,7 @@ pub(super) fn unpack(dir: &Path, contents: &Contents<'_>) -> io::Result<()> {
         return Ok(());
     }
     private_dir(dir)?;
-    mount_tmpfs(dir, size + page)?;
+    mount_tmpfs(dir, size + page, context)?;
     for (place, (value, content)) in files() {
         let mut file = File::options().write(true).create_new(true).mode(0o600).open(dir.join(place.to_string()))?;
         contents.copy(content, &mut file).map_err(|error| io::Error::new(error.kind(), format!("{value}: {error}")))?;
@@ -133,9 +133,10 @@ pub(super) fn unpack(dir: &Path, contents: &Contents<'_>) -> io::Result<()> {
 
 /// Mounts a tmpfs, with `noswap` if the kernel supports it (Linux 6.4). We use `fsconfig` because,
 /// unlike `mount(2)`, it rejects an unsupported option without writing an error to the kernel log.
-fn mount_tmpfs(dir: &Path, size: u64) -> io::Result<()> {
+fn mount_tmpfs(dir: &Path, size: u64, context: Option<&str>) -> io::Result<()> {
     let options = ["mode=0755".to_owned(), format!("size={size}"), "noswap".to_owned()];
-    let create = |options| mount::new("tmpfs", options, MountAttrFlags::MOUNT_ATTR_NOSUID | MountAttrFlags::MOUNT_ATTR_NODEV);
+    let create =
+        |options| mount::new_with_context("tmpfs", options, MountAttrFlags::MOUNT_ATTR_NOSUID | MountAttrFlags::MOUNT_ATTR_NODEV, context);
     let memory = match create(&options) {
         Err(error) if error.raw_os_error() == Some(libc::EINVAL) => create(&options[..2]),
         other => other,

@@ -19,13 +19,14 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use cluster_paths::{Policy, descriptor_path};
-use cluster_types::{Mount, MountKind, VolumeMount};
+use cluster_types::{Mount, MountKind, Relabel, VolumeMount};
 use rustix::fs::{FlockOperation, Mode, OFlags, flock, syncfs};
 use rustix::mount::{UnmountFlags, mount_bind, mount_bind_recursive};
 
-use super::launch::LaunchError;
+use super::launch::{LaunchError, failed};
 use super::resolve_path;
 use super::versioned_files::Contents;
+use crate::confinement::{Label, relabel};
 use crate::record::{ContainerDir, Record, private_dir};
 use crate::spec;
 use cluster_archive as archive;
@@ -37,11 +38,12 @@ pub(super) fn stage(directory: &ContainerDir, record: &Record, root: BorrowedFd<
         let failed = |error: io::Error| LaunchError::Failed(format!("volume {}: {error}", name(volume, mount)));
         let at = directory.volume(place);
         if let Some(tree) = record.trees.get(&mount.target).filter(|_| volume.name.is_empty()) {
-            tree::mount(directory, tree, place, &at).map_err(failed)?;
+            tree::mount(directory, record, tree, place, &at).map_err(failed)?;
             create_mount_points(record, mount, &at).map_err(failed)?;
             continue;
         }
         private_dir(&at).map_err(failed)?;
+        let context = record.label().map(|label| file_context(label, mount));
         if volume.options.is_empty() {
             let keeps =
                 if volume.name.is_empty() { directory.own_volumes().join(place.to_string()) } else { named_volume_dir(record, volume)? };
@@ -51,12 +53,19 @@ pub(super) fn stage(directory: &ContainerDir, record: &Record, root: BorrowedFd<
             let is_upload = record.config.spec.container.upload(&mount.target).is_some();
             let unpack = if is_upload { archive::unpack_upload } else { archive::populate_volume };
             let filling = contents.initial_volume_archive(&mount.target).map(|tar| move |path: &Path| unpack(tar, path));
+            // The files that the daemon prepares beside the data, and later moves into it, inherit this label.
+            private_dir(&keeps).and_then(|()| context.map_or(Ok(()), |context| relabel::file(&keeps, context))).map_err(failed)?;
             let data = ensure_data_dir(&keeps, root, mount, volume, filling).map_err(failed)?;
+            context.map_or(Ok(()), |context| relabel::once(&data, context)).map_err(failed)?;
             mount_bind(data, &at).map_err(|error| failed(error.into()))?;
         } else if cluster_types::volume::plugin(&volume.options).is_some() {
             mount_bind_recursive(directory.plugin_mount(&volume.name), &at).map_err(|error| failed(error.into()))?;
         } else {
             device::mount(&volume.options, &at).map_err(failed)?;
+            let source = volume.options.get("device").and_then(|device| fs::canonicalize(device).ok());
+            if let Some(context) = context.filter(|_| source.is_none_or(|source| relabel::check_host_path(&source).is_ok())) {
+                relabel::once(&at, context).map_err(failed)?;
+            }
         }
         if let Some(options) = record.config.mount_options(&mount.target).filter(|options| !options.subpath.is_empty()) {
             narrow(&at, &options.subpath).map_err(|error| failed(io::Error::other(format!("subpath {}: {error}", options.subpath))))?;
@@ -110,11 +119,32 @@ pub(super) fn create_bind_sources(record: &Record) -> Result<(), LaunchError> {
     Ok(())
 }
 
+fn file_context<'a>(label: &'a Label, mount: &Mount) -> &'a str {
+    if mount.sharing.relabel == Some(Relabel::Private) { &label.file } else { &label.shared_file }
+}
+
+/// Labels the generated files in `/etc`, which sidecars share, and the bind mounts that ask for it.
+pub(super) fn relabel_binds(directory: &ContainerDir, record: &Record) -> Result<(), LaunchError> {
+    let Some(label) = record.label() else { return Ok(()) };
+    let generated = [directory.hosts(), directory.hostname(), directory.resolv_conf()];
+    generated.iter().try_for_each(|path| relabel::file(path, &label.shared_file)).map_err(failed("label the container's files"))?;
+    for mount in spec::wanted_mounts(record).iter().filter(|mount| mount.sharing.relabel.is_some()) {
+        if let MountKind::Bind { source } = &mount.kind
+            && Path::new(source).exists()
+        {
+            let labeled = relabel::host_path(Path::new(source), file_context(label, mount));
+            labeled.map_err(|error| LaunchError::Rejected(format!("cannot relabel {source}: {error}")))?;
+        }
+    }
+    Ok(())
+}
+
 /// Stages the bind mounts of a restore test.
 pub(super) fn stage_isolated_binds(directory: &ContainerDir, record: &Record) -> Result<(), LaunchError> {
     for mount in &record.config.spec.container.mounts {
         if let (MountKind::Bind { source }, Some(at)) = (&mount.kind, spec::isolated_bind(record, directory, mount)) {
-            isolated::stage(Path::new(source), &at).map_err(|error| LaunchError::Rejected(format!("cannot mount {source}: {error}")))?;
+            isolated::stage(Path::new(source), &at, record.mount_context())
+                .map_err(|error| LaunchError::Rejected(format!("cannot mount {source}: {error}")))?;
         }
     }
     Ok(())
@@ -148,7 +178,6 @@ fn ensure_data_dir(
     volume: &VolumeMount,
     filling: Option<impl FnOnce(&Path) -> io::Result<()>>,
 ) -> io::Result<PathBuf> {
-    private_dir(keeps)?;
     let data = keeps.join("data");
     // Another container may be creating the volume. The lock is released if this process dies.
     let lock = File::open(keeps)?;

@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
-use cluster_types::{self as types, Cause, HostNamespace, Isolation, MountKind, Protection, VolumeMount};
+use cluster_types::{self as types, Cause, HostNamespace, Isolation, MountKind, Propagation, Protection, VolumeMount};
 use rustix::mount::MountAttrFlags as Flags;
 
 use super::SpecError;
@@ -33,6 +33,10 @@ pub(crate) enum MountSource {
     Path(PathBuf),
     /// A recursive bind mount of a host path.
     Tree(PathBuf),
+    /// A recursive bind mount of a host path that sees the host's later mounts.
+    Slave(PathBuf),
+    /// The same, whose own later mounts the host sees too.
+    Shared(PathBuf),
     /// A bind mount of a symlink itself.
     Link(PathBuf),
     /// A bind mount of the same target in the container of this process.
@@ -231,7 +235,12 @@ pub(crate) fn requested_mounts(record: &Record) -> Vec<types::Mount> {
         // Some images declare volumes that are not valid mount targets. Like Docker, ignore them.
         let is_path = target.starts_with('/') && !place.is_empty() && !place.contains(&"..") && !target.contains('\0');
         if is_path && all.iter().all(|mount| components(&mount.target) != place) {
-            all.push(types::Mount { kind: MountKind::Volume(VolumeMount::default()), target: target.clone(), read_only: false });
+            all.push(types::Mount {
+                kind: MountKind::Volume(VolumeMount::default()),
+                target: target.clone(),
+                read_only: false,
+                sharing: Default::default(),
+            });
         }
     }
     all.sort_by_key(|mount| components(&mount.target).len());
@@ -260,7 +269,11 @@ fn user_mount(record: &Record, mount: &types::Mount, volumes: &mut impl Iterator
         MountKind::Bind { source } if !source.starts_with('/') => {
             return Err(SpecError(Cause::Mount, format!("the mount source `{source}` is not an absolute path")));
         }
-        MountKind::Bind { source } => (MountSource::Tree(source.into()), WRITABLE),
+        MountKind::Bind { source } => match mount.sharing.propagation {
+            Propagation::Private => (MountSource::Tree(source.into()), WRITABLE),
+            Propagation::Slave | Propagation::Rslave => (MountSource::Slave(source.into()), WRITABLE),
+            Propagation::Shared | Propagation::Rshared => (MountSource::Shared(source.into()), WRITABLE),
+        },
         // Docker allows device nodes in volumes, which chroots and nested containers need. The
         // device rules still decide which of them can be opened.
         MountKind::Volume(_) => {

@@ -61,6 +61,8 @@ fn mount(mount: &Mount) -> Value {
         MountSource::New(kind, options) => (*kind, json!(kind), options.iter().map(String::as_str).collect()),
         MountSource::Path(path) | MountSource::Link(path) => ("bind", json!(path), vec!["bind", "private"]),
         MountSource::Parent(parent) => ("bind", json!(format!("/proc/{}/root{}", parent.pid, mount.target)), vec!["bind", "private"]),
+        MountSource::Slave(path) => ("bind", json!(path), vec!["rbind", "rslave"]),
+        MountSource::Shared(path) => ("bind", json!(path), vec!["rbind", "rshared"]),
         MountSource::Tree(path) => ("bind", json!(path), vec!["rbind", "rprivate"]),
     };
     options.extend(FLAGS.iter().filter(|(_, flag)| mount.flags.contains(*flag)).map(|(word, _)| *word));

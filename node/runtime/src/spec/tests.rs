@@ -43,6 +43,7 @@ fn record(spec: TaskSpec, image: ImageSettings) -> Record {
         trees: Default::default(),
         upload_images: Vec::new(),
         parent: None,
+        confinement: None,
         docker_socket: None,
     }
 }
@@ -161,6 +162,7 @@ fn invalid_settings_are_rejected_with_an_error_that_names_the_setting() {
         kind: MountKind::Bind { source: source.to_owned() },
         target: target.to_owned(),
         read_only: false,
+        sharing: Default::default(),
     };
     let refused: [(&str, TaskSpec); 8] = [
         ("mount target", container(|spec| spec.mounts = vec![bind("/a", "relative")])),
@@ -222,7 +224,7 @@ proptest! {
             spec.env = vec![env];
             spec.dir = Some(dir);
             spec.user = Some(user);
-            spec.mounts = vec![Mount { kind: MountKind::Tmpfs { size: None, mode: None }, target, read_only: true }];
+            spec.mounts = vec![Mount { kind: MountKind::Tmpfs { size: None, mode: None }, target, read_only: true, sharing: Default::default() }];
         });
         let _ = try_build(&record(spec, ImageSettings::default()), &Accounts::default());
     }

@@ -73,7 +73,12 @@ async fn mtab_leads_to_the_mount_table_unless_it_is_a_mount_target() {
     let stale = host.dir.path().join("image/etc/mtab");
     std::fs::write(&stale, "stale").unwrap();
     assert_eq!(run_both(&host, script, |_| {}).await, ["755 /proc/mounts", "755"]);
-    let mount = Mount { kind: MountKind::Bind { source: stale.display().to_string() }, target: "/etc/mtab".to_owned(), read_only: true };
+    let mount = Mount {
+        kind: MountKind::Bind { source: stale.display().to_string() },
+        target: "/etc/mtab".to_owned(),
+        read_only: true,
+        sharing: Default::default(),
+    };
     assert_eq!(run_both(&host, "cat /etc/mtab", |spec| spec.container.mounts = vec![mount.clone()]).await, ["stale", "stale"]);
 }
 
@@ -95,8 +100,12 @@ async fn a_tmpfs_has_the_requested_flags() {
     ] {
         let (text, _) = host
             .run(script, |spec| {
-                spec.container.mounts =
-                    vec![Mount { kind: MountKind::Tmpfs { size: None, mode: None }, target: "/t".into(), read_only: false }];
+                spec.container.mounts = vec![Mount {
+                    kind: MountKind::Tmpfs { size: None, mode: None },
+                    target: "/t".into(),
+                    read_only: false,
+                    sharing: Default::default(),
+                }];
                 let tmpfs = options.split(',').map(str::to_owned).collect();
                 compose(spec).mounts.insert("/t".to_owned(), MountOptions { tmpfs, ..MountOptions::default() });
             })
@@ -115,7 +124,7 @@ async fn a_mount_at_dev_replaces_the_default_mounts_below_it_except_the_hosts_sh
     for (shares, expected) in [(None, ""), (Some(HostNamespace::Ipc), "/dev/shm\nshm")] {
         let change = |spec: &mut TaskSpec| {
             let kind = MountKind::Bind { source: source.display().to_string() };
-            spec.container.mounts = vec![Mount { kind, target: "/dev".to_owned(), read_only: false }];
+            spec.container.mounts = vec![Mount { kind, target: "/dev".to_owned(), read_only: false, sharing: Default::default() }];
             spec.container.isolation.shares = shares.into_iter().collect();
         };
         assert_eq!(run_both(&host, script, change).await, [expected; 2]);

@@ -43,7 +43,12 @@ async fn device_nodes_are_not_created_inside_bind_mounts() {
     std::fs::create_dir_all(&shared).unwrap();
     std::os::unix::fs::symlink("/dev/shm", host.dir.path().join("image/data")).unwrap();
     for (target, place) in [("/dev/snd", "/dev/snd"), ("/data", "/dev/shm")] {
-        let mount = Mount { kind: MountKind::Bind { source: shared.display().to_string() }, target: target.to_owned(), read_only: false };
+        let mount = Mount {
+            kind: MountKind::Bind { source: shared.display().to_string() },
+            target: target.to_owned(),
+            read_only: false,
+            sharing: Default::default(),
+        };
         let (text, _) = host
             .run(&format!("ls {place} | wc -l"), |spec| {
                 spec.container.isolation = device(&format!("{place}/card"), "rwm");

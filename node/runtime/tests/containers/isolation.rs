@@ -104,9 +104,14 @@ async fn files_and_mounts_match_the_spec() {
         kind: MountKind::Bind { source: source.display().to_string() },
         target: target.to_owned(),
         read_only,
+        sharing: Default::default(),
     };
-    let tmpfs =
-        Mount { kind: MountKind::Tmpfs { size: Some(1 << 20), mode: Some(0o700) }, target: "/run/cache".to_owned(), read_only: false };
+    let tmpfs = Mount {
+        kind: MountKind::Tmpfs { size: Some(1 << 20), mode: Some(0o700) },
+        target: "/run/cache".to_owned(),
+        read_only: false,
+        sharing: Default::default(),
+    };
     let script = "cat /data/in; echo; echo back > /data/out; touch /fixed/x 2>/dev/null || echo fixed; touch /x 2>/dev/null || echo readonly; \
                   touch /run/cache/x && stat -c %a /run/cache; hostname; cat /etc/hostname; grep shop.db /etc/hosts; cat /etc/resolv.conf; pwd; echo $A $B";
     let (text, _) = host
@@ -189,6 +194,7 @@ async fn a_symlink_cannot_redirect_a_mount_to_a_forbidden_path() {
         kind: MountKind::Bind { source: source.display().to_string() },
         target: target.to_owned(),
         read_only: false,
+        sharing: Default::default(),
     };
     for (link, place) in [("/proc/sys", "/proc/sys/kernel"), ("../../dev/.", "/dev"), ("/sys", "/sys/kernel")] {
         let _ = std::fs::remove_file(image.join("data"));
@@ -292,6 +298,7 @@ async fn a_mount_target_swapped_during_the_start_cannot_cover_proc() {
         kind: MountKind::Bind { source: source.display().to_string() },
         target: target.to_owned(),
         read_only: false,
+        sharing: Default::default(),
     };
     let (mut started, mut refused) = (0, 0);
     while started < 10 || refused < 10 {

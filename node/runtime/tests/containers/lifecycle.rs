@@ -165,7 +165,12 @@ async fn a_command_that_cannot_be_executed_is_named_in_the_error() {
     assert_eq!(text, "unable to find user nobody-here: no matching entries in passwd file");
     let (text, _) = refused(&host, |spec| spec.container.user = Some("4294967296".to_owned())).await;
     assert_eq!(text, "user id `4294967296` is out of range");
-    let bind = Mount { kind: MountKind::Bind { source: "/does/not/exist".to_owned() }, target: "/data".to_owned(), read_only: false };
+    let bind = Mount {
+        kind: MountKind::Bind { source: "/does/not/exist".to_owned() },
+        target: "/data".to_owned(),
+        read_only: false,
+        sharing: Default::default(),
+    };
     let (text, _) = refused(&host, |spec| spec.container.mounts = vec![bind]).await;
     assert_eq!(text, "invalid mount: the bind source path does not exist: /does/not/exist");
     assert_eq!(host.processes_in_groups(), 0);

@@ -16,7 +16,7 @@ use super::fixture::Host;
 
 fn volume(name: &str, target: &str) -> Mount {
     let kind = MountKind::Volume(VolumeMount { name: name.to_owned(), ..VolumeMount::default() });
-    Mount { kind, target: target.to_owned(), read_only: false }
+    Mount { kind, target: target.to_owned(), read_only: false, sharing: Default::default() }
 }
 
 fn with(name: &'static str, target: &'static str) -> impl FnOnce(&mut TaskSpec) {
@@ -45,7 +45,7 @@ async fn a_new_volume_is_populated_from_the_image_and_persists_writes() {
     assert_eq!(note(&own.join("data/sub/file")), "of\nthe image");
     let empty = |spec: &mut TaskSpec| {
         let kind = MountKind::Volume(VolumeMount { name: "bare".to_owned(), no_copy: true, ..VolumeMount::default() });
-        spec.container.mounts = vec![Mount { kind, target: "/seed".to_owned(), read_only: false }];
+        spec.container.mounts = vec![Mount { kind, target: "/seed".to_owned(), read_only: false, sharing: Default::default() }];
     };
     assert_eq!(host.run("ls -A /seed", empty).await.0, "");
 

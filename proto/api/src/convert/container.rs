@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cluster_types::{ContainerSpec, Mount, MountKind, Ulimit, VolumeMount};
+use cluster_types::{ContainerSpec, Mount, MountKind, MountSharing, Ulimit, VolumeMount};
 
 use super::{FieldError, list, millis, optional, required, to_map};
 use crate::pb;
@@ -59,7 +59,8 @@ impl From<pb::VolumeMount> for VolumeMount {
 
 impl From<&Mount> for pb::Mount {
     fn from(mount: &Mount) -> Self {
-        Self { target: mount.target.clone(), read_only: mount.read_only, kind: Some((&mount.kind).into()) }
+        let sharing = mount.sharing.modes().map(str::to_owned).collect();
+        Self { target: mount.target.clone(), read_only: mount.read_only, kind: Some((&mount.kind).into()), sharing }
     }
 }
 
@@ -67,7 +68,11 @@ impl TryFrom<pb::Mount> for Mount {
     type Error = FieldError;
 
     fn try_from(mount: pb::Mount) -> Result<Self, FieldError> {
-        Ok(Self { kind: required("kind", mount.kind)?, target: mount.target, read_only: mount.read_only })
+        let mut sharing = MountSharing::default();
+        if !mount.sharing.iter().all(|mode| sharing.set(mode)) {
+            return Err(FieldError::new("sharing", "has an unknown mode: use z, Z or a propagation such as rslave"));
+        }
+        Ok(Self { kind: required("kind", mount.kind)?, target: mount.target, read_only: mount.read_only, sharing })
     }
 }
 

@@ -1,6 +1,6 @@
 //! Conversions for a container's host access and logging options.
 
-use cluster_types::{DeviceMount, HostNamespace, Isolation, LogDriver, Logging, Protection};
+use cluster_types::{ConfinementOptions, DeviceMount, HostNamespace, Isolation, LogDriver, Logging, Protection, SecurityOption};
 
 use super::{FieldError, same_values, to_map, variant};
 use crate::pb;
@@ -14,7 +14,7 @@ same_values!(
 
 impl From<&Isolation> for pb::Isolation {
     fn from(isolation: &Isolation) -> Self {
-        let Isolation { privileged, devices, device_rules, shares, without } = isolation;
+        let Isolation { privileged, devices, device_rules, shares, without, confinement } = isolation;
         let device = |DeviceMount { source, target, access }: &DeviceMount| pb::DeviceMount {
             source: source.clone(),
             target: target.clone(),
@@ -26,6 +26,7 @@ impl From<&Isolation> for pb::Isolation {
             device_rules: device_rules.clone(),
             shares: shares.iter().map(|shared| pb::Shared::from(*shared).into()).collect(),
             without: without.iter().map(|guard| pb::Guard::from(*guard).into()).collect(),
+            confinement: confinement.texts().collect(),
         }
     }
 }
@@ -34,7 +35,7 @@ impl TryFrom<pb::Isolation> for Isolation {
     type Error = FieldError;
 
     fn try_from(isolation: pb::Isolation) -> Result<Self, FieldError> {
-        let pb::Isolation { privileged, devices, device_rules, shares, without } = isolation;
+        let pb::Isolation { privileged, devices, device_rules, shares, without, confinement } = isolation;
         let device = |pb::DeviceMount { source, target, access }| DeviceMount { source, target, access };
         Ok(Self {
             privileged,
@@ -42,8 +43,21 @@ impl TryFrom<pb::Isolation> for Isolation {
             device_rules,
             shares: shares.into_iter().map(|number| variant::<pb::Shared, _>("shares", number)).collect::<Result<_, _>>()?,
             without: without.into_iter().map(|number| variant::<pb::Guard, _>("without", number)).collect::<Result<_, _>>()?,
+            confinement: confinement_options(&confinement)?,
         })
     }
+}
+
+fn confinement_options(texts: &[String]) -> Result<ConfinementOptions, FieldError> {
+    let mut options = ConfinementOptions::default();
+    for text in texts {
+        match SecurityOption::parse(text) {
+            Some(SecurityOption::Profile(name)) => options.set_profile(&name),
+            Some(SecurityOption::Label(option)) => _ = options.set_label(&option),
+            _ => return Err(FieldError::new("confinement", "has an unknown option: use apparmor=NAME or label=OPTION")),
+        }
+    }
+    Ok(options)
 }
 
 impl From<&Logging> for pb::Logging {

@@ -1,6 +1,7 @@
 //! Conversions for routes, routing settings and request statistics. Routes are sent in their text
 //! form.
 
+use cluster_types::route::Maintenance;
 use cluster_types::route::{ResponseStats, RouteTraffic};
 use cluster_types::scaling::RouterLoad;
 use cluster_types::{Canary, Ratio, ReplicaInfo, Route, RoutesView, RoutingConfig, RoutingView};
@@ -41,6 +42,7 @@ impl From<&RoutingConfig> for pb::Routing {
             chains: routing.chains.iter().map(|(name, chain)| (name.clone(), chain.to_string())).collect(),
             entry_points: routing.entry_points.iter().map(|(name, scheme)| (name.clone(), scheme.word().to_owned())).collect(),
             trusted: to_strings(&routing.trusted),
+            maintenance: Some(pb::MaintenancePages { pages: routing.maintenance.iter().map(Into::into).collect() }),
             proxy_protocol: routing.proxy_protocol,
         }
     }
@@ -56,8 +58,23 @@ impl TryFrom<pb::Routing> for RoutingConfig {
             chains: chains.collect::<Result<_, FieldError>>()?,
             entry_points: entry_points.collect::<Result<_, FieldError>>()?,
             trusted: parse_all("trusted", &routing.trusted)?,
+            maintenance: super::list("maintenance", routing.maintenance.unwrap_or_default().pages)?,
             proxy_protocol: routing.proxy_protocol,
         })
+    }
+}
+
+impl From<&Maintenance> for pb::MaintenancePage {
+    fn from(Maintenance { scope, page, is_on, allowed }: &Maintenance) -> Self {
+        Self { scope: scope.to_string(), page: page.clone(), is_on: *is_on, allowed: to_strings(allowed) }
+    }
+}
+
+impl TryFrom<pb::MaintenancePage> for Maintenance {
+    type Error = FieldError;
+
+    fn try_from(pb::MaintenancePage { scope, page, is_on, allowed }: pb::MaintenancePage) -> Result<Self, FieldError> {
+        Ok(Self { scope: parsed("scope", &scope)?, page, is_on, allowed: parse_all("allowed", &allowed)? })
     }
 }
 

@@ -65,7 +65,17 @@ fn mount() -> impl Strategy<Value = Mount> {
     let tmpfs = (any::<Option<u64>>(), any::<Option<u32>>()).prop_map(|(size, mode)| MountKind::Tmpfs { size, mode });
     let volume = (text(), any::<bool>(), labels(), labels())
         .prop_map(|(name, no_copy, options, labels)| MountKind::Volume(VolumeMount { name, no_copy, options, labels }));
-    (prop_oneof![bind, tmpfs, volume], text(), any::<bool>()).prop_map(|(kind, target, read_only)| Mount { kind, target, read_only })
+    let sharing = vec(select(vec!["z", "Z", "slave", "rslave", "shared", "rshared"]), 0..3).prop_map(|modes| {
+        let mut sharing = cluster_types::MountSharing::default();
+        assert!(modes.iter().all(|mode| sharing.set(mode)));
+        sharing
+    });
+    (prop_oneof![bind, tmpfs, volume], text(), any::<bool>(), sharing).prop_map(|(kind, target, read_only, sharing)| Mount {
+        kind,
+        target,
+        read_only,
+        sharing,
+    })
 }
 
 fn dependency() -> impl Strategy<Value = Dependency> {
@@ -100,8 +110,19 @@ fn isolation() -> impl Strategy<Value = Isolation> {
     let device = (text(), text(), text()).prop_map(|(source, target, access)| DeviceMount { source, target, access });
     let (shares, without) =
         (btree_set(select(HostNamespace::ALL.to_vec()), 0..4), btree_set(select(vec![Protection::Seccomp, Protection::Paths]), 0..2));
-    (any::<bool>(), vec(device, 0..2), texts(), shares, without)
-        .prop_map(|(privileged, devices, device_rules, shares, without)| Isolation { privileged, devices, device_rules, shares, without })
+    let confinement = ("[a-c]{0,3}", any::<bool>(), text()).prop_map(|(profile, is_label_disabled, level)| {
+        cluster_types::ConfinementOptions { profile, is_label_disabled, level, ..Default::default() }
+    });
+    (any::<bool>(), vec(device, 0..2), texts(), shares, without, confinement).prop_map(
+        |(privileged, devices, device_rules, shares, without, confinement)| Isolation {
+            privileged,
+            devices,
+            device_rules,
+            shares,
+            without,
+            confinement,
+        },
+    )
 }
 
 fn logging() -> impl Strategy<Value = Logging> {

@@ -249,6 +249,16 @@ fn privileges(spec: &ContainerSpec) -> Value {
     if spec.isolation.without.contains(&Protection::Seccomp) {
         insert_nonempty(&mut object, "Seccomp", json!({ "Mode": "unconfined" }));
     }
+    let options = &spec.isolation.confinement;
+    if options.profile == cluster_types::confinement::UNCONFINED {
+        insert_nonempty(&mut object, "AppArmor", json!({ "Mode": "disabled" }));
+    }
+    if options.is_label_disabled || options.names_label() {
+        let context = json!({
+            "Disable": options.is_label_disabled, "User": options.user, "Role": options.role, "Type": options.process_type, "Level": options.level,
+        });
+        insert_nonempty(&mut object, "SELinuxContext", context);
+    }
     Value::Object(object)
 }
 
@@ -262,6 +272,7 @@ fn isolation(object: &mut Map<String, Value>, isolation: &Isolation) {
         |device: &DeviceMount| json!({ "PathOnHost": device.source, "PathInContainer": device.target, "CgroupPermissions": device.access });
     insert_nonempty(object, "Devices", isolation.devices.iter().map(device).collect());
     insert_nonempty(object, "DeviceCgroupRules", json!(isolation.device_rules));
+    insert_nonempty(object, "SecurityOpt", isolation.confinement.texts().collect());
     for shared in &isolation.shares {
         let key = match shared {
             HostNamespace::Pid => "PidMode",
@@ -296,6 +307,9 @@ fn mount(mount: &Mount) -> Value {
         MountKind::Bind { source } => {
             insert_nonempty(&mut object, "Type", json!("bind"));
             insert_nonempty(&mut object, "Source", json!(source));
+            if mount.sharing.propagation != cluster_types::Propagation::Private {
+                insert_nonempty(&mut object, "BindOptions", json!({ "Propagation": mount.sharing.propagation.word() }));
+            }
         }
         MountKind::Volume(volume) => {
             insert_nonempty(&mut object, "Type", json!("volume"));
@@ -316,6 +330,7 @@ fn mount(mount: &Mount) -> Value {
             insert_nonempty(&mut object, "TmpfsOptions", Value::Object(options));
         }
     }
+    insert_nonempty(&mut object, "Relabel", json!(mount.sharing.relabel.map(cluster_types::Relabel::word)));
     insert_nonempty(&mut object, "Target", json!(mount.target));
     object.insert("ReadOnly".to_owned(), json!(mount.read_only));
     Value::Object(object)

@@ -1,11 +1,11 @@
 //! Converts the container settings of a service.
 
 use cluster_types::compose::default_hostname;
-use cluster_types::{ComposeOptions, ContainerSpec, Dependency, DependencyCondition, FileKind, SecurityOption, Ulimit};
+use cluster_types::{ComposeOptions, ContainerSpec, Dependency, DependencyCondition, FileKind, Ulimit};
 
 use super::deploy::COMPLETED_CONDITION;
 use super::health::health;
-use super::host_access::options;
+use super::host_access::with_security_options;
 use super::local_files::ConvertedMounts;
 use super::{Converter, dns_label};
 use crate::model::{self, Service};
@@ -37,7 +37,7 @@ impl Converter<'_> {
             domain: non_empty(&service.domainname),
             init: service.init.unwrap_or_default(),
             read_only: service.read_only,
-            no_new_privileges: options(service).any(|option| option == SecurityOption::NoNewPrivileges(true)),
+            no_new_privileges: with_security_options(service).no_new_privileges,
             isolation: self.isolation(path, service),
             logging: self.logging(path, service.logging.as_ref()),
             cap_add: service.cap_add.clone(),

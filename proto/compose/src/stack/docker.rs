@@ -51,5 +51,10 @@ pub(super) fn is_socket(mount: &model::Mount) -> bool {
 /// Returns the mount implied by `use_api_socket`.
 pub(super) fn api_socket(service: &Service) -> Option<Mount> {
     let is_wanted = service.use_api_socket && service.volumes.iter().all(|mount| mount.target != SOCKET);
-    is_wanted.then(|| Mount { kind: MountKind::Bind { source: SOCKET.to_owned() }, target: SOCKET.to_owned(), read_only: false })
+    is_wanted.then(|| Mount {
+        kind: MountKind::Bind { source: SOCKET.to_owned() },
+        target: SOCKET.to_owned(),
+        read_only: false,
+        sharing: Default::default(),
+    })
 }

@@ -1,6 +1,6 @@
 //! Converts a service's host access settings: privileges, devices, namespaces and security options.
 
-use cluster_types::{DeviceMount, HostNamespace, Isolation, JoinedNamespaces, Protection, SecurityOption};
+use cluster_types::{ContainerSpec, DeviceMount, HostNamespace, Isolation, JoinedNamespaces, SecurityOption};
 
 use super::Converter;
 use crate::model::{Device, Service};
@@ -22,7 +22,7 @@ impl Converter<'_> {
             privileged: service.privileged,
             devices: service.devices.iter().map(device).collect(),
             device_rules: service.device_cgroup_rules.clone(),
-            without: disabled_protections(service).collect(),
+            ..with_security_options(service).isolation
         }
     }
 
@@ -56,28 +56,21 @@ impl Converter<'_> {
     }
 
     fn security(&mut self, path: &str, option: &str) {
-        match SecurityOption::parse(option) {
-            Some(SecurityOption::Unsupported) => self.note(path, format!("{option} is ignored: containers keep their default protections")),
-            Some(_) => {}
-            None => self.error(
-                path,
-                format!("{option} is not supported"),
-                "use seccomp=unconfined, or remove the option to use Docker's default profile",
-            ),
+        if SecurityOption::parse(option).is_none() {
+            let help = match option.starts_with("label") {
+                true => "use label=disable, or set the user, role, type, filetype or level, as in label=type:TYPE",
+                false => "use seccomp=unconfined, or remove the option to use Docker's default profile",
+            };
+            self.error(path, format!("{option} is not supported"), help);
         }
     }
 }
 
-/// Returns the recognized security options.
-pub(super) fn options(service: &Service) -> impl Iterator<Item = SecurityOption> + '_ {
-    service.security_opt.iter().filter_map(|option| SecurityOption::parse(option))
-}
-
-fn disabled_protections(service: &Service) -> impl Iterator<Item = Protection> + '_ {
-    options(service).filter_map(|option| match option {
-        SecurityOption::Protection(guard, false) => Some(guard),
-        _ => None,
-    })
+/// Returns a container that has only the service's security options.
+pub(super) fn with_security_options(service: &Service) -> ContainerSpec {
+    let mut container = ContainerSpec::default();
+    service.security_opt.iter().filter_map(|option| SecurityOption::parse(option)).for_each(|option| option.apply(&mut container));
+    container
 }
 
 fn device(device: &Device) -> DeviceMount {

@@ -144,7 +144,7 @@ fn directory_mount(upload: &Upload, target: &str) -> Mount {
     let name = if is_shared { shared_volume_name(&upload.project, &upload.source, false) } else { String::new() };
     let labels = [(STACK_LABEL.to_owned(), upload.project.clone())].into();
     let kind = MountKind::Volume(VolumeMount { name, no_copy: true, labels, ..VolumeMount::default() });
-    Mount { kind, target: target.to_owned(), read_only: upload.read_only }
+    Mount { kind, target: target.to_owned(), read_only: upload.read_only, sharing: Default::default() }
 }
 
 fn creates_source(mount: &model::Mount) -> bool {

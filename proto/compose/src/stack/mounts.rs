@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use cluster_types::compose::is_tmpfs_option;
 use cluster_types::linux::effective_tmpfs_options;
 use cluster_types::volume::DRIVER_OPTION;
-use cluster_types::{Mount, MountKind, STACK_LABEL, VolumeMount, VolumeOptions};
+use cluster_types::{Mount, MountKind, MountSharing, Propagation, STACK_LABEL, VolumeMount, VolumeOptions};
 
 use super::local_files::{ConvertedMounts, creates_directory};
 use super::{Converter, docker};
@@ -26,7 +26,7 @@ impl<'a> Converter<'a> {
         let has_shm = converted.mounts.iter().any(|mount| mount.target == "/dev/shm");
         if let Some(size) = u64::try_from(service.shm_size.0).ok().filter(|size| *size > 0 && !has_shm) {
             let kind = MountKind::Tmpfs { size: Some(size), mode: Some(0o1777) };
-            converted.mounts.push(Mount { kind, target: "/dev/shm".to_owned(), read_only: false });
+            converted.mounts.push(Mount { kind, target: "/dev/shm".to_owned(), read_only: false, sharing: Default::default() });
         }
         self.mount_writable_subdirectories(&format!("{path}.volumes"), key, service, &mut converted);
         converted
@@ -104,7 +104,12 @@ impl<'a> Converter<'a> {
                 _ => self.note(path, format!("the tmpfs option {option} is ignored: it is not supported")),
             }
         }
-        converted.mounts.push(Mount { kind: MountKind::Tmpfs { size, mode }, target: target.to_owned(), read_only });
+        converted.mounts.push(Mount {
+            kind: MountKind::Tmpfs { size, mode },
+            target: target.to_owned(),
+            read_only,
+            sharing: Default::default(),
+        });
     }
 
     /// Converts a volume mount. Volumes that belong to the stack get the stack label, so that
@@ -120,7 +125,8 @@ impl<'a> Converter<'a> {
             options,
             labels: about.labels.into_iter().chain(own.labels).chain(stack).collect(),
         };
-        Mount { kind: MountKind::Volume(volume), target: mount.target.clone(), read_only: mount.read_only }
+        let sharing = MountSharing { propagation: Propagation::Private, ..sharing(mount) };
+        Mount { kind: MountKind::Volume(volume), target: mount.target.clone(), read_only: mount.read_only, sharing }
     }
 
     fn volume_options(&mut self, key: &str, volume: &model::Volume) -> VolumeOptions {
@@ -137,12 +143,28 @@ impl<'a> Converter<'a> {
 }
 
 fn bind_mount(mount: &model::Mount) -> Mount {
-    Mount { kind: MountKind::Bind { source: mount.source.clone() }, target: mount.target.clone(), read_only: mount.read_only }
+    Mount {
+        kind: MountKind::Bind { source: mount.source.clone() },
+        target: mount.target.clone(),
+        read_only: mount.read_only,
+        sharing: sharing(mount),
+    }
+}
+
+/// Volumes are shared by default, so `z` would only make their services restart.
+fn sharing(mount: &model::Mount) -> MountSharing {
+    let mut sharing = MountSharing::default();
+    for mode in mount.bind.iter().flat_map(|bind| [&bind.propagation, &bind.selinux]) {
+        if mount.kind == "bind" || mode != "z" {
+            sharing.set(mode);
+        }
+    }
+    sharing
 }
 
 fn tmpfs_mount(mount: &model::Mount) -> Mount {
     let options = mount.tmpfs.clone().unwrap_or_default();
     let size = u64::try_from(options.size.0).ok().filter(|size| *size > 0);
     let kind = MountKind::Tmpfs { size, mode: Some(options.mode).filter(|mode| *mode > 0) };
-    Mount { kind, target: mount.target.clone(), read_only: mount.read_only }
+    Mount { kind, target: mount.target.clone(), read_only: mount.read_only, sharing: Default::default() }
 }

@@ -74,7 +74,6 @@ fn a_port_with_a_host_ip_is_published_only_on_that_address() {
 #[test]
 fn ignored_settings_give_notes_and_unsupported_ones_give_errors() {
     for (keys, said) in [
-        ("security_opt: ['apparmor:mine']", "apparmor:mine is ignored"),
         ("logging: {driver: splunk}", "the logging driver splunk is not supported"),
         ("logging: {driver: json-file, options: {compress: 'true'}}", "compress is ignored"),
         ("networks: {default: {ipv6_address: 'fd00::5'}}", "ipv6_address is ignored"),
@@ -127,4 +126,13 @@ fn the_names_of_containers_networks_and_links_are_kept_as_written() {
     assert_eq!((options.fixed_name.as_str(), options.network_names.first().unwrap().as_str()), ("My_Web", "project_default"));
     assert_eq!(options.links.keys().collect::<Vec<_>>(), ["db", "db-1", "sql"]);
     assert_eq!(spec("side").task.container.hostname, None, "a sidecar gets the host name of its parent");
+}
+
+#[test]
+fn security_options_and_mount_modes_reach_the_spec() {
+    let stack = convert("security_opt: ['apparmor:mine', 'label:type:web_t']\nvolumes: ['/a:/a:ro,rslave,Z', '/b:/b:rshared,z']").unwrap();
+    let container = &stack.services[0].spec.task.container;
+    assert_eq!(container.isolation.confinement.texts().collect::<Vec<_>>(), ["apparmor=mine", "label=type:web_t"]);
+    assert_eq!(container.mounts.iter().flat_map(|mount| mount.sharing.modes()).collect::<Vec<_>>(), ["rslave", "Z", "rshared", "z"]);
+    assert!(convert("security_opt: ['label:kind:a']").is_err());
 }

@@ -30,7 +30,7 @@ services:
     dns_opt: ['timeout:1']
     init: false
     read_only: true
-    security_opt: [no-new-privileges, 'seccomp:unconfined']
+    security_opt: [no-new-privileges, 'seccomp:unconfined', 'apparmor:web']
     cap_add: [NET_ADMIN]
     cap_drop: [CHOWN]
     ulimits: {nofile: 1024}
@@ -145,7 +145,7 @@ fn every_field_of_a_container_has_a_key() {
             dns_search, dns_options, domain, compose
         }
     }
-    assert_set! { parts(|spec| spec.task.container.isolation), Isolation { privileged, devices, device_rules, shares, without } }
+    assert_set! { parts(|spec| spec.task.container.isolation), Isolation { privileged, devices, device_rules, shares, without, confinement } }
 }
 
 #[test]

@@ -18,7 +18,7 @@ const SYNTAX: [&str; 16] = [
     "compress",
     "deny=ADDRESS…",
     "error-page=URL STATUS…",
-    "forward-auth=URL [HEADER…]",
+    "forward-auth=URL [HEADER…] [cookie:NAME…]",
     "max-body=SIZE",
     "prefix=PATH",
     "redirect=[PATTERN] URL",
@@ -30,6 +30,8 @@ const SYNTAX: [&str; 16] = [
     "to-https",
     "use=NAME",
 ];
+/// Marks the name of a cookie among the headers of `forward-auth`.
+pub const COOKIE_PREFIX: &str = "cookie:";
 /// The pattern of a redirect that does not specify one.
 const MATCH_ALL: &str = "^.*";
 
@@ -65,7 +67,7 @@ pub enum Middleware {
     /// Requires HTTP basic authentication. The users are given as `htpasswd` lines.
     BasicAuth(Vec<String>),
     /// Delegates authorization to another service, and copies the listed headers from its response
-    /// to the request.
+    /// to the request. The cookies that are listed with [`COOKIE_PREFIX`] go to the client.
     ForwardAuth(ServiceUrl, Vec<String>),
     /// Allows only clients in these address ranges.
     Allow(Vec<IpNet>),
@@ -199,6 +201,18 @@ fn syntax_error(key: &str) -> String {
 }
 
 impl Chain {
+    /// Returns whether an authentication service's cookies are passed to the client.
+    #[must_use]
+    pub fn passes_cookies(&self) -> bool {
+        self.0.iter().any(|step| matches!(step, Middleware::ForwardAuth(_, names) if names.iter().any(|it| it.starts_with(COOKIE_PREFIX))))
+    }
+
+    /// Removes and returns the options for those cookies, which older versions do not know.
+    pub fn remove_cookies(&mut self) -> Vec<String> {
+        let lists = self.0.iter_mut().filter_map(|step| if let Middleware::ForwardAuth(_, names) = step { Some(names) } else { None });
+        lists.flat_map(|names| names.extract_if(.., |name| name.starts_with(COOKIE_PREFIX))).collect()
+    }
+
     /// Returns the names of the chains that this chain references.
     pub fn uses(&self) -> impl Iterator<Item = &str> {
         self.0.iter().filter_map(|middleware| if let Middleware::Use(name) = middleware { Some(name.as_str()) } else { None })

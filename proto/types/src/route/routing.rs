@@ -1,4 +1,5 @@
-//! Cluster-wide routing settings: named middleware chains, entry points and trusted load balancers.
+//! Cluster-wide routing settings: named middleware chains, entry points, trusted load balancers and
+//! maintenance pages.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -6,7 +7,7 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
-use super::{Chain, Middleware, Scheme};
+use super::{Chain, Maintenance, Middleware, Scheme};
 
 /// A node with this label set to `off` serves no routes and receives no private keys.
 pub const ROUTER_LABEL: &str = "cluster.router";
@@ -24,6 +25,9 @@ pub struct RoutingConfig {
     /// Whether the trusted load balancers report the client's address with the PROXY protocol
     /// instead of HTTP headers.
     pub proxy_protocol: bool,
+    /// The maintenance pages, each with another scope.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub maintenance: Vec<Maintenance>,
 }
 
 impl RoutingConfig {

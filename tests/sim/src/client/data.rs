@@ -32,7 +32,8 @@ impl VolumeSetup {
 
     pub(super) fn apply(self, spec: &mut ServiceSpec) {
         let volume = |name: &str| MountKind::Volume(VolumeMount { name: name.to_owned(), ..VolumeMount::default() });
-        let mount = |name: &&str| Mount { kind: volume(name), target: format!("/{}", name.len()), read_only: false };
+        let mount =
+            |name: &&str| Mount { kind: volume(name), target: format!("/{}", name.len()), read_only: false, sharing: Default::default() };
         spec.task.container.mounts = self.volumes.iter().map(mount).collect();
         match (self.on_node_lost, spec.task.on_node_lost) {
             (Some(policy), _) => spec.task.on_node_lost = policy,

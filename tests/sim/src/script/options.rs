@@ -69,7 +69,7 @@ fn mode_of(value: &str) -> Result<ServiceMode, String> {
 
 fn volume(name: &str) -> Mount {
     let kind = MountKind::Volume(VolumeMount { name: name.to_owned(), ..VolumeMount::default() });
-    Mount { kind, target: "/data".to_owned(), read_only: false }
+    Mount { kind, target: "/data".to_owned(), read_only: false, sharing: Default::default() }
 }
 
 /// Parses a dependency such as `db:healthy`.

@@ -19,7 +19,7 @@ fn random_service(number: usize, chance: &mut SeededRng) -> ServiceSpec {
         3 => spec.task.on_node_lost = NodeLossPolicy::Keep,
         4 => {
             let kind = MountKind::Volume(VolumeMount { name: format!("data-{number}"), ..VolumeMount::default() });
-            spec.task.container.mounts.push(Mount { kind, target: "/data".to_owned(), read_only: false });
+            spec.task.container.mounts.push(Mount { kind, target: "/data".to_owned(), read_only: false, sharing: Default::default() });
             spec.mode = ServiceMode::Replicated { replicas: 1 };
         }
         _ => {}

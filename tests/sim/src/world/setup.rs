@@ -101,7 +101,7 @@ fn first_state(nodes: &[(NodeId, NodeDescription)], managers: usize) -> State {
         name: "simulated".to_owned(),
         incarnation: 1,
         ca: CaRoot { certificate: String::new(), key: String::new() },
-        join: JoinSecrets { worker: secret.clone(), manager: secret },
+        join: JoinSecrets { worker: secret.clone(), manager: secret, limited: Vec::new() },
         network: pool,
         given_up: Vec::new(),
         encryption: None,

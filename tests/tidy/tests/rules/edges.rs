@@ -212,7 +212,16 @@ const ALLOWED: &[(&str, &[&str])] = &[
     // The crates that parse untrusted input.
     (
         "cluster-fuzz",
-        &["cluster-types", "cluster-api", "cluster-raft", "cluster-manager", "cluster-image", "cluster-compose", "cluster-dockerfile"],
+        &[
+            "cluster-types",
+            "cluster-api",
+            "cluster-raft",
+            "cluster-manager",
+            "cluster-image",
+            "cluster-compose",
+            "cluster-dockerfile",
+            "cluster-router",
+        ],
     ),
     ("cluster-seeds", &["cluster-types"]),
     // A simulated cluster needs only the pure crates.

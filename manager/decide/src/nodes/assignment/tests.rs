@@ -69,7 +69,7 @@ fn a_replacement_does_not_start_while_a_held_task_uses_the_same_volume() {
 
     let (mut bed, mut db) = (Testbed::new(1), spec("db", 1));
     let kind = MountKind::Volume(VolumeMount { name: "data".to_owned(), ..VolumeMount::default() });
-    db.task.container.mounts.push(Mount { kind, target: "/data".to_owned(), read_only: false });
+    db.task.container.mounts.push(Mount { kind, target: "/data".to_owned(), read_only: false, sharing: Default::default() });
     let db = bed.create(1, db);
     bed.settle();
     let old = bed.wanted(db)[0].id;

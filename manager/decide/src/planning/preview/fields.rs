@@ -62,6 +62,9 @@ fn to_json(spec: &ServiceSpec, other: &ServiceSpec) -> Value {
     set(&mut data, "/task/placement/affinities", placement.affinities.iter().map(ToString::to_string).collect());
     set(&mut data, "/routes", spec.routes.iter().map(ToString::to_string).collect());
     set(&mut data, "/task/container/values", values.iter().map(|value| format!("{value} at {}", value.target)).collect());
+    if let Some(isolation) = data.pointer_mut("/task/container/isolation").and_then(Value::as_object_mut) {
+        isolation.insert("confinement".to_owned(), spec.task.container.isolation.confinement.texts().collect());
+    }
     if short_mounts(spec) != short_mounts(other) {
         set(&mut data, "/task/container/mounts", short_mounts(spec));
     }
@@ -75,13 +78,14 @@ fn to_json(spec: &ServiceSpec, other: &ServiceSpec) -> Value {
 
 /// Returns the mounts in Compose's short syntax, which leaves out their options.
 fn short_mounts(spec: &ServiceSpec) -> Vec<String> {
-    let describe = |Mount { kind, target, read_only }: &Mount| {
+    let describe = |Mount { kind, target, read_only, sharing }: &Mount| {
         let source = match kind {
             MountKind::Bind { source } => source,
             MountKind::Tmpfs { .. } => "tmpfs",
             MountKind::Volume(volume) => &volume.name,
         };
-        format!("{source}:{target}{}", if *read_only { ":ro" } else { "" })
+        let modes: Vec<&str> = read_only.then_some("ro").into_iter().chain(sharing.modes()).collect();
+        format!("{source}:{target}{}{}", if modes.is_empty() { "" } else { ":" }, modes.join(","))
     };
     spec.task.container.mounts.iter().map(describe).collect()
 }

@@ -125,7 +125,12 @@ pub fn ephemeral_paths(container: &ContainerSpec, declared: &[String]) -> Vec<St
 fn name_volume(stack: &str, spec: &mut ServiceSpec, target: &str, name: String) {
     let mounts = &mut spec.task.container.mounts;
     if mounts.iter().all(|mount| mount.target != target) {
-        mounts.push(Mount { kind: MountKind::Volume(VolumeMount::default()), target: target.to_owned(), read_only: false });
+        mounts.push(Mount {
+            kind: MountKind::Volume(VolumeMount::default()),
+            target: target.to_owned(),
+            read_only: false,
+            sharing: Default::default(),
+        });
     }
     if let Some(Mount { kind: MountKind::Volume(volume), .. }) = mounts.iter_mut().find(|mount| mount.target == target) {
         volume.name = name;

@@ -185,8 +185,10 @@ mod tests {
         let container = &mut spec.task.container;
         container.hostname = Some(default_hostname("shop-web", false));
         container.compose = Some(Box::default());
-        container.mounts =
-            mounts.iter().map(|(kind, target)| Mount { kind: kind.clone(), target: (*target).to_owned(), read_only: false }).collect();
+        container.mounts = mounts
+            .iter()
+            .map(|(kind, target)| Mount { kind: kind.clone(), target: (*target).to_owned(), read_only: false, sharing: Default::default() })
+            .collect();
         StackService { spec, has_default_update: true, ..StackService::default() }
     }
 

@@ -12,7 +12,7 @@ use crate::networking::routes::{labels, ports};
 use crate::queries::routes::{is_routable, routing, unroutable_message};
 
 impl StackSpec {
-    /// Converts the services' Traefik labels to routes, and removes the route options that some node
+    /// Converts the services' Traefik labels to routes, and removes the options that some node
     /// does not support yet. Returns warnings.
     pub fn apply_labels(&mut self, view: &View) -> Vec<String> {
         let is_deployed = |name: &str| self.services.iter().any(|new| new.spec.name == name);
@@ -20,6 +20,7 @@ impl StackSpec {
         let others: Vec<&ServiceSpec> = stays.map(|old| &*old.spec).collect();
         let mut specs: Vec<&mut ServiceSpec> = self.services.iter_mut().map(|service| &mut service.spec).collect();
         let mut warnings = labels::apply_all(view, &mut specs, &others, true);
+        warnings.extend(specs.iter_mut().filter_map(|spec| crate::planning::older_nodes::remove_ignored_options(view, spec)));
         if let Some(node) = view.nodes().find(|node| !node.supports(FormatVersion::COMPOSE)) {
             let raw = specs.iter_mut().flat_map(|spec| &mut spec.routes).map(|route| std::mem::take(&mut route.raw_path));
             if raw.filter(|was_raw| *was_raw).count() > 0 {

@@ -54,7 +54,11 @@ fn cluster() -> State {
         name: "test".to_owned(),
         incarnation: 0,
         ca: CaRoot { certificate: String::new(), key: String::new() },
-        join: JoinSecrets { worker: JoinSecret { words: [0; 2], expires: None }, manager: JoinSecret { words: [0; 2], expires: None } },
+        join: JoinSecrets {
+            worker: JoinSecret { words: [0; 2], expires: None },
+            manager: JoinSecret { words: [0; 2], expires: None },
+            limited: Vec::new(),
+        },
         network: NetworkPool { pool: "10.192.0.0/10".parse().unwrap(), network_prefix: 18, data_port: 4789 },
         given_up: Vec::new(),
         encryption: None,
@@ -112,7 +116,8 @@ fn autoscaling_is_no_change_even_without_a_task_from_before_the_plan() {
 fn filled(desired: &mut StackSpec, numbers: &[u64]) {
     let container = &mut desired.services[0].spec.task.container;
     let volume = VolumeMount { name: "shop_data".to_owned(), ..VolumeMount::default() };
-    container.mounts = vec![Mount { kind: MountKind::Volume(volume), target: "/data".to_owned(), read_only: false }];
+    container.mounts =
+        vec![Mount { kind: MountKind::Volume(volume), target: "/data".to_owned(), read_only: false, sharing: Default::default() }];
     let value = |number: &u64| FileMount {
         object: NamedId::from_bits(5),
         number: *number,

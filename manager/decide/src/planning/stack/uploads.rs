@@ -162,7 +162,7 @@ fn mount(container: &mut ContainerSpec, target: String, upload: &Upload, Locatio
     }
     // All uploads move to the end, so that the order does not depend on which ones are files.
     container.mounts.retain(|mount| mount.target != target);
-    container.mounts.push(Mount { kind, target, read_only: upload.read_only });
+    container.mounts.push(Mount { kind, target, read_only: upload.read_only, sharing: Default::default() });
 }
 
 fn values_at<'c>(container: &'c ContainerSpec, target: &'c str) -> impl Iterator<Item = &'c FileMount> {

@@ -1,6 +1,6 @@
 //! The rules for the configuration and the certificates of routes.
 
-use cluster_diagnosis::{Finding, Origin, blocked_route, unapplied_labels};
+use cluster_diagnosis::{Finding, Origin, blocked_route, in_maintenance, unapplied_labels};
 use cluster_state::View;
 use cluster_types::alert::Rule;
 use cluster_types::route::Middleware;
@@ -22,6 +22,7 @@ pub(super) fn findings(view: &View, service: &Service, now: Timestamp) -> Vec<Fi
         unreported.retain(|problem| !obstacles.contains(problem));
         all.extend((!obstacles.is_empty()).then(|| blocked_route(name, route, RouteObstacle::Configuration, &obstacles.join("; "))));
         all.extend(missing_authenticator(view, name, route));
+        all.extend(routing(view).maintenance_of(route).filter(|page| page.is_on).map(|page| in_maintenance(name, route, &page.scope)));
         all.extend(route.certificate_names().filter_map(|host| {
             let (obstacle, description) = certificates::problem(view, host, now)?;
             Some(Finding { origin: Some(Origin::Certificate(host.to_owned())), ..blocked_route(name, route, obstacle, &description) })

@@ -1,6 +1,6 @@
 //! Cluster events: creation, the rotation of keys and join tokens, and overlay encryption.
 
-use cluster_types::Cluster;
+use cluster_types::{Cluster, Role};
 
 use super::EventDetails;
 
@@ -8,6 +8,12 @@ pub(super) fn describe(cluster: &Cluster, before: Option<&Cluster>) -> Option<Ev
     let Some(before) = before else { return Some(EventDetails::new("create", "created")) };
     if cluster.ca != before.ca {
         return Some(EventDetails::new("update", "has a new certificate authority and new join tokens"));
+    }
+    if let Some(new) = cluster.join.limited.iter().find(|new| before.join.limited.iter().all(|old| old.request != new.request))
+        && (&cluster.join.worker, &cluster.join.manager) == (&before.join.worker, &before.join.manager)
+    {
+        let nodes = if new.role == Role::Manager { "managers" } else { "workers" };
+        return Some(EventDetails::new("update", format!("has an additional join token with limits for {nodes}")));
     }
     let replaced = match (cluster.join.worker != before.join.worker, cluster.join.manager != before.join.manager) {
         (true, false) => "workers",

@@ -15,7 +15,8 @@ use crate::testbed::{Testbed, node_id, spec};
 fn with(name: &str, replicas: u64) -> ServiceSpec {
     let volume = VolumeMount { name: name.to_owned(), ..VolumeMount::default() };
     let mut spec = spec("db", replicas);
-    spec.task.container.mounts = vec![Mount { kind: MountKind::Volume(volume), target: "/data".to_owned(), read_only: false }];
+    spec.task.container.mounts =
+        vec![Mount { kind: MountKind::Volume(volume), target: "/data".to_owned(), read_only: false, sharing: Default::default() }];
     spec
 }
 
@@ -297,7 +298,12 @@ fn placement_failures_after_a_volume_move_are_predicted() {
     let mut bed = Testbed::new(2);
     let mut spec = with("data", 1);
     let logs = VolumeMount { name: "logs".to_owned(), ..VolumeMount::default() };
-    spec.task.container.mounts.push(Mount { kind: MountKind::Volume(logs), target: "/logs".to_owned(), read_only: false });
+    spec.task.container.mounts.push(Mount {
+        kind: MountKind::Volume(logs),
+        target: "/logs".to_owned(),
+        read_only: false,
+        sharing: Default::default(),
+    });
     let db = bed.create(1, spec);
     bed.settle();
     let home = nodes_by_slot(&bed, db)[&1];

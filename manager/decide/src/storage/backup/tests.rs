@@ -39,7 +39,8 @@ fn create(id: NamedId, name: String, content: NamedContent) -> Change {
 fn cluster(edit: impl FnOnce(&mut ServiceSpec)) -> (Testbed, ServiceId) {
     let (mut bed, mut spec) = (Testbed::new(3), spec("db", 1));
     let volume = VolumeMount { name: "data".to_owned(), ..VolumeMount::default() };
-    spec.task.container.mounts = vec![Mount { kind: MountKind::Volume(volume), target: "/data".to_owned(), read_only: false }];
+    spec.task.container.mounts =
+        vec![Mount { kind: MountKind::Volume(volume), target: "/data".to_owned(), read_only: false, sharing: Default::default() }];
     edit(&mut spec);
     let describe = |node: &Arc<Node>| NodeStep::Describe(NodeDescription { format: FormatVersion::BACKUPS, ..node.description.clone() });
     bed.apply(bed.view().nodes().map(|node| Change::Node(node.id, describe(node))).collect());
@@ -170,7 +171,12 @@ fn a_restore_after_a_node_loss_starts_the_task_only_on_the_restored_data() {
 
 #[test]
 fn a_test_runs_on_another_node_without_a_network_or_real_data() {
-    let bind = Mount { kind: MountKind::Bind { source: "/srv".to_owned() }, target: "/srv".to_owned(), read_only: false };
+    let bind = Mount {
+        kind: MountKind::Bind { source: "/srv".to_owned() },
+        target: "/srv".to_owned(),
+        read_only: false,
+        sharing: Default::default(),
+    };
     let (mut bed, _) = cluster(|spec| spec.task.container.mounts.push(bind));
     store(&mut bed, "a");
     let plan = plan_test(&bed.view(), bed.now, &newest(&bed), &SpareBytes::new()).unwrap();
@@ -530,6 +536,7 @@ fn cluster_with_log() -> Testbed {
         kind: MountKind::Volume(VolumeMount { name: "wal".into(), ..VolumeMount::default() }),
         target: "/wal".into(),
         read_only: false,
+        sharing: Default::default(),
     };
     let (mut bed, _) = cluster(|spec| spec.task.container.mounts.push(wal));
     let (subject, backup) =

@@ -44,7 +44,7 @@ pub fn trial(view: &View, service: &Service, owner: RequestId, node: NodeId, scr
     (task.network, task.networks, task.on_node_lost) = (NetworkMode::None, Vec::new(), NodeLossPolicy::Keep);
     (task.reservation, task.generic) = (Reservation::default(), Default::default());
     let (name, container) = (format!("restore-{}", owner.short()), &mut task.container);
-    if container.isolation != Isolation::default() {
+    if container.isolation != (Isolation { confinement: container.isolation.confinement.clone(), ..Isolation::default() }) {
         return Err(format!("service {} has access to the host, so a copy of it cannot be isolated", service.spec.name));
     }
     // With this label, the node shows the host's directories in a way that reaches no socket in them.
@@ -56,6 +56,7 @@ pub fn trial(view: &View, service: &Service, owner: RequestId, node: NodeId, scr
     container.mounts.retain(is_harmless);
     let mut empty_volumes = Vec::new();
     for mount in &mut container.mounts {
+        mount.sharing = Default::default();
         let MountKind::Volume(volume) = &mut mount.kind else { continue };
         let has_options =
             view.volumes_named(&volume.name).filter_map(|named| named.content.volume()).any(|known| !known.options.is_empty());

@@ -162,7 +162,7 @@ mod tests {
         let mut bed = Testbed::new(3);
         let mount = |name: &str| {
             let kind = MountKind::Volume(VolumeMount { name: name.to_owned(), ..VolumeMount::default() });
-            Mount { kind, target: format!("/{name}"), read_only: false }
+            Mount { kind, target: format!("/{name}"), read_only: false, sharing: Default::default() }
         };
         let mut spec = spec("db", 1);
         spec.task.container.mounts = vec![mount("data"), mount("logs")];

@@ -51,7 +51,7 @@ fn any_volume() -> impl Strategy<Value = Option<Mount>> {
     let name = proptest::sample::select(vec!["", "data", "data-{{.Task.Slot}}", "{{.Node.Hostname}}"]);
     let mount = |name: &str| {
         let kind = MountKind::Volume(VolumeMount { name: name.to_owned(), ..VolumeMount::default() });
-        Mount { kind, target: "/data".to_owned(), read_only: false }
+        Mount { kind, target: "/data".to_owned(), read_only: false, sharing: Default::default() }
     };
     proptest::option::weighted(0.3, name.prop_map(mount))
 }

@@ -170,12 +170,8 @@ impl HostConfig {
         (spec.logging, spec.isolation) = (self.log_config.logging(warnings)?, self.isolation()?);
         for option in &self.security_opt {
             match SecurityOption::parse(option) {
-                Some(SecurityOption::NoNewPrivileges(is_on)) => spec.no_new_privileges = is_on,
-                Some(SecurityOption::Protection(guard, false)) => _ = spec.isolation.without.insert(guard),
-                Some(SecurityOption::Protection(_, true) | SecurityOption::NoEffect) => {}
-                Some(SecurityOption::Unsupported) => {
-                    warnings.push(format!("{option} was ignored: AppArmor and SELinux are not supported."))
-                }
+                Some(option) => option.apply(spec),
+                None if option.starts_with("label") => return Err(ApiError::bad_request(format!("invalid label option {option:.40}"))),
                 None => {
                     return Err(ApiError::bad_request(format!(
                         "invalid --security-opt {option:.40}: the supported seccomp profiles are `builtin` and `unconfined`"
@@ -183,7 +179,7 @@ impl HostConfig {
                 }
             }
         }
-        Ok(())
+        spec.isolation.confinement.check().map_err(ApiError::bad_request)
     }
 
     fn validate(&self) -> Result<(), ApiError> {
@@ -234,6 +230,7 @@ impl HostConfig {
             device_rules: self.device_cgroup_rules.clone(),
             shares: modes.into_iter().filter(|(mode, _)| *mode == "host").map(|(_, shared)| shared).collect(),
             without: self.readonly_paths.iter().filter(|paths| paths.is_empty()).map(|_| Protection::Paths).collect(),
+            ..Isolation::default()
         })
     }
 }

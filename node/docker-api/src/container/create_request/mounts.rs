@@ -8,18 +8,14 @@ use cluster_standalone::StandaloneSpec;
 use cluster_types::bytes::parse_bytes;
 use cluster_types::compose::is_tmpfs_option;
 use cluster_types::linux::effective_tmpfs_options;
-use cluster_types::{Mount, MountKind, VolumeMount};
+use cluster_types::{Mount, MountKind, MountSharing, VolumeMount};
 use serde::Deserialize;
 
 use super::HostConfig;
 use crate::wire::ApiError;
 
-/// Bind modes that are accepted and ignored. They either match the default behavior or request
-/// SELinux labels, which the runtime does not use.
-const NO_OP_MODES: [&str; 9] = ["", "rw", "z", "Z", "private", "rprivate", "consistent", "cached", "delegated"];
-/// Propagation modes that are ignored with a warning. Monitoring agents request them but work
-/// without them.
-const SLAVE_MODES: [&str; 2] = ["slave", "rslave"];
+/// The modes that are not about sharing. The last three have an effect only on macOS.
+const OTHER_MODES: [&str; 7] = ["", "ro", "rw", "nocopy", "consistent", "cached", "delegated"];
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
@@ -55,14 +51,7 @@ struct Driver {
 }
 
 /// Adds the mounts from `Binds`, `Mounts` and `Tmpfs`.
-pub(super) fn add(host: &HostConfig, desired: &mut StandaloneSpec, warnings: &mut Vec<String>) -> Result<(), ApiError> {
-    let modes = host.binds.iter().filter_map(|text| text.split(':').nth(2)).flat_map(|modes| modes.split(','));
-    let following =
-        modes.chain(host.mounts.iter().map(|given| given.bind_options.propagation.as_str())).find(|mode| SLAVE_MODES.contains(mode));
-    warnings.extend(
-        following
-            .map(|mode| format!("{mode} propagation was ignored: the container does not see mounts that the host adds after it starts.")),
-    );
+pub(super) fn add(host: &HostConfig, desired: &mut StandaloneSpec) -> Result<(), ApiError> {
     for text in &host.binds {
         add_mount(desired, bind(text)?, false)?;
     }
@@ -87,7 +76,11 @@ pub(in crate::container) fn add_anonymous(desired: &mut StandaloneSpec) -> Resul
         desired.given["Config"]["Volumes"].as_object().into_iter().flatten().map(|(target, _)| target.clone()).collect();
     for target in targets {
         if !has_mount_at(desired, &target) {
-            add_mount(desired, Mount { kind: MountKind::Volume(VolumeMount::default()), target, read_only: false }, false)?;
+            add_mount(
+                desired,
+                Mount { kind: MountKind::Volume(VolumeMount::default()), target, read_only: false, sharing: Default::default() },
+                false,
+            )?;
         }
     }
     Ok(())
@@ -122,21 +115,18 @@ fn bind(text: &str) -> Result<Mount, ApiError> {
         _ => return Err(ApiError::bad_request(format!("invalid volume specification: '{text}'"))),
     };
     let modes: Vec<&str> = modes.split(',').collect();
-    modes.iter().filter(|mode| !["ro", "nocopy"].contains(mode)).try_for_each(|mode| validate_mode(mode))?;
     let kind = match source.starts_with('/') {
         true => MountKind::Bind { source: source.to_owned() },
         false => MountKind::Volume(VolumeMount { name: source.to_owned(), no_copy: modes.contains(&"nocopy"), ..VolumeMount::default() }),
     };
-    Ok(Mount { kind, target: target.to_owned(), read_only: modes.contains(&"ro") })
+    Ok(Mount { kind, target: target.to_owned(), read_only: modes.contains(&"ro"), sharing: sharing(&modes)? })
 }
 
-fn validate_mode(mode: &str) -> Result<(), ApiError> {
-    match mode {
-        _ if NO_OP_MODES.contains(&mode) || SLAVE_MODES.contains(&mode) => Ok(()),
-        "shared" | "rshared" => {
-            Err(ApiError::not_implemented(format!("mount propagation between host and container is not supported; remove `{mode}`")))
-        }
-        _ => Err(ApiError::bad_request(format!("invalid mode: {mode}"))),
+fn sharing(modes: &[&str]) -> Result<MountSharing, ApiError> {
+    let mut sharing = MountSharing::default();
+    match modes.iter().find(|mode| !sharing.set(mode) && !OTHER_MODES.contains(mode)) {
+        Some(mode) => Err(ApiError::bad_request(format!("invalid mode: {mode}"))),
+        None => Ok(sharing),
     }
 }
 
@@ -153,7 +143,12 @@ fn tmpfs(target: &str, options: &[&str]) -> Result<Mount, ApiError> {
             _ => return Err(wrong()),
         }
     }
-    Ok(Mount { kind: MountKind::Tmpfs { size, mode }, target: target.to_owned(), read_only: options.contains(&"ro") })
+    Ok(Mount {
+        kind: MountKind::Tmpfs { size, mode },
+        target: target.to_owned(),
+        read_only: options.contains(&"ro"),
+        sharing: Default::default(),
+    })
 }
 
 impl MountConfig {
@@ -163,7 +158,7 @@ impl MountConfig {
             (&self.volume_options, &self.tmpfs_options);
         let kind = match self.r#type.as_str() {
             "bind" if !self.source.starts_with('/') => return Err(wrong("the source must be an absolute path")),
-            "bind" => validate_mode(&self.bind_options.propagation).map(|()| MountKind::Bind { source: self.source.clone() })?,
+            "bind" => MountKind::Bind { source: self.source.clone() },
             "volume" if !subpath.is_empty() => return Err(wrong("volume subpaths are not supported; mount the whole volume")),
             "volume" if !["", "local"].contains(&driver_config.name.as_str()) => {
                 return Err(wrong("only the `local` volume driver is supported"));
@@ -177,6 +172,6 @@ impl MountConfig {
             "tmpfs" => MountKind::Tmpfs { size: Some(*size_bytes).filter(|size| *size > 0), mode: Some(*mode).filter(|mode| *mode > 0) },
             _ => return Err(wrong("mount type unknown")),
         };
-        Ok(Mount { kind, target: self.target.clone(), read_only: self.read_only })
+        Ok(Mount { kind, target: self.target.clone(), read_only: self.read_only, sharing: sharing(&[&self.bind_options.propagation])? })
     }
 }

@@ -96,7 +96,7 @@ fn unsupported_options_cause_a_warning_or_an_error() {
         json!({ "Runtime": "runsc" }),
         json!({ "PidMode": "container:a" }),
         json!({ "SecurityOpt": ["seccomp={}"] }),
-        json!({ "Binds": ["/a:/b:rshared"] }),
+        json!({ "Binds": ["/a:/b:everywhere"] }),
         json!({ "Binds": ["/a:/b", "/c:/b/"] }),
         json!({ "Binds": ["/a:/"] }),
         json!({ "AutoRemove": true, "RestartPolicy": { "Name": "always" } }),

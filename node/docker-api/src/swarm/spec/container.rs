@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use cluster_client::spec::value;
+use cluster_types::confinement::{ConfinementOptions, UNCONFINED};
 use cluster_types::{ContainerSpec, FileKind, HealthSpec, HealthTest, Isolation, LogDriver, Logging, Protection, Ulimit};
 
 use super::mounts;
@@ -41,7 +42,7 @@ pub(super) fn read(spec: &Fields<'_>, log: &Fields<'_>) -> ContainerSpec {
         tty: spec.get("TTY"),
         interactive: spec.get("OpenStdin"),
         values: secrets.chain(spec.each("Configs").map(|config| mounts::file_reference(FileKind::Config, &config))).collect(),
-        isolation: Isolation { without: disabled_protections(&privileges), ..Isolation::default() },
+        isolation: Isolation { without: disabled_protections(&privileges), confinement: confinement(&privileges), ..Isolation::default() },
         logging: logging(log),
         ..usual
     }
@@ -83,14 +84,23 @@ fn health(check: &Fields<'_>) -> HealthSpec {
     }
 }
 
-/// Returns the protections to disable. AppArmor and SELinux are never used, so disabling them
-/// changes nothing.
+fn confinement(privileges: &Fields<'_>) -> ConfinementOptions {
+    let (apparmor, selinux) = (privileges.at("AppArmor"), privileges.at("SELinuxContext"));
+    apparmor.allow_only("Mode", &["default", "disabled"], "use default or disabled");
+    ConfinementOptions {
+        profile: if apparmor.get::<String>("Mode") == "disabled" { UNCONFINED.to_owned() } else { String::new() },
+        is_label_disabled: selinux.get("Disable"),
+        user: selinux.get("User"),
+        role: selinux.get("Role"),
+        process_type: selinux.get("Type"),
+        level: selinux.get("Level"),
+        file_type: String::new(),
+    }
+}
+
 fn disabled_protections(privileges: &Fields<'_>) -> BTreeSet<Protection> {
     privileges.allow_only("CredentialSpec", &[], "this option is only for Windows");
-    privileges.at("AppArmor").ignore::<String>("Mode", &["disabled"]);
-    let (selinux, seccomp) = (privileges.at("SELinuxContext"), privileges.at("Seccomp"));
-    selinux.get::<bool>("Disable");
-    ["User", "Role", "Type", "Level"].iter().for_each(|key| selinux.ignore::<String>(key, &[]));
+    let seccomp = privileges.at("Seccomp");
     seccomp.allow_only("Mode", &["default", "unconfined"], "custom seccomp profiles are not available; use default or unconfined");
     (seccomp.get::<String>("Mode") == "unconfined").then_some(Protection::Seccomp).into_iter().collect()
 }

@@ -101,7 +101,13 @@ fn dependency(text: &str) -> Result<Dependency, String> {
 /// Removes the container settings that Docker has no fields for.
 pub(super) fn strip_extensions(container: &mut ContainerSpec) {
     let without = container.isolation.without.iter().copied().filter(|guard| *guard == Protection::Seccomp).collect();
-    (container.readiness, container.domain, container.isolation) = (None, None, Isolation { without, ..Isolation::default() });
+    let mut confinement = std::mem::take(&mut container.isolation.confinement);
+    if confinement.requires_apparmor() {
+        confinement.profile.clear();
+    }
+    confinement.file_type.clear();
+    (container.readiness, container.domain, container.isolation) = (None, None, Isolation { without, confinement, ..Isolation::default() });
+    container.mounts.iter_mut().for_each(|mount| mount.sharing.relabel = None);
     container.values.retain(|value| !value.fills);
 }
 
@@ -170,7 +176,16 @@ fn carry_over_container(old: &ContainerSpec, container: &mut ContainerSpec) {
     (container.readiness, container.domain) = (old.readiness.clone(), old.domain.clone());
     let mut without = std::mem::take(&mut container.isolation.without);
     without.extend(old.isolation.without.iter().filter(|guard| **guard != Protection::Seccomp));
-    container.isolation = Isolation { without, ..old.isolation.clone() };
+    let (mut confinement, before) = (std::mem::take(&mut container.isolation.confinement), &old.isolation.confinement);
+    if confinement.profile.is_empty() && before.requires_apparmor() {
+        confinement.profile.clone_from(&before.profile);
+    }
+    confinement.file_type.clone_from(&before.file_type);
+    container.isolation = Isolation { without, confinement, ..old.isolation.clone() };
+    for mount in &mut container.mounts {
+        let same = old.mounts.iter().find(|old| (&old.kind, &old.target) == (&mount.kind, &mount.target));
+        mount.sharing.relabel = same.and_then(|old| old.sharing.relabel);
+    }
     // Docker's format cannot express a cleared entrypoint (an empty command), so keep it from the
     // old spec unless the client sets a command.
     container.command = container.command.take().or_else(|| old.command.clone().filter(Vec::is_empty));

@@ -1,6 +1,6 @@
 //! Parses a container's mounts, secrets and configs.
 
-use cluster_types::{FileKind, FileMount, Mount, MountKind, VolumeMount};
+use cluster_types::{FileKind, FileMount, Mount, MountKind, MountSharing, VolumeMount};
 
 use crate::swarm::fields::Fields;
 
@@ -8,16 +8,18 @@ pub(super) fn mount(mount: &Fields<'_>) -> Mount {
     mount.allow_only("Type", &["bind", "volume", "tmpfs"], "use bind, volume or tmpfs");
     // Accept and ignore `Consistency`, which only has an effect on macOS.
     mount.get::<String>("Consistency");
+    let (options, mut sharing) = (mount.at("BindOptions"), MountSharing::default());
     let kind = match mount.get::<String>("Type").as_str() {
         "volume" => MountKind::Volume(volume(mount.get("Source"), &mount.at("VolumeOptions"))),
         "tmpfs" => tmpfs(&mount.at("TmpfsOptions")),
-        _ => bind(mount.get("Source"), &mount.at("BindOptions")),
+        _ => bind(mount.get("Source"), &options, &mut sharing),
     };
-    Mount { kind, target: mount.get("Target"), read_only: mount.get("ReadOnly") }
+    Mount { kind, target: mount.get("Target"), read_only: mount.get("ReadOnly"), sharing }
 }
 
-fn bind(source: String, options: &Fields<'_>) -> MountKind {
-    options.ignore::<String>("Propagation", &["rprivate"]);
+fn bind(source: String, options: &Fields<'_>, sharing: &mut MountSharing) -> MountKind {
+    options.allow_only("Propagation", &["private", "rprivate", "slave", "rslave", "shared", "rshared"], "use rprivate, rslave or rshared");
+    sharing.set(&options.get::<String>("Propagation"));
     options.allow_only("NonRecursive", &[], "bind mounts are always recursive; omit this option");
     ["CreateMountpoint", "ReadOnlyNonRecursive", "ReadOnlyForceRecursive"].iter().for_each(|key| options.ignore::<bool>(key, &[]));
     MountKind::Bind { source }

@@ -26,7 +26,12 @@ fn native() -> ServiceSpec {
     (container.readiness, container.isolation.privileged) = (Some(HealthSpec::default()), true);
     (container.isolation.shares, container.isolation.without) =
         ([HostNamespace::Pid].into(), [Protection::Seccomp, Protection::Paths].into());
-    container.mounts = vec![Mount { kind: MountKind::Volume(VolumeMount::default()), target: "/data".into(), read_only: false }];
+    container.mounts = vec![Mount {
+        kind: MountKind::Volume(VolumeMount::default()),
+        target: "/data".into(),
+        read_only: false,
+        sharing: Default::default(),
+    }];
     let value = |kind, id, target| FileMount { object: NamedId::from_bits(id), number: 3, ..FileMount::newest(kind, "v", target) };
     container.values = vec![value(FileKind::Secret, 1, "key"), FileMount { fills: true, ..value(FileKind::Config, 2, "/data") }];
     spec
@@ -69,7 +74,12 @@ fn scaling_changes_only_the_replica_count() {
 #[test]
 fn reordering_mounts_does_not_change_the_spec() {
     let mut spec = native();
-    spec.task.container.mounts.push(Mount { kind: MountKind::Bind { source: "/a".into() }, target: "/a".into(), read_only: true });
+    spec.task.container.mounts.push(Mount {
+        kind: MountKind::Bind { source: "/a".into() },
+        target: "/a".into(),
+        read_only: true,
+        sharing: Default::default(),
+    });
     assert_eq!(updated(&spec, |json| json["TaskTemplate"]["ContainerSpec"]["Mounts"].as_array_mut().unwrap().reverse()), spec);
 }
 

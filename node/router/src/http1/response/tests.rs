@@ -78,7 +78,9 @@ fn decode(bytes: &[u8], step: usize) -> Option<(Decoded, bool)> {
 async fn decode_with_hyper(bytes: Vec<u8>) -> Option<Decoded> {
     let (client, mut server) = tokio::io::duplex(4_096);
     tokio::spawn(async move { server.read_u8().await.and(server.write_all(&bytes).await) });
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(client)).await.unwrap();
+    let mut builder = hyper::client::conn::http1::Builder::new();
+    builder.allow_spaces_after_header_name_in_responses(true).allow_obsolete_multiline_headers_in_responses(true);
+    let (mut sender, connection) = builder.handshake(TokioIo::new(client)).await.unwrap();
     tokio::spawn(connection);
     let (head, body) = sender.send_request(http::Request::new(Empty::<Bytes>::new())).await.ok()?.into_parts();
     let body = body.collect().await.ok()?;

@@ -108,7 +108,7 @@ async fn a_name_is_served_over_tls_when_it_has_a_certificate() {
     upload.send_data("rest".into(), true).unwrap();
     assert_eq!(replica.chunk().await.unwrap(), b"rest");
 
-    let flood = http::Request::get("https://a.b.x/").header("a", "b".repeat(40_000));
+    let flood = http::Request::get("https://a.b.x/").header("a", "b".repeat(70_000));
     let (answer, _) = client.send_request(flood.body(()).unwrap(), true).unwrap();
     assert!(answer.await.ok().is_none_or(|answer| answer.status() == 431));
 }

@@ -30,6 +30,11 @@ async fn a_request_is_matched_to_its_route() {
         }
     }
     assert_eq!(header(&bed.get("a.x", "Beta: yes\n").await, "x-replica"), Some("5"));
+    for (start, replica) in
+        [("GET /l HTTP/1.0", "4"), ("GET http://a.x/api HTTP/1.1\nHost: A.x:80", "2"), ("GET / HTTP/1.2\nHost: a.x", "1")]
+    {
+        assert_eq!(header(&bed.client(&format!("{start}\n\n")).await.receive().await, "x-replica"), Some(replica), "{start}");
+    }
     assert!(bed.get("a.x//%61pi/%2F?%61", "").await.contains("GET /api/%2F?%61 HTTP/1.1"));
 }
 
@@ -80,7 +85,7 @@ async fn an_ambiguous_request_reaches_no_replica() {
         let mut client = bed.client(&format!("{request}\n{GET}")).await;
         assert_eq!((status(&client.receive().await), client.message().await), (400, None), "{request:?}");
     }
-    assert_eq!(status(&bed.get("a", &"A: b\n".repeat(101)).await), 431);
+    assert_eq!(status(&bed.get("a", &"A: b\n".repeat(1_001)).await), 431);
     assert_eq!(status(&bed.get("a", &format!("A: {}\n", "b".repeat(70_000))).await), 431);
     assert_eq!(status(&bed.get("a", "X-Cluster-Rounds: 3\n").await), 508);
     assert!(got.try_recv().is_err());
@@ -169,4 +174,44 @@ async fn a_request_with_a_body_switches_protocols_after_that_body() {
         assert_eq!(status(&client.receive().await), 101);
         assert_eq!([replica.line().await.unwrap(), client.line().await.unwrap()], ["body and more\n", "back\n"]);
     }
+}
+
+#[tokio::test]
+async fn an_unencoded_query_reaches_the_replica_as_it_was_sent_wherever_the_request_starts() {
+    let bed = TestRouter::new().await;
+    let listener = bed.scripted_replica("").await;
+    let odd = b"GET /<a>?q={\"a\":\xe9} HTTP/1.1\r\nHost: a\r\n\r\n";
+    let chunked = b"POST / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n4\r\n\"<>\n\r\n0\r\nA: \"\r\n\r\n";
+    let mut client = bed.client("").await;
+    client.0.write_all(&[&odd[..], chunked, odd].concat()).await.unwrap();
+    for expected in [&b"GET /%3Ca%3E?q={\"a\":\xe9} HTTP/1.1\r\n"[..], b"POST / HTTP/1.1\r\n", b"GET /%3Ca%3E?q={\"a\":\xe9} HTTP/1.1\r\n"]
+    {
+        let mut replica = RawConnection::accept(&listener).await;
+        assert_eq!(replica.bytes(expected.len()).await.unwrap(), expected);
+        assert_eq!(replica.receive().await.ends_with("\"<>\n"), expected.starts_with(b"POST"));
+        replica.respond("200 OK\nconnection: close", "").await;
+        assert_eq!(status(&client.receive().await), 200);
+    }
+}
+
+#[tokio::test]
+async fn two_lengths_are_noticed_in_a_pipelined_request() {
+    let bed = TestRouter::new().await;
+    bed.echo(1).await;
+    bed.serve("web", &["http://a"], &[1]);
+    let mut client = bed.client(&format!("{POST}POST / HTTP/1.1\nHost: a\nTransfer-Encoding: chunked\nContent-Length: 5\n\n0\n\n")).await;
+    assert_eq!([status(&client.receive().await), status(&client.receive().await)], [200, 400]);
+}
+
+#[tokio::test]
+async fn the_bytes_after_an_upgrade_request_are_not_taken_for_a_request_line() {
+    let bed = TestRouter::new().await;
+    let listener = bed.scripted_replica("").await;
+    let mut client = bed.client("GET / HTTP/1.1\nHost: a\nConnection: upgrade\nUpgrade: tcp\n\n{\"early\"}\n").await;
+    let mut replica = RawConnection::accept(&listener).await;
+    replica.receive().await;
+    replica.send("HTTP/1.1 101 X\nconnection: upgrade\nupgrade: tcp\n\n").await;
+    assert_eq!(status(&client.receive().await), 101);
+    client.send("<late>\n").await;
+    assert_eq!([replica.line().await.unwrap(), replica.line().await.unwrap()], ["{\"early\"}\n", "<late>\n"]);
 }

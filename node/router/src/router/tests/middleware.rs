@@ -36,8 +36,24 @@ async fn each_route_option_has_its_expected_effect() {
     ] {
         bed.serve("web", &[&format!("http://a,{options}")], &[1]);
         let answer = bed.get("a/b/c?d", lines).await;
-        assert!(status(&answer) == code && answer.contains(has) && !answer.contains(has_not), "{options}\n{answer}");
+        let contains = |text: &str| answer.to_lowercase().contains(&text.to_lowercase());
+        assert!(status(&answer) == code && contains(has) && !contains(has_not), "{options}\n{answer}");
     }
+}
+
+#[tokio::test]
+async fn the_listed_cookies_of_an_authentication_service_replace_those_of_the_service() {
+    let bed = TestRouter::new().await;
+    let (service, login) = (bed.scripted_replica("forward-auth=http://login/ cookie:session").await, bed.listen(2).await);
+    bed.serve("login", &["http://login,internal"], &[2]);
+    let mut client = bed.client(GET).await;
+    for (listener, cookies) in [(login, ["session=new", "private=1"]), (service, ["session=old", "cart=2"])] {
+        let mut server = RawConnection::accept(&listener).await;
+        server.receive().await;
+        server.respond(&format!("200 OK\nset-cookie: {}\nset-cookie: {}", cookies[0], cookies[1]), "").await;
+    }
+    let answer = client.receive().await;
+    assert_eq!(Vec::from_iter(answer.lines().filter_map(|line| line.strip_prefix("Set-Cookie: "))), ["cart=2", "session=new"]);
 }
 
 #[tokio::test]

@@ -197,7 +197,7 @@ async fn the_sticky_routes_of_a_service_and_host_name_share_a_replica() {
     bed.echo(1).await;
     bed.serve("web", &["http://a/api,sticky", "http://a/socket,sticky", "http://a/files", "http://b/other,sticky"], &[1]);
     let response = bed.get("a/api", "").await;
-    let cookies = Vec::from_iter(response.lines().filter_map(|line| line.strip_prefix("set-cookie: ")?.split_once("; Path=")));
+    let cookies = Vec::from_iter(response.lines().filter_map(|line| line.strip_prefix("Set-Cookie: ")?.split_once("; Path=")));
     assert_eq!(Vec::from_iter(cookies.iter().map(|(_, rest)| rest.split(';').next().unwrap())), ["/api", "/socket"]);
     assert_eq!(cookies[0].0, cookies[1].0);
 }

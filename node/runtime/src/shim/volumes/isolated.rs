@@ -14,12 +14,12 @@ use crate::record::private_dir;
 
 /// Makes `at` show the files of `source`. It stays empty if that is a socket, or a directory that
 /// cannot be a layer, such as `/proc`.
-pub(super) fn stage(source: &Path, at: &Path) -> io::Result<()> {
+pub(super) fn stage(source: &Path, at: &Path, context: Option<String>) -> io::Result<()> {
     let (found, empty) = (fs::metadata(source)?, at.with_extension("empty"));
     private_dir(&empty)?;
     if found.is_dir() {
         private_dir(at)?;
-        let _ = Overlay { lower: vec![source.to_owned(), empty], upper: None }.mount_at(at);
+        let _ = Overlay { lower: vec![source.to_owned(), empty], upper: None, context }.mount_at(at);
         return Ok(());
     }
     File::create(at)?;

@@ -207,7 +207,7 @@ impl<'a> Collector<'_, 'a> {
 
     fn mount(&mut self, path: &str, mount: &Mount) {
         const OTHER_TYPE: &str = "it applies to another type of mount";
-        let Mount { kind, source, bind, volume, tmpfs, image, target: _, is_relative: _, read_only, consistency: _, extensions: _ } = mount;
+        let Mount { kind, source, bind, volume, tmpfs, image, target: _, is_relative, read_only, consistency: _, extensions: _ } = mount;
         let keys = [
             ("source", kind == "tmpfs" && !source.is_empty(), OTHER_TYPE),
             ("volume", kind != "volume" && volume.is_some() && self.converter.is_written(path, "volume"), OTHER_TYPE),
@@ -218,7 +218,7 @@ impl<'a> Collector<'_, 'a> {
         if kind != "volume" && volume.as_ref().is_some_and(|volume| volume.nocopy) && !self.converter.is_written(path, "volume") {
             self.add(path.to_owned(), "the mount option nocopy".to_owned(), OTHER_TYPE);
         }
-        let Some(BindOptions { selinux, propagation, recursive, create_host_path: _, extensions: _ }) = bind else { return };
+        let Some(BindOptions { selinux: _, propagation, recursive, create_host_path: _, extensions: _ }) = bind else { return };
         // Submounts are always included, and are read-only if the mount is.
         let is_recursion_usual = match recursive.as_str() {
             "disabled" => false,
@@ -226,9 +226,14 @@ impl<'a> Collector<'_, 'a> {
             _ => true,
         };
         let is_private = ["", "private", "rprivate"].contains(&propagation.as_str());
+        let is_applied = kind == "bind" && !is_relative && propagation.parse::<cluster_types::Propagation>().is_ok();
         let options = [
-            ("selinux", selinux, !selinux.is_empty(), "containers are not confined by SELinux, so files are not relabeled"),
-            ("propagation", propagation, !is_private, "later mounts do not propagate between the host and the container"),
+            (
+                "propagation",
+                propagation,
+                !is_private && !is_applied,
+                "only a mount of an absolute path can be slave, rslave, shared or rshared",
+            ),
             ("recursive", recursive, !is_recursion_usual, "a mount and all its submounts get the same options"),
         ];
         let is_long_syntax = self.converter.is_written(path, "bind");

@@ -114,7 +114,7 @@ impl Project {
             let is_external = self.storage == Storage::External && name == self.volume();
             let labels = if is_external { BTreeMap::new() } else { self.labels() };
             let kind = MountKind::Volume(VolumeMount { name, labels, ..VolumeMount::default() });
-            spec.task.container.mounts.push(Mount { kind, target: target.to_owned(), read_only: false });
+            spec.task.container.mounts.push(Mount { kind, target: target.to_owned(), read_only: false, sharing: Default::default() });
         }
         spec.labels.extend((!policies.is_empty()).then(|| (POLICY_LABEL.to_owned(), format!("{{{}}}", policies.join(",")))));
         if self.sleeps {

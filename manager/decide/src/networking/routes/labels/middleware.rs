@@ -1,6 +1,6 @@
 //! Converts Traefik middlewares to route options.
 
-use cluster_types::route::Middleware;
+use cluster_types::route::{COOKIE_PREFIX, Middleware};
 
 use super::label_set::LabelSet;
 use super::{LabelReader, without_provider};
@@ -121,7 +121,11 @@ impl MiddlewareLabels<'_> {
                 vec![("basic-auth", self.joined_list("users")), ("request-header", "authorization:".into())]
             }
             "basicauth" => vec![("basic-auth", self.joined_list("users"))],
-            "forwardauth" => vec![("forward-auth", format!("{} {}", self.text("address"), self.joined_list("authresponseheaders")))],
+            "forwardauth" => {
+                let cookies = self.label_set.list(&self.key("addauthcookiestoresponse"));
+                let cookies: String = cookies.iter().map(|name| format!(" {COOKIE_PREFIX}{name}")).collect();
+                vec![("forward-auth", format!("{} {}{cookies}", self.text("address"), self.joined_list("authresponseheaders")))]
+            }
             "ipallowlist" | "ipwhitelist" => vec![("allow", self.joined_list("sourcerange"))],
             "buffering" if ["", "0"].contains(&self.text("maxrequestbodybytes")) => Vec::new(),
             "buffering" => vec![("max-body", self.text("maxrequestbodybytes").into())],

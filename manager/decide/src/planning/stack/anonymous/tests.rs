@@ -18,7 +18,12 @@ fn stack_spec(name: &str, image_volumes: Option<&[&str]>, mounts: Vec<Mount>) ->
 }
 
 fn volume(name: &str, target: &str, read_only: bool) -> Mount {
-    Mount { kind: MountKind::Volume(VolumeMount { name: name.to_owned(), ..VolumeMount::default() }), target: target.to_owned(), read_only }
+    Mount {
+        kind: MountKind::Volume(VolumeMount { name: name.to_owned(), ..VolumeMount::default() }),
+        target: target.to_owned(),
+        read_only,
+        sharing: Default::default(),
+    }
 }
 
 fn bed() -> Testbed {
@@ -62,7 +67,12 @@ fn replicas(bed: &Testbed) -> Vec<(u64, Option<NodeId>, usize)> {
 #[test]
 fn unnamed_mounts_and_uncovered_image_volumes_get_a_stable_name() {
     let mut bed = bed();
-    let tmpfs = Mount { kind: MountKind::Tmpfs { size: None, mode: None }, target: "/tmp".to_owned(), read_only: false };
+    let tmpfs = Mount {
+        kind: MountKind::Tmpfs { size: None, mode: None },
+        target: "/tmp".to_owned(),
+        read_only: false,
+        sharing: Default::default(),
+    };
     let given = vec![volume("", "/spool", false), volume("", "/site", true), volume("own", "/own", false), tmpfs];
     let declared = ["/data/", "/data", "/own/.", "/tmp", "/spool", "relative", "/", "/proc/x", "/a/../b"];
     let (warnings, _) = deploy(&mut bed, stack_spec("db", Some(&declared), given.clone()));
