@@ -181,3 +181,25 @@ fn a_node_that_the_managers_have_already_removed_can_leave() {
     lab.run_ok("w1", &["leave"]);
     lab.join("m1", "worker", &["w1"]);
 }
+
+#[test]
+fn a_limited_token_admits_no_more_hosts_than_it_may_even_if_they_join_together() {
+    let workers = ["w1", "w2", "w3", "w4"];
+    let mut lab = Lab::boot(&[&["m1"][..], &workers].concat());
+    ["m1"].iter().chain(&workers).for_each(|host| lab.start(host));
+    lab.run_ok("m1", &["init"]);
+    let token = |flags: &[&str]| lab.run_ok("m1", &[&["join-token", "worker", "-q"], flags].concat()).out.trim().to_owned();
+    let (permanent, brief, counted, revoked) = (token(&[]), token(&["--ttl", "1ms"]), token(&["--uses", "3"]), token(&["--ttl", "1h"]));
+    let address = lab.address("m1");
+    let joins = workers.map(|host| lab.spawn(host, &["join", "--token", &counted, &address]));
+    let joined = joins.map(|mut join| join.wait().unwrap().success());
+    assert_eq!((joined.iter().filter(|joined| **joined).count(), lab.list("m1", &["node", "ls"]).len()), (3, 4));
+
+    let last = workers[joined.iter().position(|joined| !joined).unwrap()];
+    let refusal = |token: &str| lab.try_run(last, &["join", "--token", token, &address]).err;
+    assert!(refusal(&counted).contains("used as often as it may") && refusal(&brief).contains("expired"));
+    assert_eq!(token(&[]), permanent);
+    let rotated = token(&["--rotate"]);
+    assert!(refusal(&revoked).contains("rotated") && refusal(&permanent).contains("rotated"));
+    lab.run_ok(last, &["join", "--token", &rotated, &address]);
+}

@@ -164,3 +164,10 @@ fn canary_analysis_evaluates_the_responses_of_canaries() {
         lab.running("m1", "web").iter().all(|task| before.iter().all(|old| old["ID"] != task["ID"])).then_some(())
     });
 }
+
+#[test]
+fn the_router_agrees_with_traefik_and_nginx_on_generated_exchanges() {
+    let program = cluster_lab::lab::root().join("tests/router/differential");
+    let output = std::process::Command::new(program).args(["1", "400"]).env("CLUSTER_BIN", binary()).output().unwrap();
+    assert!(output.status.success(), "{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+}

@@ -44,6 +44,7 @@ impl Run {
             Step::Restart(service) => format!("restart {}", service.key()),
             Step::Remove(service) => format!("service rm {}", service.name()),
             Step::Down => "down --yes".to_owned(),
+            Step::Maintenance(is_on) => format!("route maintenance --{} web.test", if is_on { "on" } else { "off" }),
             Step::Drain(role) => format!("node drain {}", self.host(role)),
             Step::DrainWithVolumes(role) => format!("node drain --move-volumes {}", self.host(role)),
             _ => DEPLOY.to_owned(),

@@ -37,6 +37,8 @@ impl Run {
     pub(super) fn repair_everything(&mut self) {
         self.heading("The operator repairs everything");
         self.hosts.activate_nodes();
+        // This fails if no step has made a page.
+        self.hosts.run(self.hosts.manager(), "cluster route maintenance --rm web.test");
         for (service, replicas) in [(Service::Db, 1), (Service::Collector, 1), (Service::Web, WEB_REPLICAS)] {
             if self.sample.as_ref().and_then(|sample| sample.services.get(&service)).is_some_and(|views| views.health == "stopped") {
                 self.hosts.run(self.hosts.manager(), &format!("cluster service scale --detach {}={replicas}", service.name()));

@@ -35,6 +35,8 @@ pub(crate) enum Step {
     Restart(Service),
     Remove(Service),
     Down,
+    /// Turns the web tier's maintenance page on or off.
+    Maintenance(bool),
     Drain(Role),
     DrainWithVolumes(Role),
     ActivateNodes,
@@ -139,6 +141,7 @@ fn random_step(rng: &mut SeededRng) -> Step {
         (2, Step::Restart(server)),
         (1, Step::Remove(server)),
         (1, Step::Down),
+        (1, Step::Maintenance(rng.below(3) > 0)),
         (2, Step::Drain(role)),
         (2, Step::DrainWithVolumes(role)),
         (1, Step::ActivateNodes),
