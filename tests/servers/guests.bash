@@ -85,7 +85,8 @@ COMMANDS
   on_client dnsmasq --conf-file=/dev/null --no-resolv --no-hosts --local=/#/ --host-record=world.test,192.0.2.80 --pid-file=
 }
 
-# start_guest N 12|13 [amd64|arm64]: boots a guest from a fresh disk and waits for ssh.
+# start_guest N 12|13 [amd64|arm64]: boots a guest from a fresh disk and waits for ssh. It uses AppArmor,
+# or enforces SELinux if `security` is `selinux`.
 start_guest() {
   local image qemu=(qemu-system-x86_64) console=ttyS0
   image=$("$servers/image" "${@:2}")
@@ -101,7 +102,7 @@ start_guest() {
   on_client "${qemu[@]}" -name "vm$1" -accel tcg,tb-size=512 -m 2048 -nodefaults -display none \
     -kernel "$image/vmlinuz" -initrd "$image/initrd" \
     -append "root=/dev/vda rw console=$console net.ifnames=0 mitigations=off cryptomgr.notests no_timer_check systemd.hostname=vm$1 \
-systemd.default_device_timeout_sec=600" \
+systemd.default_device_timeout_sec=600 ${security:+security=$security enforcing=1}" \
     -drive "file=$run/vm$1.qcow2,if=virtio,cache=unsafe" -device virtio-rng-pci \
     -netdev "tap,id=net,ifname=tap$1,script=no,downscript=no" -device "virtio-net-pci,netdev=net,romfile=,mac=52:54:00:00:00:0$1" \
     -serial "file:$run/vm$1.console" -pidfile "$run/vm$1.pid" -daemonize
