@@ -94,7 +94,7 @@ async def check(scheme):
             assert await socket.recv() == message
         await (await socket.ping())
     assert (socket.subprotocol, socket.close_code) == ("chat", 1000)
-    curl = await asyncio.create_subprocess_exec("curl", "--silent", "--no-buffer", f"{scheme}://events.proxy.test", stdout=subprocess.PIPE)
+    curl = await asyncio.create_subprocess_exec("curl", "--silent", "--cacert", "cert.pem", "--no-buffer", f"{scheme}://events.proxy.test", stdout=subprocess.PIPE)
     assert await curl.stdout.readline() == b"data: first\n"
     curl.terminate()
     await curl.wait()
