@@ -8,7 +8,7 @@
 use std::fs::File;
 use std::io::{self, Write as _};
 use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use cluster_paths::Policy;
 use cluster_types::Cause;
@@ -55,13 +55,27 @@ pub(super) fn enter(void: &EmptyMountNamespace, root: BorrowedFd<'_>, spec: &Spe
     let null = cluster_paths::open(root, "dev/null", OFlags::RDWR, Policy::NoSymlinks).map_err(failed("open the container's /dev/null"))?;
     protect_paths(root, spec, &null).map_err(failed("mask sensitive paths in the container"))?;
     spec.null_replacement.iter().try_for_each(|device| make_device(root, device)).map_err(failed("replace the container's /dev/null"))?;
-    for (desired, made) in spec.mounts.iter().zip(&asked) {
-        attach(root, desired, made, &resolve_path::resolve_mount_target(root, desired).map_err(invalid_mount)?)?;
-    }
+    attach_requested(root, &spec.mounts, &asked)?;
     if spec.is_read_only {
         mount::make_read_only(root).map_err(failed("make the container's root file system read-only"))?;
     }
     Ok(null)
+}
+
+/// Attaches the requested mounts. One that lies within a shared mount is kept from the host, where it
+/// would hide files and outlast the container.
+fn attach_requested(root: BorrowedFd<'_>, mounts: &[Mount], made: &[OwnedFd]) -> Result<(), LaunchError> {
+    let mut attached: Vec<(PathBuf, &MountSource)> = Vec::new();
+    for (desired, made) in mounts.iter().zip(made) {
+        let place = resolve_path::resolve_mount_target(root, desired).map_err(invalid_mount)?;
+        let failed = |error| mount_error(desired, &error);
+        let is_in_shared = matches!(attached.iter().rfind(|(outer, _)| place.starts_with(outer)), Some((_, MountSource::Shared(_))));
+        let paused = is_in_shared.then(|| mount::PausedSharing::at(root, &place)).transpose().map_err(failed)?;
+        attach(root, desired, made, &place)?;
+        paused.map_or(Ok(()), mount::PausedSharing::resume).map_err(failed)?;
+        attached.push((place, &desired.source));
+    }
+    Ok(())
 }
 
 fn link_controllers(root: BorrowedFd<'_>, links: &[(String, String)]) -> Result<(), Errno> {

@@ -4,11 +4,12 @@
 
 use std::fs::File;
 use std::io;
-use std::os::fd::{AsFd, AsRawFd as _, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd as _, BorrowedFd, OwnedFd};
 use std::path::Path;
 
 use nix::sched::{CloneFlags, setns};
-use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
+use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
+use rustix::io::Errno;
 use rustix::mount::{
     FsMountFlags, FsOpenFlags, MountAttrFlags, MoveMountFlags, OpenTreeFlags, fsconfig_create, fsconfig_set_flag, fsconfig_set_string,
     fsmount, fsopen, move_mount, open_tree,
@@ -33,6 +34,35 @@ impl HostMounts {
         let copied = check_shared(path).and_then(|()| copy(CWD, path, OpenTreeFlags::AT_RECURSIVE));
         setns(own, CloneFlags::CLONE_NEWNS)?;
         copied
+    }
+}
+
+/// A shared mount that has left its peer group for a moment, and a copy that has stayed in the group.
+pub(super) struct PausedSharing {
+    mount: OwnedFd,
+    peer: OwnedFd,
+}
+
+impl PausedSharing {
+    /// Makes the mount private on which a resolved path lies, or would be created.
+    pub(super) fn at(root: BorrowedFd<'_>, place: &Path) -> io::Result<Self> {
+        let is_mount_root = |open: &OwnedFd| {
+            statx(open, "", AtFlags::EMPTY_PATH, StatxFlags::empty())
+                .is_ok_and(|it| it.stx_attributes.contains(StatxAttributes::MOUNT_ROOT))
+        };
+        let mut existing = place.ancestors().filter_map(|path| super::resolve_path::open(root, path).ok());
+        let mount = existing.find(is_mount_root).ok_or(io::ErrorKind::NotFound)?;
+        let peer = clone_mount(&mount)?;
+        set_attributes(&mount, MountAttrFlags::empty(), 0, libc::MS_PRIVATE)?;
+        Ok(Self { mount, peer })
+    }
+
+    pub(super) fn resume(self) -> io::Result<()> {
+        let by_descriptor = MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH | MoveMountFlags::MOVE_MOUNT_T_EMPTY_PATH;
+        match move_mount(self.peer, "", self.mount, "", by_descriptor | MoveMountFlags::MOVE_MOUNT_SET_GROUP) {
+            Err(Errno::INVAL) => Err(io::Error::other("a mount within a shared one needs Linux 5.15 or later")),
+            other => Ok(other?),
+        }
     }
 }
 

@@ -8,7 +8,8 @@ services:
     image: web
     cap_add: [SYS_ADMIN]
     security_opt: ['apparmor:unconfined']
-    volumes: ['/run/media:/media:rshared', 'cache:/cache']
+    volumes: ['/run/media:/media:rshared', 'cache:/media/cache']
+    tmpfs: [/media/cache/inner, /media/scratch]
   player: {image: web, volumes: ['/run/media:/media:ro,rslave,z', 'cache:/cache']}
   bystander: {image: web, volumes: ['/run/media:/media']}
 volumes: {cache: {}}
@@ -31,6 +32,8 @@ fn a_mount_reaches_the_host_and_the_containers_that_follow_it() {
     assert_eq!([listing("player"), listing("bystander"), lab.shell("m1", "ls /run/media/cloud").out], ["film\n", "", "film\n"]);
     app.run_ok(&lab, "m1", "exec mounter umount /media/cloud");
     assert_eq!(listing("player"), "");
+    app.run_ok(&lab, "m1", "exec mounter touch /media/cache/own /media/scratch/own");
+    assert_eq!(lab.shell("m1", "grep -c ' /run/media' /proc/self/mountinfo; find /run/media -name own").out, "1\n");
 
     let refused = lab.try_run("m1", &["service", "create", "--name", "strict", "--security-opt", "apparmor=no-such-profile", "web"]);
     assert!(refused.code != 0 && refused.err.contains("needs the AppArmor profile no-such-profile"), "{refused:?}");
