@@ -23,6 +23,12 @@ use crate::{connection_error, reason};
 const QUIT_TIMEOUT: Duration = Duration::from_secs(1);
 const FORM: &str = "use 'smtp://USER:PASSWORD@HOST:587?from=ADDRESS&to=ADDRESS', in quotes";
 
+/// A recipient that the server has refused, and its reason.
+struct Refusal {
+    to: Mailbox,
+    error: smtp::Error,
+}
+
 /// The settings in a mail URL.
 pub(crate) struct MailSettings {
     from: Mailbox,
@@ -69,8 +75,8 @@ impl MailSettings {
         self.to.iter().fold(builder, |builder, to| builder.to(to.clone())).body(text.whole()).map_err(|error| error.to_string())
     }
 
-    /// Logs in and names the sender and the recipients. Returns those that the server has refused, with its reasons.
-    async fn begin(&self, connection: &mut AsyncSmtpConnection, content: &[u8]) -> Result<Vec<String>, smtp::Error> {
+    /// Logs in and names the sender and the recipients. Returns those that the server has refused.
+    async fn begin(&self, connection: &mut AsyncSmtpConnection, to: &[Mailbox], content: &[u8]) -> Result<Vec<Refusal>, smtp::Error> {
         if let Some(credentials) = &self.credentials {
             connection.auth(DEFAULT_MECHANISMS, credentials).await?;
         }
@@ -84,9 +90,9 @@ impl MailSettings {
         let sender = Mail::new(Some(self.from.email.clone()), options.map(|(.., option)| option).collect());
         connection.command(sender).await?;
         let mut refused = Vec::new();
-        for Mailbox { email, .. } in &self.to {
-            match connection.command(Rcpt::new(email.clone(), Vec::new())).await {
-                Err(error) if error.status().is_some() => refused.push(format!("{email}: {error}")),
+        for to in to {
+            match connection.command(Rcpt::new(to.email.clone(), Vec::new())).await {
+                Err(error) if error.status().is_some() => refused.push(Refusal { to: to.clone(), error }),
                 accepted => drop(accepted?),
             }
         }
@@ -95,8 +101,18 @@ impl MailSettings {
 }
 
 /// Sends a message to the recipients that the server accepts. A test must reach all of them, or none.
-pub(crate) async fn send(channel: &Channel, url: &Url, notification: &Notification, is_test: bool) -> Result<(), DeliveryError> {
+///
+/// `deferred` holds the recipients that the server has refused for now, although others have got the message.
+/// If it has any already, only they are tried.
+pub(crate) async fn send(
+    channel: &Channel,
+    url: &Url,
+    notification: &Notification,
+    is_test: bool,
+    deferred: &mut Vec<Mailbox>,
+) -> Result<(), DeliveryError> {
     let settings = MailSettings::parse(url)?;
+    let to = if deferred.is_empty() { settings.to.clone() } else { deferred.clone() };
     let content = settings.message(notification, channel.includes_output)?.formatted();
     let rejected = |what: &str, text: &str| format!("{} rejected {what}: {}", channel.host, reason::without(text, url.password()));
     let failed = |error: &(dyn std::error::Error + 'static)| match error.downcast_ref::<smtp::Error>().and_then(smtp::Error::status) {
@@ -106,11 +122,14 @@ pub(crate) async fn send(channel: &Channel, url: &Url, notification: &Notificati
     let (host, hello) = (url.host_str().unwrap_or_default(), ClientId::Domain(settings.from.email.domain().to_owned()));
     let server = Server { host: host.trim_matches(['[', ']']), port: settings.port, tls: settings.tls, ca: channel.ca.as_deref() };
     let mut connection = server.connect(&hello).await.map_err(|error| failed(&*error))?;
-    let refused = settings.begin(&mut connection, &content).await.map_err(|error| failed(&error))?;
-    let is_sent = refused.is_empty() || !is_test && refused.len() < settings.to.len();
+    let refused = settings.begin(&mut connection, &to, &content).await.map_err(|error| failed(&error))?;
+    let is_sent = refused.is_empty() || !is_test && refused.len() < to.len();
     if is_sent {
         connection.command(Data).await.map_err(|error| failed(&error))?;
         connection.message(&content).await.map_err(|error| failed(&error))?;
+    }
+    if is_sent || !deferred.is_empty() {
+        *deferred = refused.iter().filter(|refusal| refusal.error.is_transient()).map(|refusal| refusal.to.clone()).collect();
     }
     // A slow or missing response to QUIT does not make the delivery fail.
     let _ = tokio::time::timeout(QUIT_TIMEOUT, connection.quit()).await;
@@ -118,7 +137,8 @@ pub(crate) async fn send(channel: &Channel, url: &Url, notification: &Notificati
         return Ok(());
     }
     let others = if is_sent { "; the other recipients got the message" } else { "" };
-    let reason = rejected(&format!("{} of {} recipients", refused.len(), settings.to.len()), &refused.join("; ")) + others;
+    let reasons: Vec<String> = refused.iter().map(|Refusal { to, error }| format!("{}: {error}", to.email)).collect();
+    let reason = rejected(&format!("{} of {} recipients", refused.len(), to.len()), &reasons.join("; ")) + others;
     Err(DeliveryError { reason, retry_after: None, is_partial: is_sent })
 }
 

@@ -8,12 +8,14 @@ use tokio::net::TcpListener;
 use tokio_rustls::{TlsAcceptor, rustls};
 
 use super::*;
+use crate::Deferred;
 use crate::tests::notification;
 
 #[derive(Default)]
 struct Script {
     offers_tls: bool,
     acknowledges_after: Duration,
+    is_greylisting: bool,
 }
 
 /// Serves commands until STARTTLS or the end, and logs the first line of each. It knows no mailbox `gone`.
@@ -27,6 +29,7 @@ async fn serve(stream: impl AsyncRead + AsyncWrite + Unpin, script: &Script, log
             "EHLO" if script.offers_tls => "250-test\r\n250-STARTTLS\r\n250 AUTH PLAIN",
             "EHLO" => "250-test\r\n250 AUTH PLAIN",
             "RCPT" if line.contains("gone") => "550 no such mailbox",
+            "RCPT" if line.contains("grey") && script.is_greylisting => "451 try later",
             "DATA" => "354 go on",
             // The second line must not count as a response that has arrived through TLS.
             "STARTTLS" => "220 go on\r\n554 injected",
@@ -58,6 +61,16 @@ fn self_signed() -> (String, TlsAcceptor) {
 
 /// Sends to a URL whose `HOST` is the server. Returns the result and the commands, with `|` where TLS begins.
 async fn deliver(url: &str, script: Script, notification: &Notification, is_trusted: bool) -> (Result<(), DeliveryError>, String) {
+    deliver_to(url, script, notification, is_trusted, &mut Deferred::default()).await
+}
+
+async fn deliver_to(
+    url: &str,
+    script: Script,
+    notification: &Notification,
+    is_trusted: bool,
+    deferred: &mut Deferred,
+) -> (Result<(), DeliveryError>, String) {
     let (listener, (pem, acceptor)) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), self_signed());
     let channel = crate::parse_channel(&url.replace("HOST", &listener.local_addr().unwrap().to_string()), false).unwrap();
     let channel = Channel { ca: Some(if is_trusted { pem } else { self_signed().0 }), ..channel };
@@ -74,7 +87,7 @@ async fn deliver(url: &str, script: Script, notification: &Notification, is_trus
         }
         log.join(" ")
     };
-    tokio::join!(crate::send(&channel, notification, Timestamp(0)), server)
+    tokio::join!(crate::send_to(&channel, notification, Timestamp(0), deferred), server)
 }
 
 #[tokio::test]
@@ -111,4 +124,15 @@ async fn a_password_is_sent_only_to_a_trusted_server_which_may_be_self_signed() 
 async fn an_alert_waits_longer_for_its_acknowledgment_than_a_request_would() {
     let script = Script { acknowledges_after: crate::TEST_MAIL_TIMEOUT + Duration::from_secs(1), ..Script::default() };
     assert_eq!(deliver("smtp://HOST?to=ann@a.test", script, &notification(), true).await.0, Ok(()));
+}
+
+#[tokio::test]
+async fn only_a_greylisted_recipient_is_tried_again() {
+    let (url, mut deferred) = ("smtp://HOST?to=ann@a.test,gone@a.test,grey@a.test", Deferred::default());
+    for (is_greylisting, commands, left) in
+        [(true, "EHLO MAIL RCPT RCPT RCPT DATA . QUIT", 1), (true, "EHLO MAIL RCPT QUIT", 1), (false, "EHLO MAIL RCPT DATA . QUIT", 0)]
+    {
+        let (_, log) = deliver_to(url, Script { is_greylisting, ..Script::default() }, &notification(), true, &mut deferred).await;
+        assert_eq!((log.as_str(), deferred.0.len()), (commands, left));
+    }
 }

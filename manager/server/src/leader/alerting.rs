@@ -2,16 +2,20 @@
 
 use std::time::Duration;
 
-use cluster_decide::reports::alerts::Alerter;
+use cluster_decide::reports::alerts::{Alerter, Delivery};
+use cluster_notify::Deferred;
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
 use tokio::task::JoinSet;
 
 use crate::core::Core;
 
 const EVALUATION_INTERVAL: Duration = Duration::from_secs(5);
+const MAX_DEFERRED_MAILS: usize = 200;
 
 /// Runs until the future is dropped.
 pub(super) async fn run(core: &Core) {
-    let (mut alerter, mut sending) = (Alerter::default(), JoinSet::new());
+    let (mut alerter, mut sending, mut retrying) = (Alerter::default(), JoinSet::new(), FuturesUnordered::new());
     loop {
         let changes = alerter.step(&core.raft.view(), &core.readings(), core.clock.now(), rand::random());
         if !changes.is_empty()
@@ -26,16 +30,30 @@ pub(super) async fn run(core: &Core) {
         }
         for delivery in deliveries {
             let now = core.clock.wall();
-            sending.spawn(async move { (cluster_notify::send(&delivery.channel, &delivery.notification, now).await, delivery) });
+            sending.spawn(async move {
+                let mut deferred = Deferred::default();
+                (cluster_notify::send_to(&delivery.channel, &delivery.notification, now, &mut deferred).await, delivery, deferred)
+            });
         }
         tokio::select! {
             () = tokio::time::sleep(EVALUATION_INTERVAL) => {}
-            Some(Ok((result, delivery))) = sending.join_next() => {
+            Some(()) = retrying.next() => {}
+            Some(Ok((result, delivery, deferred))) = sending.join_next() => {
                 if let Err(error) = &result {
                     tracing::warn!(reason = error.reason, "failed to deliver a notification");
                 }
                 alerter.outbox.finish(&delivery, result, core.clock.now());
+                if !deferred.is_empty() && retrying.len() < MAX_DEFERRED_MAILS {
+                    retrying.push(retry(core, delivery, deferred));
+                }
             }
         }
+    }
+}
+
+async fn retry(core: &Core, delivery: Delivery, deferred: Deferred) {
+    let has_channel = || core.raft.view().named(delivery.channel_id).is_some();
+    if let Err(error) = deferred.retry(&delivery.channel, &delivery.notification, has_channel).await {
+        tracing::warn!(reason = error.reason, "gave up on some recipients of a notification");
     }
 }
