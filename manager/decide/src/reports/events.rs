@@ -15,6 +15,7 @@ mod names;
 mod network;
 mod node;
 mod release;
+mod routing;
 mod service;
 mod tag;
 mod task;
@@ -43,6 +44,7 @@ pub const TYPES: &[&str] = &[
     "node",
     "preview",
     "release",
+    "routing",
     "secret",
     "service",
     "silence",
@@ -132,7 +134,8 @@ impl UserEvent {
                 NamedContent::Login(login) => {
                     (named.name.clone(), Some(EventDetails::new(if is_gone { "removed" } else { "set" }, format!("user {}", login.user))))
                 }
-                NamedContent::Issuer(_) | NamedContent::Routing(_) => return None,
+                NamedContent::Issuer(_) => return None,
+                NamedContent::Routing(_) => ("maintenance".to_owned(), routing::describe(named, before.and_then(Object::object))),
                 NamedContent::Certificate(it) => {
                     let before = before.and_then(Object::object).and_then(|named| named.content.certificate());
                     (named.name.clone(), certificate::describe(it, before, is_gone))

@@ -30,7 +30,9 @@ fn a_maintenance_page_outlasts_a_deploy_and_stands_in_for_a_stopped_service() {
 
     shop.run_ok(&lab, "m1", "route maintenance --on shop.test");
     shop.write("compose.yaml", &FILE.replace("VERSION=1", "VERSION=2"));
-    shop.run_ok(&lab, "m1", "deploy --yes");
+    assert!(shop.run_ok(&lab, "m1", "deploy --yes").err.contains("shop-web: shop.test shows its maintenance page"));
+    let events = shop.run_ok(&lab, "m1", "events --since 10m --until 0s --filter type=routing").out;
+    assert_eq!(events.matches("maintenance turned on for shop.test").count(), 2, "{events}");
     shop.run_ok(&lab, "m1", "route define office allow=10.0.0.0/8");
     let leader = lab.leader(&MANAGERS);
     lab.power_off(&leader);

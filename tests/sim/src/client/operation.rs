@@ -69,6 +69,8 @@ pub(crate) enum Operation {
     AddChannel,
     /// Silences all alerts for this long.
     Silence(Duration),
+    /// Turns the maintenance page of a host name on or off.
+    Maintenance(String, bool),
     /// Turns the overlay's encryption on or off. An overlay that is already encrypted gets new keys.
     EncryptOverlay(bool),
 }
@@ -230,6 +232,7 @@ impl fmt::Display for Operation {
             Self::Wake(name) => write!(f, "wake {name}"),
             Self::AddChannel => f.write_str("add a channel"),
             Self::Silence(duration) => write!(f, "silence alerts for {duration:?}"),
+            Self::Maintenance(host, is_on) => write!(f, "maintenance page of {host}: {is_on}"),
             Self::Remove(name) => write!(f, "remove {name}"),
             Self::RollBack(name) => write!(f, "roll back {name}"),
             Self::ControlUpdate(name, rollout_action) => write!(f, "{rollout_action:?} {name}"),

@@ -3,6 +3,7 @@
 
 mod image;
 mod overlay;
+mod routing;
 mod stack;
 mod versioned_file;
 mod volume;
@@ -118,6 +119,7 @@ fn changes(view: &View, request: &Request, now: Timestamp) -> Result<Vec<Change>
             Ok(vec![Change::Update { object: Object::Node(Arc::new(next)), expect: node.meta.version }])
         }
         Operation::EncryptOverlay(is_on) => overlay::changes(view, *is_on, now),
+        Operation::Maintenance(host, is_on) => routing::switch_page(view, request.key, host, *is_on),
         Operation::CreateVolume(name, node) => {
             if let Some((named, node)) = node.and_then(|node| Some((awaiting_found_data(view, name, node)?, node))) {
                 return Ok(vec![require_unchanged(named), Change::Named(named.id, cluster_types::NamedStep::Place(node))]);

@@ -21,7 +21,7 @@ use crate::fault::Class;
 /// The seconds after which a repaired failure is no longer reported, with the time that the repair takes.
 const MEMORY: u64 = 13 * 60;
 /// The causes that the runs must exercise.
-const EXPECTED_CAUSES: [&str; 10] = [
+const EXPECTED_CAUSES: [&str; 11] = [
     "node-unavailable",
     "dependency",
     "update-paused",
@@ -32,6 +32,7 @@ const EXPECTED_CAUSES: [&str; 10] = [
     "unschedulable",
     "requests-failing",
     "rolled-back",
+    "maintenance",
 ];
 
 /// The result of a check. The error has the name of the invariant, and what was observed.
@@ -42,6 +43,7 @@ struct Run {
     clients: Clients,
     lost_host: Option<usize>,
     drained_host: Option<usize>,
+    has_page: bool,
     releases: u64,
 }
 
@@ -49,7 +51,7 @@ struct Run {
 pub(crate) fn run(seed: u64, config: Config) -> Report {
     let mut world = World::with_size(seed, config, (MANAGERS, HOSTS), SeededRng::new(seed, 1));
     world.clients.push_mut(Client::new(0, MANAGERS)).is_idle = true;
-    let mut run = Run { world, clients: Clients::default(), lost_host: None, drained_host: None, releases: 1 };
+    let mut run = Run { world, clients: Clients::default(), lost_host: None, drained_host: None, has_page: false, releases: 1 };
     if let Err((invariant, text)) = run.play() {
         run.world.context.watch.fail(invariant, text);
     }
@@ -98,6 +100,7 @@ impl Run {
             9 => self.switch_drain(host),
             10 => self.world.update(service, SpecEdit::Replicas(count)),
             11 => self.world.restart_leader(),
+            13 if count < 3 => self.switch_page(),
             _ => self.world.crash_containers(host),
         }
     }
@@ -105,6 +108,11 @@ impl Run {
     fn release(&mut self, service: &str, image: &str) {
         self.releases += 1;
         self.world.update(service, SpecEdit::Image(format!("{image}:{}", self.releases)));
+    }
+
+    fn switch_page(&mut self) {
+        self.has_page = !self.has_page;
+        self.world.request(Operation::Maintenance("shop.test".to_owned(), self.has_page));
     }
 
     fn switch_power(&mut self, host: usize) {
@@ -129,10 +137,13 @@ impl Run {
         }
     }
 
-    /// Brings the hosts back. The broken releases stay.
+    /// Brings the hosts back, and ends the maintenance. The broken releases stay.
     fn end_faults(&mut self) {
         self.lost_host.into_iter().for_each(|host| self.switch_power(host));
         self.drained_host.into_iter().for_each(|host| self.switch_drain(host));
+        if self.has_page {
+            self.switch_page();
+        }
     }
 
     /// Lets the clients work for some time, and checks the first two invariants.

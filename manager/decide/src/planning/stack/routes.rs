@@ -32,6 +32,7 @@ impl StackSpec {
             }
         }
         warnings.extend(self.services.iter().filter_map(|service| self.missing_target(view, &service.spec)));
+        warnings.extend(self.services.iter().filter_map(|service| maintenance_warning(view, &service.spec)));
         warnings
     }
 
@@ -59,6 +60,12 @@ impl StackSpec {
             Some(format!("{}: route {}: {}", spec.name, route.name(), unroutable_message(missing)))
         })
     }
+}
+
+/// Returns a warning if visitors will not see the service. Its page may be older than its route.
+fn maintenance_warning(view: &View, spec: &ServiceSpec) -> Option<String> {
+    let scope = &spec.routes.iter().filter_map(|route| routing(view).maintenance_of(route)).find(|page| page.is_on)?.scope;
+    Some(format!("{}: {scope} shows its maintenance page until you run `cluster route maintenance --off '{scope}'`", spec.name))
 }
 
 #[cfg(test)]

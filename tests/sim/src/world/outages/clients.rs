@@ -55,6 +55,11 @@ impl Clients {
             // The services that sleep have visitors in one of three periods, and a stopped service has none.
             let is_visited =
                 if spec.starts_on_request() { now / 80_000 % 3 == spec.name.len() as u64 % 3 } else { spec.mode.tasks() != Some(0) };
+            if is_visited && shows_page(world, entrance, spec) {
+                // The router neither counts these requests nor wakes the service for them.
+                experience.last_failure = now;
+                continue;
+            }
             *world.context.requests.entry(spec.name.clone()).or_default() += u64::from(is_visited);
             let results = if is_visited { results(world, entrance, spec) } else { Vec::new() };
             *(if results.contains(&false) { &mut experience.last_failure } else { &mut experience.last_success }) = now;
@@ -110,6 +115,11 @@ impl Clients {
         }
         Ok(())
     }
+}
+
+fn shows_page(world: &World, entrance: usize, spec: &ServiceSpec) -> bool {
+    let settings = world.hosts[entrance].view.values().find_map(|item| if let ViewItem::Routing(it) = &**item { Some(it) } else { None });
+    spec.routes.iter().filter_map(|route| settings?.routing.maintenance_of(route)).any(|page| page.is_on)
 }
 
 /// Returns whether a request to each endpoint of a service succeeds. The image `errors` fails every HTTP request.
