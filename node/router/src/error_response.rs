@@ -19,7 +19,7 @@ impl ErrorResponse {
     pub(crate) const REQUEST_TIMEOUT: Self = Self { status: 408, why: "timed out reading the request body" };
     pub(crate) const TOO_LARGE: Self = Self { status: 413, why: "the request body exceeds this route's size limit" };
     pub(crate) const TOO_MANY_REQUESTS: Self = Self { status: 429, why: "too many concurrent requests" };
-    pub(crate) const NO_UPSTREAM_RESPONSE: Self = Self { status: 502, why: "the service closed the connection without a response" };
+    pub(crate) const NO_UPSTREAM_RESPONSE: Self = Self { status: 502, why: "the service sent no valid HTTP response" };
     pub(crate) const UPSTREAM_UNREACHABLE: Self =
         Self { status: 502, why: "no replica of the service accepts connections on this route's port" };
     pub(crate) const NO_REPLICAS: Self = Self { status: 503, why: "no replica of the service is available" };

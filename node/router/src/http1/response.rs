@@ -210,8 +210,11 @@ fn unfold(value: &[u8]) -> Vec<u8> {
 
 /// Determines how the end of a body is marked (RFC 9112, 6.3).
 fn framing(headers: &HeaderMap, is_http_11: bool) -> io::Result<Expected> {
-    match header_tokens(headers, &header::TRANSFER_ENCODING).last() {
-        Some(_) if !is_http_11 => Err(invalid("Transfer-Encoding")),
+    let codings = || header_tokens(headers, &header::TRANSFER_ENCODING);
+    // The client is not told about a transfer coding, so it could not undo one that the router leaves in place.
+    let is_known = |coding: &str| coding.eq_ignore_ascii_case("chunked") || coding.eq_ignore_ascii_case("identity");
+    match codings().next_back() {
+        Some(_) if !is_http_11 || !codings().all(is_known) => Err(invalid("Transfer-Encoding")),
         Some(coding) if coding.eq_ignore_ascii_case("chunked") => Ok(Expected::ChunkSize),
         Some(_) => Ok(Expected::DataUntilClose),
         None => Ok(content_length(headers)?.map_or(Expected::DataUntilClose, Expected::Data)),

@@ -108,7 +108,8 @@ impl RequestScanner {
     /// Changes the piece of a request line that has just been added to `line`.
     fn replace_refused(&mut self, piece: &mut [u8]) {
         let start = self.line.len() - piece.len();
-        for (offset, byte) in piece.iter_mut().enumerate() {
+        let after_method = memchr::memchr(b' ', &self.line).unwrap_or(self.line.len());
+        for (offset, byte) in piece.iter_mut().enumerate().skip(after_method.saturating_sub(start)) {
             if is_refused(*byte) {
                 (*byte, self.current.is_changed) = (b'_', true);
             } else if matches!(byte, b'2'..=b'9') && self.line[..start + offset].ends_with(b" HTTP/1.") {
@@ -134,7 +135,10 @@ impl RequestScanner {
                 self.complete.push_back(head);
                 body
             }
-            Expected::Field => self.current.read_field(line).map_or(Expected::Nothing, |()| Expected::Field),
+            Expected::Field => {
+                self.current.read_field(line);
+                Expected::Field
+            }
             _ if !line.ends_with(b"\r\n") => Expected::Nothing,
             Expected::ChunkSize => match number(&line[..line.iter().take_while(|byte| byte.is_ascii_hexdigit()).count()], 16) {
                 Some(0) => Expected::Trailer,
@@ -181,16 +185,15 @@ impl RequestScanner {
 }
 
 impl ScannedHead {
-    /// Returns `None` if the field makes the request's length unknown.
-    fn read_field(&mut self, line: &[u8]) -> Option<()> {
+    /// An invalid length counts as one that hyper never reports.
+    fn read_field(&mut self, line: &[u8]) {
         let value = |name: &[u8]| line.split_at_checked(name.len()).filter(|(start, _)| start.eq_ignore_ascii_case(name)).map(|it| it.1);
         match line[0].to_ascii_lowercase() {
-            b'c' => self.length = value(b"content-length:").map_or(Some(self.length), |text| number(text.trim_ascii(), 10).map(Some))?,
+            b'c' => self.length = value(b"content-length:").map(|text| number(text.trim_ascii(), 10).unwrap_or(u64::MAX)).or(self.length),
             b't' => self.is_chunked |= value(b"transfer-encoding:").is_some(),
             b'u' => self.is_upgrade |= value(b"upgrade:").is_some(),
             _ => {}
         }
-        Some(())
     }
 
     /// Returns whether the request asks for another protocol.

@@ -34,9 +34,9 @@ const HEADERS: [&str; 15] = [
     "Content-Length:|",
     "Content-Length: 99999999999999999999|",
     "Transfer-Encoding: chunked|",
-    "Content-Length: 1|Transfer-Encoding: gzip, CHUNKED|",
-    "Transfer-Encoding: chunked|Transfer-Encoding: gzip|",
-    "Transfer-Encoding: xchunked|",
+    "Content-Length: 1|Transfer-Encoding: identity, CHUNKED|",
+    "Transfer-Encoding: chunked|Transfer-Encoding: identity|",
+    "Transfer-Encoding: identity|",
 ];
 const BODIES: [&str; 13] = [
     "",
@@ -104,6 +104,13 @@ async fn responses_are_accepted_and_rejected_as_by_hyper() {
         }
     }
     assert!((400..1_000).contains(&accepted), "{accepted}");
+}
+
+#[test]
+fn a_transfer_coding_that_the_router_cannot_undo_is_rejected() {
+    for coding in ["gzip, chunked", "gzip", "xchunked", "é, chunked"] {
+        assert_eq!(decode(&message(STARTS[0], &format!("Transfer-Encoding: {coding}|"), "0||"), 5), None, "{coding}");
+    }
 }
 
 #[test]
