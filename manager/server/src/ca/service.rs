@@ -142,7 +142,7 @@ pub(super) fn check_token(core: &Core, view: &View, token: &str, address: &str, 
     match token::check(require_cluster(view)?, &wanted, core.clock.wall()) {
         Err(refused) if refused != token::JoinTokenError::UsedUp || !may_be_used_up => {
             tracing::warn!(%refused, address, "rejected a join request");
-            Err(invalid(refused.to_string()))
+            Err(invalid(refused.to_string()).hint("join again with the new token"))
         }
         Ok(_) | Err(_) => Ok(wanted),
     }

@@ -114,7 +114,7 @@ impl Run {
         let (manager, role) = (self.hosts.manager(), if self.hosts.managers.contains(&host) { "manager" } else { "worker" });
         // A host that has booted has a new MAC address, which the others need a moment to learn.
         let has_joined = self.wait_until(JOIN_TIMEOUT, |run| {
-            let token = run.hosts.query(manager, 20, &format!("cluster join-token {role} --quiet")).out;
+            let token = run.hosts.query(manager, 20, &format!("cluster join-token {role} --quiet --ttl 10m --uses 1")).out;
             let is_member = run.hosts.run(host, &format!("cluster join --token {} {}", token.trim(), run.hosts.lab.address(manager)));
             if run.hosts.transcript.last().is_some_and(|advice| advice.contains("cluster leave --force")) {
                 run.permit_automatic_restore(host);
