@@ -105,8 +105,9 @@ fn host_access_and_logging_options_can_be_set_changed_and_removed() {
                 --device=/dev/sda:/dev/disk:r --device=v.com/gpu=0 --device-cgroup-rule a --log-driver=syslog --log-opt tag=x --dns-search=a.b a";
     let made = create(&line.split_whitespace().collect::<Vec<_>>()).unwrap();
     let json = |spec: &ServiceSpec| serde_json::to_string(&(&spec.task.container.isolation, &spec.task.container.logging)).unwrap();
-    insta::assert_snapshot!(json(&made), @r#"[{"privileged":true,"devices":[{"source":"/dev/snd","target":"/dev/snd","access":"rwm"},{"source":"/dev/sda","target":"/dev/disk","access":"r"},{"source":"v.com/gpu=0","target":"","access":""}],"device_rules":["a"],"shares":["pid","ipc"],"without":["seccomp"]},{"driver":"syslog","options":{"tag":"x"}}]"#);
-    let line = "--privileged=false --pid=private --security-opt seccomp=builtin --device-rm /dev/snd --device-add /dev/sda:/dev/disk \
+    insta::assert_snapshot!(json(&made), @r#"[{"privileged":true,"devices":[{"source":"/dev/snd","target":"/dev/snd","access":"rwm"},{"source":"/dev/sda","target":"/dev/disk","access":"r"},{"source":"v.com/gpu=0","target":"","access":""}],"device_rules":["a"],"shares":["pid","ipc"],"without":["seccomp"],"confinement":{"profile":"","is_label_disabled":true,"user":"","role":"","process_type":"","file_type":"","level":""}},{"driver":"syslog","options":{"tag":"x"}}]"#);
+    let line = "--privileged=false --pid=private --security-opt seccomp=builtin --security-opt label=enable \
+                --device-rm /dev/snd --device-add /dev/sda:/dev/disk \
                 --device-cgroup-rule-rm a --log-driver=local --log-opt max-size=1m --dns-search-rm a.b";
     let changed = update(&made, &line.split_whitespace().collect::<Vec<_>>()).unwrap();
     insta::assert_snapshot!(json(&changed), @r#"[{"privileged":false,"devices":[{"source":"v.com/gpu=0","target":"","access":""},{"source":"/dev/sda","target":"/dev/disk","access":"rwm"}],"device_rules":[],"shares":["ipc"],"without":[]},{"driver":"local","options":{"max-size":"1m"}}]"#);

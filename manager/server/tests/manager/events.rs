@@ -86,7 +86,7 @@ async fn events_are_filtered_and_an_unknown_filter_value_is_rejected() {
     let filter = Some(pb::EventFilter { types: words(&["container"]), ..Default::default() });
     let refused = bed.control.clone().events(pb::EventsRequest { filter, ..Default::default() }).await.unwrap_err();
     assert_eq!(refused.code(), Code::InvalidArgument);
-    assert!(refused.message().contains("network, node, preview, release, secret, service, silence, task"), "{refused}");
+    assert!(refused.message().contains("network, node, preview, release, routing, secret, service, silence, task"), "{refused}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
