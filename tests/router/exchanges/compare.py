@@ -68,7 +68,8 @@ def is_withheld(it, key, own):
 def is_ambiguous(it, key, own):
     has_odd_path = it.server == "auth" and re.search(r"\.\.|%|//|/\.(/|$)", it.target.partition("?")[0])
     if key == "outcome":
-        return own["outcome"] == (False, False, "400") and (has_odd_path or (it.is_absolute and it.host == "other.test"))
+        has_no_length = ("Transfer-Encoding", "identity") in it.request.fields
+        return own["outcome"] == (False, False, "400") and (has_odd_path or has_no_length or (it.is_absolute and it.host == "other.test"))
     return key in ("target", "auth field x-forwarded-uri") and (has_odd_path or "#" in it.target)
 
 
@@ -86,8 +87,9 @@ ALLOWED = {
     "and a 101 response has a Date like any other.": is_added,
     "Withheld fields: applications trust the forwarding headers and Proxy, which a client could forge. An upgrade to h2c "
     "would bypass the routes. The fields that Connection names are not meant for the next hop.": is_withheld,
-    "Ambiguous targets: two programs must not read a request differently, so a fragment is dropped, a Host that contradicts "
-    "the target is refused, and with forward authentication the path is normalized or refused.": is_ambiguous,
+    "Ambiguous requests: two programs must not read a request differently, so a fragment is dropped, a Host that contradicts "
+    "the target is refused, and with forward authentication the path is normalized or refused. A body without a "
+    "length is refused with 400, as RFC 9112 requires, and not with 501.": is_ambiguous,
     "Trailers: those of a request are forwarded, which earlier releases have promised. An HTTP/1 client gets those of a "
     "response only if it accepts them and the server has declared them, because some clients merge them into the head.": is_about_trailers,
     "Unencoded targets in HTTP/2: a quote, an angle bracket or Latin-1 is refused from clients and encoded for servers. "
