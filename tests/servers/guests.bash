@@ -66,8 +66,9 @@ CONFIG
 }
 
 start_network() {
-  need qemu-system-x86_64:qemu-system-x86 qemu-img:qemu-utils dnsmasq:dnsmasq-base busybox:busybox-static ip:iproute2 \
-    ssh:openssh-client curl:curl
+  need qemu-system-x86_64:qemu-system-x86 dnsmasq:dnsmasq-base busybox:busybox-static ip:iproute2 ssh:openssh-client curl:curl
+  # Installing the emulator removes a qemu-img of another version.
+  need qemu-img:qemu-utils
   [ -x "$binary" ] || die "$binary does not exist: build it, or set CLUSTER_BIN"
   trap clean_up EXIT
   configure_ssh
