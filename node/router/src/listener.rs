@@ -37,6 +37,7 @@ pub(crate) use self::timeouts::ActiveRequest;
 use self::timeouts::{ActivityTracker, IdleReason, TrackedStream, first_bytes};
 use crate::error_response::ErrorResponse;
 use crate::head::{has_token, header_value};
+use crate::incoming_body::ClientBody;
 use crate::pool::{Logins, STREAM_BUFFER_BYTES};
 use crate::response_body::ResponseBody;
 use crate::router::Router;
@@ -191,10 +192,12 @@ impl ClientConnection {
     fn handle_request(self: Arc<Self>, mut request: Request<Incoming>) -> impl Future<Output = Result<Response<ResponseBody>, Infallible>> {
         let is_last = request.headers().contains_key(header::CONNECTION) && has_token(request.headers(), &header::CONNECTION, "close");
         let (mut busy, scanned) = self.activity.begin(!request.body().is_end_stream(), is_last);
-        let (is_h2, is_head) = (request.version() == Version::HTTP_2, request.method() == Method::HEAD);
+        let version = request.version();
+        let (is_h2, is_head) = (version == Version::HTTP_2, request.method() == Method::HEAD);
         busy.place = is_h2.then(|| self.router.crowd.try_acquire(self.counts_as, &self.router.limits).ok()).flatten();
         let is_upgrade = scanned.as_ref().is_some_and(ScannedHead::is_upgrade);
         let checked = if is_h2 { Ok(()) } else { scanned.ok_or(ScannedHead::UNKNOWN).and_then(|scanned| scanned.apply(&mut request)) };
+        let request = request.map(|body| ClientBody::new(body, version));
         async move {
             let mut response = if let Err(reason) = checked {
                 ErrorResponse::bad_request(reason).response()

@@ -9,12 +9,12 @@ use cluster_types::Scheme;
 use cluster_types::certificate::{CHALLENGE_PATH, SELF_CHECK_TOKEN};
 use cluster_types::route::ServiceUrl;
 use http::{HeaderValue, Request, Response, StatusCode, header};
-use hyper::body::Incoming;
 use hyper::upgrade::OnUpgrade;
 
 use crate::error_response::ErrorResponse;
 use crate::forward::Forwarder;
 use crate::head::{RequestHead, has_token, header_value};
+use crate::incoming_body::ClientBody;
 use crate::listener::Peer;
 use crate::middleware::{redirect, set_cookies};
 use crate::path_guard;
@@ -44,7 +44,7 @@ pub(crate) struct RequestContext<'a> {
 }
 
 /// Handles a client's request and returns the response.
-pub(crate) async fn handle(router: &Router, peer: &Peer, mut request: Request<Incoming>) -> Response<ResponseBody> {
+pub(crate) async fn handle(router: &Router, peer: &Peer, mut request: Request<ClientBody>) -> Response<ResponseBody> {
     let client = request.extensions_mut().remove::<OnUpgrade>();
     let mut visit = match RequestContext::begin(router, peer, request) {
         Ok(visit) => visit,
@@ -84,7 +84,7 @@ pub(crate) async fn handle(router: &Router, peer: &Peer, mut request: Request<In
 impl<'a> RequestContext<'a> {
     /// Validates and routes a request. Returns a response as the error if the router answers the
     /// request itself.
-    fn begin(router: &'a Router, peer: &'a Peer, request: Request<Incoming>) -> Result<Self, Box<Response<ResponseBody>>> {
+    fn begin(router: &'a Router, peer: &'a Peer, request: Request<ClientBody>) -> Result<Self, Box<Response<ResponseBody>>> {
         let ((parts, body), table) = (request.into_parts(), router.table.load());
         let mut head = RequestHead::parse(parts, peer, &table.all.routing).map_err(ErrorResponse::response)?;
         if let Some(proof) = acme_challenge_response(&table, &head) {
@@ -138,7 +138,7 @@ impl<'a> RequestContext<'a> {
             match step.on_request(self).await {
                 Ok(None) => passed += 1,
                 Ok(Some(response)) => break response,
-                Err(refusal) => break refusal.response(),
+                Err(refusal) => break self.error_response(refusal),
             }
         };
         set_cookies(response.headers_mut(), &self.renewed_cookies);
@@ -164,10 +164,7 @@ impl<'a> RequestContext<'a> {
             desired: ReplicaPreference { sticky, lot, tried: Vec::new() },
             tries,
         };
-        let mut response = pass.forward().await.unwrap_or_else(|error| match entry.page.as_ref().zip(error.outage_status()) {
-            Some((page, status)) => page.response(status),
-            None => error.response(),
-        });
+        let mut response = pass.forward().await.unwrap_or_else(|error| self.error_response(error));
         let moved = route.sticky.as_ref().zip(tries.last.as_ref()).filter(|(_, replica)| sticky != Some(&replica.mark));
         let cookies = moved.into_iter().flat_map(|(name, replica)| {
             // One cookie with the path `/` would replace that of another service with the same host name.
@@ -180,6 +177,14 @@ impl<'a> RequestContext<'a> {
             response.headers_mut().append(header::SET_COOKIE, header_value(&format!("{cookie}; HttpOnly; SameSite=Lax{secure}")));
         }
         response
+    }
+
+    /// Returns the response for an error, or the route's maintenance page if the error is an outage.
+    fn error_response(&self, error: ErrorResponse) -> Response<ResponseBody> {
+        match self.entry.page.as_ref().zip(error.outage_status()) {
+            Some((page, status)) => page.response(status),
+            None => error.response(),
+        }
     }
 
     /// Sends a subrequest for this client to another service. That service's middleware is skipped,
@@ -201,7 +206,7 @@ impl<'a> RequestContext<'a> {
         .forward()
         .await;
         note.record_response(result.as_ref().map_or(StatusCode::BAD_GATEWAY, Response::status).as_u16());
-        result
+        result.map_err(|error| if error == ErrorResponse::NO_REPLICAS { ErrorResponse::MISSING_DEPENDENCY } else { error })
     }
 }
 

@@ -8,15 +8,13 @@ use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use http::Version;
 use http_body::{Body, Frame};
-use hyper::body::Incoming;
 use parking_lot::Mutex;
 use tokio::time::{Sleep, sleep};
 
 use crate::error_response::ErrorResponse;
 use crate::head::RequestHead;
-use crate::incoming_body;
+use crate::incoming_body::ClientBody;
 use crate::limits::Limits;
 
 /// The maximum number of bytes and of chunks that are buffered for a retry.
@@ -36,8 +34,7 @@ pub(crate) struct AttemptBody {
 }
 
 struct UploadState {
-    body: Incoming,
-    version: Version,
+    body: ClientBody,
     length: Option<u64>,
     /// All chunks read so far, or `None` once they exceed the replay limits.
     kept: Option<Vec<Bytes>>,
@@ -61,12 +58,11 @@ struct MinimumRate {
 impl Upload {
     /// Wraps a request body. gRPC streams have no minimum rate, because they may be idle
     /// indefinitely.
-    pub(crate) fn new(body: Incoming, limits: &Limits, head: &RequestHead) -> Self {
+    pub(crate) fn new(body: ClientBody, limits: &Limits, head: &RequestHead) -> Self {
         let limits = (limits.body, limits.pace);
-        let (length, pace) = (body.size_hint().exact(), (!head.is_grpc()).then_some(MinimumRate { limits, due: limits, waiting: None }));
+        let (length, pace) = (body.remaining_bytes(), (!head.is_grpc()).then_some(MinimumRate { limits, due: limits, waiting: None }));
         let source = |body| UploadState {
             body,
-            version: head.parts.version,
             length,
             kept: Some(Vec::new()),
             bytes: 0,
@@ -115,7 +111,7 @@ impl Upload {
 
 impl UploadState {
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<Option<Frame<Bytes>>, ErrorResponse>> {
-        let Poll::Ready(frame) = incoming_body::poll_incoming(&mut self.body, self.version, context) else {
+        let Poll::Ready(frame) = self.body.poll(context) else {
             return self.pace.as_mut().map_or(Poll::Pending, |pace| pace.poll(context).map(|()| Err(ErrorResponse::REQUEST_TIMEOUT)));
         };
         let Some(frame) = frame.transpose().map_err(|_| ErrorResponse::bad_request("the request body is incomplete or malformed"))? else {

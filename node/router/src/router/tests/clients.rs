@@ -125,6 +125,22 @@ async fn each_http_2_request_takes_a_permit_and_head_gets_no_body() {
 }
 
 #[tokio::test]
+async fn an_http_2_upload_is_not_reset_right_after_an_early_response() {
+    let bed = TestRouter::new().await;
+    let _listener = bed.scripted_replica("deny=127.0.0.1").await;
+    let (mut client, driver) = h2::client::handshake(bed.client("").await.0).await.unwrap();
+    tokio::spawn(driver);
+    for (url, expected) in [("http://a/", 403), ("http://unknown/", 404)] {
+        let (answer, mut upload) = client.send_request(http::Request::post(url).body(()).unwrap(), false).unwrap();
+        assert_eq!(answer.await.unwrap().status(), expected);
+        // A reset would arrive before the response to a later request.
+        client.send_request(http::Request::get(url).body(()).unwrap(), true).unwrap().0.await.unwrap();
+        assert!(upload.poll_reset(&mut std::task::Context::from_waker(std::task::Waker::noop())).is_pending());
+        upload.send_data("late".into(), true).unwrap();
+    }
+}
+
+#[tokio::test]
 async fn a_connection_resumes_correctly_after_each_idle_period() {
     let bed = TestRouter::with(Limits { head: 30 * MOMENT, ..Limits::default() }).await;
     let (listener, rest) = (bed.scripted_replica("").await, || sleep(9 * MOMENT));

@@ -44,3 +44,14 @@ async fn a_page_that_is_off_replaces_only_the_routers_own_errors() {
     let answer = bed.get("a", "x-status-1: 503\n").await;
     assert_eq!((status(&answer), answer.contains("sorry")), (503, false));
 }
+
+#[tokio::test]
+async fn a_page_stands_in_while_the_authentication_service_is_down() {
+    let bed = TestRouter::with(Limits { hold: MOMENT, ..Limits::default() }).await;
+    let _listener = bed.scripted_replica("forward-auth=http://login/").await;
+    bed.serve("login", &["http://login,internal"], &[]);
+    assert!(bed.get("a", "").await.contains("depends on a middleware or service"));
+    bed.set(pages(false, &[]));
+    let answer = bed.get("a", "").await;
+    assert_eq!((status(&answer), answer.ends_with("sorry")), (503, true));
+}
