@@ -115,13 +115,22 @@ impl Provider<'_> {
         let tokens = self.exchange(&fields).await?;
         let keys = fetch(http.get(&metadata.jwks_uri)).await?;
         let verified = verify(&tokens.id_token, (&keys, &settings.client_secret), (&metadata.issuer, &settings.client_id), verifier);
-        let mut claims = vec![verified.map_err(|reason| denied(format!("the provider's ID token is not valid: {reason}")))?];
-        // Some providers put the address and the groups only here.
-        if let Some(endpoint) = &metadata.userinfo_endpoint {
-            let more: Value = fetch(http.get(endpoint).bearer_auth(&tokens.access_token)).await?;
-            claims.extend((more["sub"] == claims[0]["sub"]).then_some(more));
+        let claims = verified.map_err(|reason| denied(format!("the provider's ID token is not valid: {reason}")))?;
+        self.identify(claims, &tokens.access_token).await
+    }
+
+    /// Adds the claims of the userinfo endpoint, because some providers put the address and the groups only there.
+    /// That endpoint may be unreachable or refuse the token, which matters only if the ID token gives no role.
+    async fn identify(&self, claims: Value, access_token: &str) -> Result<(String, AccessLevel), Failure> {
+        let identify =
+            |all: &[Value]| grant::identify(&self.settings.grants, all, self.settings.groups_claim.as_deref().unwrap_or("groups"));
+        let Some(endpoint) = &self.metadata.userinfo_endpoint else { return identify(&[claims]) };
+        match receive(self.http.get(endpoint).bearer_auth(access_token)).await.and_then(|response| response.parse::<Value>(&[access_token]))
+        {
+            Ok(more) if more["sub"] == claims["sub"] => identify(&[claims, more]),
+            Ok(_) => identify(&[claims]),
+            Err(failure) => identify(&[claims]).map_err(|refusal| denied(format!("{}; {}", refusal.what, failure.what))),
         }
-        grant::identify(&settings.grants, &claims, settings.groups_claim.as_deref().unwrap_or("groups"))
     }
 
     /// Requests the tokens. A client is registered for sending its secret either in a header or in the body, and
@@ -232,6 +241,30 @@ mod tests {
         assert_eq!(scope("group:ops=read", &["email", "openid", "teams"]), "openid email teams");
     }
 
+    async fn provider<'a>(settings: &'a OidcSettings, url: &str) -> Provider<'a> {
+        let metadata =
+            json!({ "issuer": url, "authorization_endpoint": url, "token_endpoint": url, "jwks_uri": url, "userinfo_endpoint": url });
+        let tls = cluster_trust::client_config(None).await.unwrap();
+        let http = reqwest::Client::builder().no_proxy().tls_backend_preconfigured(tls).build().unwrap();
+        Provider { settings, http, metadata: serde_json::from_value(metadata).unwrap() }
+    }
+
+    #[tokio::test]
+    async fn a_failing_userinfo_endpoint_matters_only_without_a_role() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}/userinfo", listener.local_addr().unwrap());
+        tokio::spawn(async move { while listener.accept().await.is_ok() {} });
+        let settings = OidcSettings { grants: vec!["group:ops=deploy".parse().unwrap()], ..OidcSettings::default() };
+        let provider = provider(&settings, &url).await;
+        let identify = async |group: &str| provider.identify(json!({ "sub": "ann", "groups": [group] }), "token").await;
+        assert_eq!(identify("ops").await.unwrap().1, AccessLevel::Deploy);
+        let what = identify("/ops").await.unwrap_err().what.clone();
+        assert!(
+            what.starts_with(r#"ann has no role in this cluster, and the claim `groups` is ["/ops"]; "#) && what.contains(&url),
+            "{what}"
+        );
+    }
+
     #[tokio::test]
     async fn a_secret_that_is_refused_in_the_header_is_sent_in_the_body() {
         use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -248,11 +281,8 @@ mod tests {
         let server =
             async { [respond(400, r#"{"error":"invalid_client"}"#).await, respond(200, r#"{"id_token":"a","access_token":"b"}"#).await] };
         let url = format!("http://{}", listener.local_addr().unwrap());
-        let metadata = json!({ "issuer": url, "authorization_endpoint": url, "token_endpoint": url, "jwks_uri": url });
         let settings = OidcSettings { client_secret: "key".to_owned(), ..OidcSettings::default() };
-        let tls = cluster_trust::client_config(None).await.unwrap();
-        let http = reqwest::Client::builder().no_proxy().tls_backend_preconfigured(tls).build().unwrap();
-        let provider = Provider { settings: &settings, http, metadata: serde_json::from_value(metadata).unwrap() };
+        let provider = provider(&settings, &url).await;
         let (tokens, requests) = tokio::join!(provider.exchange(&[("code", "7")]), server);
         assert_eq!((tokens.unwrap().id_token.as_str(), requests), ("a", [[true, false], [false, true]]));
     }

@@ -43,14 +43,18 @@ async fn deliver(
     let sent = request(client, channel, url.clone(), notification, now).send().await;
     let response = sent.map_err(|error| (connection_error(channel, &error.without_url()).into(), None))?;
     let (status, retry_after) = (response.status(), retry_after(&response, now));
-    if status.is_success() {
+    if status.is_success() && channel.kind != ChannelKind::Slack {
         return Ok(());
     }
     let body = tokio::time::timeout(BODY_TIMEOUT, start_of_body(response)).await.unwrap_or_default();
+    let json = serde_json::from_str::<Value>(&body).unwrap_or_default();
+    // Slack's Web API reports failures with the status 200.
+    if status.is_success() && json["ok"] != false {
+        return Ok(());
+    }
     let details = reason::of_response(&body, url).map(|text| format!(": {text}")).unwrap_or_default();
-    let json = serde_json::from_str::<Value>(&body).ok().filter(|_| channel.kind == ChannelKind::Telegram);
     let error = DeliveryError { reason: format!("{} responded with {status}{details}", channel.host), retry_after, is_partial: false };
-    Err((error, json.and_then(|json| json["parameters"]["migrate_to_chat_id"].as_i64())))
+    Err((error, json["parameters"]["migrate_to_chat_id"].as_i64().filter(|_| channel.kind == ChannelKind::Telegram)))
 }
 
 async fn start_of_body(mut response: Response) -> String {

@@ -91,7 +91,11 @@ pub async fn send_to(channel: &Channel, notification: &Notification, now: Timest
 /// Describes a failed connection by its innermost cause.
 fn connection_error(channel: &Channel, error: &(dyn Error + 'static)) -> String {
     let cause = cluster_trust::root_cause(error);
-    let hint = if cluster_trust::is_untrusted(&cause) { "; if it has a private CA, add the channel with --ca-file" } else { "" };
+    let hint = match channel.kind {
+        _ if cluster_trust::is_untrusted(&cause) => "; if it has a private CA, add the channel with --ca-file",
+        ChannelKind::Mail if cluster_trust::lacks_tls(&cause) => "; if this port uses STARTTLS, write smtp:// instead of smtps://",
+        _ => "",
+    };
     format!("{} cannot be reached: {}{hint}", channel.host, text::shorten(&cause, 200))
 }
 

@@ -115,9 +115,10 @@ pub(crate) async fn send(
     let to = if deferred.is_empty() { settings.to.clone() } else { deferred.clone() };
     let content = settings.message(notification, channel.includes_output)?.formatted();
     let rejected = |what: &str, text: &str| format!("{} rejected {what}: {}", channel.host, reason::without(text, url.password()));
-    let failed = |error: &(dyn std::error::Error + 'static)| match error.downcast_ref::<smtp::Error>().and_then(smtp::Error::status) {
-        Some(_) => rejected("the message", &error.to_string()),
-        None => connection_error(channel, error),
+    let failed = |error: &(dyn std::error::Error + 'static)| match error.downcast_ref::<smtp::Error>() {
+        Some(error) if error.status().is_some() => rejected("the message", &error.to_string()),
+        Some(error) if error.is_client() => format!("{} cannot be used: {}", channel.host, cluster_trust::root_cause(error)),
+        _ => connection_error(channel, error),
     };
     let (host, hello) = (url.host_str().unwrap_or_default(), ClientId::Domain(settings.from.email.domain().to_owned()));
     let server = Server { host: host.trim_matches(['[', ']']), port: settings.port, tls: settings.tls, ca: channel.ca.as_deref() };

@@ -96,11 +96,23 @@ fn the_reason_of_a_server_is_shown_without_the_secrets_of_the_url() {
         (r#"{"error":"no \u0054OKEN"}"#, Some("no ***")),
         ("no_service\n", Some("no_service")),
         ("api:\x1b bot12:TOKEN?key=QUERYKEY for p@ss", Some("api:  ***:***?key=*** for ***")),
-        ("<html>TOKEN", None),
+        ("<html>TOKEN", Some("***")),
+        ("Basic bWU6cEBzcw==", Some("Basic ***==")),
         ("", None),
     ] {
         assert_eq!(reason::of_response(body, &url).as_deref(), expected);
     }
+}
+
+/// Answers one request, and returns its body.
+async fn respond(listener: &tokio::net::TcpListener, status: u16, body: &str) -> Value {
+    let (mut stream, mut request) = (listener.accept().await.unwrap().0, Vec::new());
+    while !request.ends_with(b"}") {
+        assert!(stream.read_buf(&mut request).await.unwrap() > 0);
+    }
+    let response = format!("HTTP/1.1 {status} X\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+    stream.write_all(response.as_bytes()).await.unwrap();
+    serde_json::from_str(str::from_utf8(&request).unwrap().lines().last().unwrap()).unwrap()
 }
 
 #[tokio::test]
@@ -108,18 +120,21 @@ async fn a_telegram_group_that_has_become_a_supergroup_gets_the_message() {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let channel =
         parse_channel(&format!("telegram+http://{}/bot1:a/sendMessage?chat_id=-1", listener.local_addr().unwrap()), false).unwrap();
-    let respond = async |status: u16, body: &str| {
-        let (mut stream, mut request) = (listener.accept().await.unwrap().0, Vec::new());
-        while !request.ends_with(b"}") {
-            assert!(stream.read_buf(&mut request).await.unwrap() > 0);
-        }
-        let response = format!("HTTP/1.1 {status} X\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{body}", body.len());
-        stream.write_all(response.as_bytes()).await.unwrap();
-        serde_json::from_str::<Value>(str::from_utf8(&request).unwrap().lines().last().unwrap()).unwrap()["chat_id"].clone()
-    };
+    let respond = async |status: u16, body: &str| respond(&listener, status, body).await["chat_id"].clone();
     let server = async { [respond(400, r#"{"parameters":{"migrate_to_chat_id":-1002}}"#).await, respond(200, "{}").await] };
     let notification = notification();
     assert_eq!(tokio::join!(send(&channel, &notification, Timestamp(0)), server), (Ok(()), ["-1".into(), "-1002".into()]));
+}
+
+#[tokio::test]
+async fn a_refusal_of_slack_with_the_status_200_is_a_failure() {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let channel = parse_channel(&format!("slack+http://{}/hook", listener.local_addr().unwrap()), false).unwrap();
+    for (body, expected) in [("ok", None), (r#"{"ok":false,"error":"invalid_auth"}"#, Some("200 OK: invalid_auth"))] {
+        let notification = notification();
+        let (sent, _) = tokio::join!(send(&channel, &notification, Timestamp(0)), respond(&listener, 200, body));
+        assert_eq!(sent.as_ref().err().and_then(|error| error.reason.split("with ").nth(1)), expected);
+    }
 }
 
 #[test]

@@ -1,4 +1,7 @@
 //! Verifies the certificates of servers outside the cluster: registries, S3 servers and ACME servers.
+//! It also explains why such a server cannot be used.
+
+pub mod reason;
 
 use std::sync::Arc;
 
@@ -61,6 +64,12 @@ pub async fn client_config(ca_file: Option<&str>) -> Result<ClientConfig, String
 #[must_use]
 pub fn is_untrusted(reason: &str) -> bool {
     ["UnknownIssuer", "CaUsedAsEndEntity", "BadSignature"].iter().any(|words| reason.contains(words))
+}
+
+/// Returns whether the text of a connection error says that the server has answered a TLS handshake in plain text.
+#[must_use]
+pub fn lacks_tls(reason: &str) -> bool {
+    reason.contains("InvalidContentType")
 }
 
 /// Returns the innermost cause of an error, such as the reason for which a certificate was rejected.

@@ -9,6 +9,8 @@ use serde_json::Value;
 
 use crate::dashboard::error::denied;
 
+/// How much of the groups a refusal shows.
+const MAX_GROUPS_CHARACTERS: usize = 300;
 const GOOGLE_ISSUER: &str = "accounts.google.com";
 const GMAIL_DOMAINS: [&str; 2] = ["gmail.com", "googlemail.com"];
 
@@ -91,7 +93,13 @@ pub(super) fn identify(grants: &[Grant], claims: &[Value], groups_claim: &str) -
     let refusal = || {
         let is_unverified = email.is_none() && !grants.iter().all(Grant::is_for_group);
         let cause = if is_unverified { ", and the provider has sent no verified address" } else { "" };
-        denied(format!("{name} has no role in this cluster{cause}")).fix("ask an operator to allow your group or your verified address")
+        let groups = match claims.iter().find_map(|claims| claims.get(groups_claim)) {
+            _ if !grants.iter().any(Grant::is_for_group) => String::new(),
+            Some(groups) => format!(", and the claim `{groups_claim}` is {:.MAX_GROUPS_CHARACTERS$}", groups.to_string()),
+            None => format!(", and the claim `{groups_claim}` is missing"),
+        };
+        denied(format!("{name} has no role in this cluster{cause}{groups}"))
+            .fix("ask an operator to allow your group or your verified address")
     };
     Ok((name.to_owned(), role.ok_or_else(refusal)?))
 }
@@ -147,7 +155,8 @@ mod tests {
         for claims in [json!({}), json!({ "xms_edov": false }), json!({ "xms_edov": true, "email_verified": false })] {
             assert_eq!(
                 identify(claims).unwrap_err(),
-                "ann@a.test has no role in this cluster, and the provider has sent no verified address"
+                "ann@a.test has no role in this cluster, and the provider has sent no verified address, \
+                 and the claim `https://a.test/teams` is missing"
             );
         }
     }

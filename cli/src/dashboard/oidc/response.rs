@@ -3,7 +3,8 @@
 use std::fmt::Display;
 
 use cluster_client::Failure;
-use reqwest::{RequestBuilder, StatusCode};
+use cluster_trust::reason::{in_body, without_secrets};
+use reqwest::{RequestBuilder, StatusCode, Url};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -12,6 +13,7 @@ const MAX_REASON_CHARACTERS: usize = 300;
 
 /// A complete response.
 pub(super) struct Response {
+    url: Url,
     status: StatusCode,
     body: Vec<u8>,
 }
@@ -24,14 +26,14 @@ impl Response {
 
     /// Parses a successful response. The error for any other has the provider's reason, without `secrets`.
     pub(super) fn parse<T: DeserializeOwned>(&self, secrets: &[&str]) -> Result<T, Failure> {
-        if self.status.is_success() {
-            return serde_json::from_slice(&self.body).map_err(unusable);
-        }
-        let json = self.json();
-        let reason =
-            ["error", "error_description"].iter().filter_map(|key| json[key].as_str()).fold(String::new(), |all, it| all + ": " + it);
-        let reason = secrets.iter().filter(|secret| !secret.is_empty()).fold(reason, |reason, secret| reason.replace(secret, "***"));
-        Err(unusable(format!("it responded with {}{:.MAX_REASON_CHARACTERS$}", self.status, reason.replace(char::is_control, " "))))
+        let reason = match serde_json::from_slice(&self.body) {
+            _ if !self.status.is_success() || self.json().get("error").is_some() => in_body(&String::from_utf8_lossy(&self.body)),
+            Ok(parsed) => return Ok(parsed),
+            Err(error) => Some(format!("this is not the expected JSON: {error}")),
+        };
+        let reason = reason.map(|reason| format!(": {}", without_secrets(&reason, secrets.iter().copied()))).unwrap_or_default();
+        let Self { url, status, .. } = self;
+        Err(unusable(format!("{url} responded with {status}{:.MAX_REASON_CHARACTERS$}", reason.replace(char::is_control, " "))))
     }
 
     fn json(&self) -> Value {
@@ -40,7 +42,10 @@ impl Response {
 }
 
 pub(super) async fn receive(request: RequestBuilder) -> Result<Response, Failure> {
-    let failed = |error: reqwest::Error| unusable(cluster_trust::root_cause(&error));
+    let failed = |error: reqwest::Error| {
+        let place = error.url().map(|url| format!("{url}: ")).unwrap_or_default();
+        unusable(place + &cluster_trust::root_cause(&error))
+    };
     let (mut response, mut body) = (request.send().await.map_err(failed)?, Vec::new());
     while let Some(chunk) = response.chunk().await.map_err(failed)? {
         body.extend(chunk);
@@ -48,7 +53,7 @@ pub(super) async fn receive(request: RequestBuilder) -> Result<Response, Failure
             return Err(unusable("its response is larger than 1 MiB"));
         }
     }
-    Ok(Response { status: response.status(), body })
+    Ok(Response { url: response.url().clone(), status: response.status(), body })
 }
 
 pub(super) async fn fetch<T: DeserializeOwned>(request: RequestBuilder) -> Result<T, Failure> {
@@ -67,9 +72,12 @@ mod tests {
     #[test]
     fn the_reason_of_the_provider_is_shown_without_the_secret() {
         let body = br#"{"error":"invalid_client","error_description":"hunter2 has expired.\r\nTrace: 1"}"#.to_vec();
-        let response = Response { status: StatusCode::BAD_REQUEST, body };
+        let mut response = Response { url: "https://a.test/token".parse().unwrap(), status: StatusCode::OK, body };
         assert!(response.refuses_client());
-        let what = response.parse::<Value>(&["hunter2"]).unwrap_err().what.clone();
-        assert!(what.ends_with("400 Bad Request: invalid_client: *** has expired.  Trace: 1"), "{what}");
+        for status in [StatusCode::BAD_REQUEST, StatusCode::OK] {
+            response.status = status;
+            let what = response.parse::<Value>(&["hunter2"]).unwrap_err().what.clone();
+            assert!(what.ends_with(&format!("/token responded with {status}: invalid_client: *** has expired.  Trace: 1")), "{what}");
+        }
     }
 }
