@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use cluster_state::View;
 use cluster_types::compose::upload::{is_upload_volume, request_overwrite};
+use cluster_types::privileges::DASHBOARD_STACK;
 use cluster_types::release::{Origin, Release, ReleaseState};
 use cluster_types::volume::is_node_local;
 use cluster_types::{Author, FileKind, MountKind, NamedKind, ServiceSpec, Timestamp};
@@ -37,6 +38,10 @@ pub struct Rollback {
 /// The release does not exist, or a volume or a secret that it needs is gone.
 pub fn plan(view: &View, stack: &str, request: &Rollback, author: &Author, seed: u128) -> Result<PlannedRelease, Refusal> {
     let (_, last) = releases::latest(view, stack).ok_or_else(|| Refusal::missing(format!("stack {stack} has no releases"), stack))?;
+    if stack == DASHBOARD_STACK {
+        let what = "the dashboard cannot be rolled back, because its earlier settings hold credentials that were revoked";
+        return Err(Refusal::new(what.to_owned(), "run `cluster dashboard publish` with the earlier flags".to_owned()));
+    }
     if request.to.is_none() && last.is_rolled_back() {
         let note = format!("the last deploy of {stack} has already been rolled back; to go back further, choose a release with --to");
         return Ok(PlannedRelease { notes: vec![note], ..PlannedRelease::default() });

@@ -194,6 +194,17 @@ fn a_promotion_takes_the_images_of_a_good_release_but_upgrades_no_database() {
 }
 
 #[test]
+fn the_dashboard_is_not_rolled_back() {
+    let mut bed = cluster();
+    for image in ["dashboard:1", "dashboard:2"] {
+        begin_deploy(&mut bed, &stack_of_images(privileges::DASHBOARD_STACK, &[("web", image)]));
+        finish(&mut bed);
+    }
+    let planned = rollback::plan(&bed.view(), privileges::DASHBOARD_STACK, &Rollback::default(), &Author::default(), seed(&bed));
+    assert!(planned.err().is_some_and(|refusal| refusal.what.contains("revoked")));
+}
+
+#[test]
 fn variables_have_limits_and_no_refusal_repeats_a_value() {
     let bed = cluster();
     let plan = |name: &str, value: String| {
