@@ -73,9 +73,11 @@ impl ResponseDecoder {
             let is_upgrade = response.status() == StatusCode::SWITCHING_PROTOCOLS;
             if is_upgrade || !response.status().is_informational() {
                 let has_option = |option| has_token(response.headers(), &header::CONNECTION, option);
-                self.keeps_alive = !is_upgrade && !has_option("close") && (is_http_11 || has_option("keep-alive"));
+                // Some HTTP/1.0 servers send chunks, but such a connection must not be reused (RFC 9112, 6.1).
+                let is_persistent = is_http_11 || has_option("keep-alive") && !response.headers().contains_key(header::TRANSFER_ENCODING);
+                self.keeps_alive = is_persistent && !is_upgrade && !has_option("close");
                 let has_body = !self.is_for_head_request && !matches!(response.status().as_u16(), 101 | 204 | 304);
-                self.expected = if has_body { framing(response.headers(), is_http_11)? } else { Expected::Data(0) };
+                self.expected = if has_body { framing(response.headers())? } else { Expected::Data(0) };
                 return Ok(Some(response));
             }
         }
@@ -209,12 +211,12 @@ fn unfold(value: &[u8]) -> Vec<u8> {
 }
 
 /// Determines how the end of a body is marked (RFC 9112, 6.3).
-fn framing(headers: &HeaderMap, is_http_11: bool) -> io::Result<Expected> {
+fn framing(headers: &HeaderMap) -> io::Result<Expected> {
     let codings = || header_tokens(headers, &header::TRANSFER_ENCODING);
     // The client is not told about a transfer coding, so it could not undo one that the router leaves in place.
     let is_known = |coding: &str| coding.eq_ignore_ascii_case("chunked") || coding.eq_ignore_ascii_case("identity");
     match codings().next_back() {
-        Some(_) if !is_http_11 || !codings().all(is_known) => Err(invalid("Transfer-Encoding")),
+        Some(_) if !codings().all(is_known) => Err(invalid("Transfer-Encoding")),
         Some(coding) if coding.eq_ignore_ascii_case("chunked") => Ok(Expected::ChunkSize),
         Some(_) => Ok(Expected::DataUntilClose),
         None => Ok(content_length(headers)?.map_or(Expected::DataUntilClose, Expected::Data)),

@@ -97,7 +97,8 @@ async fn responses_are_accepted_and_rejected_as_by_hyper() {
     let mut accepted = 0;
     for (start, headers, body) in iproduct!(STARTS, HEADERS, BODIES) {
         let bytes = message(start, headers, body);
-        let expected = decode_with_hyper(bytes.clone()).await;
+        // hyper refuses a transfer coding in HTTP/1.0, which the router reads as in HTTP/1.1.
+        let expected = decode_with_hyper(message(&start.replace("HTTP/1.0", "HTTP/1.1"), headers, body)).await;
         accepted += usize::from(expected.is_some());
         for step in [1, 2, 7, 4_096] {
             assert_eq!(decode(&bytes, step).map(|(decoded, _)| decoded), expected, "{start}|{headers}|{body} in steps of {step}");
@@ -121,6 +122,7 @@ fn only_a_persistent_connection_with_a_delimited_body_is_reused() {
         ("HTTP/1.1 204 X", "Connection: keep-alive|Connection: a, Close|", false),
         ("HTTP/1.0 204 X", "", false),
         ("HTTP/1.0 204 X", "Connection: Keep-Alive|", true),
+        ("HTTP/1.0 204 X", "Connection: Keep-Alive|Transfer-Encoding: chunked|", false),
         ("HTTP/1.1 101 X", "", false),
     ] {
         assert_eq!(decode(&message(start, headers, ""), 5).unwrap().1, expected, "{start}|{headers}");
