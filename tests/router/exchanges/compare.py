@@ -14,7 +14,7 @@ def message_facts(side, message, has_case):
         facts |= {f"{side} body": hashlib.sha1(message.body).hexdigest()[:8]}
         facts |= {f"{side} trailers": [(name.lower(), value) for name, value in message.trailers]}
     for name, value in message.fields:
-        key = re.sub(r"-many-\d+", "-many", name.lower())
+        key = re.sub(r"-many-\d+", "-many", name.lower().strip())
         if key not in CONNECTION_FIELDS:
             # Only the server's own date is known in advance.
             facts.setdefault(f"{side} field {key}", []).append("now" if key == "date" and "2015" not in value else value)
@@ -29,6 +29,9 @@ def facts_of(attempt):
     if it.request.cut:
         # The client is gone, and the start of its request may or may not have been forwarded.
         return {"outcome": "cut", "request is complete": any(request.is_complete for request in attempt.requests)} | attempt.notes
+    if it.response.cut == "body" and it.client == "h2" and attempt.requests:
+        # The reset of a stream may overtake the head of its response.
+        return {"outcome": "reset", "response is complete": is_forwarded and response.is_complete} | attempt.notes
     if attempt.requests:
         request = attempt.requests[-1]
         facts |= {"method": request.start[0], "target": request.start[1], "is repeated": it.method == "POST" and len(attempt.requests) > 1}
@@ -67,18 +70,26 @@ def is_withheld(it, key, own):
 
 def is_ambiguous(it, key, own):
     has_odd_path = it.server == "auth" and re.search(r"\.\.|%|//|/\.(/|$)", it.target.partition("?")[0])
+    has_two_hosts = it.is_absolute and it.host == "other.test"
     if key == "outcome":
         has_no_length = ("Transfer-Encoding", "identity") in it.request.fields
-        return own["outcome"] == (False, False, "400") and (has_odd_path or has_no_length or (it.is_absolute and it.host == "other.test"))
+        may_climb = re.match(r"/%5C/(\.\.|%2e%2e)", it.target)
+        return own["outcome"] == (False, False, "400") and (has_odd_path or has_no_length or has_two_hosts or may_climb)
+    if key == "server learns of the cut":
+        return has_two_hosts and key not in own
     return key in ("target", "auth field x-forwarded-uri") and (has_odd_path or "#" in it.target)
 
 
 def is_about_trailers(it, key, own):
     is_declared = ("Trailer", "X-Checksum") in it.response.fields and ("Te", "trailers") in it.request.fields
+    if key == "response field trailer":
+        return key not in own and (it.version == "HTTP/1.0" or it.method == "HEAD")
     return (key == "request trailers" and own.get(key)) or (key == "response trailers" and it.client != "h2" and not is_declared)
 
 
-def has_unencoded_http2_target(it, key, own):
+def is_limit_of_library(it, key, own):
+    if key == "outcome" and it.upgrade and it.version == "HTTP/1.0":
+        return own["outcome"] == (True, True, "200")
     return key in ("outcome", "target") and "h2" in (it.client, it.server) and re.search('["<>`\x80-\xff]', it.target)
 
 
@@ -87,13 +98,13 @@ ALLOWED = {
     "and a 101 response has a Date like any other.": is_added,
     "Withheld fields: applications trust the forwarding headers and Proxy, which a client could forge. An upgrade to h2c "
     "would bypass the routes. The fields that Connection names are not meant for the next hop.": is_withheld,
-    "Ambiguous requests: two programs must not read a request differently, so a fragment is dropped, a Host that contradicts "
-    "the target is refused, and with forward authentication the path is normalized or refused. A body without a "
-    "length is refused with 400, as RFC 9112 requires, and not with 501.": is_ambiguous,
+    "Ambiguous requests: two programs must not read a request differently. A fragment is dropped. A Host that contradicts the "
+    "target is refused, and so is a path that may climb above the root. With forward authentication, the path is normalized "
+    "or refused. A body without a length is refused with 400, as RFC 9112 requires, and not with 501.": is_ambiguous,
     "Trailers: those of a request are forwarded, which earlier releases have promised. An HTTP/1 client gets those of a "
     "response only if it accepts them and the server has declared them, because some clients merge them into the head.": is_about_trailers,
-    "Unencoded targets in HTTP/2: a quote, an angle bracket or Latin-1 is refused from clients and encoded for servers. "
-    "This has no security reason; the HTTP/2 library cannot represent such a target.": has_unencoded_http2_target,
+    "Limits of the HTTP library, which have no security reason: in HTTP/2, a quote, an angle bracket or Latin-1 in a target is "
+    "refused from clients and encoded for servers. An upgrade in HTTP/1.0 is ignored, as RFC 9110 requires.": is_limit_of_library,
 }
 
 
