@@ -14,6 +14,7 @@ use std::io;
 use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -131,7 +132,7 @@ async fn handshake(router: &Router, mut stream: TcpStream, address: &mut IpAddr,
         let stream = Box::pin(tls::accept(router, stream)).await?.ok_or(io::ErrorKind::ConnectionAborted)?;
         (stream.get_ref().1.alpn_protocol() == Some(b"h2"), Bytes::new(), Box::new(stream))
     };
-    Ok((TrackedStream { stream, unread, activity: ActivityTracker::new(is_h2), place }, is_h2))
+    Ok((TrackedStream { stream, unread, replayed: Bytes::new(), activity: ActivityTracker::new(is_h2), place }, is_h2))
 }
 
 impl ClientConnection {
@@ -144,25 +145,33 @@ impl ClientConnection {
         }
     }
 
-    /// Serves requests until the connection is idle, and then returns its stream. Returns `None` if
+    /// Serves requests until the connection is idle or has its first long head, and then returns its stream. Returns `None` if
     /// the connection was closed.
     async fn serve_until_idle(self: &Arc<Self>, stream: TrackedStream) -> Option<TrackedStream> {
         let mut builder = http1::Builder::new();
         builder.max_header_size(MAX_HEADER_BYTES).max_buf_size(STREAM_BUFFER_BYTES as usize).header_read_timeout(None);
         // Copying a response behind its headers is cheaper than a vectored write.
         builder.writev(false);
-        builder.max_headers(MAX_HEADER_FIELDS).title_case_headers(true);
+        builder.title_case_headers(true);
+        if self.activity.allows_long_heads() {
+            builder.max_headers(MAX_HEADER_FIELDS);
+        }
         let service = service_fn(|request| Arc::clone(self).handle_request(request));
         let mut connection = builder.serve_connection(TokioIo::new(stream), service).with_upgrades();
+        let serving = std::future::poll_fn(|context| match Pin::new(&mut connection).poll(context) {
+            Poll::Pending if self.activity.begins_long_head() => Poll::Ready(None),
+            polled => polled.map(Some),
+        });
         let ended = tokio::select! {
             biased;
-            ended = &mut connection => Some(ended),
+            ended = serving => ended,
             lull = self.activity.wait_for_inactivity(&self.router.limits) => if lull == IdleReason::TimedOut { return None } else { None },
         };
         let (mut stream, unread) = connection.into_parts().map(|parts| (parts.io.into_inner(), parts.read_buf))?;
         match ended {
             // Between requests, hyper can have read only empty lines.
-            None => return Some(stream),
+            None if self.activity.is_idle() => return Some(stream),
+            None => return Some(TrackedStream { replayed: unread, ..stream }),
             Some(Ok(()))
                 if unread.is_empty() && stream.unread.is_empty() && self.activity.is_idle() && !self.router.retired.is_cancelled() => {}
             Some(_) => drop(timeout(LINGER_TIMEOUT, stream.linger()).await),

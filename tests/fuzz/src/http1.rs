@@ -168,7 +168,7 @@ impl Read for Wire {
         if piece.len() > buffer.remaining() {
             self.pieces.push_front(piece.split_off(buffer.remaining()));
         }
-        self.scanner.iter().for_each(|scanner| scanner.lock().expect("no panic").scan(&mut piece));
+        self.scanner.iter().for_each(|scanner| assert_eq!(scanner.lock().expect("no panic").scan(&mut piece), 0));
         buffer.put_slice(&piece);
         Poll::Ready(Ok(()))
     }

@@ -16,6 +16,8 @@ use http_body::Body;
 
 /// hyper refuses a longer line too.
 const MAX_LINE_BYTES: usize = 64 << 10;
+/// The number of fields at which a head is long. By default, hyper has room for 100.
+const LONG_HEAD_FIELDS: usize = 90;
 
 /// The state of one connection.
 #[derive(Default)]
@@ -28,6 +30,20 @@ pub struct RequestScanner {
     complete: VecDeque<ScannedHead>,
     /// The number of unanswered upgrade requests. What follows one may belong to another protocol.
     upgrades: usize,
+    pub(super) long_heads: LongHeads,
+}
+
+/// What the scanner does within a long head. Room for one makes hyper allocate 64 KB for every
+/// request, so a connection gets that room only when it needs it.
+#[derive(Default, Clone, Copy, PartialEq, Eq)]
+pub(super) enum LongHeads {
+    #[default]
+    Read,
+    Pause,
+    /// The scanner reads nothing until hyper has more room.
+    Paused,
+    /// The same, and hyper has asked for the rest of the head.
+    Requested,
 }
 
 #[derive(Default, Clone, Copy, PartialEq, Eq)]
@@ -50,6 +66,7 @@ pub struct ScannedHead {
     /// The request line, if it was changed.
     original: Option<Box<[u8]>>,
     is_changed: bool,
+    fields: usize,
     length: Option<u64>,
     is_chunked: bool,
     is_upgrade: bool,
@@ -61,10 +78,11 @@ pub(crate) struct RawQuery(pub(crate) Box<[u8]>);
 
 impl RequestScanner {
     /// Reads the next bytes from the client, and replaces those of a request line that hyper would refuse.
-    pub fn scan(&mut self, mut bytes: &mut [u8]) {
-        while !bytes.is_empty() {
+    /// Returns how many bytes at the end it has left unread, because it has paused within a long head.
+    pub fn scan(&mut self, mut bytes: &mut [u8]) -> usize {
+        while !bytes.is_empty() && self.long_heads != LongHeads::Paused {
             let count = match &mut self.expected {
-                Expected::Nothing => return,
+                Expected::Nothing => return 0,
                 Expected::Data(left) | Expected::ChunkData(left) => {
                     let count = usize::try_from(*left).unwrap_or(usize::MAX).min(bytes.len());
                     *left -= count as u64;
@@ -83,6 +101,7 @@ impl RequestScanner {
                 _ => {}
             }
         }
+        bytes.len()
     }
 
     /// Reads a line or a part of one.
@@ -137,6 +156,10 @@ impl RequestScanner {
             }
             Expected::Field => {
                 self.current.read_field(line);
+                self.current.fields += 1;
+                if self.current.fields == LONG_HEAD_FIELDS && self.long_heads == LongHeads::Pause {
+                    self.long_heads = LongHeads::Paused;
+                }
                 Expected::Field
             }
             _ if !line.ends_with(b"\r\n") => Expected::Nothing,

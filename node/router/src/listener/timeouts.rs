@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 use tokio::sync::Notify;
 
-use super::scanner::{RequestScanner, ScannedHead};
+use super::scanner::{LongHeads, RequestScanner, ScannedHead};
 use super::{ClientStream, ConnectionPermit};
 use crate::limits::Limits;
 
@@ -77,6 +77,8 @@ pub(super) struct TrackedStream {
     pub(super) stream: Box<dyn ClientStream>,
     /// Bytes that were already read from the stream and must be returned first.
     pub(super) unread: Bytes,
+    /// The start of a long head, which hyper gets again. It precedes `unread`, and has been scanned.
+    pub(super) replayed: Bytes,
     pub(super) activity: Arc<ActivityTracker>,
     pub(super) place: ConnectionPermit,
 }
@@ -84,7 +86,34 @@ pub(super) struct TrackedStream {
 impl ActivityTracker {
     /// Creates a tracker. For HTTP/1, the header timeout starts immediately.
     pub(super) fn new(is_h2: bool) -> Arc<Self> {
-        Arc::new(Self { state: Mutex::new(State { is_text: !is_h2, awaits_head: !is_h2, ..State::default() }), ..Self::default() })
+        let mut state = State { is_text: !is_h2, awaits_head: !is_h2, ..State::default() };
+        state.scanner.long_heads = LongHeads::Pause;
+        Arc::new(Self { state: Mutex::new(state), ..Self::default() })
+    }
+
+    /// Returns whether hyper must be restarted with room for a long head. That is so once, when it
+    /// waits for the rest of such a head and has sent all earlier responses.
+    pub(super) fn begins_long_head(&self) -> bool {
+        let mut state = self.state.lock();
+        let is_due = state.scanner.long_heads == LongHeads::Requested && state.open == 0 && !state.is_clogged;
+        if is_due {
+            state.scanner.long_heads = LongHeads::Read;
+        }
+        is_due
+    }
+
+    pub(super) fn allows_long_heads(&self) -> bool {
+        self.state.lock().scanner.long_heads == LongHeads::Read
+    }
+
+    /// Holds back a read while the scanner is paused. No waker is needed, because hyper is restarted.
+    fn poll_unpaused(&self) -> Poll<()> {
+        let mut state = self.state.lock();
+        if state.is_text && matches!(state.scanner.long_heads, LongHeads::Paused | LongHeads::Requested) {
+            state.scanner.long_heads = LongHeads::Requested;
+            return Poll::Pending;
+        }
+        Poll::Ready(())
     }
 
     /// Records the start of a request. For HTTP/1, it also returns what was scanned of it.
@@ -145,8 +174,8 @@ impl ActivityTracker {
 
     /// Records a read. While a request is in flight, the end of input is not reported yet, because
     /// we cannot tell a client that is gone from one that has half-closed the connection and is
-    /// waiting for its response.
-    fn record_read(&self, bytes: &mut [u8], waker: &Waker) -> Poll<()> {
+    /// waiting for its response. Returns how many bytes at the end must be held back.
+    fn record_read(&self, bytes: &mut [u8], waker: &Waker) -> Poll<usize> {
         let mut state = self.state.lock();
         if state.is_text && state.open > 0 && bytes.is_empty() {
             state.ended.replace(waker.clone()).is_none().then(|| self.record_progress(&mut state));
@@ -155,10 +184,7 @@ impl ActivityTracker {
         if state.is_text && state.open == 0 && !std::mem::replace(&mut state.awaits_head, true) {
             self.record_progress(&mut state);
         }
-        if state.is_text {
-            state.scanner.scan(bytes);
-        }
-        Poll::Ready(())
+        Poll::Ready(if state.is_text { state.scanner.scan(bytes) } else { 0 })
     }
 }
 
@@ -210,7 +236,7 @@ impl TrackedStream {
 
     /// Waits until the client sends data.
     pub(super) async fn wait_for_data(&mut self) -> io::Result<()> {
-        if self.unread.is_empty() {
+        if self.unread.is_empty() && self.replayed.is_empty() {
             self.unread = first_bytes(&mut self.stream).await?;
         }
         Ok(())
@@ -231,12 +257,24 @@ pub(super) async fn first_bytes(stream: &mut (impl AsyncRead + Unpin)) -> io::Re
 
 impl AsyncRead for TrackedStream {
     fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        if !self.replayed.is_empty() {
+            let count = self.replayed.len().min(buffer.remaining());
+            buffer.put_slice(&self.replayed.split_to(count));
+            return Poll::Ready(Ok(()));
+        }
+        ready!(self.activity.poll_unpaused());
         let before = buffer.filled().len();
         match self.unread.len().min(buffer.remaining()) {
             0 => ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?,
             count => buffer.put_slice(&self.unread.split_to(count)),
         }
-        self.activity.record_read(&mut buffer.filled_mut()[before..], context.waker()).map(Ok)
+        let held = ready!(self.activity.record_read(&mut buffer.filled_mut()[before..], context.waker()));
+        if held > 0 {
+            let end = buffer.filled().len() - held;
+            self.unread = [&buffer.filled()[end..], &self.unread[..]].concat().into();
+            buffer.set_filled(end);
+        }
+        Poll::Ready(Ok(()))
     }
 }
 

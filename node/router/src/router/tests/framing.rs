@@ -195,6 +195,28 @@ async fn an_unencoded_query_reaches_the_replica_as_it_was_sent_wherever_the_requ
 }
 
 #[tokio::test]
+async fn a_long_head_is_read_wherever_it_starts_and_however_it_arrives() {
+    let bed = TestRouter::new().await;
+    let mut got = bed.echo(1).await;
+    bed.serve("web", &["http://a"], &[1]);
+    for (before, count, lines_per_write) in itertools::iproduct!(["", GET, POST], [88, 89, 90, 100, 900], [7, 90, 2_000]) {
+        let text = format!("{before}POST /?q=\"x\" HTTP/1.1\nHost: a\n{}Content-Length: 2\n\nok{GET}", "X-Many: a\n".repeat(count));
+        let mut client = bed.client("").await;
+        for lines in Vec::from_iter(text.split_inclusive('\n')).chunks(lines_per_write) {
+            client.send(&lines.concat()).await;
+            tokio::task::yield_now().await;
+        }
+        let mut requests = Vec::new();
+        for _ in 0..2 + usize::from(!before.is_empty()) {
+            assert_eq!(status(&client.receive().await), 200, "{before} {count} {lines_per_write}");
+            requests.push(got.recv().await.unwrap());
+        }
+        let long = format!("{:?}", requests[requests.len() - 2]);
+        assert!(long.contains("?q=\\\"x") && long.matches("X-Many").count() == count, "{long}");
+    }
+}
+
+#[tokio::test]
 async fn two_lengths_are_noticed_in_a_pipelined_request() {
     let bed = TestRouter::new().await;
     bed.echo(1).await;
