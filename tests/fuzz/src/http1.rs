@@ -1,7 +1,7 @@
 //! Compares the router's HTTP/1 parsers with hyper's, on input that arrives in pieces of any size.
 //!
 //! The first byte of an input sets the size of the pieces, and whether the rest is a client's requests
-//! or a replica's response.
+//! or a replica's response. In requests, one control character stands for many header fields.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -23,6 +23,12 @@ use crate::Target;
 type Decoded = (StatusCode, HeaderMap, Vec<u8>, HeaderMap);
 type SharedScanner = Arc<Mutex<RequestScanner>>;
 
+/// The byte that stands for `MANY_FIELDS` fields. Two of them are just short of a long head.
+const ABBREVIATION: u8 = 0x1e;
+const MANY_FIELDS: usize = 44;
+/// hyper's limit for the fields of a head or a trailer, until it is given more room.
+const DEFAULT_MAX_FIELDS: usize = 100;
+
 /// A request as the router would forward it.
 #[derive(Debug, PartialEq)]
 struct Accepted {
@@ -36,6 +42,8 @@ struct Accepted {
 /// A connection whose peer sends some pieces and then closes its side.
 struct Wire {
     pieces: VecDeque<Vec<u8>>,
+    /// Bytes that were scanned, and that hyper had not parsed when it was restarted.
+    replayed: Bytes,
     scanner: Option<SharedScanner>,
     /// A server sends nothing before it has received something.
     waits_for_write: bool,
@@ -43,16 +51,24 @@ struct Wire {
 
 pub(crate) fn open() -> Target {
     Box::new(|input| match input {
-        [mode, rest @ ..] if mode % 2 == 0 => compare_requests(rest, usize::from(mode / 2) + 1),
+        [mode, rest @ ..] if mode % 2 == 0 => compare_requests(&expand(rest), usize::from(mode / 2) + 1),
         [mode, rest @ ..] => compare_response(rest, usize::from(mode / 2) + 1),
         [] => {}
     })
 }
 
+fn expand(input: &[u8]) -> Vec<u8> {
+    input.split(|byte| *byte == ABBREVIATION).collect::<Vec<_>>().join(&b"a:b\r\n".repeat(MANY_FIELDS)[..])
+}
+
 /// The scanner may let more requests through than hyper alone, but each that hyper alone accepts must
 /// stay the same. Every body must be a part of the input, so that no byte of it can have been replaced.
 fn compare_requests(input: &[u8], step: usize) {
-    let ((plain, _), (scanned, refusal)) = (serve(input, input.len(), None), serve(input, step, Some(SharedScanner::default())));
+    let (plain, _) = serve(input, input.len(), None);
+    let (scanned, refusal) = serve(input, step, Some(&Arc::new(Mutex::new(RequestScanner::pausing()))));
+    if plain.iter().filter_map(|request| request.body.as_ref()?.1.as_ref()).any(|trailers| trailers.len() >= DEFAULT_MAX_FIELDS) {
+        return;
+    }
     for (own, expected) in scanned.iter().zip(&plain) {
         assert_eq!(own, expected);
     }
@@ -66,10 +82,10 @@ fn compare_requests(input: &[u8], step: usize) {
 }
 
 /// Returns the requests that a server accepts, and why the scanner has refused the next one.
-fn serve(input: &[u8], step: usize, scanner: Option<SharedScanner>) -> (Vec<Accepted>, Option<&'static str>) {
+fn serve(input: &[u8], step: usize, scanner: Option<&SharedScanner>) -> (Vec<Accepted>, Option<&'static str>) {
     let (accepted, refusal) = (&Mutex::new(Vec::new()), &Mutex::new(None));
     let service = hyper::service::service_fn(|mut request: Request<Incoming>| {
-        let checked = scanner.as_ref().map_or(Ok(()), |scanner| {
+        let checked = scanner.map_or(Ok(()), |scanner| {
             let mut scanner = scanner.lock().expect("no panic");
             let head = scanner.next_head().ok_or("no head")?;
             if head.is_upgrade() {
@@ -95,8 +111,23 @@ fn serve(input: &[u8], step: usize, scanner: Option<SharedScanner>) -> (Vec<Acce
             )
         }
     });
-    let wire = Wire::new(input, step, scanner.clone(), false);
-    poll_until_ready(hyper::server::conn::http1::Builder::new().half_close(true).max_headers(1_000).serve_connection(wire, service));
+    let mut wire = Wire::new(input, step, scanner.cloned(), false);
+    loop {
+        let mut builder = hyper::server::conn::http1::Builder::new();
+        if scanner.is_none_or(|scanner| scanner.lock().expect("no panic").reads_long_heads()) {
+            builder.max_headers(1_000);
+        }
+        let mut connection = builder.half_close(true).serve_connection(wire, service);
+        let is_paused = poll_until_ready(std::future::poll_fn(|context| match Pin::new(&mut connection).poll(context) {
+            Poll::Pending if scanner.is_some_and(|scanner| scanner.lock().expect("no panic").resume()) => Poll::Ready(true),
+            polled => polled.map(|_| false),
+        }));
+        if is_paused != Some(true) {
+            break;
+        }
+        let parts = connection.into_parts();
+        wire = Wire { replayed: parts.read_buf, ..parts.io };
+    }
     (std::mem::take(&mut *accepted.lock().expect("no panic")), *refusal.lock().expect("no panic"))
 }
 
@@ -155,20 +186,28 @@ fn poll_until_ready<T>(future: impl Future<Output = T>) -> Option<T> {
 
 impl Wire {
     fn new(input: &[u8], step: usize, scanner: Option<SharedScanner>, waits_for_write: bool) -> Self {
-        Self { pieces: input.chunks(step.clamp(1, 4_096)).map(<[u8]>::to_vec).collect(), scanner, waits_for_write }
+        Self { pieces: input.chunks(step.clamp(1, 4_096)).map(<[u8]>::to_vec).collect(), replayed: Bytes::new(), scanner, waits_for_write }
     }
 }
 
 impl Read for Wire {
     fn poll_read(mut self: Pin<&mut Self>, _: &mut Context<'_>, mut buffer: ReadBufCursor<'_>) -> Poll<io::Result<()>> {
-        if self.waits_for_write {
+        if !self.replayed.is_empty() {
+            let count = self.replayed.len().min(buffer.remaining());
+            buffer.put_slice(&self.replayed.split_to(count));
+            return Poll::Ready(Ok(()));
+        }
+        if self.waits_for_write || self.scanner.iter().any(|scanner| scanner.lock().expect("no panic").blocks_read()) {
             return Poll::Pending;
         }
         let mut piece = self.pieces.pop_front().unwrap_or_default();
         if piece.len() > buffer.remaining() {
             self.pieces.push_front(piece.split_off(buffer.remaining()));
         }
-        self.scanner.iter().for_each(|scanner| assert_eq!(scanner.lock().expect("no panic").scan(&mut piece), 0));
+        let unread = self.scanner.as_ref().map_or(0, |scanner| scanner.lock().expect("no panic").scan(&mut piece));
+        if unread > 0 {
+            self.pieces.push_front(piece.split_off(piece.len() - unread));
+        }
         buffer.put_slice(&piece);
         Poll::Ready(Ok(()))
     }

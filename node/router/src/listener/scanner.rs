@@ -30,13 +30,13 @@ pub struct RequestScanner {
     complete: VecDeque<ScannedHead>,
     /// The number of unanswered upgrade requests. What follows one may belong to another protocol.
     upgrades: usize,
-    pub(super) long_heads: LongHeads,
+    long_heads: LongHeads,
 }
 
 /// What the scanner does within a long head. Room for one makes hyper allocate 64 KB for every
 /// request, so a connection gets that room only when it needs it.
 #[derive(Default, Clone, Copy, PartialEq, Eq)]
-pub(super) enum LongHeads {
+enum LongHeads {
     #[default]
     Read,
     Pause,
@@ -77,6 +77,35 @@ pub struct ScannedHead {
 pub(crate) struct RawQuery(pub(crate) Box<[u8]>);
 
 impl RequestScanner {
+    /// Creates a scanner that pauses within the first long head.
+    #[must_use]
+    pub fn pausing() -> Self {
+        Self { long_heads: LongHeads::Pause, ..Self::default() }
+    }
+
+    /// Records that hyper wants more input, and returns whether it must wait because of a pause.
+    pub fn blocks_read(&mut self) -> bool {
+        if self.long_heads == LongHeads::Paused {
+            self.long_heads = LongHeads::Requested;
+        }
+        self.long_heads == LongHeads::Requested
+    }
+
+    /// Ends a pause that has blocked a read, and returns whether there was one.
+    pub fn resume(&mut self) -> bool {
+        let is_due = self.long_heads == LongHeads::Requested;
+        if is_due {
+            self.long_heads = LongHeads::Read;
+        }
+        is_due
+    }
+
+    /// Returns whether hyper needs room for a long head.
+    #[must_use]
+    pub fn reads_long_heads(&self) -> bool {
+        self.long_heads == LongHeads::Read
+    }
+
     /// Reads the next bytes from the client, and replaces those of a request line that hyper would refuse.
     /// Returns how many bytes at the end it has left unread, because it has paused within a long head.
     pub fn scan(&mut self, mut bytes: &mut [u8]) -> usize {

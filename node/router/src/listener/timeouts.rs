@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 use tokio::sync::Notify;
 
-use super::scanner::{LongHeads, RequestScanner, ScannedHead};
+use super::scanner::{RequestScanner, ScannedHead};
 use super::{ClientStream, ConnectionPermit};
 use crate::limits::Limits;
 
@@ -86,8 +86,7 @@ pub(super) struct TrackedStream {
 impl ActivityTracker {
     /// Creates a tracker. For HTTP/1, the header timeout starts immediately.
     pub(super) fn new(is_h2: bool) -> Arc<Self> {
-        let mut state = State { is_text: !is_h2, awaits_head: !is_h2, ..State::default() };
-        state.scanner.long_heads = LongHeads::Pause;
+        let state = State { is_text: !is_h2, awaits_head: !is_h2, scanner: RequestScanner::pausing(), ..State::default() };
         Arc::new(Self { state: Mutex::new(state), ..Self::default() })
     }
 
@@ -95,25 +94,17 @@ impl ActivityTracker {
     /// waits for the rest of such a head and has sent all earlier responses.
     pub(super) fn begins_long_head(&self) -> bool {
         let mut state = self.state.lock();
-        let is_due = state.scanner.long_heads == LongHeads::Requested && state.open == 0 && !state.is_clogged;
-        if is_due {
-            state.scanner.long_heads = LongHeads::Read;
-        }
-        is_due
+        state.open == 0 && !state.is_clogged && state.scanner.resume()
     }
 
     pub(super) fn allows_long_heads(&self) -> bool {
-        self.state.lock().scanner.long_heads == LongHeads::Read
+        self.state.lock().scanner.reads_long_heads()
     }
 
     /// Holds back a read while the scanner is paused. No waker is needed, because hyper is restarted.
     fn poll_unpaused(&self) -> Poll<()> {
         let mut state = self.state.lock();
-        if state.is_text && matches!(state.scanner.long_heads, LongHeads::Paused | LongHeads::Requested) {
-            state.scanner.long_heads = LongHeads::Requested;
-            return Poll::Pending;
-        }
-        Poll::Ready(())
+        if state.is_text && state.scanner.blocks_read() { Poll::Pending } else { Poll::Ready(()) }
     }
 
     /// Records the start of a request. For HTTP/1, it also returns what was scanned of it.
