@@ -276,11 +276,11 @@ fn next_hop_count(headers: &HeaderMap) -> Result<HeaderValue, ErrorResponse> {
 fn sanitize_headers(headers: &mut HeaderMap, is_trusted: bool, version: Version) {
     let takes_trailers = has_token(headers, &header::TE, "trailers");
     // Upgrades to HTTP/2 are not forwarded, because the client could then send requests that bypass
-    // routing.
+    // routing. Only the first `Upgrade` field is forwarded, so the others do not matter.
     let is_http = |word: &str| ["h2", "http/"].iter().any(|front| has_normalized_prefix(word, front));
     let upgrade =
         headers.get(header::UPGRADE).filter(|_| version == Version::HTTP_11 && has_token(headers, &header::CONNECTION, "upgrade"));
-    let upgrade = upgrade.filter(|it| it.to_str().is_ok() && !header_tokens(headers, &header::UPGRADE).any(is_http)).cloned();
+    let upgrade = upgrade.filter(|it| it.to_str().is_ok_and(|words| !words.split(',').map(str::trim).any(is_http))).cloned();
     // Remove `Expect`, which the router handles itself, and `Proxy`, which a CGI program would turn
     // into the `HTTP_PROXY` environment variable.
     strip_hop_by_hop(headers, |name| {

@@ -64,7 +64,10 @@ def is_added(it, key, own):
 def is_withheld(it, key, own):
     named = [name.strip().lower() for field, value in it.response.fields if field == "Connection" for name in value.split(",")]
     is_forgeable = re.fullmatch("request field (x[-_]forwarded[-_].*|forwarded|proxy)", key)
-    is_http2_upgrade = key == "request field upgrade" and ("Upgrade", "h2c") in it.request.fields
+    offers_http2 = "h2c" in next((value for field, value in it.request.fields if field == "Upgrade"), "")
+    if key == "outcome":
+        return offers_http2 and it.upgrade and own["outcome"] == (True, True, "200")
+    is_http2_upgrade = key == "request field upgrade" and offers_http2
     return key not in own and (is_forgeable or is_http2_upgrade or key in [f"response field {name}" for name in named])
 
 
@@ -88,8 +91,10 @@ def is_about_trailers(it, key, own):
 
 
 def is_limit_of_library(it, key, own):
-    if key == "outcome" and it.upgrade and it.version == "HTTP/1.0":
-        return own["outcome"] == (True, True, "200")
+    if key in ("outcome", "request field upgrade") and it.upgrade and it.version == "HTTP/1.0":
+        return own["outcome"] == (True, True, "200") if key == "outcome" else key not in own
+    if key == "continues":
+        return it.request.framing == "length" and not any(it.request.chunks)
     return key in ("outcome", "target") and "h2" in (it.client, it.server) and re.search('["<>`\x80-\xff]', it.target)
 
 
@@ -104,7 +109,8 @@ ALLOWED = {
     "Trailers: those of a request are forwarded, which earlier releases have promised. An HTTP/1 client gets those of a "
     "response only if it accepts them and the server has declared them, because some clients merge them into the head.": is_about_trailers,
     "Limits of the HTTP library, which have no security reason: in HTTP/2, a quote, an angle bracket or Latin-1 in a target is "
-    "refused from clients and encoded for servers. An upgrade in HTTP/1.0 is ignored, as RFC 9110 requires.": is_limit_of_library,
+    "refused from clients and encoded for servers. An upgrade in HTTP/1.0 is ignored, as RFC 9110 requires. "
+    "An empty body gets no 100 response, which RFC 9110 allows.": is_limit_of_library,
 }
 
 

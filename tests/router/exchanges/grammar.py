@@ -16,7 +16,7 @@ FIELDS = [
     [("X-Custom-Name", "a")], [("x-lower", "a")], [("X-UPPER", "a")], [("X_Under_Score", "a")], [("X.Dot", "a")], [("X-1a-2B", "a")],
     [("X-Twice", "a"), ("X-Other", "b"), ("X-Twice", "c")], [("X-Empty", "")], [("X-Latin", "\xe9")], [("X-Utf8", "\xc3\xa9")], [("X-Tab", "a\tb")],
     [("X-List", 'a, "b, c";  d')], [("X-Large", "x" * 30_000)], [(f"X-Many-{number}", "a") for number in range(300)], [("Via", "1.1 other")],
-    [("Cache-Control", "no-cache"), ("Pragma", "no-cache")], [("Content-Type", "application/json")], [("Content-Encoding", "gzip")],
+    [("Cache-Control", "no-cache"), ("Pragma", "no-cache")], [("Content-Type", "application/json")], [("Content-Encoding", "br")],
 ]  # fmt: skip
 REQUEST_FIELDS = FIELDS + [
     [("Cookie", "a=1; b=2")], [("Cookie", "a=1"), ("Cookie", "b=2")], [("Cookie", 'a="\xe9 b"')], [("Cookie", "a=" + "x" * 12_000)],

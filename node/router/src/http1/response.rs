@@ -23,6 +23,8 @@ const MAX_CHUNK_LINE_BYTES: usize = 16 << 10;
 pub struct ResponseDecoder {
     is_for_head_request: bool,
     keeps_alive: bool,
+    /// HTTP/1.0 has no trailers, so those of such a server are not forwarded.
+    drops_trailers: bool,
     expected: Expected,
     /// The length of the input that is known not to contain the delimiter that is being searched for.
     searched: usize,
@@ -76,6 +78,7 @@ impl ResponseDecoder {
                 // Some HTTP/1.0 servers send chunks, but such a connection must not be reused (RFC 9112, 6.1).
                 let is_persistent = is_http_11 || has_option("keep-alive") && !response.headers().contains_key(header::TRANSFER_ENCODING);
                 self.keeps_alive = is_persistent && !is_upgrade && !has_option("close");
+                self.drops_trailers = !is_http_11;
                 let has_body = !self.is_for_head_request && !matches!(response.status().as_u16(), 101 | 204 | 304);
                 self.expected = if has_body { framing(response.headers())? } else { Expected::Data(0) };
                 return Ok(Some(response));
@@ -112,7 +115,11 @@ impl ResponseDecoder {
                     let Some(section) = self.take_section(input)? else { return Ok(BodyStep::NeedsInput) };
                     let trailers = parse_trailers(&section)?;
                     self.expected = Expected::Data(0);
-                    return Ok(if trailers.is_empty() { BodyStep::End } else { BodyStep::Frame(Frame::trailers(trailers)) });
+                    return Ok(if trailers.is_empty() || self.drops_trailers {
+                        BodyStep::End
+                    } else {
+                        BodyStep::Frame(Frame::trailers(trailers))
+                    });
                 }
             }
         }

@@ -97,8 +97,9 @@ async fn responses_are_accepted_and_rejected_as_by_hyper() {
     let mut accepted = 0;
     for (start, headers, body) in iproduct!(STARTS, HEADERS, BODIES) {
         let bytes = message(start, headers, body);
-        // hyper refuses a transfer coding in HTTP/1.0, which the router reads as in HTTP/1.1.
+        // hyper refuses a transfer coding in HTTP/1.0, which the router reads as in HTTP/1.1, except for trailers.
         let expected = decode_with_hyper(message(&start.replace("HTTP/1.0", "HTTP/1.1"), headers, body)).await;
+        let expected = expected.map(|it| if start.starts_with("HTTP/1.0") { (it.0, it.1, it.2, HeaderMap::new()) } else { it });
         accepted += usize::from(expected.is_some());
         for step in [1, 2, 7, 4_096] {
             assert_eq!(decode(&bytes, step).map(|(decoded, _)| decoded), expected, "{start}|{headers}|{body} in steps of {step}");

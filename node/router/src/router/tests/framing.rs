@@ -139,13 +139,14 @@ async fn a_connection_is_tunneled_only_after_the_replica_accepts_the_upgrade() {
     let bed = TestRouter::new().await;
     let listener = bed.scripted_replica("").await;
     let desired = |protocol| format!("GET / HTTP/1.1\nHost: a\nConnection: upgrade\nUpgrade: {protocol}\n\n");
-    let mut client = bed.client(&(desired("echo") + GET)).await;
+    let mut client = bed.client(&(desired("echo\nUpgrade: h2c") + GET)).await;
     let mut replica = RawConnection::accept(&listener).await;
-    assert_eq!(header(&replica.receive().await, "upgrade"), Some("echo"));
+    let request = replica.receive().await;
+    assert_eq!((header(&request, "upgrade"), request.contains("h2c")), (Some("echo"), false));
     replica.respond("200 OK", "no").await;
     assert!(client.receive().await.ends_with("no") && client.message().await.is_none() && replica.is_silent().await);
 
-    let mut client = bed.client(&desired("h2c")).await;
+    let mut client = bed.client(&desired("echo, h2c")).await;
     assert_eq!(header(&replica.receive().await, "upgrade"), None);
     replica.send("HTTP/1.1 101 X\nconnection: upgrade\nupgrade: h2c\n\n").await;
     assert_eq!(status(&client.receive().await), 502);
