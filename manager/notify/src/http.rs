@@ -43,18 +43,24 @@ async fn deliver(
     let sent = request(client, channel, url.clone(), notification, now).send().await;
     let response = sent.map_err(|error| (connection_error(channel, &error.without_url()).into(), None))?;
     let (status, retry_after) = (response.status(), retry_after(&response, now));
-    if status.is_success() && channel.kind != ChannelKind::Slack {
+    if status.is_success() && channel.kind == ChannelKind::Heartbeat {
         return Ok(());
     }
     let body = tokio::time::timeout(BODY_TIMEOUT, start_of_body(response)).await.unwrap_or_default();
     let json = serde_json::from_str::<Value>(&body).unwrap_or_default();
-    // Slack's Web API reports failures with the status 200.
-    if status.is_success() && json["ok"] != false {
+    if status.is_success() && !is_refusal(channel.kind, &body, &json) {
         return Ok(());
     }
     let details = reason::of_response(&body, url).map(|text| format!(": {text}")).unwrap_or_default();
     let error = DeliveryError { reason: format!("{} responded with {status}{details}", channel.host), retry_after, is_partial: false };
     Err((error, json["parameters"]["migrate_to_chat_id"].as_i64().filter(|_| channel.kind == ChannelKind::Telegram)))
+}
+
+/// Returns whether the body of a 2xx response reports a failure, as Slack's Web API and other chat services do.
+/// None of them responds with a web page, so that comes from a proxy or a wrong URL.
+fn is_refusal(kind: ChannelKind, body: &str, json: &Value) -> bool {
+    let is_page = kind != ChannelKind::Webhook && body.trim_start().starts_with('<');
+    is_page || json["ok"] == false || json["success"] == false || json["errcode"].as_i64().is_some_and(|code| code != 0)
 }
 
 async fn start_of_body(mut response: Response) -> String {

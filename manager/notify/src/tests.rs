@@ -127,10 +127,18 @@ async fn a_telegram_group_that_has_become_a_supergroup_gets_the_message() {
 }
 
 #[tokio::test]
-async fn a_refusal_of_slack_with_the_status_200_is_a_failure() {
+async fn a_refusal_with_the_status_200_is_a_failure() {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let channel = parse_channel(&format!("slack+http://{}/hook", listener.local_addr().unwrap()), false).unwrap();
-    for (body, expected) in [("ok", None), (r#"{"ok":false,"error":"invalid_auth"}"#, Some("200 OK: invalid_auth"))] {
+    for (kind, body, expected) in [
+        ("slack", "ok", None),
+        ("slack", r#"{"ok":false,"error":"invalid_auth"}"#, Some("200 OK: invalid_auth")),
+        ("ntfy", "<h1>Log in</h1>", Some("200 OK: Log in")),
+        ("webhook", "<h1>Thanks</h1>", None),
+        ("webhook", r#"{"errcode":0,"errmsg":"ok"}"#, None),
+        ("webhook", r#"{"errcode":7,"errmsg":"no keyword"}"#, Some("200 OK: no keyword")),
+        ("webhook", r#"{"success":false,"message":"Unknown Webhook"}"#, Some("200 OK: Unknown Webhook")),
+    ] {
+        let channel = parse_channel(&format!("{kind}+http://{}/webhooks", listener.local_addr().unwrap()), false).unwrap();
         let notification = notification();
         let (sent, _) = tokio::join!(send(&channel, &notification, Timestamp(0)), respond(&listener, 200, body));
         assert_eq!(sent.as_ref().err().and_then(|error| error.reason.split("with ").nth(1)), expected);

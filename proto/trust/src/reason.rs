@@ -1,23 +1,21 @@
 //! Finds the reason that a server gives for a failure, and removes secrets from it.
 
-use base64::Engine as _;
-use base64::alphabet::STANDARD;
-use base64::engine::{GeneralPurpose, general_purpose::NO_PAD};
-use percent_encoding::percent_decode_str;
+mod mask;
+
 use serde_json::Value;
 
-const MASK: &str = "***";
-/// The keys under which chat services and identity providers explain a failure, in the order in which they are shown.
-const REASON_KEYS: [&str; 9] =
-    ["error", "errors", "code", "title", "error_description", "errorSummary", "description", "message", "detail"];
-const BASE64: GeneralPurpose = GeneralPurpose::new(&STANDARD, NO_PAD.with_decode_allow_trailing_bits(true));
+pub use self::mask::without_secrets;
+
+/// The endings of the keys under which servers explain a failure, in the order in which they are shown.
+const REASON_KEYS: [&str; 12] =
+    ["error", "code", "title", "description", "summary", "message", "msg", "reason", "detail", "details", "result", "errors"];
 
 /// Returns the explanation in a body of JSON, HTML or plain text. It may still contain secrets.
 #[must_use]
 pub fn in_body(body: &str) -> Option<String> {
     let text = match (serde_json::from_str::<Value>(body), body.trim()) {
-        (Ok(json), _) => json_reasons(&json).join(": "),
-        // A truncated JSON document could spell a secret with escapes.
+        (Ok(json), _) => json_reasons(&json, false).join(": "),
+        // A truncated JSON document may hold tokens that are not known here.
         (_, text) if text.starts_with(['{', '[']) => return None,
         (_, text) if text.starts_with('<') => page_text(text),
         (_, text) => text.to_owned(),
@@ -25,16 +23,25 @@ pub fn in_body(body: &str) -> Option<String> {
     Some(text).filter(|text| !text.is_empty())
 }
 
-fn json_reasons(json: &Value) -> Vec<&str> {
+/// Returns the texts under the keys for reasons. Within a reason, an object without such keys names invalid fields.
+fn json_reasons(json: &Value, is_in_reason: bool) -> Vec<&str> {
     match json {
         Value::String(text) => vec![text],
-        Value::Array(items) => items.iter().flat_map(json_reasons).collect(),
-        Value::Object(fields) => REASON_KEYS.iter().filter_map(|key| fields.get(*key)).flat_map(json_reasons).collect(),
+        Value::Array(items) => items.iter().flat_map(|item| json_reasons(item, is_in_reason)).collect(),
+        Value::Object(fields) => {
+            let rank = |key: &str| REASON_KEYS.iter().position(|ending| key.to_ascii_lowercase().ends_with(ending));
+            let mut reasons = Vec::from_iter(fields.iter().filter_map(|(key, value)| Some((rank(key)?, value))));
+            if reasons.is_empty() && is_in_reason {
+                return fields.iter().flat_map(|(key, value)| [key.as_str()].into_iter().chain(json_reasons(value, true))).collect();
+            }
+            reasons.sort_by_key(|(rank, value)| (!value.is_string(), *rank));
+            reasons.into_iter().flat_map(|(_, value)| json_reasons(value, true)).collect()
+        }
         _ => Vec::new(),
     }
 }
 
-/// Returns the words of a web page. A word with an entity is left out, because it could spell a secret.
+/// Returns the words of a web page.
 fn page_text(page: &str) -> String {
     let is_code = |tag: &str| ["script", "style"].iter().any(|name| tag.get(..name.len()).is_some_and(|it| it.eq_ignore_ascii_case(name)));
     let (mut texts, mut is_in_code) = (Vec::new(), false);
@@ -44,25 +51,7 @@ fn page_text(page: &str) -> String {
     }
     // The heading usually repeats the title.
     texts.dedup();
-    let words = texts.into_iter().flat_map(str::split_whitespace);
-    Vec::from_iter(words.map(|word| if word.contains('&') && word.contains(';') { "…" } else { word })).join(" ")
-}
-
-/// Masks secrets in a text: as they are given, without percent-encoding, and within Base64, in which logins send them.
-pub fn without_secrets<'s>(text: &str, secrets: impl IntoIterator<Item = &'s str>) -> String {
-    let spellings = |secret: &str| [secret.to_owned(), percent_decode_str(secret).decode_utf8_lossy().into_owned()];
-    let mut secrets = Vec::from_iter(secrets.into_iter().flat_map(spellings).filter(|secret| !secret.is_empty()));
-    secrets.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
-    let words = text.split(|character: char| !character.is_ascii_alphanumeric() && !matches!(character, '+' | '/'));
-    let encoded = words.filter(|word| encodes_any(word, &secrets));
-    encoded.chain(secrets.iter().map(String::as_str)).fold(text.to_owned(), |text, secret| text.replace(secret, MASK))
-}
-
-/// Returns whether a word is Base64 that contains a secret, wherever in the word the encoding starts.
-fn encodes_any(word: &str, secrets: &[String]) -> bool {
-    let rests = (0..4).filter_map(|start| word.get(start..));
-    let mut decoded = rests.filter_map(|rest| BASE64.decode(&rest[..rest.len() - usize::from(rest.len() % 4 == 1)]).ok());
-    decoded.any(|bytes| secrets.iter().any(|secret| String::from_utf8_lossy(&bytes).contains(secret)))
+    Vec::from_iter(texts.into_iter().flat_map(str::split_whitespace)).join(" ")
 }
 
 #[cfg(test)]
@@ -74,24 +63,19 @@ mod tests {
         for (body, expected) in [
             (r#"{"error":{"code":"TriggerDisabled","message":"flow is off"}}"#, Some("TriggerDisabled: flow is off")),
             (r#"{"errors":["wrong key",{"detail":"no room"}],"code":7}"#, Some("wrong key: no room")),
-            (r#"{"errorCode":"E7","errorSummary":"Not found"}"#, Some("Not found")),
+            (r#"{"errorCode":"E7","errorSummary":"Not found"}"#, Some("E7: Not found")),
+            (r#"{"errcode":1,"errmsg":"room is archived"}"#, Some("room is archived")),
+            (r#"{"message":"Invalid Form","errors":{"text":["is required"]}}"#, Some("Invalid Form: text: is required")),
+            (r#"{"error":{"message":"failed","innerError":{"message":"no quota"}}}"#, Some("failed: no quota")),
             (
                 "<title>Blocked</title><STYLE>a>b{}</STYLE><script>1<2>3</script><h1>Blocked</h1>by\n rule a&amp;b",
-                Some("Blocked by rule …"),
+                Some("Blocked by rule a&amp;b"),
             ),
             (r#"{"token":"other"}"#, None),
             (r#"{"error":"cut"#, None),
             (" ", None),
         ] {
             assert_eq!(in_body(body).as_deref(), expected);
-        }
-    }
-
-    #[test]
-    fn a_password_is_masked_in_the_encodings_of_logins() {
-        for login in ["pw@123456", "u:pw@123456", "me:pw@123456", "\0bad\0pw@123456"] {
-            let text = format!("refused (x{0}) as {0} for pw@123456", BASE64.encode(login));
-            assert_eq!(without_secrets(&text, ["pw%40123456"]), "refused (***) as *** for ***");
         }
     }
 }
