@@ -72,6 +72,10 @@ export function testTeam() {
     const publish = `dashboard publish ${ORIGIN} --oidc-issuer ${ISSUER} --oidc-client-id cluster --oidc-secret-file ${LAB}/client-secret --oidc-allow group:developers=deploy`;
     await assert.rejects(cluster(publish), /identity provider cannot be used/);
     await cluster(`${publish} --oidc-ca-file ${LAB}/ca.pem`);
+    await cluster(`${publish} --oidc-ca-file ${LAB}/ca.pem`);
+    for (const command of ["rollback --yes cluster-dashboard", "service rollback cluster-dashboard-web"]) {
+      await assert.rejects(cluster(command), /credentials that were revoked/);
+    }
     const page = await open("about:blank");
     await until(async () => (await page.goto(ORIGIN)).ok());
     page.errors.length = 0;

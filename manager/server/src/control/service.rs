@@ -8,6 +8,7 @@ use cluster_api::status::{ApiError, ApiErrorKind, code};
 use cluster_decide::job_progress;
 use cluster_decide::networking::routes::labels;
 use cluster_decide::planning::influence::Target;
+use cluster_decide::planning::release::rollback;
 use cluster_decide::planning::revision;
 use cluster_decide::services::{autoscale, counts};
 use cluster_decide::storage::volume::rollbacks::removal_warnings;
@@ -20,6 +21,7 @@ use cluster_types::{
 use super::caller::Requester;
 use super::conflicts::Conflicts;
 use super::pin::{keep_platforms, pin};
+use super::stack::outcome::refused;
 use super::{blocking, diagnosis, image_volumes, page, reference, required, versioned_file};
 use crate::core::{Core, Freshness};
 use crate::request::IdempotencyKey;
@@ -91,6 +93,7 @@ pub(super) async fn roll_back(
     if view.request(key.request()).is_none() {
         let to = find_revision(&view, service, request.to)?;
         by.authorize(&view, [Some(&service.spec), view.spec(id, to)].into_iter().flatten().map(|spec| Target::Service(spec)))?;
+        view.spec(id, to).map_or(Ok(()), |earlier| rollback::check_service(&service.spec, earlier)).map_err(refused)?;
         check_no_release_waits(&view, service)?;
         check_no_job_blocks(&view, service, to)?;
         let author = by.author(request.message)?;

@@ -32,6 +32,20 @@ pub struct Rollback {
     pub overwrite: (Vec<String>, Timestamp),
 }
 
+/// Checks that a single service can return to an earlier spec.
+///
+/// # Errors
+/// The service is the dashboard, and would get its earlier settings.
+pub fn check_service(current: &ServiceSpec, earlier: &ServiceSpec) -> Result<(), Refusal> {
+    let is_dashboard = current.name.strip_suffix("-web") == Some(DASHBOARD_STACK);
+    if is_dashboard && current.task.container.values != earlier.task.container.values { Err(revoked_settings()) } else { Ok(()) }
+}
+
+fn revoked_settings() -> Refusal {
+    let what = "the dashboard cannot be rolled back, because its earlier settings hold credentials that were revoked";
+    Refusal::new(what.to_owned(), "run `cluster dashboard publish` with the earlier flags".to_owned())
+}
+
 /// Plans a rollback. The plan is empty if the stack is in that state already.
 ///
 /// # Errors
@@ -39,8 +53,7 @@ pub struct Rollback {
 pub fn plan(view: &View, stack: &str, request: &Rollback, author: &Author, seed: u128) -> Result<PlannedRelease, Refusal> {
     let (_, last) = releases::latest(view, stack).ok_or_else(|| Refusal::missing(format!("stack {stack} has no releases"), stack))?;
     if stack == DASHBOARD_STACK {
-        let what = "the dashboard cannot be rolled back, because its earlier settings hold credentials that were revoked";
-        return Err(Refusal::new(what.to_owned(), "run `cluster dashboard publish` with the earlier flags".to_owned()));
+        return Err(revoked_settings());
     }
     if request.to.is_none() && last.is_rolled_back() {
         let note = format!("the last deploy of {stack} has already been rolled back; to go back further, choose a release with --to");

@@ -205,6 +205,30 @@ fn the_dashboard_is_not_rolled_back() {
 }
 
 #[test]
+fn the_service_of_the_dashboard_does_not_get_earlier_settings() {
+    let is_allowed = |name: &str, number: u64| {
+        let [current, earlier] = [2, number].map(|number| {
+            let (mut spec, object) = (crate::testbed::spec(name, 1), cluster_types::NamedId::from_bits(1));
+            let (kind, name, target) = (cluster_types::FileKind::Secret, String::new(), String::new());
+            spec.task.container.values.push(cluster_types::FileMount {
+                kind,
+                object,
+                name,
+                number,
+                target,
+                uid: 0,
+                gid: 0,
+                mode: 0,
+                fills: false,
+            });
+            spec
+        });
+        rollback::check_service(&current, &earlier).is_ok()
+    };
+    assert_eq!([is_allowed("cluster-dashboard-web", 1), is_allowed("cluster-dashboard-web", 2), is_allowed("web", 1)], [false, true, true]);
+}
+
+#[test]
 fn variables_have_limits_and_no_refusal_repeats_a_value() {
     let bed = cluster();
     let plan = |name: &str, value: String| {
