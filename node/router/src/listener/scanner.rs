@@ -229,6 +229,12 @@ impl RequestScanner {
         self.expected == Expected::RequestLine && self.line.is_empty() && self.complete.is_empty()
     }
 
+    /// Returns whether the next byte belongs to a request's body.
+    #[must_use]
+    pub fn is_in_body(&self) -> bool {
+        !matches!(self.expected, Expected::RequestLine | Expected::Field | Expected::Nothing)
+    }
+
     /// Returns whether a request's head has begun and is incomplete.
     #[must_use]
     pub fn is_in_head(&self) -> bool {

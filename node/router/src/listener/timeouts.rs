@@ -172,10 +172,16 @@ impl ActivityTracker {
             state.ended.replace(waker.clone()).is_none().then(|| self.record_progress(&mut state));
             return Poll::Pending;
         }
-        if state.is_text && state.open == 0 && !std::mem::replace(&mut state.awaits_head, true) {
+        if !state.is_text {
+            return Poll::Ready(0);
+        }
+        let (was_in_body, held) = (state.scanner.is_in_body(), state.scanner.scan(bytes));
+        // The rest of an upload that has been answered has its own timeouts.
+        let has_head = !was_in_body || state.scanner.is_in_head();
+        if has_head && state.open == 0 && !std::mem::replace(&mut state.awaits_head, true) {
             self.record_progress(&mut state);
         }
-        Poll::Ready(if state.is_text { state.scanner.scan(bytes) } else { 0 })
+        Poll::Ready(held)
     }
 }
 

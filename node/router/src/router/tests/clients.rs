@@ -167,6 +167,25 @@ async fn a_connection_resumes_correctly_after_each_idle_period() {
 }
 
 #[tokio::test]
+async fn the_timeout_for_a_head_does_not_end_an_upload_that_was_answered_early() {
+    let bed = TestRouter::with(Limits { head: 10 * MOMENT, ..Limits::default() }).await;
+    let listener = bed.scripted_replica("").await;
+    let mut client = bed.client("PUT / HTTP/1.1\nHost: a\nTransfer-Encoding: chunked\n\n").await;
+    let mut replica = RawConnection::accept(&listener).await;
+    replica.head().await.unwrap();
+    replica.respond("202 OK", "").await;
+    client.receive().await;
+    for _ in 0..5 {
+        client.send("1\na\n").await;
+        assert_eq!(replica.chunk().await, Some(b"a".into()));
+        sleep(4 * MOMENT).await;
+    }
+    // The next head must still arrive in time.
+    client.send("0\n\nGET /").await;
+    assert_eq!(client.line().await, None);
+}
+
+#[tokio::test]
 async fn thousands_of_idle_connections_do_not_block_new_clients() {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     let maximum = getrlimit(Resource::Nofile).maximum;
