@@ -61,7 +61,7 @@ impl Dashboard {
             Some(DashboardCommand::Serve { settings }) => {
                 let settings: TeamSettings = serde_json::from_slice(&std::fs::read(settings)?).map_err(std::io::Error::from)?;
                 // A dashboard at which nobody could log in must fail its deploy.
-                settings.reachable_manager().await?;
+                settings.check_managers().await?;
                 dashboard::serve(listen(Ipv4Addr::UNSPECIFIED, publish::PORT).await?, Login::Team(Arc::new(TeamLogin::new(settings)))).await
             }
         }

@@ -17,10 +17,12 @@ use reqwest::Url;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use self::grant::GOOGLE_ISSUER;
 pub(crate) use self::grant::Grant;
 use self::response::{fetch, receive, unusable};
 use super::error::denied;
 use super::login::random_secret;
+use crate::print;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -129,7 +131,10 @@ impl Provider<'_> {
         {
             Ok(more) if more["sub"] == claims["sub"] => identify(&[claims, more]),
             Ok(_) => identify(&[claims]),
-            Err(failure) => identify(&[claims]).map_err(|refusal| denied(format!("{}; {}", refusal.what, failure.what))),
+            Err(failure) => {
+                print::status(&format!("a login has only the claims of its ID token, because {}", failure.what));
+                identify(&[claims]).map_err(|refusal| denied(format!("{}; {}", refusal.what, failure.what)))
+            }
         }
     }
 
@@ -146,7 +151,7 @@ impl Provider<'_> {
         if response.refuses_client() {
             response = receive(request(&[("client_id", id), ("client_secret", secret)])).await?;
         }
-        response.parse(&[secret, &encode(secret)])
+        response.parse(&[secret])
     }
 }
 
@@ -165,7 +170,8 @@ fn verify(
     let is_symmetric = AlgorithmFamily::Hmac.algorithms().contains(&header.alg);
     let key = if is_symmetric { DecodingKey::from_secret(secret.as_bytes())? } else { published.next().ok_or("its key is unknown")? };
     let mut validation = Validation::new_for_family(key.family());
-    validation.set_issuer(&[issuer]);
+    // Google's tokens may name it without the scheme.
+    validation.set_issuer(&[issuer, issuer.strip_prefix("https://").filter(|host| *host == GOOGLE_ISSUER).unwrap_or(issuer)]);
     validation.set_audience(&[client_id]);
     validation.set_required_spec_claims(&["exp", "iss", "aud", "sub"]);
     let claims: Value = jsonwebtoken::decode(token, &key, &validation)?.claims;
@@ -228,6 +234,16 @@ mod tests {
             verify(&token.unwrap(), (&keys, secret), ("issuer", "client"), "verifier").is_ok()
         };
         assert_eq!([("secret", "secret"), ("published", "secret"), ("published", "")].map(is_accepted), [true, false, false]);
+    }
+
+    #[test]
+    fn only_google_may_name_itself_without_the_scheme() {
+        let is_accepted = |host: &str| {
+            let claims = json!({ "iss": host, "aud": "client", "sub": "1", "exp": u32::MAX, "nonce": nonce("verifier") });
+            let token = jsonwebtoken::encode(&Default::default(), &claims, &jsonwebtoken::EncodingKey::from_secret(b"secret").unwrap());
+            verify(&token.unwrap(), (&Value::Null, "secret"), (&format!("https://{host}"), "client"), "verifier").is_ok()
+        };
+        assert_eq!(["accounts.google.com", "id.test"].map(is_accepted), [true, false]);
     }
 
     #[test]

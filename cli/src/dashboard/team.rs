@@ -41,10 +41,9 @@ pub(crate) struct TeamSettings {
 }
 
 impl TeamSettings {
-    /// Returns the first manager that accepts a connection.
-    pub(crate) async fn reachable_manager(&self) -> Result<String, Failure> {
-        let connect =
-            |address: String| async move { timeout(CONNECT_TIMEOUT, TcpStream::connect(&address)).await.ok()?.ok().map(|_| address) };
+    /// Checks that a manager accepts a connection.
+    pub(crate) async fn check_managers(&self) -> Result<(), Failure> {
+        let connect = |address: String| async move { timeout(CONNECT_TIMEOUT, TcpStream::connect(&address)).await.ok()?.ok().map(drop) };
         let attempts = FuturesUnordered::from_iter(self.managers.iter().cloned().map(connect));
         attempts.filter_map(std::future::ready).next().await.ok_or_else(|| {
             let fix = "if the managers have a firewall, let containers reach that port: ufw allow in on clu+ to any port 4740 proto tcp";
@@ -76,8 +75,10 @@ impl TeamLogin {
         let token =
             text.parse().map_err(|_| denied("this is not an access token").fix("create one: cluster token create --role read NAME"))?;
         let _permit = self.token_checks.acquire().await;
+        self.settings.check_managers().await?;
+        // A manager that hangs still accepts connections, so the client gets the addresses of all.
         let target =
-            Target { host: Host::Manager(self.settings.reachable_manager().await?), proof: Some(Authentication::Token(token)), name: None };
+            Target { host: Host::Manager(self.settings.managers.join(",")), proof: Some(Authentication::Token(token)), name: None };
         let user = User::connect(&target).await?;
         call_with_timeout(user.client.control().get_cluster(pb::GetClusterRequest {})).await?;
         self.users.lock().insert(text.to_owned(), (user.clone(), Instant::now()));

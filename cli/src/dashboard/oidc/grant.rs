@@ -11,7 +11,7 @@ use crate::dashboard::error::denied;
 
 /// How much of the groups a refusal shows.
 const MAX_GROUPS_CHARACTERS: usize = 300;
-const GOOGLE_ISSUER: &str = "accounts.google.com";
+pub(super) const GOOGLE_ISSUER: &str = "accounts.google.com";
 const GMAIL_DOMAINS: [&str; 2] = ["gmail.com", "googlemail.com"];
 
 /// Gives a role to some people.
@@ -91,11 +91,18 @@ pub(super) fn identify(grants: &[Grant], claims: &[Value], groups_claim: &str) -
     let name = email.or_else(|| ["preferred_username", "email", "sub"].into_iter().find_map(text)).unwrap_or_default();
     let role = grants.iter().filter(applies).map(|grant| grant.1).max();
     let refusal = || {
-        let is_unverified = email.is_none() && !grants.iter().all(Grant::is_for_group);
-        let cause = if is_unverified { ", and the provider has sent no verified address" } else { "" };
+        let cause = match email {
+            _ if grants.iter().all(Grant::is_for_group) => "",
+            None => ", and the provider has sent no verified address",
+            Some(_) if !owns_mailbox(claims, own_domain) => ", and this is a personal Google account, not one of a Workspace",
+            Some(_) if !is_member(claims, own_domain) && hosted_domain(claims).is_some() => ", and the Workspace has another domain",
+            Some(_) => "",
+        };
+        let has_too_many_groups = claims.iter().any(|claims| claims["_claim_names"].get(groups_claim).is_some());
         let groups = match claims.iter().find_map(|claims| claims.get(groups_claim)) {
             _ if !grants.iter().any(Grant::is_for_group) => String::new(),
             Some(groups) => format!(", and the claim `{groups_claim}` is {:.MAX_GROUPS_CHARACTERS$}", groups.to_string()),
+            None if has_too_many_groups => ", and is in more groups than the provider lists in a token".to_owned(),
             None => format!(", and the claim `{groups_claim}` is missing"),
         };
         denied(format!("{name} has no role in this cluster{cause}{groups}"))
@@ -124,6 +131,14 @@ mod tests {
             let claims = json!({ "iss": "https://accounts.google.com", "email": email, "email_verified": true, "hd": hosted });
             assert_eq!(identify(&grants, &[claims], "groups").ok().map(|(_, role)| role), expected, "{email} in {hosted:?}");
         }
+    }
+
+    #[test]
+    fn a_refusal_names_a_personal_account_and_an_overflow_of_groups() {
+        let grants = ["domain:a.test=read", "group:ops=deploy"].map(|text| text.parse().unwrap());
+        let claims = json!({ "iss": GOOGLE_ISSUER, "email": "bob@a.test", "email_verified": true, "_claim_names": { "groups": "src1" } });
+        let what = identify(&grants, &[claims], "groups").unwrap_err().what.clone();
+        assert!(what.contains("a personal Google account") && what.contains("in more groups than"), "{what}");
     }
 
     #[test]
