@@ -26,6 +26,8 @@ type SharedScanner = Arc<Mutex<RequestScanner>>;
 /// The byte that stands for `MANY_FIELDS` fields. Two of them are just short of a long head.
 const ABBREVIATION: u8 = 0x1e;
 const MANY_FIELDS: usize = 44;
+/// Enough for more fields than the router accepts. A far longer input would exhaust the polls.
+const MAX_ABBREVIATIONS: usize = 24;
 /// hyper's limit for the fields of a head or a trailer, until it is given more room.
 const DEFAULT_MAX_FIELDS: usize = 100;
 
@@ -58,7 +60,7 @@ pub(crate) fn open() -> Target {
 }
 
 fn expand(input: &[u8]) -> Vec<u8> {
-    input.split(|byte| *byte == ABBREVIATION).collect::<Vec<_>>().join(&b"a:b\r\n".repeat(MANY_FIELDS)[..])
+    input.splitn(MAX_ABBREVIATIONS + 1, |byte| *byte == ABBREVIATION).collect::<Vec<_>>().join(&b"a:b\r\n".repeat(MANY_FIELDS)[..])
 }
 
 /// The scanner may let more requests through than hyper alone, but each that hyper alone accepts must
