@@ -133,7 +133,7 @@ fn recovery_summary(plan: &pb::RecoverResponse, now: Timestamp) -> String {
     let mut lines = vec![
         format!("This host, at {advertise_address}, will become the only manager of the cluster {cluster_name}."),
         format!("  kept      {services}, {tasks} and {nodes}, as of log index {log_index}, written {written} ago"),
-        "  lost      all later changes".to_owned(),
+        "  lost      all later changes; tokens that were revoked or used up since then work again".to_owned(),
     ];
     for manager in &plan.given_up {
         let answers = if manager.answers { "IS STILL REACHABLE" } else { "is unreachable" };
@@ -178,7 +178,7 @@ mod tests {
         insta::assert_snapshot!(recovery_summary(&plan, Timestamp(121_000)), @r"
         This host, at 10.0.0.1:4740, will become the only manager of the cluster lab.
           kept      3 services, 12 tasks and 5 nodes, as of log index 1234, written 2 minutes ago
-          lost      all later changes
+          lost      all later changes; tokens that were revoked or used up since then work again
           demoted   the manager m2 at 10.0.0.2:4740, which is unreachable
           demoted   the manager m3 at 10.0.0.2:4740, which IS STILL REACHABLE
           running   all containers keep running; demoted managers rejoin as workers

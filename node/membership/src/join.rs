@@ -271,10 +271,9 @@ fn unresponsive(address: &str, reason: &str) -> DaemonError {
 
 fn wrong_cluster(address: &str) -> DaemonError {
     let what = format!("the manager at {address} belongs to another cluster: its certificate does not match the token");
-    let error = ApiError::new(ApiErrorKind::Denied, code::TOKEN, what);
-    DaemonError::Manager(
-        error.hint("run `cluster join-token worker` on one of the cluster's managers to get its token; nothing was changed"),
-    )
+    let hint = "run `cluster join-token worker` on one of the cluster's managers to get its token, which `ca rotate` also replaces; \
+                nothing was changed";
+    DaemonError::Manager(ApiError::new(ApiErrorKind::Denied, code::TOKEN, what).hint(hint))
 }
 
 /// Returns a specific error if the manager's certificate belongs to another cluster or is not valid
