@@ -68,10 +68,11 @@ fn expand(input: &[u8]) -> Vec<u8> {
 fn compare_requests(input: &[u8], step: usize) {
     let (plain, _) = serve(input, input.len(), None);
     let (scanned, refusal) = serve(input, step, Some(&Arc::new(Mutex::new(RequestScanner::pausing()))));
-    if plain.iter().filter_map(|request| request.body.as_ref()?.1.as_ref()).any(|trailers| trailers.len() >= DEFAULT_MAX_FIELDS) {
-        return;
-    }
+    let may_have_long_trailer = input.split(|byte| *byte == b'\n').count() >= DEFAULT_MAX_FIELDS;
     for (own, expected) in scanned.iter().zip(&plain) {
+        if may_have_long_trailer && own.body.is_none() && own.headers.contains_key("transfer-encoding") {
+            return assert_eq!((&own.method, &own.uri, &own.headers), (&expected.method, &expected.uri, &expected.headers));
+        }
         assert_eq!(own, expected);
     }
     let has_odd_trailer = scanned.last().is_some_and(|last| last.body.as_ref().is_some_and(|(_, trailers)| trailers.is_some()));
