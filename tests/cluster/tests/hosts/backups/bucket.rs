@@ -69,11 +69,12 @@ fn check_full_bucket(lab: &Lab) {
     until_exported(lab, "consecutive_failures", ",operation=\"backup\"", 0);
 }
 
-/// `restic check` holds an exclusive lock, and the download limit keeps it running.
+/// `restic check` holds an exclusive lock, and the download limit keeps it running. The last backup's
+/// cleanup may still have a lock, so only restic's output shows that restic has one.
 fn check_restic_lock(lab: &Lab) {
-    let check = "restic --no-cache -r s3:$AWS_ENDPOINT_URL/backups/lab/volumes/data check --read-data --limit-download 20";
-    assert_eq!(lab.with_credentials(S3, &format!("{check} >/dev/null 2>&1 & echo $! >/run/restic")).code, 0);
-    lab.until("restic has its lock", || (!lab.restic("volumes/data", "--no-lock list locks").is_empty()).then_some(()));
+    let check = "restic --no-cache -r s3:$AWS_ENDPOINT_URL/backups/lab/volumes/data check --read-data --limit-download 20 --retry-lock 1m";
+    assert_eq!(lab.with_credentials(S3, &format!("{check} >/run/restic.log 2>&1 & echo $! >/run/restic")).code, 0);
+    lab.until("restic has its lock", || lab.shell(S3, "cat /run/restic.log").out.contains("load indexes").then_some(()));
     assert_fails(&lab.try_run("m1", &BACKUP), "locked");
     assert_eq!(lab.shell(S3, "kill -KILL $(cat /run/restic)").code, 0);
     lab.restic("volumes/data", "unlock --remove-all");
