@@ -60,7 +60,8 @@ async fn deliver(
 /// None of them responds with a web page, so that comes from a proxy or a wrong URL.
 fn is_refusal(kind: ChannelKind, body: &str, json: &Value) -> bool {
     let is_page = kind != ChannelKind::Webhook && body.trim_start().starts_with('<');
-    is_page || json["ok"] == false || json["success"] == false || json["errcode"].as_i64().is_some_and(|code| code != 0)
+    let code = json["errcode"].as_i64().or_else(|| json["errcode"].as_str()?.parse().ok());
+    is_page || json["ok"] == false || json["success"] == false || json["status"] == "error" || code.is_some_and(|code| code != 0)
 }
 
 async fn start_of_body(mut response: Response) -> String {
@@ -70,7 +71,7 @@ async fn start_of_body(mut response: Response) -> String {
     {
         body.extend(chunk);
     }
-    String::from_utf8_lossy(&body).into_owned()
+    String::from_utf8_lossy(&body).trim_start_matches('\u{feff}').to_owned()
 }
 
 fn request(client: &Client, channel: &Channel, mut url: Url, notification: &Notification, now: Timestamp) -> RequestBuilder {

@@ -136,6 +136,8 @@ async fn a_refusal_with_the_status_200_is_a_failure() {
         ("webhook", "<h1>Thanks</h1>", None),
         ("webhook", r#"{"errcode":0,"errmsg":"ok"}"#, None),
         ("webhook", r#"{"errcode":7,"errmsg":"no keyword"}"#, Some("200 OK: no keyword")),
+        ("webhook", "\u{feff}{\"errcode\":\"7\",\"errmsg\":\"bad\"}", Some("200 OK: 7: bad")),
+        ("webhook", r#"{"status":"error","message":"no room"}"#, Some("200 OK: no room")),
         ("webhook", r#"{"success":false,"message":"Unknown Webhook"}"#, Some("200 OK: Unknown Webhook")),
     ] {
         let channel = parse_channel(&format!("{kind}+http://{}/webhooks", listener.local_addr().unwrap()), false).unwrap();

@@ -9,12 +9,14 @@ pub use self::mask::without_secrets;
 /// The endings of the keys under which servers explain a failure, in the order in which they are shown.
 const REASON_KEYS: [&str; 12] =
     ["error", "code", "title", "description", "summary", "message", "msg", "reason", "detail", "details", "result", "errors"];
+/// The endings of the keys whose values are never shown.
+const SECRET_KEYS: [&str; 6] = ["token", "secret", "key", "password", "authorization", "cookie"];
 
 /// Returns the explanation in a body of JSON, HTML or plain text. It may still contain secrets.
 #[must_use]
 pub fn in_body(body: &str) -> Option<String> {
     let text = match (serde_json::from_str::<Value>(body), body.trim()) {
-        (Ok(json), _) => json_reasons(&json, false).join(": "),
+        (Ok(json), _) => json_reasons(&json).join(": "),
         // A truncated JSON document may hold tokens that are not known here.
         (_, text) if text.starts_with(['{', '[']) => return None,
         (_, text) if text.starts_with('<') => page_text(text),
@@ -23,19 +25,23 @@ pub fn in_body(body: &str) -> Option<String> {
     Some(text).filter(|text| !text.is_empty())
 }
 
-/// Returns the texts under the keys for reasons. Within a reason, an object without such keys names invalid fields.
-fn json_reasons(json: &Value, is_in_reason: bool) -> Vec<&str> {
+/// Returns the texts under the keys for reasons. Of an object without such keys, it returns the other texts with
+/// their keys, which often name invalid fields.
+fn json_reasons(json: &Value) -> Vec<&str> {
+    let position = |key: &str, endings: &[&str]| endings.iter().position(|ending| key.to_ascii_lowercase().ends_with(ending));
     match json {
         Value::String(text) => vec![text],
-        Value::Array(items) => items.iter().flat_map(|item| json_reasons(item, is_in_reason)).collect(),
+        Value::Array(items) => items.iter().flat_map(json_reasons).collect(),
         Value::Object(fields) => {
-            let rank = |key: &str| REASON_KEYS.iter().position(|ending| key.to_ascii_lowercase().ends_with(ending));
-            let mut reasons = Vec::from_iter(fields.iter().filter_map(|(key, value)| Some((rank(key)?, value))));
-            if reasons.is_empty() && is_in_reason {
-                return fields.iter().flat_map(|(key, value)| [key.as_str()].into_iter().chain(json_reasons(value, true))).collect();
+            let mut known = Vec::from_iter(fields.iter().filter_map(|(key, value)| Some((position(key, &REASON_KEYS)?, value))));
+            known.sort_by_key(|(rank, value)| (!value.is_string(), *rank));
+            let reasons = Vec::from_iter(known.into_iter().flat_map(|(_, value)| json_reasons(value)));
+            if !reasons.is_empty() {
+                return reasons;
             }
-            reasons.sort_by_key(|(rank, value)| (!value.is_string(), *rank));
-            reasons.into_iter().flat_map(|(_, value)| json_reasons(value, true)).collect()
+            let others = fields.iter().filter(|(key, _)| position(key, &SECRET_KEYS).is_none());
+            let others = others.map(|(key, value)| (key, json_reasons(value))).filter(|(_, texts)| !texts.is_empty());
+            others.flat_map(|(key, texts)| [key.as_str()].into_iter().chain(texts)).collect()
         }
         _ => Vec::new(),
     }
@@ -71,6 +77,7 @@ mod tests {
                 "<title>Blocked</title><STYLE>a>b{}</STYLE><script>1<2>3</script><h1>Blocked</h1>by\n rule a&amp;b",
                 Some("Blocked by rule a&amp;b"),
             ),
+            (r#"{"ok":false,"code":7,"data":{"reason":"no room"},"id_token":"a"}"#, Some("data: no room")),
             (r#"{"token":"other"}"#, None),
             (r#"{"error":"cut"#, None),
             (" ", None),

@@ -98,7 +98,8 @@ pub(super) fn identify(grants: &[Grant], claims: &[Value], groups_claim: &str) -
             Some(_) if !is_member(claims, own_domain) && hosted_domain(claims).is_some() => ", and the Workspace has another domain",
             Some(_) => "",
         };
-        let has_too_many_groups = claims.iter().any(|claims| claims["_claim_names"].get(groups_claim).is_some());
+        let has_too_many_groups =
+            claims.iter().any(|claims| claims["_claim_names"].get(groups_claim).is_some() || claims["hasgroups"] == true);
         let groups = match claims.iter().find_map(|claims| claims.get(groups_claim)) {
             _ if !grants.iter().any(Grant::is_for_group) => String::new(),
             Some(groups) => format!(", and the claim `{groups_claim}` is {:.MAX_GROUPS_CHARACTERS$}", groups.to_string()),
