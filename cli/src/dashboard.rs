@@ -32,7 +32,7 @@ use tokio::signal::unix::{SignalKind, signal};
 pub(crate) use self::login::{LocalLogin, Login, User};
 pub(crate) use self::oidc::{Grant, OidcSettings};
 pub(crate) use self::pasted::PastedProject;
-pub(crate) use self::team::{ISSUING_TOKEN_PREFIX, TeamLogin, TeamSettings};
+pub(crate) use self::team::{TeamLogin, TeamSettings};
 
 /// The limit for the body of a request. Only logins have one.
 const MAX_BODY_BYTES: usize = 16 << 10;

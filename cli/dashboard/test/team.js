@@ -72,7 +72,8 @@ export function testTeam() {
     const publish = `dashboard publish ${ORIGIN} --oidc-issuer ${ISSUER} --oidc-client-id cluster --oidc-secret-file ${LAB}/client-secret --oidc-allow group:developers=deploy`;
     await assert.rejects(cluster(publish), /identity provider cannot be used/);
     await cluster(`${publish} --oidc-ca-file ${LAB}/ca.pem`);
-    await cluster(`${publish} --oidc-ca-file ${LAB}/ca.pem`);
+    await cluster(`${publish} --oidc-ca-file ${LAB}/ca.pem --detach`);
+    await until(async () => (await tokens("dashboard-sso")).length === 1);
     for (const command of ["rollback --yes cluster-dashboard", "service rollback cluster-dashboard-web"]) {
       await assert.rejects(cluster(command), /credentials that were revoked/);
     }

@@ -8,6 +8,7 @@ use aws_lc_rs::hmac;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use cluster_api::pb;
 use cluster_client::{Authentication, Client, Exit, Failure, Host, Target, TokenView, call_with_timeout, request_id};
+use cluster_types::privileges::ISSUING_TOKEN_PREFIX;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
@@ -22,8 +23,6 @@ use super::login::is_same_secret;
 use super::{OidcSettings, User};
 use crate::render::age;
 
-/// The prefix of the name of the token with which the dashboard creates the tokens of its users.
-pub(crate) const ISSUING_TOKEN_PREFIX: &str = "cluster-dashboard-sso-";
 const SESSION_LIFETIME_MS: u64 = 12 * 3_600_000;
 /// How long a connection is reused for new requests. The managers check the token on each call anyway.
 const CONNECTION_REUSE: Duration = Duration::from_secs(10);

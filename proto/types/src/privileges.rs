@@ -12,6 +12,10 @@ pub const DOCKER_ACCESS_LABEL: &str = "cluster.docker-access";
 
 /// The stack of the published dashboard, whose secret can hold an operator token.
 pub const DASHBOARD_STACK: &str = "cluster-dashboard";
+/// The prefix of the name of the token with which the dashboard creates the tokens of its users.
+pub const ISSUING_TOKEN_PREFIX: &str = "cluster-dashboard-sso-";
+/// The label of the dashboard's service that names that token. It is empty without single sign-on.
+pub const ISSUING_TOKEN_LABEL: &str = "dashboard.issuing-token";
 
 /// Docker's default capabilities, which give a process no access outside its container.
 const DEFAULT_CAPABILITIES: [&str; 14] = [

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use clap::Args;
 use cluster_api::{DEFAULT_PORT, pb};
 use cluster_client::{Client, Failure, NodeView, TokenView, call_with_timeout, request_id};
+use cluster_types::privileges::{ISSUING_TOKEN_LABEL, ISSUING_TOKEN_PREFIX};
 use cluster_types::{Route, Scheme};
 use serde_json::{Value, json};
 
@@ -15,7 +16,7 @@ use crate::commands::image::import::upload;
 use crate::commands::stack::deploy::{Settings, deploy};
 use crate::commands::stack::down;
 use crate::commands::stack::selection::Application;
-use crate::dashboard::{Grant, ISSUING_TOKEN_PREFIX, OidcSettings, PastedProject, TeamSettings};
+use crate::dashboard::{Grant, OidcSettings, PastedProject, TeamSettings};
 use crate::print;
 use crate::short_file::read_text;
 use crate::watch::WaitFlags;
@@ -74,20 +75,26 @@ impl Publish {
         let image = format!("{NAME}:{}", env!("CARGO_PKG_VERSION"));
         print::status(&format!("building {image} from this program"));
         upload(client, Box::new(std::io::Cursor::new(image::archive(&image)?)), String::new()).await?;
-        if let Some(oidc) = &mut oidc {
-            let name = format!("{ISSUING_TOKEN_PREFIX}{:08x}", rand::random::<u32>());
+        let token_name = oidc.as_ref().map(|_| format!("{ISSUING_TOKEN_PREFIX}{:08x}", rand::random::<u32>()));
+        if let Some((oidc, name)) = oidc.as_mut().zip(token_name.clone()) {
             let request =
                 pb::CreateTokenRequest { name, access: pb::Access::Operate.into(), life_ms: None, request_id: request_id(), limits: None };
             oidc.issuing_token = call_with_timeout(client.control().create_token(request)).await?.text;
         }
         let settings = json!(TeamSettings { origin: origin.clone(), managers, oidc }).to_string();
-        let compose = compose_file(&image, &Route { port: PORT, ..self.route }).to_string().replace('$', "$$");
+        let compose =
+            compose_file(&image, &Route { port: PORT, ..self.route }, &token_name.unwrap_or_default()).to_string().replace('$', "$$");
         let stack = PastedProject { name: NAME.to_owned(), compose, env: String::new() }
             .load([("SETTINGS".to_owned(), settings)].into(), BTreeMap::new())?;
         let application = Application::new(stack);
+        let is_detached = self.wait.detached();
         deploy(client, application, &Settings { yes: true, ..Settings::new(self.wait) }).await?;
-        // The roles may have changed, so everybody signs in again.
-        revoke(client, old_tokens).await?;
+        // The roles may have changed, so everybody signs in again. The leader sees to that, unless it is older.
+        if !is_detached {
+            let mut tokens = sign_on_tokens(client).await?;
+            tokens.retain(|token| old_tokens.iter().any(|old| old.named.id == token.named.id));
+            revoke(client, tokens).await?;
+        }
         print::status(&format!("The dashboard is at {origin}. For a login token, run: cluster token create --role read NAME"));
         Ok(())
     }
@@ -132,7 +139,7 @@ async fn manager_addresses(client: &Client) -> Result<Vec<String>, Failure> {
     Ok([own].into_iter().chain(addresses.iter().map(ToString::to_string)).collect())
 }
 
-fn compose_file(image: &str, route: &Route) -> Value {
+fn compose_file(image: &str, route: &Route, token_name: &str) -> Value {
     json!({
         "services": { "web": {
             "image": image,
@@ -143,7 +150,12 @@ fn compose_file(image: &str, route: &Route) -> Value {
             "read_only": true,
             "cap_drop": ["ALL"],
             "restart": "always",
-            "deploy": { "mode": "global", "placement": { "constraints": ["node.role==manager"] }, "resources": { "limits": { "memory": "512m" } } },
+            "deploy": {
+                "mode": "global",
+                "labels": { ISSUING_TOKEN_LABEL: token_name },
+                "placement": { "constraints": ["node.role==manager"] },
+                "resources": { "limits": { "memory": "512m" } },
+            },
             "x-route": route.to_string(),
         } },
         "secrets": { "settings": { "environment": "SETTINGS" } },

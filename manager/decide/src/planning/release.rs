@@ -11,6 +11,7 @@ mod progress;
 pub mod promotion;
 mod record;
 pub mod rollback;
+mod sign_on;
 mod undo;
 pub mod variables;
 

@@ -10,7 +10,7 @@ use cluster_types::{Change, NamedId, Service, Timestamp, stack_of};
 
 use super::progress::{self, Progress};
 use super::record::{self, decide};
-use super::undo;
+use super::{sign_on, undo};
 use crate::queries::releases::{Stored, all_latest};
 
 /// How long a program may take to open its target port, or to show that its crashes have ended.
@@ -78,9 +78,11 @@ pub fn review(view: &View, suspicions: &BTreeMap<NamedId, Suspicion>, now: Times
         });
         review.wake_at = times.chain(review.wake_at).min();
         decision.changes = judge(view, stored, &all, seed ^ named.id.bits());
-        if matches!(release.result.state, ReleaseState::InProgress | ReleaseState::Failed)
-            && all.iter().all(|(_, it)| *it == Progress::Done)
-        {
+        let is_done = all.iter().all(|(_, it)| *it == Progress::Done);
+        if is_done {
+            decision.changes.extend(sign_on::revocations(view, stored));
+        }
+        if is_done && matches!(release.result.state, ReleaseState::InProgress | ReleaseState::Failed) {
             decision.healthy.extend(all.iter().filter_map(|(name, _)| view.service_by_name(name)).cloned());
         }
         review.decisions.extend(Some(decision).filter(|decision| !decision.changes.is_empty()));
