@@ -47,7 +47,8 @@ pub struct ContainerConfig {
     /// The network parent: the task whose network namespace this container shares.
     #[serde(rename = "beside", default)]
     pub network_parent: Option<TaskId>,
-    /// Whether to report [`ObservedContainer::open_ports`] until the checks pass. This is not stored.
+    /// Whether to report [`ObservedContainer::open_ports`] until the checks pass, even if they have a start
+    /// interval of their own. This is not stored.
     #[serde(skip)]
     pub counts_ports: bool,
     /// The options of a standalone container, or `None` for a task's container. A standalone

@@ -80,6 +80,15 @@ impl Checks {
         }
     }
 
+    /// Returns whether a new container is probed as soon as it listens. That is the case if it has checks, unless
+    /// its spec or its image has chosen a start interval.
+    #[must_use]
+    pub fn start_when_listening(&self, spec: &ContainerSpec) -> bool {
+        let mut checks = self.health.iter().chain(&self.readiness).peekable();
+        let is_chosen = spec.readiness.iter().chain([&spec.health]).any(|check| check.start_interval.is_some_and(|time| !time.is_zero()));
+        !is_chosen && checks.peek().is_some() && checks.all(|check| check.start_interval == crate::health::DEFAULT_START_INTERVAL)
+    }
+
     /// Returns the check of the given kind, if the container has one.
     #[must_use]
     pub fn get(&self, check: CheckKind) -> Option<&HealthCheck> {

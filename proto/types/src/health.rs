@@ -7,6 +7,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+/// The start interval of a check for which neither the spec nor the image sets one.
+pub(crate) const DEFAULT_START_INTERVAL: Duration = Duration::from_secs(5);
+
 /// The command that a health check runs.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -84,7 +87,7 @@ impl HealthSpec {
             timeout: pick(self.timeout, image.timeout, 30),
             retries: self.retries.or(image.retries).filter(|retries| *retries > 0).unwrap_or(3),
             start_period: pick(self.start_period, image.start_period, 0),
-            start_interval: pick(self.start_interval, image.start_interval, 5),
+            start_interval: pick(self.start_interval, image.start_interval, DEFAULT_START_INTERVAL.as_secs()),
         })
     }
 }

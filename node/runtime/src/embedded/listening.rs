@@ -1,12 +1,12 @@
 //! Finds the ports on which a container listens. The managers use them in place of a health check to decide
 //! when a new task can take over from an old one, and to report a target port that is closed. The agent uses
-//! them to probe a new replica of an autoscaled service early.
+//! them to probe a new replica early.
 
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use cluster_types::Protocol;
 use cluster_types::activity::{Activity, Listeners};
@@ -68,16 +68,21 @@ pub(super) fn watch(shared: &Arc<Shared>, container: &Arc<Container>) {
     });
 }
 
-/// Reports the number of a container's open ports until its checks pass, if its configuration asks for that.
+/// Reports the number of a container's open ports until its checks pass, unless it must wait for its start interval.
 pub(super) fn count_ports(shared: &Arc<Shared>, container: &Arc<Container>) {
-    if !container.record.config.counts_ports || container.record.netns.is_none() {
+    let config = &container.record.config;
+    let probes_early =
+        config.counts_ports || config.standalone.is_none() && container.record.checks.start_when_listening(&config.spec.container);
+    if !probes_early || container.record.netns.is_none() {
         return;
     }
+    // A container that a restarted daemon adopts is not new, and needs no frequent counts.
+    let initial_age = (UNIX_EPOCH + Duration::from_millis(container.observed().at.0)).elapsed().unwrap_or_default();
     let (shared, container, start) = (Arc::downgrade(shared), Arc::clone(container), Instant::now());
     cluster_async::spawn(async move {
         let mut sockets = SocketCounts::default();
         for round in 0_u64.. {
-            tokio::time::sleep((start.elapsed() / 50).clamp(COUNT_INTERVALS.0, COUNT_INTERVALS.1)).await;
+            tokio::time::sleep(((initial_age + start.elapsed()) / 50).clamp(COUNT_INTERVALS.0, COUNT_INTERVALS.1)).await;
             let pid = container.observed().container.pid.filter(|_| !super::sleep::is_ready(&container));
             let Some((shared, pid)) = shared.upgrade().zip(pid) else { return };
             // Reading a socket table takes milliseconds, so most rounds skip it unless the counts have changed.

@@ -390,3 +390,26 @@ fn an_unhealthy_container_from_a_compose_file_keeps_running_and_can_recover() {
     world.pass();
     assert!(world.memory.status.is_serving());
 }
+
+#[test]
+fn a_start_interval_of_the_spec_or_the_image_turns_the_early_probes_off() {
+    use cluster_types::{ContainerSpec, HealthSpec, HealthTest};
+    let check = |seconds: Option<u64>| HealthSpec {
+        test: HealthTest::CmdShell("true".to_owned()),
+        start_interval: seconds.map(Duration::from_secs),
+        ..HealthSpec::default()
+    };
+    let cases = [
+        (check(None), None, None, true),
+        (HealthSpec::default(), None, Some(check(None)), true),
+        (HealthSpec::default(), Some(check(None)), None, true),
+        (HealthSpec::default(), None, None, false),
+        (check(Some(5)), None, None, false),
+        (check(None), Some(check(Some(1))), None, false),
+        (HealthSpec::default(), None, Some(check(Some(30))), false),
+    ];
+    for (health, readiness, image, expected) in cases {
+        let spec = ContainerSpec { health, readiness, ..ContainerSpec::default() };
+        assert_eq!(Checks::of(&spec, image.as_ref()).start_when_listening(&spec), expected, "{spec:?} {image:?}");
+    }
+}
