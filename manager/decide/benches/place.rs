@@ -209,7 +209,12 @@ fn place(bench: &mut Criterion<CpuTime>) {
 }
 
 fn presence(view: &View) -> Presence {
-    Presence { leader_since: NOW, sessions: view.nodes().map(|node| (node.id, NOW)).collect(), grace: Duration::from_secs(3) }
+    Presence {
+        leader_since: NOW,
+        sessions: view.nodes().map(|node| (node.id, NOW)).collect(),
+        grace: Duration::from_secs(3),
+        ..Presence::default()
+    }
 }
 
 /// Returns a cluster in which all tasks are running.

@@ -6,6 +6,7 @@ pub mod constraint;
 pub mod cron;
 pub mod dirty;
 pub(crate) mod draft;
+pub mod measurements;
 pub(crate) mod merge_join;
 pub(crate) mod node_loss;
 pub(crate) mod obstacle;

@@ -2,8 +2,8 @@
 //! through the draft.
 //!
 //! The leader loop calls it after each event or expired timer. A second pass on the resulting state
-//! produces an empty plan, and every leader produces the same plan for the same view, time and
-//! seed.
+//! produces an empty plan, and every leader produces the same plan for the same view, time, seed
+//! and measurements.
 
 use cluster_state::View;
 use cluster_types::Timestamp;
@@ -21,6 +21,7 @@ use crate::{Dirty, schedule};
 #[must_use]
 pub fn pass(view: &View, now: Timestamp, seed: u64, dirty: &Dirty, presence: &Presence) -> Plan {
     let mut draft = Draft::new(view, now, seed, dirty);
+    draft.measurements = presence.measurements.clone();
     liveness::step(&mut draft, presence);
     file_copies::step(&mut draft);
     enforce::step(&mut draft);

@@ -21,6 +21,7 @@ mod rank;
 mod replace_check;
 mod reschedule_check;
 mod service_stats;
+mod spare;
 mod spread;
 mod suggestions;
 mod volumes;
@@ -56,6 +57,7 @@ pub use place::place;
 pub(crate) use replace_check::fits_instead;
 pub(crate) use reschedule_check::RescheduleCheck;
 pub use service_stats::ServiceStats;
+pub(crate) use spare::{ExtraTasks, spare_tasks};
 pub use why::{Explanation, NodeExplanation, NodeVerdict, Score, SpreadLevel, Subject, failure_after_volume_move, wait_after_stop, why};
 
 /// The minimum interval between updates of an unschedulable reason. A reason includes free amounts,

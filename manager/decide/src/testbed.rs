@@ -141,6 +141,8 @@ pub(crate) struct Testbed {
     pub(crate) writes: usize,
     /// All events so far.
     pub(crate) events: Vec<Event>,
+    /// What the leader has measured.
+    pub(crate) measurements: crate::base::measurements::Measurements,
 }
 
 impl Testbed {
@@ -159,7 +161,17 @@ impl Testbed {
 
     pub(crate) fn with_pool(nodes: u128, network: NetworkPool) -> Self {
         let (state, dirty, broken, missing) = (State::new(), Dirty::all(), BTreeSet::new(), BTreeSet::new());
-        let mut bed = Self { state, now: START, dirty, wake_at: None, broken, missing, writes: 0, events: Vec::new() };
+        let mut bed = Self {
+            state,
+            now: START,
+            dirty,
+            wake_at: None,
+            broken,
+            missing,
+            writes: 0,
+            events: Vec::new(),
+            measurements: Default::default(),
+        };
         let default = Network { subnet: network.default_network().unwrap(), ..default_network() };
         let own = [Object::Cluster(Arc::new(Cluster { network, ..cluster() })), Object::Network(Arc::new(default))];
         let nodes = (1..=nodes).map(|number| Object::Node(Arc::new(node(number))));
@@ -269,7 +281,7 @@ impl Testbed {
     /// as the test set them.
     fn presence(&self, view: &View) -> crate::nodes::liveness::Presence {
         let sessions = view.nodes().filter(|node| node.status.state == NodeState::Ready).map(|node| (node.id, self.now)).collect();
-        crate::nodes::liveness::Presence { leader_since: self.now, sessions, grace: 2 * HORIZON }
+        crate::nodes::liveness::Presence { leader_since: self.now, sessions, grace: 2 * HORIZON, measurements: self.measurements.clone() }
     }
 
     /// Makes every ready node advance each of its tasks by one step. Returns whether any task

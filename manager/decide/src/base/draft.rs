@@ -16,6 +16,7 @@ use cluster_types::{
 };
 
 use crate::base::dirty::Dirty;
+use crate::base::measurements::Measurements;
 use crate::base::plan::{Note, Plan};
 use crate::base::pools::Pools;
 use crate::base::slots::Slots;
@@ -28,6 +29,10 @@ pub(crate) struct Draft<'a> {
     pub(crate) now: Timestamp,
     /// The copies of uploaded files that this pass marks as changed.
     pub(crate) changed_copies: BTreeSet<NamedId>,
+    /// What the leader has measured.
+    pub(crate) measurements: Measurements,
+    /// Becomes [`Plan::wants_memory`].
+    pub(crate) wants_memory: bool,
     dirty: &'a Dirty,
     chance: IdStream,
     ids: BTreeMap<ServiceId, IdStream>,
@@ -80,6 +85,8 @@ impl<'a> Draft<'a> {
             view,
             now,
             changed_copies: BTreeSet::new(),
+            measurements: Measurements::default(),
+            wants_memory: false,
             dirty,
             chance: IdStream::new(seed, u128::from(view.index().0)),
             ids: BTreeMap::new(),
@@ -107,7 +114,8 @@ impl<'a> Draft<'a> {
             Step::Create(id) => create(id),
             Step::Change(change) => Some(*change),
         });
-        Plan { changes: self.before.into_iter().chain(steps).collect(), wake_at: self.wake_at, notes: self.notes, carry: self.carry }
+        let changes = self.before.into_iter().chain(steps).collect();
+        Plan { changes, wake_at: self.wake_at, notes: self.notes, carry: self.carry, wants_memory: self.wants_memory }
     }
 
     // Reading the state.

@@ -27,4 +27,6 @@ pub struct Plan {
     /// timers or unschedulable tasks. The leader loop adds new events to this set. If it could not
     /// propose all changes, it uses [`Dirty::all`] instead.
     pub carry: Dirty,
+    /// Whether later passes need a recent measurement of the memory in use.
+    pub wants_memory: bool,
 }

@@ -18,6 +18,7 @@ use cluster_state::View;
 use cluster_types::{Change, Node, NodeId, NodeState, NodeStatus, NodeStep, Task, TaskStep, Timestamp};
 
 use crate::base::draft::Draft;
+use crate::base::measurements::Measurements;
 use crate::base::merge_join::MergeJoin;
 use crate::base::node_loss::replacement_time;
 
@@ -61,6 +62,8 @@ pub struct Presence {
     pub sessions: BTreeMap<NodeId, Timestamp>,
     /// The time without heartbeats after which a node is down; see [`grace`].
     pub grace: Duration,
+    /// What this leader has measured through the sessions.
+    pub measurements: Measurements,
 }
 
 /// Returns the heartbeat period for a cluster of `nodes` nodes: 500 ms in a small cluster, and

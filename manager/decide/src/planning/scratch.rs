@@ -37,7 +37,8 @@ impl Scratch {
     pub(crate) fn pass(&mut self) -> (Vec<Change>, Option<Timestamp>) {
         let view = self.view();
         let sessions = view.nodes().filter(|node| node.status.state == NodeState::Ready).map(|node| (node.id, self.now)).collect();
-        let plan = pass(&view, self.now, SEED, &self.dirty, &Presence { leader_since: self.now, sessions, grace: GRACE });
+        let plan =
+            pass(&view, self.now, SEED, &self.dirty, &Presence { leader_since: self.now, sessions, grace: GRACE, ..Presence::default() });
         self.dirty = plan.carry;
         (plan.changes, plan.wake_at)
     }

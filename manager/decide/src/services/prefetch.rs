@@ -24,6 +24,8 @@ use crate::services::rollout;
 const LOOKAHEAD_BATCHES: usize = 3;
 /// The lookahead is extended until it covers at least this many nodes.
 const MIN_LOOKAHEAD_NODES: usize = 5;
+/// The same for a service with probation, whose batches grow quickly.
+const MIN_PROBATION_NODES: usize = 64;
 
 /// The images to prefetch, keyed by the service being updated and then by node. A single writer
 /// keeps the plan current by applying events.
@@ -91,9 +93,10 @@ fn prefetches_for_service(view: &View, service: &Service) -> BTreeMap<NodeId, Ar
     let (coming, mut next) = candidate_nodes(view, service);
     next.sort();
     let soon = rollout::parallelism(rollout::config(service, update)).saturating_mul(LOOKAHEAD_BATCHES);
+    let least = if rollout::probation::applies_to(&service.spec) { MIN_PROBATION_NODES } else { MIN_LOOKAHEAD_NODES };
     let mut nodes = BTreeSet::new();
     for (turn, (.., node)) in next.into_iter().enumerate() {
-        if turn >= soon && nodes.len() >= MIN_LOOKAHEAD_NODES {
+        if turn >= soon && nodes.len() >= least {
             break;
         }
         nodes.insert(node);

@@ -15,7 +15,8 @@
 //!
 //! The first batch is evaluated before any other slot is touched ([`advance`]), and no old task
 //! stops before its replacement is prepared ([`replace`]). A bad release therefore costs one batch,
-//! and a mistyped image costs nothing.
+//! and a mistyped image costs nothing. With [`probation`], new tasks get no traffic at first, so a
+//! deploy may start more of them early ([`overlap`]).
 //!
 //! A slot is in flight, and counts against `parallelism`, until its new task serves traffic. A slot
 //! whose failure is tolerated stops counting, and the update continues without it. So does one that has
@@ -26,7 +27,8 @@
 mod advance;
 mod bridge;
 mod explain;
-mod probation;
+mod overlap;
+pub(crate) mod probation;
 mod replace;
 mod slot_states;
 mod status;
@@ -34,6 +36,7 @@ mod verdict;
 
 use cluster_types::{Author, ObjectKey, Service, ServiceId, UpdateConfig, UpdateStatus, Version};
 
+use self::probation::Proof;
 use self::slot_states::UpdateSlotStates;
 use self::status::CurrentStatus;
 use self::verdict::RolloutVerdict;
@@ -63,8 +66,9 @@ fn reconcile(draft: &mut Draft<'_>, service: &Service) {
     let slots = draft.slots(service.id);
     let CurrentStatus { mut status, kind } = CurrentStatus::of(draft, service);
     let config = config(service, &status);
-    let mut survey = UpdateSlotStates::new(&status, config);
     let mut staleness = Staleness::new(service);
+    let proof = Proof::of(draft, service, &mut staleness, &slots, config.monitor);
+    let mut survey = UpdateSlotStates::new(&status, config, proof, overlap::applies(draft, service, config, &status));
     for slot in slots.iter() {
         if replace::release_held(draft, service, slot) {
             survey.progressed = draft.now;
@@ -72,6 +76,7 @@ fn reconcile(draft: &mut Draft<'_>, service: &Service) {
         survey.add(draft, &mut staleness, slot);
     }
     if !kind.is_live(!survey.stale.is_empty()) {
+        survey.end_probations(draft, usize::MAX);
         return replace::hand_over(draft, service, &status, &mut staleness, &slots);
     }
     bridge::start_old_version(draft, service, config, &status, &slots);
@@ -86,16 +91,19 @@ fn reconcile(draft: &mut Draft<'_>, service: &Service) {
         RolloutVerdict::RollBack { to, why } => roll_back(draft, service, to, why),
         RolloutVerdict::Stop => {
             store(draft, service, status);
+            survey.end_probations(draft, parallelism(config));
+            replace::cancel_probations(draft, &survey.stale);
             replace::cancel_held(draft, &slots);
         }
         RolloutVerdict::Continue => {
+            survey.end_probations(draft, usize::MAX);
             let batch = advance::batch(draft, service, config, &mut status, &survey);
             store(draft, service, status.clone());
             // Tasks are created after the status is written. If only part of the plan is applied,
             // there are then no tasks of an update that was never recorded.
-            for place in survey.stale.iter().take(batch) {
-                replace::replace(draft, service, config, place);
-            }
+            let (now, later) = survey.stale.split_at(batch);
+            now.iter().for_each(|place| replace::replace(draft, service, config, place));
+            replace::cancel_probations(draft, later);
             replace::hand_over(draft, service, &status, &mut staleness, &slots);
         }
     }

@@ -8,6 +8,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster_decide::base::measurements::Measurements;
 use cluster_decide::nodes::liveness;
 use cluster_decide::{Dirty, Plan};
 use cluster_raft::{StateUpdate, Subscription};
@@ -16,6 +17,7 @@ use cluster_types::{Change, Timestamp};
 use futures::FutureExt as _;
 use tokio::time::Instant;
 
+use super::memory::MemoryMonitor;
 use super::overload::OverloadDetector;
 use super::stall::StallDetector;
 use crate::core::Core;
@@ -33,17 +35,18 @@ const MAX_PASS_DELAY: Duration = Duration::from_millis(50);
 /// The timeout of a pass and its proposal. A leader that exceeds it is considered stuck.
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The information, other than heartbeats, that determines whether a silent node is down.
-pub(super) struct LivenessSignals {
+/// What the leader knows about the nodes, other than their heartbeats.
+pub(super) struct NodeSignals {
     pub(super) listening: Arc<StallDetector>,
     pub(super) overload: Arc<OverloadDetector>,
+    pub(super) memory: Arc<MemoryMonitor>,
     /// How long agents may need to find this leader.
     pub(super) search: Duration,
 }
 
 /// Runs the loop until the future is dropped. Returns if the loop cannot continue, and the caller
 /// must then give up leadership.
-pub(super) async fn run(core: &Core, signs: &LivenessSignals) {
+pub(super) async fn run(core: &Core, signs: &NodeSignals) {
     let (_, mut feed) = core.raft.subscribe();
     let mut dirty = Dirty::all();
     while drain_updates(&mut feed, &mut dirty) {
@@ -68,8 +71,11 @@ struct StepOutcome {
 }
 
 /// Runs one pass and proposes its plan. Returns `None` if the pass failed.
-async fn step(core: &Core, signs: &LivenessSignals, dirty: Dirty) -> Option<StepOutcome> {
+async fn step(core: &Core, signs: &NodeSignals, dirty: Dirty) -> Option<StepOutcome> {
     let plan = pass(core, signs, dirty).await?;
+    if plan.wants_memory {
+        signs.memory.request();
+    }
     for note in &plan.notes {
         tracing::debug!(about = %note.about, "{}", note.text);
     }
@@ -131,7 +137,7 @@ fn mark_dirty(message: Option<StateUpdate>, dirty: &mut Dirty) -> bool {
 
 /// Runs one pass on a blocking thread, because it can take milliseconds and must not delay
 /// heartbeats.
-fn pass(core: &Core, signs: &LivenessSignals, dirty: Dirty) -> impl Future<Output = Option<Plan>> + use<> {
+fn pass(core: &Core, signs: &NodeSignals, dirty: Dirty) -> impl Future<Output = Option<Plan>> + use<> {
     let view = core.raft.view();
     let now = core.clock.now();
     let presence = presence(core, &view, signs, now);
@@ -142,7 +148,7 @@ fn pass(core: &Core, signs: &LivenessSignals, dirty: Dirty) -> impl Future<Outpu
 
 /// Returns when each node was last heard from. A node that may still be searching for this leader
 /// counts as alive.
-fn presence(core: &Core, view: &View, signs: &LivenessSignals, now: Timestamp) -> liveness::Presence {
+fn presence(core: &Core, view: &View, signs: &NodeSignals, now: Timestamp) -> liveness::Presence {
     let (grace, leader_since, search) = (liveness::HeartbeatTiming::of(view).grace, signs.listening.running_since(now), signs.search);
     let mut sessions = core.sessions.last_heard();
     let found = leader_since.plus(search);
@@ -151,7 +157,8 @@ fn presence(core: &Core, view: &View, signs: &LivenessSignals, now: Timestamp) -
             sessions.entry(node.id).or_insert(found);
         }
     }
-    let mut presence = liveness::Presence { leader_since, sessions, grace };
+    let measurements = Measurements { since: leader_since, memory: Some(signs.memory.recent()) };
+    let mut presence = liveness::Presence { leader_since, sessions, grace, measurements };
     signs.overload.extend_presence(view, &mut presence);
     presence
 }

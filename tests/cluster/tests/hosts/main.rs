@@ -54,6 +54,7 @@ mod nat;
 mod network;
 mod network_options;
 mod outcomes;
+mod overlap;
 mod overlay_encryption;
 mod overlay_paths;
 mod pinning;

@@ -239,6 +239,7 @@ fn nothing_to_decide(leader: &Manager, view: &View, world: &World) -> CheckResul
         leader_since: now,
         sessions: view.nodes().map(|node| (node.id, now)).collect(),
         grace: cluster_decide::nodes::liveness::grace(view.node_count()),
+        ..Presence::default()
     };
     let plan = pass(view, now, 0, &Dirty::all(), &presence);
     let Some(change) = plan.changes.first() else { return Ok(()) };

@@ -63,6 +63,7 @@ impl Manager {
             leader_since: leader.listening_since(now),
             sessions: leader.last_contacts(),
             grace: liveness::grace(view.node_count()),
+            measurements: cluster_decide::base::measurements::Measurements { since: leader.listening_since(now), memory: None },
         };
         let seed = context.chance.next_u64();
         let plan = pass(&view, now, seed, &dirty, &presence);

@@ -138,7 +138,7 @@ impl ScriptedCluster {
     fn turn(&mut self, began: Timestamp, story: &mut Vec<String>) -> Result<bool, String> {
         let view = self.view();
         let sessions = view.nodes().filter(|node| node.status.state == NodeState::Ready).map(|node| (node.id, self.now)).collect();
-        let presence = Presence { leader_since: self.now, sessions, grace: 2 * TIMER_HORIZON };
+        let presence = Presence { leader_since: self.now, sessions, grace: 2 * TIMER_HORIZON, ..Presence::default() };
         let plan = pass(&view, self.now, 0, &self.dirty, &presence);
         (self.dirty, self.wake_at) = (plan.carry, plan.wake_at);
         let decided = plan.changes.len();

@@ -11,7 +11,7 @@ const GRACE: Duration = Duration::from_secs(3);
 
 fn presence(leader_since: u64, heard: impl IntoIterator<Item = (u64, u64)>) -> Presence {
     let sessions = heard.into_iter().map(|(node, at)| (node_id(node), Timestamp(at))).collect();
-    Presence { leader_since: Timestamp(leader_since), sessions, grace: GRACE }
+    Presence { leader_since: Timestamp(leader_since), sessions, grace: GRACE, ..Presence::default() }
 }
 
 /// Evaluates one node that has been in `state` since `since`. Returns its new state and the next

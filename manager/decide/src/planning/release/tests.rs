@@ -1,5 +1,7 @@
 //! Tests of the results of releases, of their undoing, and of rollbacks.
 
+mod overlap;
+
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -6,7 +6,7 @@ use cluster_types::{FailureAction, Service, Timestamp, UpdateConfig, UpdateState
 
 use super::slot_states::UpdateSlotStates;
 use super::verdict::noun;
-use super::{explain, replace};
+use super::{explain, overlap, replace};
 use crate::base::draft::Draft;
 use crate::queries::replacements::needs_promotion;
 use crate::queries::targets::have_moved;
@@ -58,7 +58,8 @@ fn available_parallelism(
     }
     let most = super::parallelism(config).min(first_batch_limit(draft, service, config, status, survey));
     if config.delay.is_zero() || most == 0 {
-        return most.saturating_sub(survey.waiting.len());
+        let overlapping = if overlap::applies(draft, service, config, status) { overlap::batch(draft, service, survey) } else { 0 };
+        return most.saturating_sub(survey.waiting.len()).max(overlapping);
     }
     match status.not_before {
         Some(at) if at > draft.now => {

@@ -4,13 +4,18 @@
 
 use std::time::Duration;
 
-use cluster_types::{ContainerStatus, Task, TaskState, Timestamp};
+use cluster_types::{ContainerStatus, NodeState, Service, ServiceSpec, Task, TaskId, TaskState, Timestamp};
 
 use crate::base::draft::Draft;
+use crate::base::slots::Slots;
+use crate::base::stale::Staleness;
 use crate::queries::targets::Targets;
 
 /// How long a new task may take to listen on its ports, after it has passed any health check.
 const LISTEN_TIMEOUT: Duration = Duration::from_secs(120);
+/// How long the first new task serves requests before the tasks that were observed with it take over. A release
+/// that crashes at its first request then costs one replica.
+const TRAFFIC_TRIAL: Duration = Duration::from_millis(750);
 
 /// Why a task that is ready must not take over yet.
 #[derive(Clone, Copy)]
@@ -21,12 +26,61 @@ pub(super) enum Probation {
     Closed(u16),
 }
 
+/// The task that proves a service's spec by being the first to run for the monitor period.
+#[derive(Clone, Copy)]
+pub(super) struct Proof {
+    task: TaskId,
+    /// The end of its monitor period.
+    at: Timestamp,
+}
+
+impl Proof {
+    /// Returns `None` if the service has no probation, or if no task of its spec is ready.
+    pub(super) fn of(draft: &Draft<'_>, service: &Service, staleness: &mut Staleness, slots: &Slots, monitor: Duration) -> Option<Self> {
+        if !applies_to(&service.spec) {
+            return None;
+        }
+        let ready = slots.tasks().iter().filter(|task| task.should_run() && task.status.is_serving() && !staleness.is_stale(draft, task));
+        let (since, _, task) = ready.filter_map(|task| Some((observed_since(draft, task)?, task.life.ran, task.id))).min()?;
+        Some(Self { task, at: since.plus(monitor) })
+    }
+}
+
+/// Returns whether the new tasks of a spec have a probation.
+pub(crate) fn applies_to(spec: &ServiceSpec) -> bool {
+    spec.compose().is_some_and(|options| options.has_probation)
+}
+
+/// Returns the time since which the leader would have learned of a running task's exit, or `None` if it would not now.
+fn observed_since(draft: &Draft<'_>, task: &Task) -> Option<Timestamp> {
+    let status = &draft.node(task.node?).filter(|node| node.status.state == NodeState::Ready)?.status;
+    // A time in the future comes from a leader whose clock was ahead.
+    let connected = Some(status.since).filter(|since| *since <= draft.now).unwrap_or_default();
+    Some(task.life.ran?.max(connected).max(draft.measurements.since))
+}
+
+/// Returns when a task may take over, or `None` if it cannot be observed. One that was created after the proof
+/// has no monitor period to outlast.
+fn monitored_until(draft: &Draft<'_>, task: &Task, monitor: Duration, proof: Option<Proof>) -> Option<Timestamp> {
+    let own = observed_since(draft, task)?.plus(monitor);
+    Some(match proof {
+        Some(proof) if proof.task != task.id && task.meta.created >= proof.at => proof.at,
+        Some(proof) if proof.task != task.id => own.max(proof.at.plus(TRAFFIC_TRIAL)),
+        Some(_) | None => own,
+    })
+}
+
 /// Returns why `new`, which is ready, must not take over from `old` yet.
-pub(super) fn of(draft: &mut Draft<'_>, old: &Task, new: &Task, monitor: Duration) -> Option<Probation> {
-    draft.spec_of(new)?.compose().filter(|options| options.has_probation)?;
+pub(super) fn of(draft: &mut Draft<'_>, (old, new): (&Task, &Task), monitor: Duration, proof: Option<Proof>) -> Option<Probation> {
+    draft.spec_of(new).filter(|spec| applies_to(spec))?;
     let ran = new.life.ran.filter(|_| new.status.state == TaskState::Running)?;
     let closed = closed_port(draft, old, new);
-    let until = ran.plus(if closed.is_some() { LISTEN_TIMEOUT } else { monitor });
+    let until = if closed.is_some() { Some(ran.plus(LISTEN_TIMEOUT)) } else { monitored_until(draft, new, monitor, proof) };
+    let Some(until) = until else {
+        // This wait has no timer, and the node may return with nothing new to report.
+        draft.recheck_service(new.service);
+        return Some(Probation::Monitored);
+    };
     if until > draft.now {
         draft.wake(until, new.service);
     }

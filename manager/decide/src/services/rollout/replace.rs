@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use cluster_types::{DesiredState, Node, Service, ServiceMode, Task, TaskState, UpdateConfig, UpdateOrder, UpdateStatus};
 
+use super::probation;
 use super::slot_states::StaleSlot;
 use crate::base::draft::{Draft, NewTask};
 use crate::base::node_loss::is_lost;
@@ -32,13 +33,24 @@ pub(super) fn replace(draft: &mut Draft<'_>, service: &Service, config: UpdateCo
     draft.create(service, NewTask { slot: number, node, desired, ..NewTask::running() });
 }
 
-/// Returns the task that keeps running until its replacement is ready. If a superseded update has a task on
-/// probation, that one has not proved itself, and the older one has the traffic.
+/// Returns the task that keeps running until its replacement is ready.
 fn kept_task<'a>(draft: &Draft<'_>, slot: Slot<'a>) -> Option<&'a Arc<Task>> {
-    let newest = slot.wanted().rfind(|task| task.status.state == TaskState::Running)?;
-    let has_probation = draft.spec_of(newest).and_then(|spec| spec.compose()).is_some_and(|options| options.has_probation);
-    let has_traffic = |old: &&Arc<Task>| has_probation && old.spec_version < newest.spec_version && old.status.is_serving();
-    slot.wanted().find(has_traffic).or(Some(newest))
+    slot.wanted().rfind(|task| task.status.state == TaskState::Running).map(|newest| proven_task(draft, slot, newest))
+}
+
+/// Returns `task`, unless a superseded update has left it on probation. It has then not proved itself, and an
+/// older task has the traffic.
+pub(super) fn proven_task<'a>(draft: &Draft<'_>, slot: Slot<'a>, task: &'a Arc<Task>) -> &'a Arc<Task> {
+    let has_probation = draft.spec_of(task).is_some_and(|spec| probation::applies_to(spec));
+    slot.wanted().find(|old| has_probation && old.spec_version < task.spec_version && old.status.is_serving()).unwrap_or(task)
+}
+
+/// Stops the tasks that a superseded update has left on probation in slots whose turn has not come.
+pub(super) fn cancel_probations(draft: &mut Draft<'_>, waiting: &[StaleSlot<'_>]) {
+    for StaleSlot { slot, .. } in waiting {
+        let unproven = Vec::from_iter(slot.wanted().filter(|task| proven_task(draft, *slot, task).id != task.id));
+        unproven.into_iter().for_each(|task| draft.stop(task));
+    }
 }
 
 /// Returns the reason if start-first order is requested but impossible, because the old and new

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use cluster_types::{Availability, NodeState, Task, TaskId, TaskState, Timestamp, UpdateConfig, UpdateStatus, Version, bug};
 
-use super::probation::{self, Probation};
+use super::probation::{self, Probation, Proof};
 use super::replace;
 use crate::base::draft::Draft;
 use crate::base::slots::Slot;
@@ -38,6 +38,8 @@ pub(super) struct UpdateSlotStates<'a> {
     pub(super) counted: Version,
     /// The number of slots that have a task of this update.
     pub(super) taken: u64,
+    /// The number of those slots whose new task has taken over.
+    pub(super) serving: usize,
     /// The end of the last monitor period, if it is in the future.
     pub(super) watched_until: Option<Timestamp>,
     /// Like `watched_until`, but only for tasks without health checks. The first batch does not
@@ -50,7 +52,17 @@ pub(super) struct UpdateSlotStates<'a> {
     forgiven: Version,
     counted_before: Version,
     given_up: Timestamp,
-    is_proven: bool,
+    proof: Option<Proof>,
+    /// How long after its start the exit of a new task counts as a failure.
+    failure_period: Duration,
+    successions: Vec<Succession<'a>>,
+}
+
+/// A slot whose old task still has the traffic, and whose new task is subject to probation.
+struct Succession<'a> {
+    slot: Slot<'a>,
+    new: &'a Arc<Task>,
+    has_passed: bool,
 }
 
 /// A slot that is waiting to be updated.
@@ -61,7 +73,9 @@ pub(super) struct StaleSlot<'a> {
 }
 
 impl<'a> UpdateSlotStates<'a> {
-    pub(super) fn new(status: &UpdateStatus, config: UpdateConfig) -> Self {
+    /// With overlapping probations, tasks get their first request after the monitor period, so an exit counts for
+    /// another one.
+    pub(super) fn new(status: &UpdateStatus, config: UpdateConfig, proof: Option<Proof>, overlaps: bool) -> Self {
         Self {
             stale: Vec::new(),
             waiting: Vec::new(),
@@ -72,6 +86,7 @@ impl<'a> UpdateSlotStates<'a> {
             failures: Vec::new(),
             counted: status.counted,
             taken: 0,
+            serving: 0,
             watched_until: None,
             unproven_until: None,
             progressed: status.progressed,
@@ -80,7 +95,9 @@ impl<'a> UpdateSlotStates<'a> {
             forgiven: status.forgiven,
             counted_before: status.counted,
             given_up: status.given_up,
-            is_proven: status.proven,
+            proof,
+            failure_period: if overlaps { 2 * config.monitor } else { config.monitor },
+            successions: Vec::new(),
         }
     }
 
@@ -95,11 +112,20 @@ impl<'a> UpdateSlotStates<'a> {
         let of_update = newest.spec_version > self.base;
         self.taken += u64::from(of_update);
         let is_done = newest.status.state == TaskState::Complete && !has_failed;
-        if let Some(probation) = self.probation(draft, staleness, slot, newest) {
+        let has_probation = draft.spec_of(newest).is_some_and(|spec| probation::applies_to(spec));
+        let old = has_probation.then(|| serving_predecessor(draft, staleness, slot, newest)).flatten();
+        let ready = old.filter(|_| newest.status.is_serving());
+        let probation = ready.and_then(|old| probation::of(draft, (old, newest), self.config.monitor, self.proof));
+        let has_passed = probation.is_none() && (newest.status.is_serving() || is_done);
+        self.successions.extend(old.map(|_| Succession { slot, new: newest, has_passed }));
+        if let Some(probation) = probation {
             self.probations.insert(newest.id, probation);
             self.wait_for(slot, newest);
-        } else if newest.status.is_serving() || is_done {
-            slot.wanted().filter(|task| task.id != newest.id).for_each(|task| draft.stop(task));
+        } else if has_passed {
+            if old.is_none() {
+                stop_others(draft, slot, newest);
+            }
+            self.serving += usize::from(of_update);
             self.record_serving(draft.now, newest, of_update, has_failed);
         } else if has_failed {
             self.lost.push(Arc::clone(newest));
@@ -108,11 +134,17 @@ impl<'a> UpdateSlotStates<'a> {
         }
     }
 
-    /// Returns why the slot's old task still serves in place of `newest`. After the first batch
-    /// has proved healthy, a new task no longer has to outlast the monitor period.
-    fn probation(&self, draft: &mut Draft<'_>, staleness: &mut Staleness, slot: Slot<'_>, newest: &Task) -> Option<Probation> {
-        let old = newest.status.is_serving().then(|| serving_predecessor(draft, staleness, slot, newest))??;
-        probation::of(draft, old, newest, if self.is_proven { Duration::ZERO } else { self.config.monitor })
+    /// Stops the old tasks whose successors have passed their probation. Only the `limit` oldest successors
+    /// are kept. The caller evaluates the failures first, because a rollback needs the old tasks.
+    pub(super) fn end_probations(&mut self, draft: &mut Draft<'_>, limit: usize) {
+        self.successions.sort_by_key(|succession| (succession.new.meta.created, succession.new.id));
+        for (index, Succession { slot, new, has_passed }) in self.successions.drain(..).enumerate() {
+            if index >= limit {
+                draft.stop(new);
+            } else if has_passed {
+                stop_others(draft, slot, new);
+            }
+        }
     }
 
     /// Adds a slot that has only outdated tasks. If the slot's node is unavailable, the slot cannot
@@ -123,7 +155,7 @@ impl<'a> UpdateSlotStates<'a> {
         if slot.is_filled() && accepts_replacement(draft, slot) {
             self.stale.push(StaleSlot { slot, has_failed });
         } else if let Some(serves) = slot.wanted().rfind(|task| task.status.is_serving()) {
-            slot.wanted().filter(|task| task.id != serves.id).for_each(|task| draft.stop(task));
+            stop_others(draft, slot, replace::proven_task(draft, slot, serves));
         } else if let Some(task) = superseded_task(slot).filter(|_| !has_failed) {
             self.wait_for(slot, task);
         }
@@ -189,7 +221,7 @@ impl<'a> UpdateSlotStates<'a> {
         for task in slot.0.iter().filter(|task| task.life.ended_at > self.forgiven && task.spec_version > self.base) {
             let has_completed = task.status.state == TaskState::Complete && draft.spec_of(task).is_some_and(|spec| spec.may_complete());
             let has_failed = has_exited(task)
-                && (is_short_lived(task, self.config.monitor) || serving_predecessor(draft, staleness, slot, task).is_some());
+                && (is_short_lived(task, self.failure_period) || serving_predecessor(draft, staleness, slot, task).is_some());
             if has_completed || !has_failed || staleness.is_stale(draft, task) {
                 continue;
             }
@@ -214,6 +246,10 @@ impl<'a> UpdateSlotStates<'a> {
         let is_woken = || is_new && draft.spec_of(newest).is_some_and(|spec| spec.starts_on_request() && spec.mode.tasks() == Some(1));
         is_woken() || slot.0.iter().any(|task| placed(task) && (is_new || task.spec_version > self.base || staleness.is_stale(draft, task)))
     }
+}
+
+fn stop_others(draft: &mut Draft<'_>, slot: Slot<'_>, kept: &Task) {
+    slot.wanted().filter(|task| task.id != kept.id).for_each(|task| draft.stop(task));
 }
 
 /// Returns whether no node can take a replica's new task since its old one has lost its node, or has a volume on

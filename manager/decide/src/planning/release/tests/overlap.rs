@@ -1,0 +1,295 @@
+//! Tests of deploys whose replicas are observed at the same time.
+
+use std::collections::BTreeSet;
+
+use super::*;
+use crate::base::measurements::MemoryUse;
+use crate::testbed::{host_port, ingress_port, node_id};
+
+const GIB: u64 = 1 << 30;
+const STEP: Duration = Duration::from_millis(50);
+const MONITOR: Duration = Duration::from_secs(5);
+
+/// A site on three nodes with 4 CPUs and 8 GiB each.
+struct Site {
+    bed: Testbed,
+    stack: StackSpec,
+    /// The memory that each replica uses, and that other programs use on each node.
+    replica_memory: u64,
+    other_memory: u64,
+    /// The highest number of containers that one node and all nodes have had.
+    peak: (usize, usize),
+}
+
+impl Site {
+    fn new(replicas: u64, change: impl FnOnce(&mut StackSpec)) -> Self {
+        let mut bed = cluster();
+        for number in [2, 3] {
+            let mut node = node(number);
+            node.description.format = FormatVersion::NEWEST;
+            bed.apply(vec![Change::Create(Object::Node(Arc::new(node)))]);
+        }
+        let mut stack = stack_of_images("shop", &[("web", "web:1")]);
+        let spec = &mut stack.services[0].spec;
+        (spec.mode, spec.ports) = (ServiceMode::Replicated { replicas }, vec![ingress_port(8080)]);
+        spec.task.container.compose = Some(Box::default());
+        change(&mut stack);
+        begin_deploy(&mut bed, &stack);
+        finish(&mut bed);
+        assert_eq!(results(&bed), [Succeeded]);
+        Self { bed, stack, replica_memory: 1 << 20, other_memory: GIB, peak: (0, 0) }
+    }
+
+    fn deploy(&mut self, image: &str) {
+        image.clone_into(&mut self.stack.services[0].spec.task.container.image);
+        begin_deploy(&mut self.bed, &self.stack);
+    }
+
+    fn id(&self) -> ServiceId {
+        self.bed.view().service_by_name("shop-web").unwrap().id
+    }
+
+    /// Returns the tasks of an image that run and should keep running, oldest first.
+    fn tasks(&self, image: &str) -> Vec<Arc<Task>> {
+        let view = self.bed.view();
+        let runs = |task: &Arc<Task>| task.status.is_serving() && view.spec_of(task).unwrap().task.container.image == image;
+        let mut tasks = Vec::from_iter(self.bed.wanted(self.id()).into_iter().filter(runs));
+        tasks.sort_by_key(|task| task.meta.created);
+        tasks
+    }
+
+    fn counts(&self) -> [usize; 2] {
+        ["web:1", "web:2"].map(|image| self.tasks(image).len())
+    }
+
+    fn measure(&mut self) {
+        let view = self.bed.view();
+        let running = Vec::from_iter(view.tasks_of_service(self.id()).filter(|task| task.status.state == TaskState::Running));
+        let on = |node| running.iter().filter(|task| task.node == Some(node)).count();
+        let fullest = view.nodes().map(|node| on(node.id)).max().unwrap();
+        self.peak = (self.peak.0.max(fullest), self.peak.1.max(running.len()));
+        self.bed.measurements.memory = Some(Arc::new(MemoryUse {
+            nodes: view.nodes().map(|node| (node.id, self.other_memory + self.replica_memory * on(node.id) as u64)).collect(),
+            tasks: running.iter().map(|task| (task.id, self.replica_memory)).collect(),
+        }));
+    }
+
+    /// Runs the cluster until a condition holds, and returns the simulated time that this took.
+    fn run_until(&mut self, condition: impl Fn(&Self) -> bool) -> Duration {
+        let start = self.bed.now;
+        while !condition(self) {
+            assert!(self.bed.now.since(start) < 100 * MONITOR, "the condition never holds");
+            self.measure();
+            let bed = &mut self.bed;
+            bed.pass();
+            bed.agents();
+            review(&bed.view(), &[].into(), bed.now, seed(bed)).decisions.into_iter().for_each(|decision| bed.apply(decision.changes));
+            bed.advance(STEP);
+        }
+        self.bed.now.since(start)
+    }
+
+    fn run_for(&mut self, time: Duration) {
+        let end = self.bed.now.plus(time);
+        self.run_until(|site| site.bed.now >= end);
+    }
+
+    /// Runs until the release has a result. No replica may be missing or lack a node meanwhile.
+    fn complete(&mut self, replicas: usize) -> Duration {
+        self.run_until(|site| {
+            let wanted = site.bed.wanted(site.id());
+            assert_eq!(BTreeSet::from_iter(wanted.iter().filter(|it| it.status.is_serving()).map(|it| it.slot)).len(), replicas);
+            assert!(wanted.iter().all(|task| task.node.is_some()));
+            !site.result().is_open()
+        })
+    }
+
+    fn result(&self) -> ReleaseState {
+        *results(&self.bed).last().unwrap()
+    }
+
+    /// Returns a site with six replicas, all of whose successors are on probation.
+    fn on_probation() -> Self {
+        let mut site = Self::new(6, |_| ());
+        site.deploy("web:2");
+        site.run_until(|site| site.counts() == [6, 6]);
+        site
+    }
+}
+
+#[test]
+fn all_replicas_share_one_monitor_period_and_stay_spread() {
+    for replicas in [6, 51] {
+        let mut site = Site::new(replicas as u64, |_| ());
+        site.deploy("web:2");
+        assert!(site.complete(replicas) < 2 * MONITOR);
+        assert_eq!((site.result(), site.counts()), (Succeeded, [0, replicas]));
+        assert_eq!(Vec::from_iter(site.bed.running(site.id()).into_values()), [replicas / 3; 3]);
+    }
+}
+
+#[test]
+fn a_release_that_cannot_start_is_tried_once() {
+    let mut site = Site::new(6, |_| ());
+    site.bed.missing.insert("web:2".to_owned());
+    site.deploy("web:2");
+    site.run_until(|site| {
+        assert!(site.bed.wanted(site.id()).len() <= 7);
+        !site.result().is_open()
+    });
+    assert_eq!((site.result(), site.counts()), (Undone, [6, 0]));
+}
+
+#[test]
+fn a_crash_of_any_replica_during_its_probation_stops_no_old_task_of_its_slot() {
+    for (victim, delay) in [(0, Duration::ZERO), (5, Duration::ZERO), (3, MONITOR / 2)] {
+        let mut site = Site::on_probation();
+        let old = site.tasks("web:1");
+        site.run_for(delay);
+        site.bed.end(site.tasks("web:2")[victim].id, TaskState::Failed);
+        site.complete(6);
+        assert_eq!((site.result(), site.tasks("web:1"), site.counts()), (Undone, old, [6, 0]));
+    }
+}
+
+#[test]
+fn a_crash_at_the_first_request_costs_one_replica() {
+    let mut site = Site::on_probation();
+    site.run_until(|site| site.counts()[0] < 6);
+    site.run_for(MONITOR / 10);
+    assert_eq!(site.counts(), [5, 6]);
+    let old = site.tasks("web:1");
+    site.bed.end(site.tasks("web:2")[0].id, TaskState::Failed);
+    site.run_until(|site| !site.result().is_open());
+    assert_eq!((site.result(), &site.tasks("web:1")[..5]), (Undone, &old[..]));
+}
+
+#[test]
+fn a_late_report_of_a_crash_precedes_the_handover_of_the_other_replicas() {
+    let mut site = Site::on_probation();
+    let old = site.tasks("web:1");
+    site.bed.advance(2 * MONITOR);
+    site.bed.end(site.tasks("web:2")[2].id, TaskState::Failed);
+    site.complete(6);
+    assert_eq!((site.result(), site.tasks("web:1")), (Undone, old));
+}
+
+#[test]
+fn time_without_a_leader_or_a_session_is_no_observation() {
+    let mut site = Site::on_probation();
+    site.bed.advance(2 * MONITOR);
+    site.bed.measurements.since = site.bed.now;
+    site.run_for(MONITOR / 2);
+    assert_eq!(site.counts(), [6, 6]);
+    site.bed.set_node(2, NodeState::Disconnected);
+    site.run_for(2 * MONITOR);
+    assert_eq!(site.counts(), [2, 6]);
+    site.bed.set_node(2, NodeState::Ready);
+    site.complete(6);
+    assert_eq!((site.result(), site.counts()), (Succeeded, [0, 6]));
+}
+
+#[test]
+fn a_pause_lets_only_one_replica_take_over() {
+    let mut site = Site::on_probation();
+    let control = |site: &mut Site, action| {
+        let target = site.bed.view().service(site.id()).unwrap().spec_version;
+        site.bed.apply(vec![Change::Service(site.id(), ServiceStep::Control(target, action))]);
+    };
+    control(&mut site, RolloutAction::Pause);
+    site.run_for(3 * MONITOR);
+    assert_eq!(site.counts(), [5, 1]);
+    control(&mut site, RolloutAction::Resume);
+    site.complete(6);
+    assert_eq!((site.result(), site.counts()), (Succeeded, [0, 6]));
+}
+
+#[test]
+fn the_next_deploy_stops_all_replicas_on_probation() {
+    let mut site = Site::on_probation();
+    site.deploy("web:3");
+    site.run_for(STEP);
+    assert_eq!(site.counts(), [6, 0]);
+    site.complete(6);
+    assert_eq!((site.result(), site.tasks("web:3").len()), (Succeeded, 6));
+}
+
+#[test]
+fn extra_replicas_leave_a_quarter_of_each_nodes_memory() {
+    // Three replicas and the other programs use 4 of the 6 GiB that a node may use for more.
+    for (other_memory, peak) in [(GIB, 5), (4 * GIB, 4)] {
+        let mut site = Site { replica_memory: GIB, other_memory, ..Site::new(9, |_| ()) };
+        site.deploy("web:2");
+        site.complete(9);
+        assert_eq!((site.result(), site.peak.0), (Succeeded, peak));
+    }
+}
+
+#[test]
+fn extra_replicas_respect_reservations_and_the_limit_per_node() {
+    let changes: [fn(&mut TaskSpec); 3] = [
+        |task| task.reservation.nano_cpus = 600_000_000,
+        |task| task.reservation.memory = 6 * GIB / 5,
+        |task| task.placement.max_per_node = 5,
+    ];
+    for change in changes {
+        let mut site = Site::new(9, |stack| change(&mut stack.services[0].spec.task));
+        site.deploy("web:2");
+        site.complete(9);
+        assert!(site.peak.0 == 5 && site.peak.1 > 11, "{:?}", site.peak);
+        assert_eq!((site.result(), Vec::from_iter(site.bed.running(site.id()).into_values())), (Succeeded, vec![3; 3]));
+    }
+}
+
+#[test]
+fn extra_replicas_never_lack_an_address() {
+    let mut site = Site::new(60, |stack| stack.networks[0].subnet = Some("192.168.77.0/25".parse().unwrap()));
+    site.deploy("web:2");
+    site.complete(60);
+    assert_eq!((site.result(), site.counts()), (Succeeded, [0, 60]));
+    assert!(site.peak.1 < 120, "{:?}", site.peak);
+}
+
+#[test]
+fn a_node_without_a_measurement_allows_no_extra_replica() {
+    let mut site = Site::new(6, |_| ());
+    site.deploy("web:2");
+    for _ in 0..40 {
+        site.measure();
+        Arc::make_mut(site.bed.measurements.memory.as_mut().unwrap()).nodes.remove(&node_id(3));
+        assert!(site.bed.pass().wants_memory);
+        site.bed.agents();
+        site.bed.advance(STEP);
+    }
+    assert_eq!(site.counts(), [6, 1]);
+}
+
+#[test]
+fn settings_of_a_user_and_manual_updates_replace_one_replica_at_a_time() {
+    let mut own = Site::new(3, |stack| {
+        stack.services[0].has_default_update = false;
+        stack.services[0].spec.update.order = UpdateOrder::StartFirst;
+    });
+    own.deploy("web:2");
+    let mut bound = Site::new(3, |stack| stack.services[0].spec.ports = vec![host_port(80)]);
+    bound.deploy("web:2");
+    let mut manual = Site::new(3, |_| ());
+    manual.bed.update(manual.id(), |spec| spec.task.container.image = "web:2".to_owned());
+    for mut site in [own, bound, manual] {
+        site.run_until(|site| {
+            assert!(site.bed.wanted(site.id()).len() <= 4);
+            site.counts() == [0, 3]
+        });
+    }
+}
+
+#[test]
+fn a_rollback_observes_only_its_first_replica_without_traffic() {
+    let mut site = Site::new(6, |_| ());
+    site.deploy("web:2");
+    site.complete(6);
+    let planned = rollback::plan(&site.bed.view(), "shop", &Rollback::default(), &Author::default(), seed(&site.bed)).unwrap();
+    begin(&mut site.bed, "shop", planned);
+    assert!(site.complete(6) < 3 * MONITOR);
+    assert_eq!(site.counts(), [6, 0]);
+}

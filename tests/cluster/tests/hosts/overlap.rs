@@ -1,0 +1,61 @@
+//! A deploy observes the new replicas of a site at the same time, while the old ones serve all requests.
+
+use cluster_lab::{Lab, Project, traffic};
+
+use crate::stack_releases::results;
+
+const MANAGERS: [&str; 3] = ["m1", "m2", "m3"];
+const REPLICAS: usize = 6;
+
+fn write(project: &Project, command: &str) {
+    project.write("Dockerfile", &format!("FROM web\nRUN echo site >/www/index.html\nCMD trap exit TERM; serve & {command} & wait $!\n"));
+    let check = "healthcheck: {test: [CMD, wget, -qO-, 'http://127.0.0.1/']}";
+    project
+        .write("compose.yaml", &format!("services:\n  web: {{build: ., ports: ['8080:80'], {check}, deploy: {{replicas: {REPLICAS}}}}}"));
+}
+
+/// Starts a deploy. Returns true when several replicas have two tasks, and false if the release ends before that.
+fn begin_deploy(lab: &Lab, project: &Project) -> bool {
+    project.run_ok(lab, "m1", "deploy --detach");
+    lab.until("the probations overlap", || {
+        let overlaps = running(lab).len() > REPLICAS + 1;
+        (overlaps || results(lab, "m1", "shop").pop()? != "in progress").then_some(overlaps)
+    })
+}
+
+/// Returns the IDs of the tasks that should run.
+fn running(lab: &Lab) -> Vec<String> {
+    let tasks = lab.list("m1", &["service", "ps", "shop-web"]).into_iter();
+    tasks.filter(|task| task["DesiredState"] == "Running").map(|task| task["ID"].to_string()).collect()
+}
+
+fn await_result(lab: &Lab, result: &str) {
+    lab.until(result, || results(lab, "m1", "shop").pop().filter(|last| last == result));
+    lab.until("each replica runs once", || (running(lab).len() == REPLICAS).then_some(()));
+}
+
+#[test]
+fn replicas_are_observed_together_and_a_crash_without_a_leader_costs_no_request() {
+    let mut lab = Lab::cluster_with_extra_hosts(&MANAGERS, &[], &["client"]);
+    let project = Project::new(&lab, "shop");
+    write(&project, "sleep 1000");
+    project.run_ok(&lab, "m1", "deploy");
+    let (first, load) = (running(&lab), traffic::begin_at_rate(&lab, "client", &format!("{}:8080", lab.ip("m2")), "new", 20));
+
+    // The new containers exit while there is no quorum, which returns after their monitor period has ended.
+    write(&project, "sleep 4");
+    begin_deploy(&lab, &project);
+    let leader = lab.leader(&MANAGERS);
+    let stopped = [leader.as_str(), if leader == "m1" { "m3" } else { "m1" }];
+    stopped.iter().for_each(|host| lab.kill_daemon(host, "KILL"));
+    lab.shell("client", "sleep 6");
+    stopped.iter().for_each(|host| lab.start(host));
+    await_result(&lab, "undone");
+    assert_eq!(running(&lab), first);
+
+    write(&project, "sleep 1001");
+    assert!(begin_deploy(&lab, &project));
+    await_result(&lab, "succeeded");
+    assert!(running(&lab).iter().all(|task| !first.contains(task)));
+    assert_eq!(traffic::finish_load(load)["failures"], serde_json::json!([]));
+}
