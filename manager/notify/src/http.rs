@@ -14,7 +14,7 @@ use serde_json::Value;
 use crate::{connection_error, payload, reason};
 
 /// The limits for reading why a server has refused a request.
-const MAX_BODY_BYTES: usize = 16 << 10;
+const MAX_BODY_BYTES: usize = 1 << 20;
 const BODY_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) async fn send(channel: &Channel, url: Url, notification: &Notification, now: Timestamp) -> Result<(), DeliveryError> {
@@ -61,7 +61,12 @@ async fn deliver(
 fn is_refusal(kind: ChannelKind, body: &str, json: &Value) -> bool {
     let is_page = kind != ChannelKind::Webhook && body.trim_start().starts_with('<');
     let code = json["errcode"].as_i64().or_else(|| json["errcode"].as_str()?.parse().ok());
-    is_page || json["ok"] == false || json["success"] == false || json["status"] == "error" || code.is_some_and(|code| code != 0)
+    let has_error =
+        json["error"].as_str().is_some_and(|text| !text.is_empty()) || json["error"].as_object().is_some_and(|it| !it.is_empty());
+    // A lower `code` is often an HTTP status, or another number for success.
+    let has_code = code.is_some_and(|code| code != 0) || json["code"].as_i64().is_some_and(|code| code >= 400);
+    let is_accepted = json["ok"] == true || json["success"] == true;
+    is_page || json["ok"] == false || json["success"] == false || json["status"] == "error" || !is_accepted && (has_error || has_code)
 }
 
 async fn start_of_body(mut response: Response) -> String {

@@ -137,6 +137,11 @@ async fn a_refusal_with_the_status_200_is_a_failure() {
         ("webhook", r#"{"errcode":0,"errmsg":"ok"}"#, None),
         ("webhook", r#"{"errcode":7,"errmsg":"no keyword"}"#, Some("200 OK: no keyword")),
         ("webhook", "\u{feff}{\"errcode\":\"7\",\"errmsg\":\"bad\"}", Some("200 OK: 7: bad")),
+        ("webhook", r#"{"code":19021,"msg":"wrong signature"}"#, Some("200 OK: wrong signature")),
+        ("webhook", r#"{"code":200,"msg":"ok","error":""}"#, None),
+        ("webhook", r#"{"error":{"message":"no route"}}"#, Some("200 OK: no route")),
+        ("webhook", &format!(r#"{{"ok":false,"error":"refused","echo":"{}"}}"#, "x".repeat(70_000)), Some("200 OK: refused")),
+        ("webhook", r#"{"ok":true,"error":"none"}"#, None),
         ("webhook", r#"{"status":"error","message":"no room"}"#, Some("200 OK: no room")),
         ("webhook", r#"{"success":false,"message":"Unknown Webhook"}"#, Some("200 OK: Unknown Webhook")),
     ] {

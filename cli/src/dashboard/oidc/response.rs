@@ -29,6 +29,8 @@ impl Response {
         let reason = match serde_json::from_slice(&self.body) {
             _ if !self.status.is_success() || self.json().get("error").is_some() => in_body(&String::from_utf8_lossy(&self.body)),
             Ok(parsed) => return Ok(parsed),
+            // Any other body with the status 200 may hold tokens.
+            Err(_) if ["message", "msg"].iter().any(|key| self.json()[key].is_string()) => in_body(&String::from_utf8_lossy(&self.body)),
             Err(error) => Some(format!("this is not the expected JSON: {error}")),
         };
         let reason = reason.map(|reason| format!(": {}", without_secrets(&reason, secrets.iter().copied()))).unwrap_or_default();
@@ -79,5 +81,7 @@ mod tests {
             let what = response.parse::<Value>(&["hunter2"]).unwrap_err().what.clone();
             assert!(what.ends_with(&format!("/token responded with {status}: invalid_client: *** has expired.  Trace: 1")), "{what}");
         }
+        response.body = br#"{"message":"quota exceeded","access_token":"private"}"#.to_vec();
+        assert!(response.parse::<Vec<String>>(&[]).unwrap_err().what.ends_with("200 OK: quota exceeded"));
     }
 }
