@@ -21,6 +21,7 @@ import {
 } from "./lab.js";
 
 const [ORIGIN, ISSUER, SECRET] = ["https://ops.test", `https://${ADDRESS}:9443`, "a secret+with:signs"];
+const PUBLISH = `dashboard publish ${ORIGIN} --oidc-issuer ${ISSUER} --oidc-client-id cluster --oidc-secret-file ${LAB}/client-secret --oidc-allow group:developers=deploy`;
 
 /** Starts a provider at which each account is in the group of the same name. */
 function startProvider() {
@@ -69,13 +70,12 @@ export function testTeam() {
   it("is published behind a route, and accepts a token until it is revoked", async () => {
     startProvider();
     writeFileSync(`${LAB}/client-secret`, `${SECRET}\r\n`);
-    const publish = `dashboard publish ${ORIGIN} --oidc-issuer ${ISSUER} --oidc-client-id cluster --oidc-secret-file ${LAB}/client-secret --oidc-allow group:developers=deploy`;
-    await assert.rejects(cluster(publish), /identity provider cannot be used/);
-    await cluster(`${publish} --oidc-ca-file ${LAB}/ca.pem`);
-    await cluster(`${publish} --oidc-ca-file ${LAB}/ca.pem --detach`);
+    await assert.rejects(cluster(PUBLISH), /identity provider cannot be used/);
+    await cluster(`${PUBLISH} --oidc-ca-file ${LAB}/ca.pem`);
+    await cluster(`${PUBLISH} --oidc-ca-file ${LAB}/ca.pem --detach`);
     await until(async () => (await tokens("dashboard-sso")).length === 1);
     for (const command of ["rollback --yes cluster-dashboard", "service rollback cluster-dashboard-web"]) {
-      await assert.rejects(cluster(command), /credentials that were revoked/);
+      await assert.rejects(cluster(command), /revokes the credentials/);
     }
     const page = await open("about:blank");
     await until(async () => (await page.goto(ORIGIN)).ok());
@@ -134,5 +134,16 @@ export function testTeam() {
     await cluster("dashboard unpublish");
     assert.deepEqual(await tokens("sso"), []);
     await Promise.all([guest.close(), page.close()]);
+  });
+
+  it("loses its tokens however it is removed", async () => {
+    await assert.rejects(cluster(`${PUBLISH.replace(ORIGIN, `${ORIGIN},use=missing`)} --oidc-ca-file ${LAB}/ca.pem`));
+    assert.deepEqual(await tokens("sso"), []);
+    for (const command of ["stack rm cluster-dashboard", "service rm cluster-dashboard-web"]) {
+      await cluster(`${PUBLISH} --oidc-ca-file ${LAB}/ca.pem`);
+      assert.equal((await tokens("sso")).length, 1);
+      await cluster(command);
+      await until(async () => (await tokens("sso")).length === 0);
+    }
   });
 }

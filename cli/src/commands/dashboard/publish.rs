@@ -6,8 +6,9 @@ use std::path::PathBuf;
 
 use clap::Args;
 use cluster_api::{DEFAULT_PORT, pb};
-use cluster_client::{Client, Failure, NodeView, TokenView, call_with_timeout, request_id};
+use cluster_client::{Client, Exit, Failure, NodeView, ServiceView, TokenView, call_with_timeout, request_id};
 use cluster_types::privileges::{ISSUING_TOKEN_LABEL, ISSUING_TOKEN_PREFIX};
+use cluster_types::route::DEFAULT_TARGET_PORT;
 use cluster_types::{Route, Scheme};
 use serde_json::{Value, json};
 
@@ -82,19 +83,27 @@ impl Publish {
             oidc.issuing_token = call_with_timeout(client.control().create_token(request)).await?.text;
         }
         let settings = json!(TeamSettings { origin: origin.clone(), managers, oidc }).to_string();
-        let compose =
-            compose_file(&image, &Route { port: PORT, ..self.route }, &token_name.unwrap_or_default()).to_string().replace('$', "$$");
+        let token_name = token_name.unwrap_or_default();
+        let compose = compose_file(&image, &Route { port: PORT, ..self.route }, &token_name).to_string().replace('$', "$$");
         let stack = PastedProject { name: NAME.to_owned(), compose, env: String::new() }
             .load([("SETTINGS".to_owned(), settings)].into(), BTreeMap::new())?;
         let application = Application::new(stack);
         let is_detached = self.wait.detached();
-        deploy(client, application, &Settings { yes: true, ..Settings::new(self.wait) }).await?;
-        // The roles may have changed, so everybody signs in again. The leader sees to that, unless it is older.
-        if !is_detached {
-            let mut tokens = sign_on_tokens(client).await?;
-            tokens.retain(|token| old_tokens.iter().any(|old| old.named.id == token.named.id));
-            revoke(client, tokens).await?;
+        if let Err(failure) = deploy(client, application, &Settings { yes: true, ..Settings::new(self.wait) }).await {
+            if let Err(left) = revoke_if_unused(client, &token_name, &failure).await {
+                print::status(&format!("warning: the token {token_name} may remain until the next publication: {}", left.what));
+            }
+            return Err(failure);
         }
+        if is_detached {
+            print::status(&format!("The dashboard will be at {origin} if the release succeeds: see cluster history -p {NAME}"));
+            return Ok(());
+        }
+        check_in_effect(client, &token_name).await?;
+        // The roles may have changed, so everybody signs in again. The leader sees to that, unless it is older.
+        let mut tokens = sign_on_tokens(client).await?;
+        tokens.retain(|token| old_tokens.iter().any(|old| old.named.id == token.named.id));
+        revoke(client, tokens).await?;
         print::status(&format!("The dashboard is at {origin}. For a login token, run: cluster token create --role read NAME"));
         Ok(())
     }
@@ -104,6 +113,9 @@ impl Publish {
             return Err(
                 Failure::usage("the dashboard needs a host name of its own, with HTTPS").fix("use a URL such as https://ops.example.com")
             );
+        }
+        if ![DEFAULT_TARGET_PORT, PORT].contains(&self.route.port) {
+            return Err(Failure::usage("the port of the dashboard's container cannot be changed").fix("remove the option `port`"));
         }
         if !cfg!(target_os = "linux") || client.local().is_err() {
             return Err(Failure::usage("the dashboard's image can be built only on a manager").fix("run this command there"));
@@ -129,6 +141,35 @@ impl Publish {
         settings.discover().await.map_err(|failure| failure.note("Nothing was changed."))?;
         Ok(Some(settings))
     }
+}
+
+/// Returns whether the dashboard's current settings are those with this issuing token.
+async fn is_in_effect(client: &Client, token_name: &str) -> Result<bool, Failure> {
+    let services = client.all::<ServiceView>().await?;
+    let service = services.iter().find(|service| service.name() == format!("{NAME}-web"));
+    Ok(service.is_some_and(|service| service.spec().labels.get(ISSUING_TOKEN_LABEL).map_or("", String::as_str) == token_name))
+}
+
+/// Revokes the issuing token of a publication that was refused. After a lost connection, its release may still begin.
+async fn revoke_if_unused(client: &Client, token_name: &str, failure: &Failure) -> Result<(), Failure> {
+    if token_name.is_empty()
+        || matches!(failure.exit, Exit::Unavailable | Exit::Timeout | Exit::Interrupted)
+        || is_in_effect(client, token_name).await?
+    {
+        return Ok(());
+    }
+    let mut tokens = sign_on_tokens(client).await?;
+    tokens.retain(|token| token.name() == token_name);
+    revoke(client, tokens).await
+}
+
+/// Fails if another publication has replaced this one. A deploy does not, because they differ only in a secret.
+async fn check_in_effect(client: &Client, token_name: &str) -> Result<(), Failure> {
+    if is_in_effect(client, token_name).await? {
+        return Ok(());
+    }
+    let failure = Failure::new("E0305", "these settings are not in effect, because another publication has replaced them");
+    Err(failure.exit(Exit::RolledBack).fix(format!("see who made it, and publish again if needed: cluster history -p {NAME}")))
 }
 
 /// Returns the address of the container's own host, which stays valid when the managers change, and

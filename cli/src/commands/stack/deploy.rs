@@ -9,6 +9,7 @@ use cluster_client::deploy::{
 use cluster_client::releases::{self, StartedRelease};
 use cluster_client::{Client, Exit, Failure, ServiceView};
 use cluster_compose::stack::Stack;
+use cluster_types::release::ReleaseState;
 
 use super::files::ComposeFiles;
 use super::release::{ReleaseFlags, commit_of};
@@ -232,10 +233,15 @@ pub(crate) async fn follow(client: &Client, stack: &str, release: &StartedReleas
 
 /// Describes a release for which the wait has succeeded.
 async fn describe_result(client: &Client, stack: &str, number: u64) -> Result<String, Failure> {
-    let is_open = releases::list(client, stack).await?.iter().any(|it| it.content.number == number && it.state().is_open());
-    Ok(match is_open {
-        true => format!("release {number} of {stack} is in progress until its updates are promoted or resumed; see: cluster status"),
-        false => format!("{stack} runs release {number}"),
+    let all = releases::list(client, stack).await?;
+    let state = all.iter().find(|it| it.content.number == number).map(|it| it.state());
+    let is_latest = all.iter().all(|it| it.content.number <= number);
+    Ok(match state {
+        Some(state) if state.is_open() => {
+            format!("release {number} of {stack} is in progress until its updates are promoted or resumed; see: cluster status")
+        }
+        _ if is_latest && state != Some(ReleaseState::Superseded) => format!("{stack} runs release {number}"),
+        _ => format!("a later change has followed release {number} of {stack}; see what runs: cluster history -p {stack}"),
     })
 }
 

@@ -61,6 +61,7 @@ pub fn review(view: &View, suspicions: &BTreeMap<NamedId, Suspicion>, now: Times
         let mut decision = Decision { release: named.id, changes: Vec::new(), healthy: Vec::new() };
         let all = match release.result.state {
             _ if !stacks.contains(release.stack.as_str()) => {
+                decision.changes.extend(sign_on::revocations_at_removal(view, stored));
                 decision.changes.extend(view.releases_of(&release.stack).map(|(named, _)| record::remove(named)));
                 review.decisions.push(decision);
                 continue;

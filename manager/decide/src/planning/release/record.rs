@@ -62,6 +62,9 @@ fn record_one(view: &View, stack: &str, plan: &mut Plan, new: &NewRelease, autho
         before.iter().copied().filter(|it| is_touched(it)).map(|it| it.spec.name.clone()).chain(written.clone()).collect();
     let is_emptied = written.is_empty() && touched.len() == before.len();
     let mut earlier = Vec::from_iter(view.releases_of(stack));
+    if let Some(last) = earlier.last().filter(|_| is_emptied) {
+        plan.changes.extend(super::sign_on::revocations_at_removal(view, *last));
+    }
     let mut first = if before.is_empty() || is_emptied { earlier.drain(..).map(|(named, _)| remove(named)).collect() } else { Vec::new() };
     if is_emptied || !view.supports(FormatVersion::RELEASES) || touched.is_empty() && !earlier.is_empty() {
         plan.changes.extend(first);

@@ -42,7 +42,7 @@ pub fn check_service(current: &ServiceSpec, earlier: &ServiceSpec) -> Result<(),
 }
 
 fn revoked_settings() -> Refusal {
-    let what = "the dashboard cannot be rolled back, because its earlier settings hold credentials that were revoked";
+    let what = "the dashboard cannot be rolled back, because each publication revokes the credentials in its earlier settings";
     Refusal::new(what.to_owned(), "run `cluster dashboard publish` with the earlier flags".to_owned())
 }
 

@@ -10,9 +10,22 @@ use cluster_types::{Change, Named, NamedKind, ObjectKey};
 use crate::queries::releases::Stored;
 
 /// Returns the revocations for a release whose services have all settled.
-pub(super) fn revocations(view: &View, (record, release): Stored<'_>) -> Vec<Change> {
-    let service = view.service_by_name(&format!("{DASHBOARD_STACK}-web")).filter(|_| release.stack == DASHBOARD_STACK);
-    let Some(current) = service.and_then(|service| service.spec.labels.get(ISSUING_TOKEN_LABEL)) else { return Vec::new() };
+pub(super) fn revocations(view: &View, stored: Stored<'_>) -> Vec<Change> {
+    let service = view.service_by_name(&format!("{DASHBOARD_STACK}-web"));
+    let current = service.and_then(|service| service.spec.labels.get(ISSUING_TOKEN_LABEL));
+    current.map(|current| revoke_others(view, stored, current)).unwrap_or_default()
+}
+
+/// Returns the revocations for the last release of a stack that is removed.
+pub(super) fn revocations_at_removal(view: &View, stored: Stored<'_>) -> Vec<Change> {
+    revoke_others(view, stored, "")
+}
+
+/// `current` is the name of the issuing token that stays, or empty.
+fn revoke_others(view: &View, (record, release): Stored<'_>, current: &str) -> Vec<Change> {
+    if release.stack != DASHBOARD_STACK {
+        return Vec::new();
+    }
     let is_other = |name: &str| name.contains(ISSUING_TOKEN_PREFIX) && (current.is_empty() || !name.contains(current));
     // A newer issuing token belongs to a release that is about to begin.
     let is_outdated = |token: &Named| is_other(&token.author.by) || is_other(&token.name) && token.meta.created <= record.meta.created;
@@ -68,6 +81,10 @@ mod tests {
         create_token(bed, &format!("{ISSUING_TOKEN_PREFIX}4"), "root");
         assert_eq!(remaining(bed), ["ci", "3", "4", "sso-3"]);
         publish(bed, "dashboard:5", "");
+        assert_eq!(remaining(bed), ["ci"]);
+        publish(bed, "dashboard:6", "6");
+        assert_eq!(remaining(bed), ["ci", "6", "sso-6"]);
+        bed.remove(ObjectKey::Service(bed.view().services().next().unwrap().id));
         assert_eq!(remaining(bed), ["ci"]);
     }
 }

@@ -203,7 +203,7 @@ fn the_dashboard_is_not_rolled_back() {
         finish(&mut bed);
     }
     let planned = rollback::plan(&bed.view(), privileges::DASHBOARD_STACK, &Rollback::default(), &Author::default(), seed(&bed));
-    assert!(planned.err().is_some_and(|refusal| refusal.what.contains("revoked")));
+    assert!(planned.err().is_some_and(|refusal| refusal.what.contains("revokes")));
 }
 
 #[test]
