@@ -136,11 +136,16 @@ export function testTeam() {
     await Promise.all([guest.close(), page.close()]);
   });
 
-  it("loses its tokens however it is removed", async () => {
+  it("warns of a wrong secret, and loses its tokens however it is removed", async () => {
     await assert.rejects(cluster(`${PUBLISH.replace(ORIGIN, `${ORIGIN},use=missing`)} --oidc-ca-file ${LAB}/ca.pem`));
     assert.deepEqual(await tokens("sso"), []);
-    for (const command of ["stack rm cluster-dashboard", "service rm cluster-dashboard-web"]) {
-      await cluster(`${PUBLISH} --oidc-ca-file ${LAB}/ca.pem`);
+    for (const [secret, command] of [
+      [SECRET, "stack rm cluster-dashboard"],
+      ["wrong", "service rm cluster-dashboard-web"],
+    ]) {
+      writeFileSync(`${LAB}/client-secret`, secret);
+      const { stderr } = await run(CLUSTER_BIN, `${PUBLISH} --oidc-ca-file ${LAB}/ca.pem`.split(" "));
+      assert.equal(/warning: check the client ID.*invalid_client/.test(stderr), secret !== SECRET, stderr);
       assert.equal((await tokens("sso")).length, 1);
       await cluster(command);
       await until(async () => (await tokens("sso")).length === 0);

@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 
 use self::grant::GOOGLE_ISSUER;
 pub(crate) use self::grant::Grant;
-use self::response::{fetch, receive, unusable};
+use self::response::{Response, fetch, receive, unusable};
 use super::error::denied;
 use super::login::random_secret;
 use crate::print;
@@ -138,9 +138,20 @@ impl Provider<'_> {
         }
     }
 
-    /// Requests the tokens. A client is registered for sending its secret either in a header or in the body, and
-    /// the provider's metadata does not say which.
+    /// Returns the reason if the provider refuses the client's credentials, which it checks even for an invalid code.
+    pub(crate) async fn client_refusal(&self, redirect_uri: &str) -> Option<Failure> {
+        let fields = [("grant_type", "authorization_code"), ("code", "credentials-check"), ("redirect_uri", redirect_uri)];
+        let response = self.request_tokens(&fields).await.ok().filter(Response::refuses_client)?;
+        response.parse::<Tokens>(&[&self.settings.client_secret]).err()
+    }
+
     async fn exchange(&self, fields: &[(&str, &str)]) -> Result<Tokens, Failure> {
+        self.request_tokens(fields).await?.parse(&[&self.settings.client_secret])
+    }
+
+    /// A client is registered for sending its secret either in a header or in the body, and the provider's metadata
+    /// does not say which.
+    async fn request_tokens(&self, fields: &[(&str, &str)]) -> Result<Response, Failure> {
         let (id, secret) = (self.settings.client_id.as_str(), self.settings.client_secret.as_str());
         let encode = |text: &str| String::from_iter(form_urlencoded::byte_serialize(text.as_bytes()));
         let request = |more: &[(&str, &str)]| {
@@ -151,7 +162,7 @@ impl Provider<'_> {
         if response.refuses_client() {
             response = receive(request(&[("client_id", id), ("client_secret", secret)])).await?;
         }
-        response.parse(&[secret])
+        Ok(response)
     }
 }
 

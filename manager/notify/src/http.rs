@@ -60,13 +60,17 @@ async fn deliver(
 /// None of them responds with a web page, so that comes from a proxy or a wrong URL.
 fn is_refusal(kind: ChannelKind, body: &str, json: &Value) -> bool {
     let is_page = kind != ChannelKind::Webhook && body.trim_start().starts_with('<');
-    let code = json["errcode"].as_i64().or_else(|| json["errcode"].as_str()?.parse().ok());
-    let has_error =
-        json["error"].as_str().is_some_and(|text| !text.is_empty()) || json["error"].as_object().is_some_and(|it| !it.is_empty());
+    let number = |key: &str| json[key].as_i64().or_else(|| json[key].as_str()?.parse().ok()).unwrap_or(0);
+    let has_error = match &json["error"] {
+        Value::String(text) => !text.is_empty(),
+        Value::Object(fields) => !fields.is_empty(),
+        other => *other == true,
+    };
     // A lower `code` is often an HTTP status, or another number for success.
-    let has_code = code.is_some_and(|code| code != 0) || json["code"].as_i64().is_some_and(|code| code >= 400);
+    let has_code = number("errcode") != 0 || number("code") >= 400;
+    let has_status = json["status"].as_str().is_some_and(|status| status.eq_ignore_ascii_case("error"));
     let is_accepted = json["ok"] == true || json["success"] == true;
-    is_page || json["ok"] == false || json["success"] == false || json["status"] == "error" || !is_accepted && (has_error || has_code)
+    is_page || json["ok"] == false || json["success"] == false || has_status || !is_accepted && (has_error || has_code)
 }
 
 async fn start_of_body(mut response: Response) -> String {

@@ -141,6 +141,8 @@ async fn a_refusal_with_the_status_200_is_a_failure() {
         ("webhook", r#"{"code":200,"msg":"ok","error":""}"#, None),
         ("webhook", r#"{"error":{"message":"no route"}}"#, Some("200 OK: no route")),
         ("webhook", &format!(r#"{{"ok":false,"error":"refused","echo":"{}"}}"#, "x".repeat(70_000)), Some("200 OK: refused")),
+        ("webhook", r#"{"error":true,"message":"no room"}"#, Some("200 OK: no room")),
+        ("webhook", r#"{"code":"403"}"#, Some("200 OK: 403")),
         ("webhook", r#"{"ok":true,"error":"none"}"#, None),
         ("webhook", r#"{"status":"error","message":"no room"}"#, Some("200 OK: no room")),
         ("webhook", r#"{"success":false,"message":"Unknown Webhook"}"#, Some("200 OK: Unknown Webhook")),

@@ -138,7 +138,11 @@ impl Publish {
             scopes: self.oidc_scope.clone(),
             issuing_token: String::new(),
         };
-        settings.discover().await.map_err(|failure| failure.note("Nothing was changed."))?;
+        let provider = settings.discover().await.map_err(|failure| failure.note("Nothing was changed."))?;
+        // This is only a warning, because a provider may respond alike to any invalid code.
+        if let Some(refusal) = provider.client_refusal(&format!("https://{}/", self.route.host)).await {
+            print::status(&format!("warning: check the client ID and secret, or nobody may be able to sign on: {}", refusal.what));
+        }
         Ok(Some(settings))
     }
 }
