@@ -7,6 +7,9 @@
 //! runs per container at a time. A container from a Compose file is not stopped when it is unhealthy:
 //! it counts as running but not ready, and it becomes ready again if its health check recovers.
 //!
+//! A container that passes a check early, because it has opened a port, is probed once more at the
+//! end of its start interval. If that probe fails, the container counts as starting again.
+//!
 //! The reported health survives a restart of the agent, but the count of consecutive failures does
 //! not, so a restart discards at most a few failures.
 
@@ -53,6 +56,8 @@ struct RunningProbe {
     /// Whether a failure counts toward `retries`.
     counts: bool,
     retries: u32,
+    /// For an early probe, the time at which its success must be confirmed.
+    confirm_at: Option<Timestamp>,
 }
 
 /// The results of one check so far.
@@ -65,6 +70,8 @@ struct CheckHistory {
     passed: bool,
     /// Whether a port has opened since the last probe started.
     has_new_port: bool,
+    /// The time of the probe that confirms an early success, until that probe has a result.
+    confirm_at: Option<Timestamp>,
 }
 
 impl ProbeState {
@@ -101,7 +108,11 @@ pub(crate) fn next(observed: &ObservedContainer, memory: &mut TaskMemory, now: T
     }
     let counts = memory.has_passed(check) || now >= observed.at.plus(grace_period(how));
     memory.probing.history_mut(check).has_new_port = false;
-    memory.probing.under_way = Some(RunningProbe { check, counts, retries: how.retries });
+    let first_pause = how.start_interval.min(how.interval);
+    let is_early = !memory.has_passed(check) && now < observed.at.plus(first_pause) && memory.probing.port_opened.is_some();
+    // The result should arrive before an update has monitored the task for as long.
+    let confirm_at = is_early.then(|| now.plus(first_pause * 9 / 10));
+    memory.probing.under_way = Some(RunningProbe { check, counts, retries: how.retries, confirm_at });
     (Some(check), None)
 }
 
@@ -115,7 +126,7 @@ fn next_probe_time(check: CheckKind, how: &HealthCheck, started: Timestamp, memo
     let is_starting = !passed && last < started.plus(grace_period(how));
     let start_interval = how.start_interval.min(how.interval);
     let pause = match port_opened {
-        _ if !is_starting => how.interval,
+        _ if !is_starting => course.confirm_at.map_or(how.interval, |at| at.since(last).min(start_interval)),
         _ if course.has_new_port => Duration::ZERO,
         Some(opened) => (last.since(opened) / 2).max(FIRST_RETRY_DELAY).min(start_interval),
         None => start_interval,
@@ -141,8 +152,11 @@ impl TaskMemory {
             return false;
         }
         let before = self.status.health.clone();
+        let next_confirmation = under_way.confirm_at.filter(|_| matches!(verdict, ProbeResult::Passed(_)));
+        let confirms = std::mem::replace(&mut self.probing.history_mut(check).confirm_at, next_confirmation).is_some();
         match verdict {
             ProbeResult::Passed(text) => self.record_success(check, text),
+            ProbeResult::Failed(text) if confirms => self.revoke_success(check, text),
             ProbeResult::Failed(text) if under_way.counts => self.record_failure(check, text, under_way.retries),
             ProbeResult::Failed(_) | ProbeResult::Unknown => {}
         }
@@ -160,6 +174,16 @@ impl TaskMemory {
         if before != (health.state, health.ready) {
             text.clone_into(&mut health.output);
         }
+    }
+
+    fn revoke_success(&mut self, check: CheckKind, text: &str) {
+        self.probing.history_mut(check).passed = false;
+        let Some(health) = &mut self.status.health else { return };
+        match check {
+            CheckKind::Health => health.state = HealthState::Starting,
+            CheckKind::Readiness => health.ready = false,
+        }
+        text.clone_into(&mut health.output);
     }
 
     fn record_failure(&mut self, check: CheckKind, text: &str, retries: u32) {

@@ -85,7 +85,7 @@ impl Container {
     /// Records the traffic ports on which the container listens, and returns whether they have changed.
     pub(super) fn set_listening(&self, ports: &BTreeSet<u16>) -> bool {
         self.observed.send_if_modified(|observed| {
-            observed.container.is_listening |= !ports.is_empty();
+            observed.container.is_listening = !ports.is_empty();
             std::mem::replace(&mut observed.container.listening_ports, ports.clone()) != *ports
         })
     }

@@ -16,6 +16,9 @@ use super::container::Container;
 
 /// The first and the longest interval between two checks. Each interval is a quarter longer than the last.
 const INTERVALS: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(60));
+/// When open ports are checked once more. A server that has died in a running container is then found before
+/// the end of its probation.
+const CONFIRMATION_DELAY: Duration = Duration::from_millis(4_500);
 /// The shortest and the longest interval between two counts of the ports. Between them, it is a
 /// fiftieth of the container's age.
 const COUNT_INTERVALS: (Duration, Duration) = (Duration::from_millis(5), Duration::from_secs(5));
@@ -46,12 +49,12 @@ pub(super) async fn activity(container: &Container) -> Option<Activity> {
     Some(Activity { is_asleep: container.sleep.is_asleep(), listeners: cache.as_ref().map(|(.., listeners)| listeners.clone()) })
 }
 
-/// Watches a running container until it listens on all of its traffic ports or exits.
+/// Watches a running container until it has listened on all of its traffic ports twice in a row, or exits.
 pub(super) fn watch(shared: &Arc<Shared>, container: &Arc<Container>) {
     let Some(options) = container.record.config.spec.container.compose.as_ref().filter(|it| !it.traffic_ports.is_empty()) else { return };
     let (ports, shared, container) = (options.traffic_ports.clone(), Arc::downgrade(shared), Arc::downgrade(container));
     cluster_async::spawn(async move {
-        let mut interval = INTERVALS.0;
+        let (mut interval, mut was_open) = (INTERVALS.0, false);
         while let Some(pid) = container.upgrade().and_then(|container| container.observed().container.pid) {
             let open = &open_ports(pid).await & &ports;
             if let Some((shared, container)) = shared.upgrade().zip(container.upgrade())
@@ -59,10 +62,10 @@ pub(super) fn watch(shared: &Arc<Shared>, container: &Arc<Container>) {
             {
                 shared.notify(container.record.config.task);
             }
-            if open == ports {
+            if std::mem::replace(&mut was_open, open == ports) && was_open {
                 return;
             }
-            tokio::time::sleep(interval).await;
+            tokio::time::sleep(if was_open { CONFIRMATION_DELAY } else { interval }).await;
             interval = (interval + interval / 4).min(INTERVALS.1);
         }
     });

@@ -153,6 +153,22 @@ fn each_new_port_causes_a_probe_until_the_check_has_passed() {
 }
 
 #[test]
+fn an_early_success_is_confirmed_once_or_else_revoked() {
+    for (health, readiness) in [(Some(check(0)), None), (None, Some(check(0)))] {
+        let mut world = World::new(health, readiness);
+        world.observed.open_ports = 1;
+        world.pass();
+        assert!(world.status().is_serving());
+        let mut confirmed = world.clone();
+        assert_eq!([confirmed.pass(), confirmed.fail()], [Duration::from_millis(4_500), seconds(30)]);
+        assert!(confirmed.status().is_serving());
+        world.fail();
+        assert!(!world.reported.last().unwrap().is_serving());
+        assert!(world.pass() < seconds(5) && world.status().is_serving());
+    }
+}
+
+#[test]
 fn probes_for_a_new_port_do_not_make_a_container_unhealthy_earlier() {
     let [without_port, with_port] = [0, 1].map(|open_ports| {
         let (mut world, mut probes) = (World::new(Some(check(0)), None), 0);
