@@ -90,13 +90,13 @@ fn reconcile(draft: &mut Draft<'_>, service: &Service) {
     match verdict::evaluate(draft, service, config, &mut status, &mut survey) {
         RolloutVerdict::RollBack { to, why } => roll_back(draft, service, to, why),
         RolloutVerdict::Stop => {
+            status.proven |= survey.end_probations(draft, parallelism(config));
             store(draft, service, status);
-            survey.end_probations(draft, parallelism(config));
             replace::cancel_probations(draft, &survey.stale);
             replace::cancel_held(draft, &slots);
         }
         RolloutVerdict::Continue => {
-            survey.end_probations(draft, usize::MAX);
+            status.proven |= survey.end_probations(draft, usize::MAX);
             let batch = advance::batch(draft, service, config, &mut status, &survey);
             store(draft, service, status.clone());
             // Tasks are created after the status is written. If only part of the plan is applied,

@@ -59,3 +59,24 @@ fn replicas_are_observed_together_and_a_crash_without_a_leader_costs_no_request(
     assert!(running(&lab).iter().all(|task| !first.contains(task)));
     assert_eq!(traffic::finish_load(load)["failures"], serde_json::json!([]));
 }
+
+#[test]
+fn a_server_that_dies_in_a_running_container_never_takes_over() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    let project = Project::new(&lab, "shop");
+    let write = |script: &str| {
+        let service = format!("image: web, command: sh -c 'httpd -f -h /www & {script}; sleep 1000', stop_grace_period: 0s");
+        let check = "healthcheck: {test: [CMD, wget, -qO-, 'http://127.0.0.1/']}";
+        project.write(
+            "compose.yaml",
+            &format!("services:\n  web: {{{service}, ports: ['8080:80']}}\n  api: {{{service}, ports: ['8081:80'], {check}}}"),
+        );
+    };
+    write("true");
+    project.run_ok(&lab, "m1", "deploy");
+    write("sleep 1; kill $$!");
+    assert_eq!(project.try_run(&lab, "m1", "deploy --timeout 12s").code, 9);
+    for port in [8080, 8081] {
+        assert_eq!(lab.shell("m1", &format!("curl --fail --silent http://{}:{port}/", lab.ip("m1"))).code, 0, "{port}");
+    }
+}

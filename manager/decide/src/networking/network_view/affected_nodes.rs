@@ -123,10 +123,17 @@ fn has_same_view(before: &Service, after: &Service) -> bool {
         && before.spec.task.networks == after.spec.task.networks
         && before.endpoint.vips == after.endpoint.vips
         && before.endpoint.ports == after.endpoint.ports
+        && before.spec.ports == after.spec.ports
         && before.spec.routes == after.spec.routes
+        && hold(before) == hold(after)
         && before.spec.compose() == after.spec.compose()
         && (after.spec.compose().is_none() || before.spec.mode == after.spec.mode)
         && (after.spec.routes.is_empty() || rollout_stage(before) == rollout_stage(after))
+}
+
+/// Returns the fields that determine which tasks an unproven update keeps from traffic.
+fn hold(service: &Service) -> impl PartialEq + use<> {
+    super::members::unproven_base(service).map(|base| (base, service.spec_version))
 }
 
 /// Returns the fields that determine the revision and canary data sent to routers.

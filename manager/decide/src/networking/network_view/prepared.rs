@@ -10,7 +10,7 @@ use cluster_types::{
 };
 
 use super::fabric::node_is_ready;
-use super::members::{Members, hostname, network_name};
+use super::members::{Members, hold_unproven, hostname, network_name};
 use super::{is_alive, takes_traffic, targets};
 use crate::networking::canary;
 use crate::queries::targets::Targets;
@@ -40,6 +40,7 @@ impl PreparedService {
         let is_stopped = service.spec.compose().is_some() && !view.tasks_of_service(service.id).any(|task| is_alive(task));
         let tasks = view.tasks_of_service(service.id).map(Arc::as_ref);
         let mut tasks = Vec::from_iter(tasks.filter(|task| takes_traffic(task) && !members.is_on_probation(view, task)));
+        hold_unproven(view, service, &mut tasks);
         let Targets { ports, routes: list } = targets::select(view, service, &mut tasks);
         let mut candidates = candidates(view, service, &tasks);
         let (mut networks, mut hidden): (Vec<_>, BTreeMap<NodeId, Vec<_>>) = (Vec::new(), BTreeMap::new());

@@ -11,7 +11,9 @@ use crate::queries::targets::{Targets, have_moved};
 
 /// Returns the targets, and removes the tasks that have other ones from those that take traffic.
 pub(super) fn select(view: &View, service: &Service, tasks: &mut Vec<&Task>) -> Targets {
-    let current = Targets { ports: service.endpoint.ports.clone(), routes: service.spec.routes.clone() };
+    // The allocated ports follow a change of the spec only in a later entry.
+    let allocated = Targets { ports: service.endpoint.ports.clone(), routes: Vec::new() };
+    let current = Targets { routes: service.spec.routes.clone(), ..allocated.as_in(&service.spec) };
     let mut moved = BTreeSet::from_iter(tasks.iter().map(|task| task.spec_version).filter(|version| *version != service.spec_version));
     moved.retain(|version| view.spec(service.id, *version).is_some_and(|earlier| have_moved(earlier, &service.spec)));
     let Some(earlier) = moved.last().and_then(|version| view.spec(service.id, *version)) else { return current };

@@ -26,6 +26,13 @@ impl Watcher {
 
     /// Applies the events since the last call and checks every view.
     pub(crate) fn poll(&mut self, bed: &Testbed) {
+        self.follow(bed);
+        let view = bed.view();
+        view.nodes().for_each(|node| check(&view, node, &self.views[&node.id]));
+    }
+
+    /// Applies the events since the last call, and checks only that each node has been sent its current view.
+    pub(crate) fn follow(&mut self, bed: &Testbed) {
         let view = bed.view();
         let events = &bed.events[self.seen..];
         self.seen = bed.events.len();
@@ -40,7 +47,6 @@ impl Watcher {
                 SyncUpdate::between(sent, &new).apply(sent);
             }
             assert_eq!(*sent, new, "node {} is affected by one of {events:?}", node.id);
-            check(&view, node, &new);
         }
     }
 }

@@ -97,8 +97,9 @@ fn first_batch_limit(
             draft.wake(at, service.id);
             0
         }
+        // The slots that are taken may be added ones that have no node yet, which proves nothing.
         None => {
-            status.proven = true;
+            status.proven = survey.serving > 0;
             usize::MAX
         }
     }

@@ -16,6 +16,8 @@ const LISTEN_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long the first new task serves requests before the tasks that were observed with it take over. A release
 /// that crashes at its first request then costs one replica.
 const TRAFFIC_TRIAL: Duration = Duration::from_millis(750);
+/// How long a container must run before its first probe, unless it listens or its check sets another time.
+const FIRST_PROBE_DELAY: Duration = Duration::from_secs(5);
 
 /// Why a task that is ready must not take over yet.
 #[derive(Clone, Copy)]
@@ -85,6 +87,21 @@ pub(super) fn of(draft: &mut Draft<'_>, (old, new): (&Task, &Task), monitor: Dur
         draft.wake(until, new.service);
     }
     closed.map(Probation::Closed).or((until > draft.now).then_some(Probation::Monitored))
+}
+
+/// Holds a task of the first batch whose node probes it as soon as it listens. A release that crashes after a
+/// few seconds would otherwise pass its checks in every batch before the first crash.
+pub(super) fn after_early_probe(draft: &mut Draft<'_>, task: &Task, monitor: Duration) -> Option<Probation> {
+    let container = &draft.spec_of(task).filter(|_| task.status.is_serving() && task.status.health.is_some())?.task.container;
+    let checks = || container.readiness.iter().chain([&container.health]);
+    let chosen = |time: Option<Duration>| time.filter(|time| !time.is_zero());
+    let period = checks().filter_map(|check| chosen(check.interval)).fold(monitor.min(FIRST_PROBE_DELAY), Duration::min);
+    let until = task.life.ran?.plus(period);
+    if until <= draft.now || checks().any(|check| chosen(check.start_interval).is_some()) {
+        return None;
+    }
+    draft.wake(until, task.service);
+    Some(Probation::Monitored)
 }
 
 /// Returns a target port whose clients `old` serves and `new` would refuse. An older node reports only whether a

@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_types::{Availability, NodeState, Task, TaskId, TaskState, Timestamp, UpdateConfig, UpdateStatus, Version, bug};
+use cluster_types::{
+    Availability, FailureAction, NodeState, Task, TaskId, TaskState, Timestamp, UpdateConfig, UpdateState, UpdateStatus, Version, bug,
+};
 
 use super::probation::{self, Probation, Proof};
 use super::replace;
@@ -52,6 +54,7 @@ pub(super) struct UpdateSlotStates<'a> {
     forgiven: Version,
     counted_before: Version,
     given_up: Timestamp,
+    is_first_batch: bool,
     proof: Option<Proof>,
     /// How long after its start the exit of a new task counts as a failure.
     failure_period: Duration,
@@ -95,6 +98,7 @@ impl<'a> UpdateSlotStates<'a> {
             forgiven: status.forgiven,
             counted_before: status.counted,
             given_up: status.given_up,
+            is_first_batch: !status.proven && status.state == UpdateState::Updating && config.failure_action != FailureAction::Continue,
             proof,
             failure_period: if overlaps { 2 * config.monitor } else { config.monitor },
             successions: Vec::new(),
@@ -114,8 +118,11 @@ impl<'a> UpdateSlotStates<'a> {
         let is_done = newest.status.state == TaskState::Complete && !has_failed;
         let has_probation = draft.spec_of(newest).is_some_and(|spec| probation::applies_to(spec));
         let old = has_probation.then(|| serving_predecessor(draft, staleness, slot, newest)).flatten();
-        let ready = old.filter(|_| newest.status.is_serving());
-        let probation = ready.and_then(|old| probation::of(draft, (old, newest), self.config.monitor, self.proof));
+        let probation = match old {
+            Some(old) if newest.status.is_serving() => probation::of(draft, (old, newest), self.config.monitor, self.proof),
+            None if of_update && self.is_first_batch && !has_failed => probation::after_early_probe(draft, newest, self.config.monitor),
+            Some(_) | None => None,
+        };
         let has_passed = probation.is_none() && (newest.status.is_serving() || is_done);
         self.successions.extend(old.map(|_| Succession { slot, new: newest, has_passed }));
         if let Some(probation) = probation {
@@ -136,8 +143,10 @@ impl<'a> UpdateSlotStates<'a> {
 
     /// Stops the old tasks whose successors have passed their probation. Only the `limit` oldest successors
     /// are kept. The caller evaluates the failures first, because a rollback needs the old tasks.
-    pub(super) fn end_probations(&mut self, draft: &mut Draft<'_>, limit: usize) {
+    /// Returns whether a successor has taken over.
+    pub(super) fn end_probations(&mut self, draft: &mut Draft<'_>, limit: usize) -> bool {
         self.successions.sort_by_key(|succession| (succession.new.meta.created, succession.new.id));
+        let has_handover = self.successions.iter().take(limit).any(|succession| succession.has_passed);
         for (index, Succession { slot, new, has_passed }) in self.successions.drain(..).enumerate() {
             if index >= limit {
                 draft.stop(new);
@@ -145,6 +154,7 @@ impl<'a> UpdateSlotStates<'a> {
                 stop_others(draft, slot, new);
             }
         }
+        has_handover
     }
 
     /// Adds a slot that has only outdated tasks. If the slot's node is unavailable, the slot cannot

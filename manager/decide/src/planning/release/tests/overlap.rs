@@ -1,9 +1,11 @@
 //! Tests of deploys whose replicas are observed at the same time.
 
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 
 use super::*;
 use crate::base::measurements::MemoryUse;
+use crate::networking::network_view::{self, tests::Watcher};
 use crate::testbed::{host_port, ingress_port, node_id};
 
 const GIB: u64 = 1 << 30;
@@ -60,6 +62,13 @@ impl Site {
 
     fn counts(&self) -> [usize; 2] {
         ["web:1", "web:2"].map(|image| self.tasks(image).len())
+    }
+
+    /// Returns the target of the published port, and the number of tasks to which a node sends its traffic.
+    fn traffic(&self) -> (u16, usize) {
+        let items = network_view::build(&self.bed.view(), node_id(1));
+        let service = items.values().find_map(|item| if let ViewItem::Service(service) = &**item { Some(service) } else { None }).unwrap();
+        (service.ports[0].target, service.networks[0].endpoints.len())
     }
 
     fn measure(&mut self) {
@@ -292,4 +301,35 @@ fn a_rollback_observes_only_its_first_replica_without_traffic() {
     begin(&mut site.bed, "shop", planned);
     assert!(site.complete(6) < 3 * MONITOR);
     assert_eq!(site.counts(), [6, 0]);
+}
+
+#[test]
+fn added_replicas_get_no_traffic_until_the_first_handover() {
+    let mut site = Site::new(3, |_| ());
+    let watcher = RefCell::new(Watcher::new(&site.bed));
+    site.stack.services[0].spec.mode = ServiceMode::Replicated { replicas: 8 };
+    site.deploy("web:2");
+    let time = site.run_until(|site| {
+        watcher.borrow_mut().follow(&site.bed);
+        assert_eq!(site.traffic().1, if site.counts()[0] == 3 { 3 } else { 8 });
+        !site.result().is_open()
+    });
+    assert!(time > MONITOR);
+    assert_eq!((site.result(), site.counts()), (Succeeded, [0, 8]));
+}
+
+#[test]
+fn old_tasks_keep_their_target_port_throughout_an_undoing() {
+    let mut site = Site::new(3, |_| ());
+    let (watcher, before) = (RefCell::new(Watcher::new(&site.bed)), site.traffic());
+    site.stack.services[0].spec.ports[0].target += 1;
+    site.deploy("web:2");
+    site.run_until(|site| site.counts() == [3, 3]);
+    site.bed.end(site.tasks("web:2")[0].id, TaskState::Failed);
+    site.run_until(|site| {
+        watcher.borrow_mut().follow(&site.bed);
+        assert_eq!(site.traffic(), before);
+        !site.result().is_open()
+    });
+    assert_eq!(site.result(), Undone);
 }

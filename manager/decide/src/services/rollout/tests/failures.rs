@@ -113,7 +113,7 @@ fn a_release_that_dies_after_some_seconds_costs_one_batch_at_most() {
 #[test]
 fn only_the_first_batch_waits_for_the_monitor_period_unless_reported_healthy() {
     let took = |health: Option<TaskHealth>| {
-        let (mut bed, web) = settled(3, 6, |_| ());
+        let (mut bed, web) = settled(3, 6, |spec| spec.task.container.health.start_interval = Some(Duration::from_secs(1)));
         image(&mut bed, web, "web:2");
         let began = bed.now;
         let healthy = |bed: &mut Testbed| {
@@ -361,5 +361,27 @@ fn a_new_task_must_listen_on_each_port_that_its_predecessor_serves() {
         let status = status(&bed, web);
         assert_eq!(status.state, outcome, "{before:?} {after:?}");
         assert_eq!(status.message.contains("not listening on its port 81 after 120 s"), outcome == RollbackCompleted, "{status:?}");
+    }
+}
+
+#[test]
+fn a_release_that_passes_an_early_probe_and_then_dies_costs_one_batch_at_most() {
+    for (order, start_interval, old) in
+        [(UpdateOrder::StartFirst, None, 3), (UpdateOrder::StopFirst, None, 2), (UpdateOrder::StartFirst, Some(Duration::from_secs(1)), 0)]
+    {
+        let (mut bed, web) = settled(1, 3, |spec| (spec.update.order, spec.task.container.health.start_interval) = (order, start_interval));
+        image(&mut bed, web, "web:2");
+        for _ in 0..40 {
+            bed.pass();
+            bed.agents();
+            for task in running(&bed, web, "web:2").iter().filter(|task| task.status.health.is_none()) {
+                let health = Some(TaskHealth { state: HealthState::Healthy, ready: true, output: String::new() });
+                bed.apply(vec![Change::Task(task.id, TaskStep::Report(task.node.unwrap(), TaskStatus { health, ..task.status.clone() }))]);
+            }
+            bed.advance(Duration::from_millis(100));
+        }
+        assert_eq!(running(&bed, web, "web:1").len(), old, "{order:?} {start_interval:?}");
+        bed.settle();
+        assert!(all_run(&bed, web, "web:2", 3));
     }
 }
