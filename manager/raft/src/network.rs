@@ -4,6 +4,7 @@
 //!
 //! - [`dial`]: the trait that provides connections.
 //! - [`wire`]: the encoding of openraft's messages.
+//! - `messages`: the messages whose encoding differs from openraft's.
 //! - [`client`]: the sending side, with one channel per peer.
 //! - [`service`]: the receiving side.
 //! - `peer_health`: logs when a peer stops and resumes responding.
@@ -13,6 +14,7 @@
 pub mod client;
 pub mod dial;
 mod log_reversion;
+mod messages;
 mod peer_health;
 pub mod pipeline;
 pub mod service;

@@ -15,7 +15,6 @@ pub mod membership;
 pub mod propose;
 mod read_index;
 pub mod status;
-mod tick_control;
 mod write_queue;
 
 use std::collections::BTreeMap;
@@ -123,7 +122,6 @@ impl Raft {
             cluster_async::spawn(submit_writes),
             cluster_async::spawn(confirm_reads),
             cluster_async::spawn(leadership::track(raft.clone(), sender)),
-            cluster_async::spawn(tick_control::run(raft.clone(), config.timing)),
             cluster_async::spawn(maintenance::run(raft.clone(), log.clone(), snapshots.clone(), config.raft_id)),
             cluster_async::spawn(leader_watch::run(vigil.clone(), raft.clone(), leadership.clone(), peers)),
         ];

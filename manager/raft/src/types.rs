@@ -29,7 +29,9 @@ impl<P: Platform> RaftTypeConfig for TypeConfig<P> {
     type Term = u64;
     type LeaderId = leader_id_adv::LeaderId<u64, u64>;
     type Vote = openraft::impls::Vote<Self::LeaderId>;
-    type Payload = EntryPayload<Command, u64, BasicNode>;
+    type Membership = openraft::Membership<u64, BasicNode>;
+    type MembershipEdit = openraft::ChangeMembers<u64, BasicNode>;
+    type Payload = EntryPayload<Command, Self::Membership>;
     type Entry = openraft::Entry<<Self::LeaderId as RaftLeaderId>::Committed, Self::Payload>;
     type AsyncRuntime = P::Runtime;
     type Responder<T>

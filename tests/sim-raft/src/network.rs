@@ -16,7 +16,7 @@ use futures::future::{Either, select};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
 use openraft::network::{RPCOption, RPCTypes};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{BasicNode, OptionalSend, RaftNetworkFactory, RaftNetworkV2, Snapshot};
 use tokio::sync::mpsc;
@@ -129,7 +129,7 @@ impl RaftNetworkV2<TypeConfig<SimPlatform>> for Client {
         &mut self,
         request: AppendEntriesRequest<TypeConfig<SimPlatform>>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig<SimPlatform>>, CallError> {
+    ) -> Result<AppendResult<TypeConfig<SimPlatform>>, CallError> {
         let deadline = option.hard_ttl().max(self.append_deadline);
         self.call(RPCTypes::AppendEntries, deadline, request, |_, raft, _, request| async move { raft.append_entries(request).await.ok() })
             .await

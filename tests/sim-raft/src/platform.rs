@@ -1,12 +1,24 @@
-//! The platform of the simulation: openraft's simulated runtime, with one thread and virtual time.
+//! The platform of the simulation: one thread, virtual time, and random numbers from the seed.
 
+mod runtime;
+mod watch;
+
+use std::cell::Cell;
 use std::future::Future;
 use std::io;
 use std::time::Duration;
 
 use cluster_raft::platform::Platform;
 use openraft::AsyncRuntime;
-use openraft_rt_sim::{SimInstant, SimRuntime};
+use openraft_rt::deterministic_rng::DeterministicRng;
+use tokio::time::Instant;
+
+type SimRuntime = DeterministicRng<runtime::VirtualTime>;
+
+thread_local! {
+    /// The start of the simulation that is running on this thread.
+    static START: Cell<Option<Instant>> = const { Cell::new(None) };
+}
 
 /// The virtual time that blocking work takes.
 const BLOCKING_WORK_MS: u64 = 5;
@@ -28,6 +40,19 @@ impl Platform for SimPlatform {
     }
 }
 
+/// Runs a simulation, and then calls `clean_up` before the remaining tasks are dropped.
+pub(crate) fn run<T>(seed: u64, simulation: impl Future<Output = T>, clean_up: impl FnOnce()) -> T {
+    let mut runtime = SimRuntime::new(1);
+    runtime.set_seed(seed);
+    runtime.block_on(async {
+        START.set(Some(Instant::now()));
+        let result = simulation.await;
+        clean_up();
+        START.set(None);
+        result
+    })
+}
+
 /// Sleeps in virtual time.
 pub(crate) async fn sleep(span: Duration) {
     SimRuntime::sleep(span).await;
@@ -45,5 +70,5 @@ pub(crate) async fn timeout<T>(span: Duration, future: impl Future<Output = T> +
 
 /// Returns the virtual time since the start.
 pub(crate) fn now() -> Duration {
-    SimInstant::try_now().map_or(Duration::ZERO, SimInstant::elapsed_since_start)
+    START.get().map_or(Duration::ZERO, |start| start.elapsed())
 }

@@ -15,9 +15,8 @@ use cluster_types::{
     CaRoot, Change, Cluster, ClusterId, Entry, EntryMode, JoinSecret, JoinSecrets, ManagerPolicy, Meta, NetworkPool, Node, NodeId,
     NodeSpec, NodeState, NodeStatus, NodeStep, Object, RaftMember, RequestId, Role, Timestamp,
 };
+use openraft::ChangeMembers;
 use openraft::async_runtime::WatchReceiver;
-use openraft::{AsyncRuntime, ChangeMembers};
-use openraft_rt_sim::SimRuntime;
 
 use crate::disk::CrashKind;
 use crate::manager::Raft;
@@ -38,10 +37,7 @@ const DEADLINE: Duration = Duration::from_secs(1200);
 /// An invariant of Raft was violated, or the group did not recover.
 pub fn replace_all_managers(seed: u64) -> Result<u64, String> {
     let world = World::with_machines(seed, false, MACHINES, SeededRng::new(seed, 0));
-    let mut runtime = SimRuntime::with_seed(seed);
-    let result = runtime.block_on(Scenario { world: world.clone(), state: State::new() }.run());
-    world.clear();
-    drop(runtime);
+    let result = crate::platform::run(seed, Scenario { world: world.clone(), state: State::new() }.run(), || world.clear());
     let violation = world.lock().violation.clone();
     violation.map_or(result, |violation| Err(violation.text))
 }
@@ -82,7 +78,7 @@ impl Scenario {
 
     fn group(&self) -> Option<(Raft, RaftGroup)> {
         let (raft, leader) = self.world.leader()?;
-        let learners: BTreeSet<u64> = raft.server_metrics().borrow_watched().membership_config.membership().learner_ids().collect();
+        let learners: BTreeSet<u64> = raft.server_metrics().borrow_watched().membership_config.membership().non_write_voter_ids().collect();
         let reachable = self.world.alive().into_iter().map(|(_, process)| process.id).collect();
         let checks = &self.world.lock().checks;
         let caught_up = learners.iter().copied().filter(|id| checks.index_of(*id) + 4 >= checks.index_of(leader.id)).collect();

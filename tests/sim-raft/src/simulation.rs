@@ -5,8 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_seeds::{Config, Report, Row};
-use openraft::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
 
 use crate::fault::Class;
 use crate::platform::{now, sleep, spawn};
@@ -24,10 +22,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Runs one seed and returns its report.
 pub(crate) fn run(seed: u64, config: Config) -> Report {
     let world = World::new(seed, config.aloud);
-    let mut runtime = SimRuntime::with_seed(seed);
-    let (millis, healed_in) = runtime.block_on(simulate(world.clone(), Duration::from_secs(config.seconds)));
-    world.clear();
-    drop(runtime);
+    let (millis, healed_in) = crate::platform::run(seed, simulate(world.clone(), Duration::from_secs(config.seconds)), || world.clear());
     let inner = world.lock();
     Report {
         simulator: crate::SIMULATOR.name,

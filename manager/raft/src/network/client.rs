@@ -17,8 +17,8 @@ use openraft::base::BoxFuture;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
 use openraft::network::{RPCOption, RPCTypes};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse,
-    VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse, VoteRequest,
+    VoteResponse,
 };
 use openraft::{BasicNode, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use serde::Serialize;
@@ -29,6 +29,7 @@ use tonic::{Code, Response, Status};
 
 use super::dial::Dial;
 use super::log_reversion::ReversionDetector;
+use super::messages::Candidacy;
 use super::peer_health::PeerHealth;
 use super::pipeline::{self, AppendResults, AppendStream, HeartbeatStream};
 use super::wire::{MAX_MESSAGE_BYTES, Recipient, SNAPSHOT_CHUNK_BYTES, decode_payload};
@@ -190,10 +191,7 @@ impl PeerClient {
     }
 
     /// Reports a follower that lost entries as unreachable, and logs changes in the peer's health.
-    fn check_response(
-        &self,
-        answer: Result<StreamAppendResult<TypeConfig>, CallError>,
-    ) -> Result<StreamAppendResult<TypeConfig>, CallError> {
+    fn check_response(&self, answer: Result<StreamAppendResult<TypeConfig>, CallError>) -> Result<AppendResult<TypeConfig>, CallError> {
         let (manager, address) = (self.label.target, &self.address);
         let answer = answer.inspect_err(|error| self.contact.record_failure(manager, address, error))?;
         match self.matched.check(manager, &answer) {
@@ -203,15 +201,15 @@ impl PeerClient {
                 return Err(Unreachable::new(&reverted).into());
             }
         }
-        Ok(answer)
+        Ok(answer.map_err(Into::into))
     }
 
-    /// Sends one heartbeat.
-    async fn send_heartbeat(
+    /// Sends one append, which is usually a heartbeat, and waits for its response.
+    async fn append_once(
         &mut self,
         beat: AppendEntriesRequest<TypeConfig>,
         deadline: Duration,
-    ) -> Result<StreamAppendResult<TypeConfig>, CallError> {
+    ) -> Result<AppendResult<TypeConfig>, CallError> {
         self.matched.set_term(self.label.target, beat.vote.leader_id.term);
         let answer = tokio::time::timeout(deadline, HeartbeatStream::send(self.beats.take(), self.label, self.connected()?, beat)).await;
         let answer = answer.map_err(|_| self.timeout_error(RPCTypes::AppendEntries, deadline).into());
@@ -278,11 +276,11 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, CallError> {
+    ) -> Result<AppendResult<TypeConfig>, CallError> {
         // The peer responds only after syncing. openraft's timeout is one heartbeat interval, which
         // is too short for a busy disk, so we extend it.
         let deadline = option.hard_ttl().max(self.append_deadline);
-        self.call(RPCTypes::AppendEntries, deadline, &request, |mut client, message| async move { client.append(message).await }).await
+        self.append_once(request, deadline).await
     }
 
     fn stream_append<'s, S>(&'s mut self, mut requests: S, option: RPCOption) -> BoxFuture<'s, Result<AppendResults<'s>, CallError>>
@@ -293,7 +291,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         Box::pin(async move {
             if self.is_for_heartbeats {
                 let Some(beat) = requests.next().await else { return Ok(futures::stream::empty().boxed()) };
-                let answer = self.send_heartbeat(beat, deadline).await;
+                let answer = self.append_once(beat, deadline).await;
                 return Ok(futures::stream::iter([answer]).boxed());
             }
             let opened = self.open_append_stream(requests, deadline).await;
@@ -306,11 +304,12 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
     }
 
     async fn vote(&mut self, request: VoteRequest<TypeConfig>, option: RPCOption) -> Result<VoteResponse<TypeConfig>, CallError> {
-        let request = (request, self.vigil.dead_leader());
+        let request = (Candidacy::from(request), self.vigil.dead_leader());
         self.call(RPCTypes::Vote, option.soft_ttl(), &request, |mut client, message| async move { client.vote(message).await }).await
     }
 
     async fn pre_vote(&mut self, request: VoteRequest<TypeConfig>, option: RPCOption) -> Result<VoteResponse<TypeConfig>, CallError> {
+        let request = Candidacy::from(request);
         self.call(RPCTypes::Vote, option.soft_ttl(), &request, |mut client, message| async move { client.pre_vote(message).await }).await
     }
 

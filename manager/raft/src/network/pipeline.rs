@@ -2,7 +2,6 @@
 //! earlier ones are still being synced, and the responses arrive in order.
 
 use std::pin::Pin;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -12,12 +11,13 @@ use futures::{Stream, StreamExt};
 use openraft::OptionalSend;
 use openraft::base::BoxStream;
 use openraft::errors::{RPCError, Timeout};
-use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
-use tokio::sync::mpsc;
+use openraft::raft::{AppendEntriesRequest, AppendResult, StreamAppendResult};
+use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 
+use super::messages::stream_response;
 use super::service::stopped_error;
 use super::wire::{Recipient, decode_payload};
 use crate::machine::StateMachine;
@@ -27,7 +27,7 @@ use crate::types::TypeConfig;
 pub(crate) type ResponseStream = Pin<Box<dyn Stream<Item = Result<RaftMessage, Status>> + Send>>;
 
 /// The stream of append results that openraft reads.
-pub(crate) type AppendResults<'s> = BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>>;
+pub(crate) type AppendResults<'s> = BoxStream<'s, Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>>;
 
 /// The server side: passes appends to Raft and streams back its responses. A message that is
 /// misaddressed or cannot be decoded ends the stream with that error.
@@ -38,7 +38,7 @@ pub(super) fn serve(label: Recipient, raft: &openraft::Raft<TypeConfig, StateMac
         let request = message.and_then(|message| label.decode::<AppendEntriesRequest<TypeConfig>>(&message));
         request.map_err(|status| *first_failure.lock().unwrap_or_else(PoisonError::into_inner) = Some(status)).ok()
     });
-    let results = raft.stream_append(requests).map(move |result| label.encode(&result.map_err(stopped_error)?));
+    let results = raft.stream_append(requests).map(move |result| label.encode(&stream_response(result.map_err(stopped_error)?)));
     let ending = futures::stream::once(async move { failure.lock().unwrap_or_else(PoisonError::into_inner).take() });
     Box::pin(results.chain(ending.filter_map(|failure| async move { failure.map(Err) })))
 }
@@ -47,7 +47,7 @@ pub(super) fn serve(label: Recipient, raft: &openraft::Raft<TypeConfig, StateMac
 pub(super) struct AppendStream {
     answers: Streaming<RaftMessage>,
     /// The number of appends that await a response.
-    open: Arc<AtomicUsize>,
+    open: watch::Sender<usize>,
 }
 
 /// Opens an append stream that sends each append as `requests` yields it.
@@ -55,11 +55,11 @@ pub(super) async fn open<S>(label: Recipient, mut client: RaftClient<Channel>, r
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + 'static,
 {
-    let open = Arc::<AtomicUsize>::default();
+    let open = watch::Sender::new(0);
     let sent = open.clone();
     // An encoding failure would end the stream, but openraft's messages can always be encoded.
     let messages = tokio_stream::StreamExt::map_while(requests, move |request| {
-        sent.fetch_add(1, Ordering::Relaxed);
+        sent.send_if_modified(|open| std::mem::replace(open, *open + 1) == 0);
         label.encode(&request).ok()
     });
     let answers = client.append_stream(messages).await?.into_inner();
@@ -74,7 +74,7 @@ impl AppendStream {
         deadline: Duration,
         late: Timeout<TypeConfig>,
         failed: impl Fn(&Status) -> RPCError<TypeConfig> + Send + 's,
-    ) -> AppendResults<'s> {
+    ) -> BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>> {
         let answers = futures::stream::unfold(Some((self, late, failed)), move |row| async move {
             let (mut row, late, failed) = row?;
             match row.next(deadline).await {
@@ -91,17 +91,18 @@ impl AppendStream {
     }
 
     async fn next(&mut self, deadline: Duration) -> Result<Option<Result<RaftMessage, Status>>, TimedOut> {
-        loop {
-            let waits = self.open.load(Ordering::Relaxed) > 0;
-            match tokio::time::timeout(deadline, self.answers.next()).await {
-                Ok(answer) => {
-                    self.open.fetch_sub(1, Ordering::Relaxed);
-                    return Ok(answer);
-                }
-                Err(_) if waits => return Err(TimedOut),
-                Err(_) => {}
-            }
-        }
+        let mut open = self.open.subscribe();
+        let overdue = async {
+            drop(open.wait_for(|open| *open > 0).await);
+            tokio::time::sleep(deadline).await;
+        };
+        let answer = tokio::select! {
+            biased;
+            answer = self.answers.next() => answer,
+            () = overdue => return Err(TimedOut),
+        };
+        self.open.send_modify(|open| *open = open.saturating_sub(1));
+        Ok(answer)
     }
 }
 

@@ -8,9 +8,10 @@ use cluster_api::pb::raft_server::{Raft as RaftRpc, RaftServer};
 use cluster_api::pb::{RaftMessage, SeatRequest, SeatResponse, SnapshotPiece};
 use openraft::Snapshot;
 use openraft::async_runtime::WatchReceiver;
-use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest};
+use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest};
 use tonic::{Request, Response, Status, Streaming};
 
+use super::messages::{AppendResponse, Candidacy};
 use super::pipeline::{self, ResponseStream};
 use super::wire::{MAX_MESSAGE_BYTES, Recipient};
 use crate::machine::StateMachine;
@@ -108,7 +109,7 @@ pub(super) fn stopped_error(error: impl std::fmt::Display) -> Status {
 impl RaftRpc for RaftService {
     async fn append(&self, request: Request<RaftMessage>) -> Result<Response<RaftMessage>, Status> {
         let message: AppendEntriesRequest<TypeConfig> = self.label.decode(request.get_ref())?;
-        self.respond(&self.raft.append_entries(message).await.map_err(stopped_error)?)
+        self.respond(&AppendResponse::from(self.raft.append_entries(message).await.map_err(stopped_error)?))
     }
 
     type AppendStreamStream = ResponseStream;
@@ -118,16 +119,14 @@ impl RaftRpc for RaftService {
     }
 
     async fn vote(&self, request: Request<RaftMessage>) -> Result<Response<RaftMessage>, Status> {
-        let (mut message, gone): (VoteRequest<TypeConfig>, Option<u64>) = self.label.decode(request.get_ref())?;
-        // If the candidate and this manager have both detected that the same leader is down, treat
-        // the request as a leadership transfer, which does not wait for the leader's lease to
-        // expire.
-        message.leadership_transfer |= gone.is_some() && gone == self.vigil.dead_leader();
+        let (candidacy, gone): (Candidacy, Option<u64>) = self.label.decode(request.get_ref())?;
+        let own = self.raft.with_raft_state(|state| *state.vote_ref()).await.map_err(stopped_error)?;
+        let message = candidacy.into_request(own, gone.is_some() && gone == self.vigil.dead_leader());
         self.respond(&self.raft.vote(message).await.map_err(stopped_error)?)
     }
 
     async fn pre_vote(&self, request: Request<RaftMessage>) -> Result<Response<RaftMessage>, Status> {
-        let message: VoteRequest<TypeConfig> = self.label.decode(request.get_ref())?;
+        let message = self.label.decode::<Candidacy>(request.get_ref())?.into_pre_vote();
         self.respond(&self.raft.pre_vote(message).await.map_err(stopped_error)?)
     }
 

@@ -12,7 +12,7 @@ use super::error::StartError;
 use crate::encryption::KeySet;
 use crate::network::dial::Dial;
 
-/// The number of entries between snapshots.
+/// The most entries between snapshots. The size of the log usually causes one sooner; see [`super::maintenance`].
 const SNAPSHOT_INTERVAL_ENTRIES: u64 = 10_000;
 /// The number of entries that stay in the log although a snapshot already includes them, so that a
 /// follower that was briefly unreachable can catch up without a snapshot.
@@ -102,7 +102,7 @@ impl Timing {
             max_in_snapshot_log_to_keep: TRAILING_ENTRIES,
             purge_batch_size: TRAILING_ENTRIES / 4,
             replication_lag_threshold: 2 * SNAPSHOT_INTERVAL_ENTRIES,
-            backoff: "50ms 100ms 200ms ...500ms".to_owned(),
+            backoff: Some("50ms 100ms 200ms ...500ms".to_owned()),
             ..Config::default()
         };
         settings.validate().map_err(|error| StartError::Timing(error.to_string()))
