@@ -102,12 +102,19 @@ impl State {
     /// Encodes the state as a snapshot.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        let mut bytes = vec![self.snapshot_format(), 0, 0, 0, 0];
-        #[expect(clippy::expect_used, reason = "serializing plain data to memory cannot fail; the property tests cover every kind")]
-        codec::write(&mut bytes, &self.snapshot_body()).expect("serializing to memory cannot fail");
-        let checksum = crc32c::crc32c(&bytes[HEADER_LEN..]);
-        bytes[1..HEADER_LEN].copy_from_slice(&checksum.to_le_bytes());
+        let mut bytes = Vec::new();
+        self.encode_into(&mut bytes);
         bytes
+    }
+
+    /// Like [`State::encode`], but appends to a buffer.
+    pub fn encode_into(&self, bytes: &mut Vec<u8>) {
+        let start = bytes.len();
+        bytes.extend([self.snapshot_format(), 0, 0, 0, 0]);
+        #[expect(clippy::expect_used, reason = "serializing plain data to memory cannot fail; the property tests cover every kind")]
+        codec::write(bytes, &self.snapshot_body()).expect("serializing to memory cannot fail");
+        let checksum = crc32c::crc32c(&bytes[start + HEADER_LEN..]);
+        bytes[start + 1..start + HEADER_LEN].copy_from_slice(&checksum.to_le_bytes());
     }
 
     /// Decodes a snapshot. Never panics on any input, and the returned state passes

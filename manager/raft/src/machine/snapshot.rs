@@ -110,14 +110,16 @@ impl SnapshotFile {
     }
 }
 
-/// Encodes the content of a snapshot file.
+/// Encodes the content of a snapshot file. Growing the buffer beyond `capacity` costs as much as the encoding.
 ///
 /// # Errors
 /// Fails if the metadata cannot be encoded, which does not happen with our types.
-pub fn encode(meta: &SnapshotMeta, state: &State) -> io::Result<Vec<u8>> {
+pub fn encode(meta: &SnapshotMeta, state: &State, capacity: usize) -> io::Result<Vec<u8>> {
     let meta = rmp_serde::to_vec(meta).map_err(io::Error::other)?;
     let length = u32::try_from(meta.len()).map_err(io::Error::other)?;
-    let mut bytes = [MAGIC.as_slice(), &length.to_le_bytes(), &meta, &state.encode()].concat();
+    let mut bytes = Vec::with_capacity(capacity);
+    bytes.extend([MAGIC.as_slice(), &length.to_le_bytes(), &meta].concat());
+    state.encode_into(&mut bytes);
     let sum = crc32c::crc32c(&bytes);
     bytes.extend_from_slice(&sum.to_le_bytes());
     Ok(bytes)

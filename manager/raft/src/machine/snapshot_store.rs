@@ -72,7 +72,8 @@ impl SnapshotStore {
     /// # Errors
     /// Returns any I/O error except a full disk.
     pub fn build(&self, meta: &SnapshotMeta, state: &State) -> io::Result<SnapshotFile> {
-        let bytes = encode(meta, state)?;
+        let last = self.current().and_then(|(_, file)| usize::try_from(file.length()).ok()).unwrap_or_default();
+        let bytes = encode(meta, state, last + last / 4)?;
         let mut told = false;
         loop {
             match self.write(&bytes).and_then(|file| self.make_current(meta, &file).map(|()| file)) {

@@ -13,7 +13,7 @@ use crate::encryption::KeySet;
 use crate::network::dial::Dial;
 
 /// The most entries between snapshots. The size of the log usually causes one sooner; see [`super::maintenance`].
-const SNAPSHOT_INTERVAL_ENTRIES: u64 = 10_000;
+const SNAPSHOT_INTERVAL_ENTRIES: u64 = 25_000;
 /// The number of entries that stay in the log although a snapshot already includes them, so that a
 /// follower that was briefly unreachable can catch up without a snapshot.
 const TRAILING_ENTRIES: u64 = 1_000;
