@@ -38,9 +38,10 @@ impl Agents {
         let joined = joining.read();
         crate::status(&format!("{} simulated nodes are ready after {:.1} s", self.nodes, joined.seconds));
         let (meter, received) = (Meter::start(), fleet.agents.view_bytes());
-        let mut view_lag = 0.0;
+        let (mut view_lag, mut share_ratio) = (0.0, 0.0);
         let wait_for_views = async || {
             view_lag = fleet.agents.complete_views(self.tasks, self.timeout).await.map_err(bench_failure)?.as_secs_f64();
+            share_ratio = fleet.agents.share_ratio();
             Ok(())
         };
         let measured = run_tasks(&client, &fleet, &label, Workload { tasks: self.tasks, timeout: self.timeout }, wait_for_views).await;
@@ -53,7 +54,7 @@ impl Agents {
         let figures = json!({
             "nodes": self.nodes, "tasks": self.tasks, "seconds": seconds, "tasks_per_second": rate.round(),
             "fleet_cpu_seconds": reading.cpu_seconds, "join_seconds": joined.seconds,
-            "view_bytes_per_node": received / self.nodes.max(1), "view_lag_seconds": view_lag,
+            "view_bytes_per_node": received / self.nodes.max(1), "view_lag_seconds": view_lag, "share_ratio": share_ratio,
         });
         print_result("agents", figures)
     }

@@ -2,6 +2,7 @@
 //! managers. The agents have real sessions and task state machines, but no containers and no
 //! persistence.
 
+use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -113,10 +114,33 @@ impl FakeFleet {
         self.wait_until(|| self.acknowledged() >= tasks, tasks, timeout).await
     }
 
-    /// Waits until every node that runs a task knows `count` endpoints, and returns the time spent waiting.
+    /// Waits until every node that runs a task knows all `count` endpoints, or all in its group, and returns the time spent
+    /// waiting.
     pub(crate) async fn complete_views(&self, count: u64, timeout: Duration) -> Result<Duration, FleetTimeout> {
-        let all = || self.agents.iter().all(|(agent, _, endpoints)| endpoints.count() >= count || agent.running_committed() == 0);
+        let all = || {
+            let mut groups = self.groups();
+            let whole = groups.remove(&None);
+            whole.is_none_or(|(_, known)| known >= count)
+                && (groups.is_empty() || groups.values().map(|(_, known)| known).sum::<u64>() >= count)
+        };
         self.wait_until(all, count, timeout).await
+    }
+
+    /// Returns the ratio between the largest and the smallest share of a replica, if all nodes sent equally much traffic.
+    pub(crate) fn share_ratio(&self) -> f64 {
+        let shares = Vec::from_iter(self.groups().into_values().map(|(nodes, endpoints)| f64::from(nodes) / endpoints as f64));
+        shares.iter().copied().fold(0.0, f64::max) / shares.iter().copied().fold(f64::MAX, f64::min)
+    }
+
+    /// Returns the number of nodes in each group, and the fewest endpoints that one of them knows.
+    fn groups(&self) -> BTreeMap<Option<u16>, (u32, u64)> {
+        let mut groups = BTreeMap::new();
+        for (.., endpoints) in self.agents.iter().filter(|(agent, ..)| agent.running_committed() > 0) {
+            let (group, known) = endpoints.count().unwrap_or_default();
+            let (nodes, fewest) = groups.entry(group).or_insert((0, known));
+            (*nodes, *fewest) = (*nodes + 1, known.min(*fewest));
+        }
+        groups
     }
 
     async fn wait_until(&self, reached: impl Fn() -> bool, wanted: u64, timeout: Duration) -> Result<Duration, FleetTimeout> {

@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use cluster_api::authz::CallerStatus;
 use cluster_api::{ApiError, Credentials, Identity, tls};
+use cluster_decide::networking::whole_services::WholeServices;
 use cluster_decide::reports::alerts::Readings;
 use cluster_decide::services::prefetch::PrefetchPlan;
 use cluster_history::History;
@@ -62,6 +63,9 @@ pub(crate) struct Core {
     pub(crate) has_met_newer_node: AtomicBool,
     pub(crate) looks: ViewRounds,
     ahead: Mutex<PrefetchPlan>,
+    whole_services: Mutex<WholeServices>,
+    /// Notified when `whole_services` may have gained an entry.
+    pub(crate) demand_reported: tokio::sync::Notify,
     readings: Mutex<Readings>,
     presented: Mutex<BTreeMap<NodeId, StateVersion>>,
     pub(crate) reports: ReportQueue,
@@ -113,6 +117,8 @@ impl Core {
             sessions: Sessions::default(),
             looks: ViewRounds::default(),
             ahead: Mutex::default(),
+            whole_services: Mutex::default(),
+            demand_reported: tokio::sync::Notify::new(),
             readings: Mutex::default(),
             presented: Mutex::default(),
             reports: ReportQueue::default(),
@@ -130,6 +136,11 @@ impl Core {
     /// Returns the state version of the certificate with which each node last requested a renewal.
     pub(crate) fn presented_certificates(&self) -> MutexGuard<'_, BTreeMap<NodeId, StateVersion>> {
         self.presented.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Locks the record of the nodes that get all endpoints of a divided service.
+    pub(crate) fn whole_services(&self) -> MutexGuard<'_, WholeServices> {
+        self.whole_services.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Locks the set of images for nodes to prefetch, as of the last routed event. The guard must

@@ -9,6 +9,7 @@ mod decide;
 mod log_patterns;
 mod memory;
 mod overload;
+mod rebalancing;
 mod sampling;
 mod stall;
 
@@ -139,6 +140,7 @@ async fn lead(control: &ControlService, number: u64, search: Duration) -> TermEn
     };
     parts.shutdown().await;
     core.end_term();
+    *core.whole_services() = Default::default();
     if end == TermEnd::GaveUp
         && let Err(error) = core.raft.hand_over_leadership().await
     {
@@ -151,7 +153,7 @@ async fn lead(control: &ControlService, number: u64, search: Duration) -> TermEn
 fn spawn_leader_tasks(control: &ControlService, term: &LeaderTerm, search: Duration) -> JoinSet<()> {
     let (core, tidier, archiver, searcher) = (&control.core, control.clone(), control.clone(), control.clone());
     let (mut parts, releaser) = (JoinSet::new(), control.clone());
-    let [decider, router, reporter, members, looker, orderer, judge, sampler, alerter, rotator, scaler] =
+    let [decider, router, reporter, members, looker, orderer, judge, sampler, alerter, rotator, scaler, balancer] =
         std::array::from_fn(|_| Arc::clone(core));
     let listening = Arc::new(StallDetector::new(term.since));
     let (ticker, ticking) = (Arc::clone(core), Arc::clone(&listening));
@@ -176,6 +178,7 @@ fn spawn_leader_tasks(control: &ControlService, term: &LeaderTerm, search: Durat
     parts.spawn(boxed(async move { alerting::run(&alerter).await }));
     parts.spawn(boxed(async move { crate::ca::rotation::run(&rotator).await }));
     parts.spawn(boxed(async move { autoscaling::run(&scaler).await }));
+    parts.spawn(boxed(async move { rebalancing::run(&balancer).await }));
     parts.spawn(boxed(async move { log_patterns::run(&searcher).await }));
     parts
 }

@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use cluster_runtime::{LogOptions, LogStream};
 use cluster_types::route::RouteTraffic;
 use cluster_types::scaling::RouterLoad;
-use cluster_types::{FileContent, NodeNetwork, SyncUpdate, Version, ViewItems};
+use cluster_types::{Demands, FileContent, NodeNetwork, SyncUpdate, Version, ViewItems};
 use tokio::sync::watch;
 
 /// The data path of a node.
@@ -52,6 +52,11 @@ pub trait DataPath: Send + Sync + 'static {
     /// Returns a receiver for the names of the sleeping services for which requests have begun to wait.
     fn awaited_services(&self) -> watch::Receiver<Vec<String>> {
         watch::channel(Vec::new()).1
+    }
+
+    /// Returns a receiver for the node's use of the services that are divided into groups of endpoints.
+    fn demands(&self) -> watch::Receiver<Demands> {
+        watch::channel(Demands::new()).1
     }
 
     /// Returns the current paths to the other nodes, if the overlay is encrypted.

@@ -14,11 +14,12 @@ use cluster_router::{AccessLogQuery, Routers};
 use cluster_runtime::{LogLine, LogOptions, LogStream};
 use cluster_types::route::RouteTraffic;
 use cluster_types::scaling::RouterLoad;
-use cluster_types::{FileContent, NodeNetwork, SyncUpdate, Version, ViewItems};
+use cluster_types::{Demands, FileContent, NodeNetwork, SyncUpdate, Version, ViewItems};
 use futures::StreamExt as _;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
+use crate::demand;
 use crate::dns::DnsService;
 
 /// The number of paths that certainly fit in a message to the managers.
@@ -30,6 +31,8 @@ pub(crate) struct HostDataPath {
     report: watch::Receiver<NodeNetwork>,
     routers: Arc<Routers>,
     requests: Arc<RequestHistory>,
+    demands: watch::Receiver<Demands>,
+    _measuring: AbortOnDropHandle<()>,
     _archiving: AbortOnDropHandle<()>,
     _following: AbortOnDropHandle<()>,
     _checking: AbortOnDropHandle<()>,
@@ -52,7 +55,11 @@ impl HostDataPath {
         let following = AbortOnDropHandle::new(cluster_async::spawn(sync_router(network.clone(), Arc::clone(&routers))));
         let requests = Arc::new(RequestHistory::new(archive, Arc::clone(&routers)));
         let archiving = AbortOnDropHandle::new(cluster_async::spawn(Arc::clone(&requests).run()));
+        let (measured, demands) = watch::channel(demand::initial(&network.view()));
+        let measuring = AbortOnDropHandle::new(cluster_async::spawn(demand::measure(network.clone(), Arc::clone(&routers), measured)));
         Self {
+            demands,
+            _measuring: measuring,
             network,
             report,
             routers,
@@ -104,6 +111,10 @@ impl DataPath for HostDataPath {
 
     fn awaited_services(&self) -> watch::Receiver<Vec<String>> {
         self.routers.awaited_services()
+    }
+
+    fn demands(&self) -> watch::Receiver<Demands> {
+        self.demands.clone()
     }
 
     async fn paths(&self) -> Vec<pb::PeerPath> {

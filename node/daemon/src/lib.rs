@@ -8,6 +8,7 @@ mod cleanup;
 mod containers;
 mod daemon;
 mod data_path;
+mod demand;
 mod dns;
 #[cfg(feature = "docker-api")]
 mod docker;

@@ -11,6 +11,7 @@
 mod attach;
 mod builds;
 mod disconnected;
+mod divided;
 mod dns_clients;
 mod drift_check;
 mod firewall;
@@ -115,6 +116,8 @@ struct HostNetworkInner {
     /// Whether the node is disconnected from the managers. If so, it must detect failed peers
     /// itself.
     is_alone: AtomicBool,
+    /// The divided services of which a DNS query needs all endpoints.
+    queried: watch::Sender<BTreeSet<cluster_types::ServiceId>>,
     askers: RwLock<BTreeMap<Ipv4Addr, DnsClient>>,
     /// The replicas that each container has looked up. The attachment records hold a copy.
     resolved: StdMutex<BTreeMap<TaskId, ResolvedReplicas>>,

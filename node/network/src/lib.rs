@@ -37,6 +37,7 @@ pub mod requirements;
 mod route_socket;
 pub mod rules;
 mod saved_view;
+mod spares;
 mod sysctl;
 mod tunnel;
 mod unreachable_peers;

@@ -41,7 +41,16 @@ mod tests {
             [2, 3].map(|node| EndpointView { address: address(node), hostname: Default::default(), replica: None }).to_vec().into();
         let networks = vec![ServiceNetworkView { network: DEFAULT_NETWORK, vip: None, aliases: Vec::new(), endpoints, containers: None }];
         let id = ServiceId::from_bits(1);
-        let service = ServiceView { id, name: String::new(), mode: EndpointMode::Vip, affinity, networks, ports: Vec::new(), routes: None };
+        let service = ServiceView {
+            id,
+            name: String::new(),
+            mode: EndpointMode::Vip,
+            affinity,
+            networks,
+            ports: Vec::new(),
+            routes: None,
+            groups: None,
+        };
         let own = ViewItem::Own(LocalNodeView::plain(NodeId::from_bits(1), 1, NetworkPool::large()));
         let view = [own, peer(2), peer(3), ViewItem::Service(service)].map(|item| (item.key(), Arc::new(item)));
         let view = prefer_nearby(&Arc::new(view.into()), &distant.iter().copied().collect());

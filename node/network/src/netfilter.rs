@@ -14,10 +14,14 @@ use rustix::io::Errno;
 use rustix::net::{RecvFlags, recv, sockopt};
 
 use crate::NetworkError;
-use message::{ACK, NFTABLES, NetlinkResponse, REQUEST, parse_responses, request};
+use message::{ACK, DUMP, NFTABLES, NetlinkResponse, REQUEST, parse_responses, request};
 
 /// `NFT_MSG_GETGEN`.
 const GET_GENERATION: u16 = (NFTABLES << 8) | 16;
+/// `NFT_MSG_GETRULE`.
+const GET_RULE: u16 = (NFTABLES << 8) | 7;
+/// The path to a rule's packet count: `NFTA_RULE_EXPRESSIONS`, `NFTA_LIST_ELEM`, `NFTA_EXPR_DATA`, `NFTA_COUNTER_PACKETS`.
+const COUNTED_PACKETS: [u16; 4] = [4, 1, 2, 2];
 /// `NFTA_GEN_ID`.
 const GENERATION_ID: u16 = 1;
 
@@ -44,6 +48,17 @@ impl Netfilter {
         let mut generation = None;
         self.exchange(GET_GENERATION, REQUEST | ACK, &[], |body| generation = message::number(body, GENERATION_ID))?;
         generation.ok_or_else(|| NetworkError::kernel("reading the nftables generation")("the kernel's response has no generation ID"))
+    }
+
+    /// Returns the packets that the counter in a chain has counted. The chain's only rule must start with it.
+    pub(crate) fn counter(&self, table: &str, chain: &str) -> Result<Option<u64>, NetworkError> {
+        // `NFTA_RULE_TABLE` and `NFTA_RULE_CHAIN`.
+        let (filter, mut packets) = ([message::put_text(1, table), message::put_text(2, chain)].concat(), None);
+        self.exchange(GET_RULE, REQUEST | DUMP, &filter, |rule| {
+            let value = COUNTED_PACKETS.into_iter().try_fold(rule, message::find);
+            packets = value.and_then(|value| value.try_into().ok()).map(u64::from_be_bytes);
+        })?;
+        Ok(packets)
     }
 
     /// Commits a batch atomically.

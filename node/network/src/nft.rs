@@ -40,7 +40,7 @@ pub(crate) async fn list(table: &str) -> Result<Option<String>, NetworkError> {
 
 /// Like [`list`], for a table of any family.
 pub(crate) async fn list_in(family: &str, table: &str) -> Result<Option<String>, NetworkError> {
-    let output = run(&["list", "table", family, table], "").await?;
+    let output = run(&["--stateless", "list", "table", family, table], "").await?;
     Ok(output.status.success().then(|| normalize_listing(&String::from_utf8_lossy(&output.stdout))))
 }
 

@@ -74,4 +74,11 @@ mod tests {
             assert!(saved.view().len() > 3 && saved.version > Version(0), "{}", written.display());
         }
     }
+
+    #[test]
+    fn the_groups_of_a_service_keep_their_stored_encoding() {
+        let stored = fs::read(cluster_golden::golden_paths("endpoint-groups").remove(0)).unwrap();
+        let groups: Vec<cluster_types::EndpointGroups> = serde_json::from_slice(&stored).unwrap();
+        assert_eq!((groups[0].count.get(), groups[0].own, serde_json::to_vec(&groups).unwrap()), (10, Some(3), stored));
+    }
 }

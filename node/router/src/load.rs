@@ -38,7 +38,7 @@ impl LoadCounter {
         let at_us = u64::try_from((now - self.start).as_micros()).unwrap_or(u64::MAX).max(self.load.at_us);
         self.load.waited_us = self.load.waited_us.wrapping_add(self.waiting.wrapping_mul(at_us - self.load.at_us));
         self.load.at_us = at_us;
-        self.load
+        RouterLoad { streams: self.load.open.saturating_sub(self.waiting), ..self.load }
     }
 }
 
@@ -53,6 +53,6 @@ mod tests {
         counter.begin(first);
         counter.begin(first);
         counter.respond(true, second);
-        assert_eq!(counter.read(third), RouterLoad { at_us: 100, requests: 2, answered: 1, waited_us: 110, open: 2 });
+        assert_eq!(counter.read(third), RouterLoad { at_us: 100, requests: 2, answered: 1, waited_us: 110, open: 2, streams: 1 });
     }
 }

@@ -70,6 +70,7 @@ fn service(container: &Container, links: &Links<'_>) -> Option<ViewItem> {
     };
     let networks: Vec<_> = container.desired.endpoints.iter().filter_map(part).collect();
     let (id, mode, affinity) = (ServiceId::from_bits(container.task.bits()), EndpointMode::Dnsrr, EndpointAffinity::None);
-    (!networks.is_empty())
-        .then(|| ViewItem::Service(ServiceView { id, name: name.clone(), mode, affinity, networks, ports: Vec::new(), routes: None }))
+    (!networks.is_empty()).then(|| {
+        ViewItem::Service(ServiceView { id, name: name.clone(), mode, affinity, networks, ports: Vec::new(), routes: None, groups: None })
+    })
 }

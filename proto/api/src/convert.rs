@@ -16,6 +16,7 @@ mod backup;
 mod certificate;
 mod compose;
 mod container;
+mod endpoint_groups;
 mod health;
 mod host_access;
 mod job;

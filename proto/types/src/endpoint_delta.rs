@@ -103,7 +103,7 @@ impl ViewUpdate {
             return Err(DeltaMismatch(mismatch.service));
         }
         self.items.apply(items);
-        self.blocks.into_iter().for_each(|block| block.apply(items));
+        AddedBlock::apply(self.blocks, items);
         self.endpoint_deltas.into_iter().for_each(|endpoint_delta| endpoint_delta.apply(items));
         Ok(())
     }
@@ -129,7 +129,16 @@ mod tests {
                 endpoints: endpoints.into_iter().map(endpoint).collect(),
             });
             let (id, mode, affinity) = (ServiceId::from_bits(1), EndpointMode::Vip, EndpointAffinity::None);
-            ServiceView { id, name: "web".to_owned(), mode, affinity, networks: networks.collect(), ports: Vec::new(), routes: None }
+            ServiceView {
+                id,
+                name: "web".to_owned(),
+                mode,
+                affinity,
+                networks: networks.collect(),
+                ports: Vec::new(),
+                routes: None,
+                groups: None,
+            }
         })
     }
 

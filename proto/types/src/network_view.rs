@@ -147,6 +147,9 @@ pub struct ServiceView {
     /// The HTTP routes, which also forward to the endpoints in the first network.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub routes: Option<RoutesView>,
+    /// Set if the service is divided into groups of endpoints.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub groups: Option<crate::EndpointGroups>,
 }
 
 /// The information that a router needs about a service, apart from its endpoints.
@@ -287,6 +290,12 @@ impl SyncItem for ViewItem {
 }
 
 impl ServiceView {
+    /// Returns whether the node has only some of the endpoints.
+    #[must_use]
+    pub fn is_partial(&self) -> bool {
+        self.groups.is_some_and(|groups| groups.own.is_some())
+    }
+
     /// Splits the service into chunks of at most `most` endpoints, because a large service does not
     /// fit in one message.
     #[must_use]

@@ -3,20 +3,20 @@
 
 use std::sync::Arc;
 
-use crate::{NodeId, PeerView, Subnet, SyncItem as _, SyncUpdate, ViewItem, ViewItems, ViewKey};
+use crate::{PeerView, Subnet, SyncItem as _, SyncUpdate, ViewItem, ViewItems};
 
 /// An address block that a peer has gained.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AddedBlock {
-    /// The peer.
-    pub node: NodeId,
+    /// The peer's overlay number.
+    pub peer: u16,
     /// The block.
     pub block: Subnet,
 }
 
 impl AddedBlock {
     /// Removes the peers from `update` that differ from `known` only by additional blocks, and returns
-    /// those blocks.
+    /// those blocks in order.
     pub fn take_from(update: &mut SyncUpdate<ViewItem>, known: &ViewItems) -> Vec<Self> {
         let mut added = Vec::new();
         update.put.retain(|item| {
@@ -24,21 +24,28 @@ impl AddedBlock {
             let (kept, gained): (Vec<_>, Vec<_>) = new.blocks.iter().partition(|block| old.blocks.binary_search(block).is_ok());
             let has_other_changes = *old != PeerView { blocks: kept, ..new.clone() };
             if !has_other_changes {
-                added.extend(gained.into_iter().map(|block| Self { node: new.node, block }));
+                added.extend(gained.into_iter().map(|block| Self { peer: new.number, block }));
             }
             has_other_changes
         });
+        added.sort_by_key(|added| added.block);
         added
     }
 
-    /// Adds the block to its peer. All nodes receive the same blocks, so a node also receives its own,
+    /// Adds the blocks to their peers. All nodes receive the same blocks, so a node also receives its own,
     /// for which it has no peer.
-    pub(crate) fn apply(self, items: &mut ViewItems) {
-        if let Some(ViewItem::Peer(peer)) = items.get_mut(&ViewKey::Peer(self.node)).map(Arc::make_mut)
-            && let Err(index) = peer.blocks.binary_search(&self.block)
-        {
-            peer.blocks.reserve_exact(1);
-            peer.blocks.insert(index, self.block);
+    pub(crate) fn apply(mut blocks: Vec<Self>, items: &mut ViewItems) {
+        blocks.sort_by_key(|added| added.peer);
+        for item in items.values_mut().take(if blocks.is_empty() { 0 } else { usize::MAX }) {
+            let ViewItem::Peer(PeerView { number, .. }) = **item else { continue };
+            for added in blocks[blocks.partition_point(|added| added.peer < number)..].iter().take_while(|added| added.peer == number) {
+                if let ViewItem::Peer(peer) = Arc::make_mut(item)
+                    && let Err(index) = peer.blocks.binary_search(&added.block)
+                {
+                    peer.blocks.reserve_exact(1);
+                    peer.blocks.insert(index, added.block);
+                }
+            }
         }
     }
 }
@@ -49,11 +56,17 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::ViewUpdate;
+    use crate::{NodeId, ViewKey, ViewUpdate};
 
     fn peer(node: u128, number: u16, blocks: impl IntoIterator<Item = u32>) -> (ViewKey, Arc<ViewItem>) {
         let blocks = blocks.into_iter().map(|block| Subnet::containing((block << 8).into(), 24).unwrap()).collect();
-        let item = ViewItem::Peer(PeerView { node: NodeId::from_bits(node), number, underlay: None, blocks, tunnel: None });
+        let item = ViewItem::Peer(PeerView {
+            node: NodeId::from_bits(node),
+            number: number * 4 + u16::try_from(node).unwrap(),
+            underlay: None,
+            blocks,
+            tunnel: None,
+        });
         (item.key(), Arc::new(item))
     }
 

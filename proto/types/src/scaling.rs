@@ -168,6 +168,8 @@ pub struct RouterLoad {
     pub waited_us: u64,
     /// The requests, streams and WebSockets that are open now.
     pub open: u64,
+    /// The open ones whose responses have started. Only the host itself uses this number.
+    pub streams: u64,
 }
 
 #[cfg(test)]

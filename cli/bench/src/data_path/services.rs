@@ -121,6 +121,7 @@ fn service(number: u32, plan: BenchConfig) -> ServiceView {
         }],
         ports: if number == 0 { vec![port(PUBLISHED_PORT)] } else { Vec::new() },
         routes: None,
+        groups: None,
     }
 }
 

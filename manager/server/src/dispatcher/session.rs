@@ -79,6 +79,9 @@ impl Session {
         hello: &pb::Hello,
     ) -> Self {
         let stamp = SessionStamp { incarnation: term.incarnation, term: term.number, sequence: 0 };
+        if let Some(demands) = &hello.demands {
+            network::record_demands(&core, handle.node, demands, true);
+        }
         Self {
             core,
             term,
@@ -188,6 +191,10 @@ impl Session {
             }
             Some(pb::agent_message::Item::Answering(answering)) => {
                 self.handle_busy_addresses(answering);
+                Ok(())
+            }
+            Some(pb::agent_message::Item::Demands(demands)) => {
+                network::record_demands(&self.core, self.handle.node, &demands, false);
                 Ok(())
             }
             Some(pb::agent_message::Item::Network(network)) => {

@@ -88,7 +88,8 @@ impl Agent {
             value_key: Vec::new(),
             takes_turnovers: nonce != OLD_AGENT_NONCE,
             takes_packed_endpoints: nonce != OLD_AGENT_NONCE,
-            takes_added_blocks: nonce != OLD_AGENT_NONCE,
+            takes_added_blocks: false,
+            demands: (nonce != OLD_AGENT_NONCE).then(Default::default),
         };
         up.try_send(pb::AgentMessage { item: Some(Up::Hello(hello)) }).unwrap();
         let running = tokio::spawn(run(channel, up.clone(), messages, Arc::clone(&told)));
@@ -191,7 +192,7 @@ fn apply_network_chunk(seen: &mut AgentState, piece: pb::NetworkPiece) -> Option
     let (more, version) = (piece.more, piece.version);
     assert_eq!(piece.full, seen.views == 0 && seen.pieces == ViewUpdate::default(), "a session begins with a full view");
     let whole = seen.pieces.accumulate(piece.try_into().unwrap(), more)?;
-    assert!(version > seen.version || seen.views == 0, "versions grow");
+    assert!(version >= seen.version, "versions do not decrease");
     seen.endpoint_deltas += whole.endpoint_deltas.len();
     whole.apply(&mut seen.view).unwrap();
     (seen.version, seen.views) = (version, seen.views + 1);

@@ -138,3 +138,27 @@ async fn a_missing_acknowledgment_delays_a_task_stop_only_for_the_grace_period()
     bed.until("it is told to stop", async || agents.iter().map(told_to_stop).sum::<usize>() == 1).await;
     assert!(agents[1].told.lock().unwrap().silent);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn in_a_large_cluster_a_node_gets_all_endpoints_of_a_large_service_only_on_demand() {
+    let bed = TestBed::new().await;
+    let [current, older] = two_workers(&bed).await;
+    let busy = Agent::start("w3", "n", bed.channel(&bed.join("w3").await));
+    bed.until_ready("w3").await;
+    for number in 4..=100 {
+        bed.join(&format!("w{number}")).await;
+    }
+    let mut large = published("web", 1_001);
+    large.task.as_mut().unwrap().placement.as_mut().unwrap().max_per_node = 30;
+    create(&bed, large).await;
+    bed.until_running("web", 90).await;
+    bed.until("an older agent has all endpoints", async || endpoints(&older, "web").len() == 90).await;
+    let id = bed.tasks("web").await.remove(0).service;
+    for (agent, demand) in
+        [(&current, pb::Demand { needs_all: true, ..Default::default() }), (&busy, pb::Demand { rate: 60, ..Default::default() })]
+    {
+        bed.until("it has its group", async || (1..80).contains(&endpoints(agent, "web").len())).await;
+        agent.send(pb::agent_message::Item::Demands(pb::Demands { services: [(id.clone(), demand)].into() })).await;
+        bed.until("it has all endpoints", async || endpoints(agent, "web").len() == 90).await;
+    }
+}

@@ -114,7 +114,8 @@ impl<'a> SessionConnection<'a> {
             value_key,
             takes_turnovers: true,
             takes_packed_endpoints: true,
-            takes_added_blocks: true,
+            takes_added_blocks: false,
+            demands: Some((&*agent.data_path.demands().borrow()).into()),
         };
         send_message(&outgoing, Say::Hello(hello))?;
         let mut client = DispatcherClient::new(channel.clone());

@@ -6,7 +6,7 @@ use std::net::Ipv4Addr;
 
 use cluster_api::pb;
 use cluster_api::pb::agent_message::Item as Say;
-use cluster_types::NodeNetwork;
+use cluster_types::{Demands, NodeNetwork};
 use tokio::sync::watch;
 
 use crate::applier::{ViewSender, ViewStamp};
@@ -18,6 +18,7 @@ pub(super) struct NetworkStatusUpdates {
     report: watch::Receiver<NodeNetwork>,
     answering: watch::Receiver<BTreeSet<Ipv4Addr>>,
     awaited: watch::Receiver<Vec<String>>,
+    demands: watch::Receiver<Demands>,
 }
 
 impl NetworkStatusUpdates {
@@ -36,7 +37,12 @@ impl NetworkStatusUpdates {
         if report.has_changed().is_ok() {
             report.mark_changed();
         }
-        Self { session, applied: views.applied(), report, answering, awaited: data_path.awaited_services() }
+        // The demand may have changed since the session's first message.
+        let mut demands = data_path.demands();
+        if !demands.borrow().is_empty() {
+            demands.mark_changed();
+        }
+        Self { session, applied: views.applied(), report, answering, awaited: data_path.awaited_services(), demands }
     }
 
     /// Waits for the next update. This method is cancel safe.
@@ -51,6 +57,7 @@ impl NetworkStatusUpdates {
                     return Say::Answering(pb::Answering { addresses });
                 }
                 Ok(()) = self.awaited.changed() => return Say::Wake(pb::WakeServices { names: self.awaited.borrow_and_update().clone() }),
+                Ok(()) = self.demands.changed() => return Say::Demands((&*self.demands.borrow_and_update()).into()),
                 Ok(()) = self.report.changed() => return Say::Network((&*self.report.borrow_and_update()).into()),
                 Ok(()) = self.applied.changed() => {
                     // If the draining set changed after its branch was polled, report it first and

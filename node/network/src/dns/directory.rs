@@ -19,12 +19,31 @@ pub struct Directory {
     names: BTreeMap<NetworkId, BTreeMap<String, NameEntry>>,
     owners: BTreeMap<Ipv4Addr, (NetworkId, String)>,
     subnets: Vec<Subnet>,
+    partial: Vec<PartialService>,
+}
+
+/// A service of which this node knows only some endpoints in a network.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct PartialService {
+    id: ServiceId,
+    network: NetworkId,
+    /// The service's name and then its aliases, in lowercase.
+    names: Vec<String>,
+}
+
+impl PartialService {
+    /// Returns whether a name without a network suffix stands for all tasks or for a single one.
+    fn is_about_tasks(&self, name: &str) -> bool {
+        let is_all = name.strip_prefix("tasks.").is_some_and(|name| self.names.iter().any(|own| own == name));
+        is_all || name.rsplit_once('.').is_some_and(|(name, slot)| name == self.names[0] && slot.parse::<u64>().is_ok())
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct NetworkAttributes {
     name: String,
     internal: bool,
+    subnet: Subnet,
 }
 
 impl NetworkAttributes {
@@ -118,7 +137,8 @@ impl Directory {
                 ViewItem::Peer(_) | ViewItem::Routing(_) => {}
                 ViewItem::Network(network) => {
                     directory.subnets.push(network.subnet);
-                    let facts = NetworkAttributes { name: network.name.to_ascii_lowercase(), internal: network.internal };
+                    let facts =
+                        NetworkAttributes { name: network.name.to_ascii_lowercase(), internal: network.internal, subnet: network.subnet };
                     directory.networks.insert(network.id, facts);
                     directory.add_standalone(network);
                 }
@@ -140,6 +160,10 @@ impl Directory {
     }
 
     fn add(&mut self, service: &ServiceView, part: &ServiceNetworkView) {
+        if service.is_partial() {
+            let names = [&service.name].into_iter().chain(&part.aliases).map(|name| name.to_ascii_lowercase()).collect();
+            self.partial.push(PartialService { id: service.id, network: part.network, names });
+        }
         // As in Docker, a container that has stopped has no names.
         if part.containers.is_some() && part.vip.is_none() && part.members().is_empty() && part.endpoints.is_empty() {
             return;
@@ -208,6 +232,27 @@ impl Directory {
 
     fn entry(&self, name: &str, networks: &[NetworkId], least: NamePriority) -> Option<&NameEntry> {
         networks.iter().filter_map(|network| self.names.get(network)?.get(name)).find(|entry| entry.rank >= least)
+    }
+
+    /// Returns the services whose missing endpoints could change the answer for a lowercase name.
+    pub(super) fn missing_for_name(&self, name: &str, networks: &[NetworkId]) -> Vec<ServiceId> {
+        self.partial_services(networks, |service, network| {
+            let bare = network.strip_suffix(name).filter(|bare| service.is_about_tasks(bare)).unwrap_or(name);
+            service.is_about_tasks(bare) && self.entry(bare, &[service.network], NamePriority::Host).is_none()
+        })
+    }
+
+    /// Returns the services whose missing endpoints could have an address.
+    pub(super) fn missing_for_address(&self, address: Ipv4Addr, networks: &[NetworkId]) -> Vec<ServiceId> {
+        self.partial_services(networks, |_, network| network.subnet.contains(address) && !self.owners.contains_key(&address))
+    }
+
+    fn partial_services(&self, networks: &[NetworkId], matches: impl Fn(&PartialService, &NetworkAttributes) -> bool) -> Vec<ServiceId> {
+        let visible = self.partial.iter().filter(|service| networks.contains(&service.network));
+        visible
+            .filter(|service| self.networks.get(&service.network).is_some_and(|network| matches(service, network)))
+            .map(|it| it.id)
+            .collect()
     }
 
     /// Returns the owner of an address as seen from `networks`.

@@ -7,8 +7,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use cluster_types::{NetworkId, ViewItems};
-use futures::future::BoxFuture;
+use cluster_types::{NetworkId, ServiceId, ViewItems};
+use futures::future::{BoxFuture, OptionFuture};
 
 use super::directory::{Answer, Directory};
 use super::forward::{self, Transport};
@@ -17,8 +17,10 @@ use super::reply::Reply;
 use super::upstreams::Upstreams;
 use super::verdict::{QueryAction, QueryContext, evaluate_query};
 
-/// The maximum number of queries that wait for upstream servers.
+/// The maximum number of queries that wait for upstream servers or for the managers.
 const MAX_FORWARDED_QUERIES: usize = 256;
+/// How long a query waits for the missing endpoints of a service. Resolvers usually retry after five seconds.
+const COMPLETION_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
 /// The maximum number of open TCP connections.
 const MAX_TCP_CONNECTIONS: usize = 64;
 
@@ -40,11 +42,14 @@ pub struct ClientInfo {
     pub links: BTreeMap<String, String>,
     /// Called with each answer from the view. The response waits for the returned future, if any.
     pub on_answer: Option<Arc<AnswerHook>>,
+    /// Asks for all endpoints of some services. The returned future completes when the view has them.
+    pub complete: Option<Arc<CompletionHook>>,
 }
 
 /// Work that must complete before a response is sent.
 pub(super) type Prerequisite = BoxFuture<'static, ()>;
 type AnswerHook = dyn Fn(&Answer) -> Option<Prerequisite> + Send + Sync;
+type CompletionHook = dyn Fn(Vec<ServiceId>) -> Prerequisite + Send + Sync;
 
 /// Looks up the client that has an address. Returns `None` if the address is not a container's.
 pub(super) type ClientLookup = dyn Fn(Ipv4Addr) -> Option<ClientInfo> + Send + Sync;
@@ -64,6 +69,31 @@ impl Resolver {
     pub(super) fn new(lookup: Arc<ClientLookup>, upstreams: Upstreams) -> Self {
         let (forwards, connections) = (Limiter::new(MAX_FORWARDED_QUERIES), Limiter::new(MAX_TCP_CONNECTIONS));
         Self { lookup, upstreams, forwards, connections, sorted: Mutex::default() }
+    }
+
+    /// Carries out the result of [`Resolver::evaluate`], and returns the response, if any.
+    pub(super) async fn respond(
+        &self,
+        requester: Ipv4Addr,
+        query: &[u8],
+        mut evaluation: (QueryAction, Option<Prerequisite>),
+        transport: Transport,
+    ) -> Option<Vec<u8>> {
+        if let QueryAction::Complete(services, _) = &evaluation.0
+            && let Some(complete) = (self.lookup)(requester).and_then(|client| client.complete)
+        {
+            let _ = tokio::time::timeout(COMPLETION_TIMEOUT, complete(services.clone())).await;
+            evaluation = self.evaluate(requester, query);
+        }
+        let (action, prerequisite) = evaluation;
+        OptionFuture::from(prerequisite).await;
+        let encode = |reply: Reply| if matches!(transport, Transport::Udp) { reply.encode_udp() } else { reply.encode_tcp() };
+        let response = match action {
+            QueryAction::Ignore => return None,
+            QueryAction::Reply(reply) | QueryAction::Complete(_, reply) => encode(reply),
+            QueryAction::Forward(failure) => self.forward(requester, query, &failure, transport).await.unwrap_or_else(|| encode(failure)),
+        };
+        (!response.is_empty()).then_some(response)
     }
 
     /// Decides how to handle a query. A library parses the untrusted bytes, so a panic is caught
@@ -102,7 +132,7 @@ impl Resolver {
     /// Forwards a query to the container's own upstream servers, or to the host's if it has none.
     /// Returns `None` if no server responds. `failure` is the prepared error response, which is
     /// used here only for the question that it contains.
-    pub(super) async fn forward(&self, requester: Ipv4Addr, query: &[u8], failure: &Reply, transport: Transport) -> Option<Vec<u8>> {
+    async fn forward(&self, requester: Ipv4Addr, query: &[u8], failure: &Reply, transport: Transport) -> Option<Vec<u8>> {
         if let Some(client) = (self.lookup)(requester).filter(|client| !client.servers.is_empty()) {
             return forward::forward(query, failure.question()?, &client.servers, transport, client.namespace.as_deref()).await;
         }

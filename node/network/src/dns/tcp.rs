@@ -10,7 +10,6 @@ use tokio::time::timeout;
 
 use super::forward::Transport;
 use super::resolver::Resolver;
-use super::verdict::QueryAction;
 use super::{client_address, frame};
 
 /// The timeout for reading the next query and for writing a response.
@@ -53,18 +52,7 @@ async fn serve_connection(mut stream: TcpStream, requester: Ipv4Addr, resolver: 
 }
 
 async fn reply(query: &[u8], requester: Ipv4Addr, resolver: &Resolver) -> Option<Vec<u8>> {
-    let (action, prerequisite) = resolver.evaluate(requester, query);
-    if let Some(prerequisite) = prerequisite {
-        prerequisite.await;
-    }
-    let answer = match action {
-        QueryAction::Ignore => return None,
-        QueryAction::Reply(reply) => reply.encode_tcp(),
-        QueryAction::Forward(failure) => {
-            let _place = resolver.forwards.try_acquire(requester)?;
-            let answer = resolver.forward(requester, query, &failure, Transport::Tcp).await;
-            answer.unwrap_or_else(|| failure.encode_tcp())
-        }
-    };
-    (!answer.is_empty()).then_some(answer)
+    let evaluation = resolver.evaluate(requester, query);
+    let _place = if evaluation.0.is_remote() { Some(resolver.forwards.try_acquire(requester)?) } else { None };
+    resolver.respond(requester, query, evaluation, Transport::Tcp).await
 }

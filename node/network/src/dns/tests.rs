@@ -3,6 +3,7 @@
 
 mod bytes;
 mod containers;
+mod divided;
 mod sockets;
 mod table;
 
@@ -56,6 +57,7 @@ fn service(id: u128, name: &str, mode: EndpointMode, networks: Vec<ServiceNetwor
         networks,
         ports: Vec::new(),
         routes: None,
+        groups: None,
     })
 }
 

@@ -40,19 +40,14 @@ async fn handle_query(socket: &Arc<UdpSocket>, resolver: &Arc<Resolver>, forward
     match resolver.evaluate(requester, query) {
         (QueryAction::Ignore, _) => {}
         (QueryAction::Reply(reply), None) => send(socket, &reply.encode_udp(), from).await,
-        (QueryAction::Reply(reply), Some(prerequisite)) => {
-            let socket = Arc::clone(socket);
-            forwards.spawn(async move {
-                prerequisite.await;
-                send(&socket, &reply.encode_udp(), from).await;
-            });
-        }
-        (QueryAction::Forward(failure), _) => {
-            let Some(place) = resolver.forwards.try_acquire(requester) else { return };
+        evaluation => {
+            let place = evaluation.0.is_remote().then(|| resolver.forwards.try_acquire(requester));
+            if matches!(place, Some(None)) {
+                return;
+            }
             let (socket, resolver, query) = (Arc::clone(socket), Arc::clone(resolver), query.to_vec());
             forwards.spawn(async move {
-                let answer = resolver.forward(requester, &query, &failure, Transport::Udp).await;
-                send(&socket, &answer.unwrap_or_else(|| failure.encode_udp()), from).await;
+                send(&socket, &resolver.respond(requester, &query, evaluation, Transport::Udp).await.unwrap_or_default(), from).await;
                 drop(place);
             });
         }

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
-use cluster_types::NetworkId;
+use cluster_types::{NetworkId, ServiceId};
 use hickory_proto::op::{Header, Message, MessageType, OpCode, Query, ResponseCode};
 use hickory_proto::rr::{DNSClass, Name, RecordType};
 use hickory_proto::serialize::binary::BinDecodable as _;
@@ -47,8 +47,17 @@ pub enum QueryAction {
     Reply(Reply),
     /// Forward the query, and send this response if no upstream server responds.
     Forward(Reply),
+    /// Fetch all endpoints of these services and evaluate the query again. Send this response if they do not arrive.
+    Complete(Vec<ServiceId>, Reply),
     /// Ignore the message, because it is not a query.
     Ignore,
+}
+
+impl QueryAction {
+    /// Returns whether the response depends on another host.
+    pub(super) fn is_remote(&self) -> bool {
+        matches!(self, Self::Forward(_) | Self::Complete(..))
+    }
 }
 
 /// Decides how to handle a message. `requester` is `None` if the sender is not a container.
@@ -85,6 +94,10 @@ fn answer(query: &Message, requester: QueryContext<'_>) -> QueryAction {
     }
     let Some(name) = normalized_name(&question.name) else { return resolve_external(query, requester) };
     if let Some(address) = parse_reverse_name(&name) {
+        let missing = requester.directory.missing_for_address(address, requester.networks);
+        if !missing.is_empty() {
+            return QueryAction::Complete(missing, Reply::for_query(query, ResponseCode::ServFail));
+        }
         return match requester.directory.owner(address, requester.networks) {
             AddressOwner::Name(host) => QueryAction::Reply(host_reply(query, question, host)),
             // A DNS server in another container may have a reverse zone for its own network.
@@ -97,7 +110,13 @@ fn answer(query: &Message, requester: QueryContext<'_>) -> QueryAction {
         return resolve_external(query, requester);
     }
     let resolve = |name: &str| requester.directory.addresses(name, requester.networks, requester.addresses);
-    match requester.links.get(&name).and_then(|target| resolve(target)).or_else(|| resolve(&name)) {
+    let found = requester.links.get(&name).and_then(|target| resolve(target)).or_else(|| resolve(&name));
+    let missing = requester.directory.missing_for_name(&name, requester.networks);
+    if !missing.is_empty() {
+        let known = found.map(|answer| address_reply(query, question, &answer.addresses));
+        return QueryAction::Complete(missing, known.unwrap_or_else(|| Reply::for_query(query, ResponseCode::ServFail)));
+    }
+    match found {
         Some(answer) => QueryAction::Reply(address_reply(query, question, &answer.addresses).with_answer(answer)),
         None => resolve_external(query, requester),
     }

@@ -32,7 +32,7 @@ impl HostNetwork {
         // Containers have no IPv6, so only the host can reach IPv6 servers.
         let namespace = (options.imitates_bridge && servers.iter().any(SocketAddr::is_ipv4)).then(|| attachment.netns.clone());
         servers.retain(|server| namespace.is_none() || server.is_ipv4());
-        let network = self.clone();
+        let (network, completer) = (self.clone(), self.clone());
         Some(ClientInfo {
             networks,
             view: self.view(),
@@ -41,6 +41,7 @@ impl HostNetwork {
             addresses: attachment.addresses.iter().map(|has| has.address).collect(),
             links: options.links.clone(),
             on_answer: Some(Arc::new(move |answer| network.record_answer(task, answer))),
+            complete: Some(Arc::new(move |services| completer.clone().complete_services(services).boxed())),
         })
     }
 

@@ -48,6 +48,7 @@ impl HostNetwork {
             distant: watch::Sender::default(),
             view: watch::Sender::new(local::merge_views(Arc::clone(&told), &local)),
             is_alone: AtomicBool::new(false),
+            queried: watch::Sender::default(),
             askers: RwLock::default(),
             resolved: StdMutex::default(),
             leaving: StdMutex::default(),

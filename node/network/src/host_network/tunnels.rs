@@ -17,11 +17,11 @@ impl HostNetwork {
         state.tunnels.paths(&state.told)
     }
 
-    /// Returns the view for load balancing, which prefers nearby replicas. The receivers of
+    /// Returns the view for load balancing, which prefers nearby replicas and avoids spares. The receivers of
     /// [`HostNetwork::views`] are notified when it changes.
     #[must_use]
     pub fn balancing_view(&self) -> Arc<ViewItems> {
-        crate::nearby::prefer_nearby(&self.view(), &self.shared.distant.borrow())
+        crate::spares::without_spares(crate::nearby::prefer_nearby(&self.view(), &self.shared.distant.borrow()))
     }
 
     /// Makes the WireGuard devices match the view, or removes them if the network is closed.

@@ -46,12 +46,13 @@ pub fn change(old: &Ruleset, new: &Ruleset) -> RulesetChange {
     if old.table != new.table || old.base != new.base || kinds(old) != kinds(new) {
         return RulesetChange::Whole;
     }
-    // A chain must be created before the elements that refer to it, and deleted after them.
+    // A chain must be created before the elements that refer to it, and deleted after them. The name of a
+    // chain sorts before the names of the chains that jump to it.
     let mut steps = chains(old, new);
     for ((name, set), had) in new.sets.iter().zip(old.sets.values()) {
         steps.extend(elements(name, had, set));
     }
-    steps.extend(old.chains.keys().filter(|name| !new.chains.contains_key(*name)).cloned().map(RulesetStep::DeleteChain));
+    steps.extend(old.chains.keys().rev().filter(|name| !new.chains.contains_key(*name)).cloned().map(RulesetStep::DeleteChain));
     RulesetChange::Steps(steps)
 }
 

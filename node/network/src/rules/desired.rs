@@ -179,10 +179,15 @@ pub(super) fn service_rules<'a>(wanted: &RuleInputsRef<'_>, services: impl IntoI
 }
 
 fn add_service(rules: &mut Ruleset, wanted: &RuleInputsRef<'_>, service: &ServiceView) {
+    // The counter has its own chain, because rewriting a chain resets its counters.
+    let count = service.groups.map(|_| RuleAction::Jump(counter_chain(service.id)).always());
+    if count.is_some() {
+        rules.chains.insert(counter_chain(service.id), vec![RuleAction::Count.always()]);
+    }
     for network in &service.networks {
         let Some(vip) = served_vip(service, network) else { continue };
         let name = vip_chain(service.id, network.network);
-        rules.chains.insert(name.clone(), load_balancing_rules(service.affinity, network, None));
+        rules.chains.insert(name.clone(), count.iter().cloned().chain(load_balancing_rules(service.affinity, network, None)).collect());
         rules.put("vips", ElementKey::Address(vip), Some(ElementValue::Goto(name)));
     }
     let Some(first) = service.networks.first().filter(|first| first.targets().next().is_some()) else { return };
@@ -192,7 +197,7 @@ fn add_service(rules: &mut Ruleset, wanted: &RuleInputsRef<'_>, service: &Servic
             continue;
         }
         let chosen = load_balancing_rules(service.affinity, first, Some((port.protocol, port.target)));
-        rules.chains.insert(name.clone(), std::iter::once(RuleAction::MarkPublished.always()).chain(chosen).collect());
+        rules.chains.insert(name.clone(), count.iter().cloned().chain([RuleAction::MarkPublished.always()]).chain(chosen).collect());
         rules.put(ports_of(port.protocol), ElementKey::Port(port.published), Some(ElementValue::Goto(name)));
     }
 }
@@ -200,6 +205,11 @@ fn add_service(rules: &mut Ruleset, wanted: &RuleInputsRef<'_>, service: &Servic
 /// Returns a service's VIP in a network, if it has a chain that leads to a task.
 pub(crate) fn served_vip(service: &ServiceView, network: &ServiceNetworkView) -> Option<Ipv4Addr> {
     network.vip.filter(|_| service.mode == EndpointMode::Vip && network.targets().next().is_some())
+}
+
+/// Returns the name of the chain that counts the new connections to a divided service.
+pub(crate) fn counter_chain(service: ServiceId) -> String {
+    format!("count_{service}")
 }
 
 fn vip_chain(service: ServiceId, network: NetworkId) -> String {

@@ -45,6 +45,10 @@ pub enum RuleAction {
     Accept,
     /// Drop the packet.
     Drop,
+    /// Count the packet.
+    Count,
+    /// Run a chain and then continue.
+    Jump(String),
     /// Mark the flow as having arrived through a published port.
     MarkPublished,
     /// Translate the destination to a container's address, and to another port if one is given.
@@ -109,6 +113,8 @@ impl Display for RuleAction {
         match self {
             Self::Accept => f.write_str("accept"),
             Self::Drop => f.write_str("drop"),
+            Self::Count => f.write_str("counter"),
+            Self::Jump(chain) => write!(f, "jump {chain}"),
             Self::MarkPublished => write!(f, "ct mark set ct mark | {PUBLISHED_MARK:#x}"),
             Self::Dnat(target, None) => write!(f, "dnat ip to {target}"),
             Self::Dnat(target, Some((protocol, port))) => write!(f, "meta l4proto {} dnat ip to {target}:{port}", protocol.as_str()),

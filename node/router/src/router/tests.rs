@@ -114,6 +114,7 @@ impl TestRouter {
             }],
             ports: Vec::new(),
             routes: Some(RoutesView { list, ..RoutesView::default() }),
+            groups: None,
         }
     }
 

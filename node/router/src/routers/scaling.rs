@@ -27,7 +27,10 @@ impl Routers {
         // A retired router can still have WebSockets.
         for socket in sockets {
             for (name, retired) in read(socket).await {
-                loads.entry(name).and_modify(|load| load.open = load.open.saturating_add(retired.open));
+                loads.entry(name).and_modify(|load| {
+                    load.open = load.open.saturating_add(retired.open);
+                    load.streams = load.streams.saturating_add(retired.streams);
+                });
             }
         }
         loads

@@ -27,7 +27,7 @@ pub struct PeerChange {
 pub struct PeerChanges(Mutex<Vec<Arc<PeerChange>>>);
 
 impl PeerChanges {
-    /// Returns the change for an agent that supports added blocks.
+    /// Returns the change for an agent that supports runs of blocks.
     pub fn between(&self, old: &Arc<ViewItems>, new: &Arc<ViewItems>) -> Arc<PeerChange> {
         let mut cached = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(change) = cached.iter().find(|change| Arc::ptr_eq(&change.between[0], old) && Arc::ptr_eq(&change.between[1], new)) {
@@ -35,7 +35,7 @@ impl PeerChanges {
         }
         let mut update = SyncUpdate::between(old, new);
         let encode =
-            |blocks: &[AddedBlock]| pb::ViewItem { item: Some(Item::AddedBlocks(pb::AddedBlocks::pack(blocks))) }.encode_to_vec().into();
+            |blocks: &[AddedBlock]| pb::ViewItem { item: Some(Item::BlockRuns(pb::BlockRuns::pack(blocks))) }.encode_to_vec().into();
         let added_blocks = AddedBlock::take_from(&mut update, old).chunks(MAX_BLOCKS_PER_ITEM).map(encode).collect();
         let change = Arc::new(PeerChange { update, added_blocks, between: [old, new].map(Arc::clone) });
         cached.insert(0, Arc::clone(&change));

@@ -39,6 +39,7 @@ fn item(number: u128, endpoints: u32) -> Arc<ViewItem> {
         networks: vec![network],
         ports: Vec::new(),
         routes: None,
+        groups: None,
     }))
 }
 

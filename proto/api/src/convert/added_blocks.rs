@@ -1,32 +1,38 @@
-//! The compact encoding of the address blocks that peers have gained.
+//! The compact form of the blocks that peers have gained. Blocks are allocated in order, so most take only the one or
+//! two bytes of their owner's number.
 
-use cluster_types::{AddedBlock, NodeId, Subnet};
+use cluster_types::{AddedBlock, Subnet};
 
-use super::FieldError;
-use crate::pb;
+use crate::{FieldError, pb};
 
-impl pb::AddedBlocks {
+impl pb::BlockRuns {
+    /// Packs blocks that are sorted by address.
     pub(crate) fn pack(blocks: &[AddedBlock]) -> Self {
-        Self {
-            nodes: blocks.iter().flat_map(|added| added.node.bits().to_be_bytes()).collect(),
-            addresses: blocks.iter().map(|added| added.block.base().into()).collect(),
-            prefix_lengths: blocks.iter().map(|added| added.block.prefix()).collect(),
-        }
+        let run = |run: &[AddedBlock]| pb::BlockRun {
+            address: run[0].block.base().into(),
+            prefix_length: run[0].block.prefix().into(),
+            owners: run.iter().map(|added| added.peer.into()).collect(),
+        };
+        Self { runs: blocks.chunk_by(|one, next| following(one.block) == Some(next.block)).map(run).collect() }
     }
 
     pub(super) fn unpack(self) -> Result<Vec<AddedBlock>, FieldError> {
-        let (nodes, rest) = self.nodes.as_chunks();
-        if !rest.is_empty() || self.addresses.len() != nodes.len() || self.prefix_lengths.len() != nodes.len() {
-            return Err(FieldError::new("added_blocks", "has lists of different lengths"));
-        }
-        let mut blocks = Vec::with_capacity(nodes.len());
-        for ((node, address), length) in nodes.iter().zip(self.addresses).zip(self.prefix_lengths) {
-            let block = Subnet::containing(address.into(), length)
-                .ok_or_else(|| FieldError::new("added_blocks", "has a prefix length above 32"))?;
-            blocks.push(AddedBlock { node: NodeId::from_bits(u128::from_be_bytes(*node)), block });
+        let mut blocks = Vec::new();
+        for run in self.runs {
+            let mut next = u8::try_from(run.prefix_length).ok().and_then(|length| Subnet::containing(run.address.into(), length));
+            for owner in run.owners {
+                let block = next.ok_or_else(|| FieldError::new("block_runs", "has a block that is not a valid subnet"))?;
+                let peer = owner.try_into().map_err(|_| FieldError::new("block_runs", "has an invalid node number"))?;
+                blocks.push(AddedBlock { peer, block });
+                next = following(block);
+            }
         }
         Ok(blocks)
     }
+}
+
+fn following(block: Subnet) -> Option<Subnet> {
+    Subnet::containing(block.range().end().to_bits().checked_add(1)?.into(), block.prefix())
 }
 
 #[cfg(test)]
@@ -34,13 +40,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn blocks_survive_packing_and_inconsistent_lists_are_rejected() {
-        let blocks = [(1, "10.1.0.64/26"), (u128::MAX - 1, "10.2.0.0/24")]
-            .map(|(node, block)| AddedBlock { node: NodeId::from_bits(node), block: block.parse().unwrap() });
-        let packed = pb::AddedBlocks::pack(&blocks);
-        assert_eq!(packed.clone().unpack().unwrap(), blocks);
-        assert!(pb::AddedBlocks { nodes: vec![0; 33], ..packed.clone() }.unpack().is_err());
-        assert!(pb::AddedBlocks { addresses: vec![0], ..packed.clone() }.unpack().is_err());
-        assert!(pb::AddedBlocks { prefix_lengths: vec![24, 33], ..packed }.unpack().is_err());
+    fn adjacent_blocks_share_a_run_and_invalid_runs_are_rejected() {
+        let blocks = [(7, "10.1.0.0/26"), (u16::MAX, "10.1.0.64/26"), (2, "10.1.0.128/25"), (3, "10.2.0.0/25")]
+            .map(|(peer, block)| AddedBlock { peer, block: block.parse().unwrap() });
+        let packed = pb::BlockRuns::pack(&blocks);
+        assert_eq!((packed.runs.len(), packed.unpack().unwrap()), (3, blocks.to_vec()));
+        for (address, prefix_length, owners) in [(0, 33, vec![1]), (u32::MAX, 24, vec![1, 2]), (0, 24, vec![1 << 16])] {
+            assert!(pb::BlockRuns { runs: vec![pb::BlockRun { address, prefix_length, owners }] }.unpack().is_err());
+        }
     }
 }

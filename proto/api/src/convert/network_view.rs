@@ -160,6 +160,7 @@ impl From<&ServiceView> for pb::ServiceView {
             networks: service.networks.iter().map(Into::into).collect(),
             ports: service.ports.iter().map(Into::into).collect(),
             routes: service.routes.as_ref().map(Into::into),
+            groups: service.groups.map(Into::into),
         }
     }
 }
@@ -176,6 +177,7 @@ impl TryFrom<pb::ServiceView> for ServiceView {
             networks: list("service.networks", service.networks)?,
             ports: list("service.ports", service.ports)?,
             routes: optional("service.routes", service.routes)?,
+            groups: optional("service.groups", service.groups)?,
         })
     }
 }
@@ -281,7 +283,8 @@ fn decode_item(delivery: &mut ViewUpdate, encoded: &[u8]) -> Result<(), FieldErr
         Item::Routing(routing) => ViewItem::Routing(routing.try_into()?),
         Item::Network(network) => ViewItem::Network(network.try_into()?),
         Item::Service(service) => ViewItem::Service(service.try_into()?),
-        Item::AddedBlocks(blocks) => return blocks.unpack().map(|blocks| delivery.blocks.extend(blocks)),
+        Item::AddedBlocks(_) => return Err(FieldError::new("added_blocks", "was not requested")),
+        Item::BlockRuns(blocks) => return blocks.unpack().map(|blocks| delivery.blocks.extend(blocks)),
         Item::Turnover(endpoint_delta) => {
             return endpoint_delta.try_into().map(|endpoint_delta| delivery.endpoint_deltas.push(endpoint_delta));
         }

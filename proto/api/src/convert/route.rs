@@ -149,14 +149,14 @@ impl From<&pb::RouteTraffic> for ResponseStats {
 }
 
 impl From<RouterLoad> for pb::RouterLoad {
-    fn from(RouterLoad { at_us, requests, answered, waited_us, open }: RouterLoad) -> Self {
+    fn from(RouterLoad { at_us, requests, answered, waited_us, open, .. }: RouterLoad) -> Self {
         Self { at_us, requests, answered, waited_us, open }
     }
 }
 
 impl From<pb::RouterLoad> for RouterLoad {
     fn from(pb::RouterLoad { at_us, requests, answered, waited_us, open }: pb::RouterLoad) -> Self {
-        Self { at_us, requests, answered, waited_us, open }
+        Self { at_us, requests, answered, waited_us, open, streams: 0 }
     }
 }
 

@@ -41,6 +41,7 @@ mod images;
 mod ipv6;
 mod jobs;
 mod joining;
+mod large_cluster;
 mod liveness;
 mod load;
 mod log_archive;

@@ -8,6 +8,7 @@ use cluster_types::{Event, Network, NetworkId, Node, NodeId, Object, Service, Ta
 
 use super::fabric::node_is_ready;
 use super::{is_alive, is_attached, is_member, lists_members, routing, takes_traffic};
+use crate::networking::endpoint_groups::wanted_count;
 
 /// The nodes whose view may have changed.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -126,6 +127,7 @@ fn has_same_view(before: &Service, after: &Service) -> bool {
         && before.spec.ports == after.spec.ports
         && before.spec.routes == after.spec.routes
         && hold(before) == hold(after)
+        && wanted_count(&before.spec) == wanted_count(&after.spec)
         && before.spec.compose() == after.spec.compose()
         && (after.spec.compose().is_none() || before.spec.mode == after.spec.mode)
         && (after.spec.routes.is_empty() || rollout_stage(before) == rollout_stage(after))

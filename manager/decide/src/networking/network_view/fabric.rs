@@ -10,9 +10,10 @@ use cluster_types::{
 };
 
 use super::peers::Peers;
-use super::prepared::PreparedService;
+use super::prepared::{Portion, PreparedService};
 use super::routing::{self, RouterData};
 use super::{is_alive, is_attached, is_member, lists_members, takes_traffic};
+use crate::networking::endpoint_groups::{self, GroupLimits};
 
 type LeasedNetworks = BTreeMap<NodeId, BTreeMap<NetworkId, NetworkView>>;
 
@@ -28,23 +29,29 @@ pub struct Fabric {
     /// The services that external clients can reach on every node.
     published: BTreeSet<ServiceId>,
     for_routers: RouterData,
+    group_limits: GroupLimits,
+    /// The services that are divided into groups of endpoints.
+    divided: BTreeSet<ServiceId>,
 }
 
 impl Fabric {
     /// Builds the fabric for a whole state. Scans all tasks.
     #[must_use]
     pub fn of(view: &View) -> Self {
-        let mut fabric =
-            Self { peers: Peers::of(view), borrowed: leased_networks(view), for_routers: RouterData::of(view), ..Self::default() };
+        let mut fabric = Self::without_services(view);
         view.networks().for_each(|network| fabric.refresh_network(view, network.id));
         view.services().for_each(|service| fabric.refresh_service(view, service.id));
         fabric
     }
 
+    fn without_services(view: &View) -> Self {
+        let (peers, borrowed, for_routers) = (Peers::of(view), leased_networks(view), RouterData::of(view));
+        Self { peers, borrowed, for_routers, group_limits: GroupLimits::of(view), ..Self::default() }
+    }
+
     /// Builds only the part of the fabric that one node needs.
     pub(super) fn for_node(view: &View, node: NodeId) -> Self {
-        let mut fabric =
-            Self { peers: Peers::of(view), borrowed: leased_networks(view), for_routers: RouterData::of(view), ..Self::default() };
+        let mut fabric = Self::without_services(view);
         view.services().filter(|service| service.is_exposed()).for_each(|it| fabric.refresh_service(view, it.id));
         for network in fabric.local_networks(view, node) {
             fabric.refresh_network(view, network);
@@ -84,6 +91,9 @@ impl Fabric {
         if events.iter().any(routing::is_changed_by) {
             self.for_routers = RouterData::of(view);
         }
+        if std::mem::replace(&mut self.group_limits, GroupLimits::of(view)) != self.group_limits {
+            services.extend(view.services().filter(|service| endpoint_groups::wanted_count(&service.spec) > 1).map(|service| service.id));
+        }
         if blocks_moved {
             self.peers.refresh_blocks(view);
             self.borrowed = leased_networks(view);
@@ -95,7 +105,7 @@ impl Fabric {
     /// the node its number. `view` must be the cluster state with which `self` was last updated.
     #[must_use]
     pub fn node_view(&self, view: &View, node: NodeId) -> ViewItems {
-        let (mut items, peers) = self.parts(view, node);
+        let (mut items, peers) = self.parts(view, node, Some(&BTreeSet::new()));
         items.extend(peers.iter().filter(|(key, _)| **key != ViewKey::Peer(node)).map(|(key, peer)| (*key, Arc::clone(peer))));
         items
     }
@@ -103,8 +113,11 @@ impl Fabric {
     /// Returns a node's view in two parts: everything except the peers, and all peers, including
     /// the node itself. All nodes share one peer map until a peer changes, so most comparisons can
     /// skip it.
+    ///
+    /// `whole` lists the divided services of which the node gets all endpoints. It is `None` for a node
+    /// that does not support groups.
     #[must_use]
-    pub fn parts(&self, view: &View, node: NodeId) -> (ViewItems, Arc<ViewItems>) {
+    pub fn parts(&self, view: &View, node: NodeId, whole: Option<&BTreeSet<ServiceId>>) -> (ViewItems, Arc<ViewItems>) {
         let Some(own) = own_view(view, node) else { return Default::default() };
         let local = self.local_networks(view, node);
         let mut items = ViewItems::from([(ViewKey::Own, Arc::new(ViewItem::Own(own)))]);
@@ -113,11 +126,19 @@ impl Fabric {
         items.extend(view.node(node).and_then(|node| self.for_routers.item(node)).map(|item| (ViewKey::Routing, item)));
         let in_local = local.iter().flat_map(|network| view.services_in_network(*network)).map(|service| service.id);
         for id in in_local.chain(self.published.iter().copied()) {
-            if let Some(item) = self.services.get(&id).and_then(|service| service.for_node(node, &local)) {
+            let portion =
+                whole.map_or(Portion::Undivided, |whole| if whole.contains(&id) { Portion::Whole } else { Portion::Group(own.number) });
+            if let Some(item) = self.services.get(&id).and_then(|service| service.for_node(node, &local, portion)) {
                 items.insert(ViewKey::Service(id), item);
             }
         }
         (items, self.peers.items())
+    }
+
+    /// Returns the services that are divided into groups of endpoints.
+    #[must_use]
+    pub fn divided_services(&self) -> &BTreeSet<ServiceId> {
+        &self.divided
     }
 
     /// Returns the certificates that a node serves, with their private keys. They are not part of
@@ -151,6 +172,7 @@ impl Fabric {
     fn refresh_service(&mut self, view: &View, id: ServiceId) {
         let Some(service) = view.service(id) else {
             self.services.remove(&id);
+            self.divided.remove(&id);
             self.published.remove(&id);
             return;
         };
@@ -160,6 +182,11 @@ impl Fabric {
             self.published.remove(&id);
         }
         let prepared = PreparedService::of(view, service);
+        if prepared.is_divided() {
+            self.divided.insert(id);
+        } else {
+            self.divided.remove(&id);
+        }
         if self.services.get(&id).is_none_or(|has| **has != prepared) {
             self.services.insert(id, Arc::new(prepared));
         }

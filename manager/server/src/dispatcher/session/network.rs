@@ -10,10 +10,11 @@ use cluster_api::pb::manager_message::Item;
 use cluster_decide::networking::drain;
 use cluster_state::View;
 use cluster_types::{
-    NodeId, SyncItem as _, SyncUpdate, TaskAssignment, TaskId, TaskState, Timestamp, Version, ViewItem, ViewItems, ViewKey,
+    NodeId, ServiceId, SyncItem as _, SyncUpdate, TaskAssignment, TaskId, TaskState, Timestamp, Version, ViewItem, ViewItems, ViewKey,
 };
 
 use super::{Session, SessionResult};
+use crate::core::Core;
 use crate::view_rounds::ViewRound;
 
 /// The maximum number of container addresses for which a node may report requests in flight.
@@ -28,7 +29,10 @@ pub(super) struct SentNetworkView {
     peers: Arc<ViewItems>,
     takes_turnovers: bool,
     takes_packed_endpoints: bool,
-    takes_added_blocks: bool,
+    /// Whether the agent supports groups of endpoints and runs of blocks.
+    takes_groups: bool,
+    /// The divided services that the view has whole.
+    whole: BTreeSet<ServiceId>,
     /// The log index up to which the view has been evaluated.
     looked: Version,
     /// The deadline after which draining tasks are stopped, even without acknowledgments from the
@@ -42,18 +46,25 @@ impl SentNetworkView {
         Self {
             takes_turnovers: hello.takes_turnovers,
             takes_packed_endpoints: hello.takes_packed_endpoints,
-            takes_added_blocks: hello.takes_added_blocks,
+            takes_groups: hello.demands.is_some(),
             ..Self::default()
         }
     }
 
+    /// Returns whether the node has endpoints of a service that it does not know to be divided.
+    fn has_undivided(&self, service: ServiceId) -> bool {
+        let item = self.items.as_ref().and_then(|items| items.get(&ViewKey::Service(service))).filter(|_| self.takes_groups);
+        let has_endpoints = |service: &cluster_types::ServiceView| service.networks.iter().any(|network| !network.endpoints.is_empty());
+        matches!(item.map(|item| &**item), Some(ViewItem::Service(service)) if service.groups.is_none() && has_endpoints(service))
+    }
+
     /// Returns the messages that bring a node's view up to date.
     fn diff(&mut self, node: NodeId, look: &ViewRound) -> Vec<pb::NetworkPiece> {
-        let (wanted, peers) = look.fabric.parts(&look.view, node);
+        let (wanted, peers) = look.fabric.parts(&look.view, node, self.takes_groups.then_some(&self.whole));
         let mut delivery = self.items.as_ref().map_or_else(|| SyncUpdate::full(&wanted), |sent| SyncUpdate::between(sent, &wanted));
         let mut added_blocks = Vec::new();
         if !Arc::ptr_eq(&self.peers, &peers) {
-            let changed = if self.takes_added_blocks && !self.peers.is_empty() {
+            let changed = if self.takes_groups && !self.peers.is_empty() {
                 let change = look.peer_changes.between(&self.peers, &peers);
                 added_blocks.clone_from(&change.added_blocks);
                 change.update.clone()
@@ -70,14 +81,39 @@ impl SentNetworkView {
     }
 }
 
+/// Records how a node uses the divided services, and wakes its session if it gains a whole one.
+pub(super) fn record_demands(core: &Core, node: NodeId, demands: &pb::Demands, is_first: bool) {
+    let mut services = core.whole_services();
+    let before = services.of_node(node);
+    services.report(&core.raft.view(), node, &demands.into(), is_first, core.clock.now());
+    let has_gained = services.of_node(node) != before;
+    drop(services);
+    core.demand_reported.notify_one();
+    core.sessions.wake(has_gained.then_some(node));
+}
+
 impl Session {
+    /// Returns the divided services of which the node gets all endpoints.
+    fn whole_services(&self, look: &ViewRound) -> BTreeSet<ServiceId> {
+        let mut services = self.core.whole_services();
+        for service in look.fabric.divided_services().iter().filter(|service| self.shown.has_undivided(**service)) {
+            services.keep(self.handle.node, *service, self.core.clock.now());
+            self.core.demand_reported.notify_one();
+        }
+        services.of_node(self.handle.node)
+    }
+
     /// Sends the full network view, or the changes since the last one.
     pub(super) async fn send_network_view(&mut self, look: &ViewRound) -> SessionResult {
-        let index = look.index;
-        // Skip a round that is not newer than the last one, because view versions must only
-        // increase. Nothing is missed: any later entries wake the session again once their events
-        // are routed.
-        if self.shown.items.is_some() && index <= self.shown.looked {
+        let (index, whole) = (look.index, self.whole_services(look));
+        // View versions must not decrease, and a view with the same version may only add endpoints,
+        // because its acknowledgment cannot be told from the previous one. Nothing is missed: any later
+        // entries wake the session again once their events are routed.
+        if self.shown.items.is_none() || index > self.shown.looked {
+            self.shown.whole = whole;
+        } else if index == self.shown.looked && !whole.is_subset(&self.shown.whole) {
+            self.shown.whole.extend(whole);
+        } else {
             return Ok(());
         }
         self.shown.looked = index;

@@ -19,7 +19,7 @@ fn check_input(bytes: &[u8]) -> Result<(), TestCaseError> {
     let directory = Directory::of(&view());
     for networks in [&[FRONT, BACK][..], &[VAULT], &[]] {
         match evaluate_query(bytes, Some(QueryContext::new(networks, &directory))) {
-            QueryAction::Reply(reply) => check_reply(reply, bytes)?,
+            QueryAction::Reply(reply) | QueryAction::Complete(_, reply) => check_reply(reply, bytes)?,
             QueryAction::Forward(failure) => {
                 prop_assert_ne!(networks, &[VAULT][..]);
                 check_reply(failure, bytes)?;

@@ -31,6 +31,7 @@ fn ask(client: u8, name: &str, kind: RecordType, forwards_itself: bool) -> Strin
     match evaluate_query(&query(name, kind, 0).to_vec().unwrap(), Some(context)) {
         QueryAction::Reply(reply) => answer_texts(&reply.message).join(" "),
         QueryAction::Forward(_) => "forward".to_owned(),
+        QueryAction::Complete(..) => "complete".to_owned(),
         QueryAction::Ignore => "ignore".to_owned(),
     }
 }

@@ -19,6 +19,7 @@ fn summarize(verdict: &QueryAction) -> String {
             assert_eq!(failure.message.metadata.response_code, ResponseCode::ServFail);
             "forward".to_owned()
         }
+        QueryAction::Complete(..) => "complete".to_owned(),
         QueryAction::Ignore => "ignore".to_owned(),
         QueryAction::Reply(reply) => {
             let metadata = reply.message.metadata;

@@ -83,6 +83,7 @@ pub(super) fn service(id: u128, network: u8, published: u16, endpoints: &[Ipv4Ad
         }],
         ports: if published == 0 { Vec::new() } else { vec![port(Protocol::Tcp), port(Protocol::Udp)] },
         routes: None,
+        groups: None,
     }
 }
 
@@ -347,5 +348,29 @@ fn a_client_can_reach_one_container_via_two_hosts_from_the_same_source_port() {
         let answer = lab.client.request_udp_with_sender(5000, (underlay(host), 8080));
         assert_eq!(answer, Some(("web".to_owned(), (underlay(host), 8080).into())), "host {host}");
     }
+    lab.close();
+}
+
+#[test]
+fn a_divided_service_counts_its_connections_and_uses_spares_only_without_its_group() {
+    let lab = Lab::new();
+    lab.apply(1, &[]);
+    let places = [(1, 11), (2, 12), (3, 13)].map(|(host, last)| lab.container(host, last, &[1]));
+    let _servers: Vec<Server> = places.iter().zip(1..).map(|(place, host)| place.serve(&format!("web{host}"), 80)).collect();
+    let divided = |hosts: &[u8]| ServiceView {
+        groups: Some(cluster_types::EndpointGroups { count: 2.try_into().unwrap(), own: Some(0) }),
+        ..service(10, 1, 8080, &Vec::from_iter(hosts.iter().map(|host| address(1, *host, 10 + host))))
+    };
+    let count = || {
+        let network = lab.host(1).network.clone();
+        lab.host(1).machine.run(async move { network.connection_count(ServiceId::from_bits(10)).await })
+    };
+    lab.apply(2, &[divided(&[1, 2, 3])]);
+    assert_eq!(lab.client.request_three_times((underlay(1), 8080)), vec![format!("web2 saw {CLIENT}"); 3]);
+    lab.apply(3, &[divided(&[3])]);
+    assert_eq!(places[0].request((vip(1, 10), 80)), Some(format!("web3 saw {}", address(1, 1, 11))));
+    assert_eq!(count(), Some(4), "a change of the endpoints keeps the count");
+    lab.apply(4, &[]);
+    assert_eq!(count(), None);
     lab.close();
 }

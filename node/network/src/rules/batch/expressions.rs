@@ -20,6 +20,8 @@ const SECOND: u32 = 2;
 /// `NF_*`.
 const DROP: u32 = 0;
 const ACCEPT: u32 = 1;
+/// `NFT_JUMP`.
+const JUMP: u32 = (-3_i32).cast_unsigned();
 /// `NFT_CMP_*`.
 const EQUAL: u32 = 0;
 const UNEQUAL: u32 = 1;
@@ -62,8 +64,10 @@ fn condition(condition: Condition) -> Vec<Expression> {
 
 fn action(action: &RuleAction, map: u32) -> Vec<Expression> {
     match action {
-        RuleAction::Accept => vec![immediate_verdict(ACCEPT)],
-        RuleAction::Drop => vec![immediate_verdict(DROP)],
+        RuleAction::Accept => vec![immediate_verdict(ACCEPT, None)],
+        RuleAction::Drop => vec![immediate_verdict(DROP, None)],
+        RuleAction::Count => vec![expression("counter", &[])],
+        RuleAction::Jump(chain) => vec![immediate_verdict(JUMP, Some(chain))],
         RuleAction::MarkPublished => {
             vec![load("ct", MARK), bitwise((!PUBLISHED_MARK).to_ne_bytes(), PUBLISHED_MARK.to_ne_bytes()), store_mark()]
         }
@@ -145,9 +149,9 @@ fn constant(register: u32, value: &[u8]) -> Expression {
     expression("immediate", &[put_number(to, register), bytes(data, value)])
 }
 
-fn immediate_verdict(code: u32) -> Expression {
+fn immediate_verdict(code: u32, chain: Option<&str>) -> Expression {
     let (to, data) = (1, 2);
-    expression("immediate", &[put_number(to, VERDICT), verdict(data, code, None)])
+    expression("immediate", &[put_number(to, VERDICT), verdict(data, code, chain)])
 }
 
 fn look_up(map: u32) -> Expression {

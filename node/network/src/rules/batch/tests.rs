@@ -87,6 +87,7 @@ fn service(number: u16, affinity: EndpointAffinity, endpoints: u32, protocols: &
         networks: vec![network],
         ports: protocols.iter().map(port).collect(),
         routes: None,
+        groups: None,
     })
 }
 

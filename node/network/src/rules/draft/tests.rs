@@ -66,6 +66,7 @@ fn many() -> RuleInputs {
             networks: vec![network],
             ports: Vec::new(),
             routes: None,
+            groups: None,
         });
         view.insert(item.key(), Arc::new(item));
     }

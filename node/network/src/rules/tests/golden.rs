@@ -37,6 +37,7 @@ fn view() -> ViewItems {
             networks: vec![network],
             ports,
             routes: None,
+            groups: None,
         })
     };
     let network = |number: u128, subnet: &str, internal| {

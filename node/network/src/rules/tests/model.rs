@@ -1,7 +1,7 @@
 //! A model of the kernel's chains, sets and elements that rejects the same operations as the real
 //! kernel.
 
-use crate::rules::{ElementKey, ElementValue, Ruleset, RulesetChange, RulesetStep};
+use crate::rules::{ElementKey, ElementValue, RuleAction, Ruleset, RulesetChange, RulesetStep};
 
 /// Returns the table after a transaction.
 pub(in crate::rules) fn apply(old: &Ruleset, change: &RulesetChange) -> Result<Ruleset, String> {
@@ -29,7 +29,8 @@ fn step(rules: &mut Ruleset, step: &RulesetStep) -> Result<(), &'static str> {
 }
 
 fn is_named(rules: &Ruleset, chain: &str) -> bool {
-    rules.sets.values().flat_map(|set| set.elements.values().flatten()).any(|value| *value == ElementValue::Goto(chain.to_owned()))
+    rules.chains.values().flatten().any(|rule| rule.then == RuleAction::Jump(chain.to_owned()))
+        || rules.sets.values().flat_map(|set| set.elements.values().flatten()).any(|value| *value == ElementValue::Goto(chain.to_owned()))
 }
 
 fn add(rules: &mut Ruleset, set: &str, key: ElementKey, value: Option<ElementValue>) -> Result<(), &'static str> {

@@ -25,7 +25,7 @@ fn protocol() -> impl Strategy<Value = Protocol> {
 
 fn service(id: u8) -> impl Strategy<Value = ServiceView> {
     let ports = vec((8000_u16..8004, protocol()), 0..3);
-    (vec(btree_set(address(), 0..4), 1..3), ports, any::<bool>(), any::<bool>()).prop_map(move |(networks, ports, dnsrr, affinity)| {
+    (vec(btree_set(address(), 0..4), 1..3), ports, any::<[bool; 3]>()).prop_map(move |(networks, ports, [dnsrr, affinity, is_divided])| {
         let networks = networks.into_iter().zip(1_u8..).map(|(endpoints, network)| ServiceNetworkView {
             network: NetworkId::from_bits(u128::from(network)),
             vip: (!dnsrr).then(|| Ipv4Addr::new(10, 196, 99, 10 * network + id)),
@@ -42,6 +42,7 @@ fn service(id: u8) -> impl Strategy<Value = ServiceView> {
             networks: networks.collect(),
             ports: ports.into_iter().map(port).collect(),
             routes: None,
+            groups: is_divided.then(|| cluster_types::EndpointGroups { count: 2.try_into().unwrap(), own: None }),
         }
     })
 }

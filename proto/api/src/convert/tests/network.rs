@@ -100,7 +100,7 @@ prop_compose! {
     ) -> ServiceView {
         let canary = canary.map(|(revision, share)| Canary { revision, share: Ratio(share) });
         let routes = (!list.is_empty()).then_some(RoutesView { list, is_stopped, is_updating: !is_stopped, may_sleep: is_stopped, canary });
-        ServiceView { id, name, mode, affinity, networks, ports, routes }
+        ServiceView { id, name, mode, affinity, networks, ports, routes, groups: None }
     }
 }
 

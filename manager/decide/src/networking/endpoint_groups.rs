@@ -1,0 +1,71 @@
+//! Decides which services are divided into groups of endpoints, and what each group contains.
+//!
+//! Without groups, every node would receive every change of a large service. See [`super::whole_services`] for the nodes
+//! that still do.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+use std::num::NonZeroU16;
+
+use cluster_state::View;
+use cluster_types::{EndpointAffinity, EndpointGroups, EndpointMode, NodeId, Service, ServiceMode, ServiceSpec};
+
+use super::canary;
+
+/// The number of replicas up to which a service is not divided, and the size that its groups have at most on average.
+const GROUP_SIZE: u64 = 1_000;
+/// A group needs many nodes, so that the differences between their loads even out.
+const MIN_NODES_PER_GROUP: usize = 50;
+
+/// The properties of the cluster that limit the division of all services.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(super) struct GroupLimits {
+    max_count: u64,
+    has_ipv6: bool,
+}
+
+impl GroupLimits {
+    pub(super) fn of(view: &View) -> Self {
+        Self { max_count: (view.node_count() / MIN_NODES_PER_GROUP) as u64, has_ipv6: view.cluster().is_some_and(|cluster| cluster.ipv6) }
+    }
+}
+
+/// Returns the number of groups that a spec calls for, which is 1 if every node needs all endpoints.
+pub(super) fn wanted_count(spec: &ServiceSpec) -> u64 {
+    let ServiceMode::Replicated { replicas } = spec.mode else { return 1 };
+    let selects_replicas = spec.endpoint.affinity != EndpointAffinity::None || spec.routes.iter().any(|route| route.sticky.is_some());
+    // A node could not tell that a DNS query is about a replica with a host name of its own.
+    let needs_names = spec.endpoint.mode == EndpointMode::Dnsrr || spec.task.container.hostname.is_some();
+    if selects_replicas || needs_names { 1 } else { replicas.div_ceil(GROUP_SIZE).max(1) }
+}
+
+/// Returns the number of a service's groups, or `None` if it is not divided.
+pub(super) fn count(view: &View, service: &Service) -> Option<NonZeroU16> {
+    let limits = GroupLimits::of(view);
+    let count = u16::try_from(wanted_count(&service.spec).min(limits.max_count)).unwrap_or(u16::MAX);
+    // Nodes do not count the connections that arrive over IPv6.
+    let is_unmeasured = limits.has_ipv6 && !service.spec.ports.is_empty();
+    NonZeroU16::new(count).filter(|_| count > 1 && !is_unmeasured && canary::share(view, service).is_none())
+}
+
+/// Returns the group of a node.
+pub(super) fn group_of_node(count: NonZeroU16, number: u16) -> u16 {
+    number % count
+}
+
+/// Returns, for each group, the addresses of its spares: one on each host that has no endpoint in the group. The choice
+/// changes as rarely as possible while endpoints come and go.
+pub(super) fn spares(count: NonZeroU16, endpoints: impl Iterator<Item = (NodeId, Ipv4Addr)>) -> Vec<BTreeSet<Ipv4Addr>> {
+    let mut hosts: BTreeMap<NodeId, Vec<Ipv4Addr>> = BTreeMap::new();
+    endpoints.for_each(|(node, address)| hosts.entry(node).or_default().push(address));
+    let of_group = |group: u16| {
+        let distance =
+            |address| (u32::from(EndpointGroups::group_of(count, address)) + u32::from(count.get() - group)) % u32::from(count.get());
+        let nearest = hosts.values().filter_map(|addresses| addresses.iter().map(|address| (distance(*address), *address)).min());
+        nearest.filter(|(distance, _)| *distance > 0).map(|(_, address)| address).collect()
+    };
+    (0..count.get()).map(of_group).collect()
+}
+
+#[cfg(test)]
+mod tests;
