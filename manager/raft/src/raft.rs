@@ -13,6 +13,7 @@ pub mod leadership;
 mod maintenance;
 pub mod membership;
 pub mod propose;
+mod quiet;
 mod read_index;
 pub mod status;
 mod write_queue;
@@ -122,6 +123,7 @@ impl Raft {
             cluster_async::spawn(submit_writes),
             cluster_async::spawn(confirm_reads),
             cluster_async::spawn(leadership::track(raft.clone(), sender)),
+            cluster_async::spawn(quiet::run(raft.clone(), config.timing)),
             cluster_async::spawn(maintenance::run(raft.clone(), log.clone(), snapshots.clone(), config.raft_id)),
             cluster_async::spawn(leader_watch::run(vigil.clone(), raft.clone(), leadership.clone(), peers)),
         ];

@@ -53,7 +53,7 @@ impl Dispatcher for DispatcherService {
         let mut inbox = request.into_inner();
         let hello = receive_hello(&mut inbox).await?;
         let arrival = AgentInstance { nonce: hello.nonce.clone(), boot: hello.boot_id.clone() };
-        let silence = liveness::HeartbeatTiming::of(&self.core.raft.view()).period * 2;
+        let silence = cluster_types::heartbeat::silence_limit(liveness::HeartbeatTiming::of(&self.core.raft.view()).period);
         let handle = self
             .core
             .sessions

@@ -113,7 +113,7 @@ pub(crate) async fn reconcile_members(core: &Core) {
         }
         // Also poll, because there is no event when a learner catches up or a member responds
         // again.
-        if let Ok(false) = tokio::time::timeout(POLL_INTERVAL, wait_for_change(&mut feed)).await {
+        if let Ok(false) = tokio::time::timeout_at(cluster_async::next_tick(POLL_INTERVAL), wait_for_change(&mut feed)).await {
             return;
         }
     }

@@ -17,7 +17,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) async fn run(core: &Core) {
     let mut watchdog = Watchdog::default();
     loop {
-        tokio::time::sleep(CHECK_INTERVAL).await;
+        cluster_async::tick(CHECK_INTERVAL).await;
         let view = core.raft.view();
         let is_watched = alerts::channels(&view).next().is_some() && core.superseded_by().is_none();
         let outage = if is_watched && !can_write(core).await { Some(describe_outage(core).await) } else { None };

@@ -41,7 +41,7 @@ pub fn run(config: DaemonConfig) -> Result<(), DaemonError> {
     // Read the path now, because an upgrade may replace the file before the daemon exits.
     let program = fs::read_link("/proc/self/exe").map_err(DaemonError::host("failed to find the daemon's binary"))?;
     allocator::limit_arenas();
-    let runtime = tokio::runtime::Runtime::new().map_err(DaemonError::host("failed to start the async runtime"))?;
+    let runtime = cluster_async::ticking_runtime().map_err(DaemonError::host("failed to start the async runtime"))?;
     let result = runtime.block_on(serve(config, key));
     runtime.shutdown_timeout(socket::DRAIN_TIMEOUT);
     match result? {

@@ -26,7 +26,7 @@ pub async fn watch_address(membership: Arc<Membership>) {
             Err(error) => tracing::error!(%error, "this node could not switch to its new address"),
         }
         announce(&membership).await;
-        tokio::time::sleep(POLL_INTERVAL).await;
+        cluster_async::tick(POLL_INTERVAL).await;
     }
 }
 

@@ -1,6 +1,6 @@
 //! Carries the overlay's VXLAN packets inside WireGuard.
 //!
-//! There is one `device` for each key generation in the view. Every second, it probes its peers, and
+//! There is one `device` for each key generation in the view. Every second, it probes its active peers, and
 //! `peer` and `path` choose an endpoint, a relay and an MTU for each. The forwarding entries of the
 //! VXLAN device then point to the `addresses` of the chosen paths.
 

@@ -92,6 +92,7 @@ fn decode_peer(peer: WireguardPeer) -> PeerStatus {
     peer.0.into_iter().fold(PeerStatus::default(), |status, attribute| match attribute {
         PeerAttribute::PublicKey(key) => PeerStatus { key, ..status },
         PeerAttribute::Endpoint(endpoint) => PeerStatus { endpoint: Some(endpoint), ..status },
+        PeerAttribute::RxBytes(received) => PeerStatus { received, ..status },
         PeerAttribute::TxBytes(sent) => PeerStatus { sent, ..status },
         _ => status,
     })

@@ -79,6 +79,9 @@ pub struct PeerStatus {
     pub endpoint: Option<SocketAddr>,
     /// The number of bytes sent to the peer.
     pub sent: u64,
+    /// The number of bytes received from it. The process of an older version does not report it.
+    #[serde(default)]
+    pub received: u64,
 }
 
 /// A device, which need not exist yet.

@@ -1,9 +1,13 @@
 //! Helpers that keep the compiler from copying asynchronous code. Each costs one allocation per call,
-//! and together they shorten the build and shrink the binary.
+//! and together they shorten the build and shrink the binary. The crate also has the beat of periodic work.
+
+mod tick;
 
 use std::pin::Pin;
 
 use tokio::task::JoinHandle;
+
+pub use self::tick::{next_tick, tick, ticking_runtime};
 
 /// Makes an `async fn` return a boxed future.
 ///

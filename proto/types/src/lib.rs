@@ -31,6 +31,7 @@ mod endpoints;
 pub mod event;
 pub mod format;
 pub mod health;
+pub mod heartbeat;
 pub mod host_access;
 pub mod id;
 pub mod image;

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_state::View;
+use cluster_types::heartbeat::HEARTBEAT_MARGIN;
 use cluster_types::{Change, Node, NodeId, NodeState, NodeStatus, NodeStep, Task, TaskStep, Timestamp};
 
 use crate::base::draft::Draft;
@@ -22,8 +23,6 @@ use crate::base::measurements::Measurements;
 use crate::base::merge_join::MergeJoin;
 use crate::base::node_loss::replacement_time;
 
-/// The minimum interval between a node's heartbeats.
-const MIN_HEARTBEAT_PERIOD: Duration = Duration::from_millis(500);
 /// The maximum rate of heartbeats that the leader should receive.
 const MAX_HEARTBEATS_PER_SECOND: u64 = 1_000;
 /// The minimum time without heartbeats before a node is marked down.
@@ -34,15 +33,15 @@ const RESTART_GRACE: Duration = Duration::from_secs(60);
 /// The minimum grace period of a node that is far from the managers, where losing a few packets in a
 /// row stalls a connection for seconds.
 const DISTANT_GRACE: Duration = Duration::from_secs(15);
-/// The grace period covers at least this many heartbeat periods.
+/// The grace period is at least this multiple of the time by which a heartbeat may be late.
 const GRACE_PERIODS: u32 = 4;
 /// The allowed range of a cluster's node timeout.
 pub const NODE_TIMEOUTS: RangeInclusive<Duration> = MIN_GRACE..=Duration::from_secs(60 * 60);
-/// The number of heartbeat periods in a configured node timeout. A longer timeout therefore also
+/// A heartbeat may be late by one part in this many of a configured node timeout. A longer timeout also
 /// lengthens the period, so that sessions tolerate longer pauses.
 const TIMEOUT_PERIODS: u32 = 6;
 /// The upper limit of a heartbeat period that is derived from the node timeout. It is needed
-/// because agents take two periods to notice a lost leader.
+/// because agents take almost two periods to notice a lost leader.
 const MAX_DERIVED_HEARTBEAT_PERIOD: Duration = Duration::from_secs(5);
 /// The minimum time for which a node may miss heartbeats while its daemon's port still accepts
 /// connections.
@@ -66,19 +65,24 @@ pub struct Presence {
     pub measurements: Measurements,
 }
 
-/// Returns the heartbeat period for a cluster of `nodes` nodes: 500 ms in a small cluster, and
+/// Returns the heartbeat period for a cluster of `nodes` nodes: 1 s in a small cluster, and
 /// longer in a large one to limit the leader's load.
 #[must_use]
 pub fn heartbeat_period(nodes: usize) -> Duration {
+    tolerance(nodes) + HEARTBEAT_MARGIN
+}
+
+/// Returns the time by which a heartbeat may be late.
+fn tolerance(nodes: usize) -> Duration {
     let millis = u64::try_from(nodes).unwrap_or(u64::MAX).saturating_mul(1_000) / MAX_HEARTBEATS_PER_SECOND;
-    MIN_HEARTBEAT_PERIOD.max(Duration::from_millis(millis))
+    HEARTBEAT_MARGIN.max(Duration::from_millis(millis))
 }
 
 /// Returns the time without heartbeats after which a node is down: 3 s in a small cluster, and
-/// never less than 4 heartbeat periods.
+/// longer in a large one.
 #[must_use]
 pub fn grace(nodes: usize) -> Duration {
-    MIN_GRACE.max(heartbeat_period(nodes).saturating_mul(GRACE_PERIODS))
+    MIN_GRACE.max(tolerance(nodes).saturating_mul(GRACE_PERIODS))
 }
 
 /// The effective heartbeat period and node timeout.
@@ -109,7 +113,7 @@ impl HeartbeatTiming {
     #[must_use]
     pub fn new(nodes: usize, node_timeout: Option<Duration>) -> Self {
         let timeout = node_timeout.unwrap_or_default();
-        let period = (timeout / TIMEOUT_PERIODS).min(MAX_DERIVED_HEARTBEAT_PERIOD);
+        let period = (timeout / TIMEOUT_PERIODS + HEARTBEAT_MARGIN).min(MAX_DERIVED_HEARTBEAT_PERIOD);
         Self { period: heartbeat_period(nodes).max(period), grace: grace(nodes).max(timeout) }
     }
 }

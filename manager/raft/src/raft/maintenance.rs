@@ -80,7 +80,7 @@ pub(super) async fn run(raft: openraft::Raft<TypeConfig, StateMachine>, log: Log
     let full = log.full();
     let (mut snapshot, mut handing) = (Cooldown::default(), Cooldown::default());
     loop {
-        tokio::time::sleep(CHECK_INTERVAL).await;
+        cluster_async::tick(CHECK_INTERVAL).await;
         let large = snapshot.allows(log.bytes() > snapshot_threshold(snapshots.current().map_or(0, |(_, file)| file.length())));
         let successor = if *full.borrow() { transfer_target(&raft, id) } else { None };
         let is_turn = handing.allows(successor.is_some());

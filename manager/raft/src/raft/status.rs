@@ -1,6 +1,6 @@
 //! Raft statistics for status commands and metrics.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -68,6 +68,14 @@ impl Raft {
             disk_full: *self.inner.log.full().borrow(),
             stopped: metrics.running_state.as_ref().err().map(ToString::to_string),
         }
+    }
+
+    /// Returns the members that this manager has heard from within the leader lease: its leader, or its followers.
+    pub async fn in_contact(&self) -> BTreeSet<u64> {
+        let is_recent = |ago: Option<Duration>| ago.is_some_and(|ago| ago < self.inner.config.timing.election_max);
+        let heard = self.inner.raft.with_raft_state(|state| state.vote_last_modified()).await.ok().flatten();
+        let leader = self.leadership().borrow().leader.filter(|_| is_recent(heard.map(|at| at.elapsed()))).map(|(id, _)| id);
+        self.progress().heard.into_iter().filter(|(_, ago)| is_recent(*ago)).map(|(id, _)| id).chain(leader).collect()
     }
 
     /// Waits until Raft has stopped and returns the reason: a disk failure or a shutdown. After a

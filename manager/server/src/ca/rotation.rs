@@ -26,7 +26,7 @@ const MAX_LINEAGE: usize = 4;
 /// Advances rotations until the future is dropped. Runs only on the leader.
 pub(crate) async fn run(core: &Core) {
     loop {
-        tokio::time::sleep(POLL_INTERVAL).await;
+        cluster_async::tick(POLL_INTERVAL).await;
         if let Err(error) = advance(core).await {
             tracing::warn!(%error, "failed to advance the rotation of the certificate authority; retrying");
         }

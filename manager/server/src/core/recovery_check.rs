@@ -19,6 +19,8 @@ use super::Core;
 
 /// The interval between checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(3);
+/// The number of checks after which all managers are queried, even those that take part in this group.
+const FULL_CHECK_ROUNDS: u64 = 20;
 /// The timeout of a request to another manager.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -37,11 +39,12 @@ pub(super) enum RecoveryStatus {
 /// Publishes the latest status.
 pub(super) type RecoveryWatch = watch::Sender<RecoveryStatus>;
 
-/// Queries all other known managers once.
-async fn check_once(core: &Core) {
+/// Queries the other known managers once, except those with the Raft ids in `skipped`.
+async fn check_once(core: &Core, skipped: &BTreeSet<u64>) {
     let view = core.raft.view();
     let own = view.cluster().map_or(0, |cluster| cluster.incarnation);
-    let raft_members = view.nodes().filter(|node| node.id != core.node).filter_map(|node| Some(node.manager.as_ref()?.address));
+    let raft_members = view.nodes().filter(|node| node.id != core.node).filter_map(|node| node.manager.as_ref());
+    let raft_members = raft_members.filter(|member| !skipped.contains(&member.raft_id)).map(|member| member.address);
     let others: BTreeSet<SocketAddr> =
         raft_members.chain(view.cluster().iter().flat_map(|cluster| cluster.given_up.iter().copied())).collect();
     let answers = others.into_iter().map(async |address| (fetch_incarnation(core, address).await, address));
@@ -73,9 +76,11 @@ async fn fetch_incarnation(core: &Core, address: SocketAddr) -> u64 {
 impl Core {
     /// Checks periodically for a later recovery, until the future is dropped.
     pub(crate) async fn run_recovery_check(&self) {
-        loop {
-            check_once(self).await;
-            tokio::time::sleep(CHECK_INTERVAL).await;
+        for round in 0_u64.. {
+            // A recovery gives a manager a new Raft id, so one that takes part in this group has not been recovered.
+            let skipped = if round.is_multiple_of(FULL_CHECK_ROUNDS) { BTreeSet::new() } else { self.raft.in_contact().await };
+            check_once(self, &skipped).await;
+            cluster_async::tick(CHECK_INTERVAL).await;
         }
     }
 

@@ -36,7 +36,7 @@ pub(super) async fn run(core: &Core) {
             });
         }
         tokio::select! {
-            () = tokio::time::sleep(EVALUATION_INTERVAL) => {}
+            () = cluster_async::tick(EVALUATION_INTERVAL) => {}
             Some(()) = retrying.next() => {}
             Some(Ok((result, delivery, deferred))) = sending.join_next() => {
                 if let Err(error) = &result {

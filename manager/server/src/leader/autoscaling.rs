@@ -24,6 +24,7 @@ pub(super) async fn run(core: &Arc<Core>) {
         let (start, view) = (Instant::now(), core.raft.view());
         let queries = queries(&view);
         let interval = MIN_INTERVAL.max(TIME_PER_QUERY * u32::try_from(queries.len()).unwrap_or(u32::MAX));
+        let next = if queries.is_empty() { cluster_async::next_tick(interval) } else { start + interval };
         let responses = if queries.is_empty() { Vec::new() } else { usage::responses(core, queries).await };
         let counters = Counters { unreachable: core.readings().unreachable_tasks(), ..counters(&view, &responses) };
         // A change is rejected if its service has changed during the queries.
@@ -32,7 +33,7 @@ pub(super) async fn run(core: &Arc<Core>) {
         core.readings().scaling = decisions;
         changes.into_iter().for_each(|change| core.reports.push_change(change));
         drop(view);
-        sleep_until(start + interval).await;
+        sleep_until(next).await;
     }
 }
 

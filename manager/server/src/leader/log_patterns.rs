@@ -23,7 +23,7 @@ pub(super) async fn run(control: &ControlService) {
     // The first search finds the lines that the previous leader knew.
     let mut next_since_ms = before(LOG_MATCH_LIFETIME);
     loop {
-        tokio::time::sleep(SEARCH_INTERVAL).await;
+        cluster_async::tick(SEARCH_INTERVAL).await;
         let since_ms = std::mem::replace(&mut next_since_ms, before(OVERLAP));
         let watched = |service: &Arc<Service>| Some((Arc::clone(service), service.spec.alert_policy().log_pattern()?));
         let services = Vec::from_iter(control.core.raft.view().services().filter_map(watched));

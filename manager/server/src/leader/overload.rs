@@ -9,6 +9,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use cluster_decide::nodes::liveness;
 use cluster_decide::storage::images;
 use cluster_state::View;
+use cluster_types::heartbeat::silence_limit;
 use cluster_types::{NodeId, NodeState, Timestamp};
 use futures::future::join_all;
 use tokio::net::TcpStream;
@@ -25,13 +26,14 @@ const MAX_CONCURRENT_PROBES: usize = 256;
 pub(super) struct OverloadDetector(Mutex<BTreeMap<NodeId, Timestamp>>);
 
 impl OverloadDetector {
-    /// Probes the silent nodes once per heartbeat interval, until the future is dropped.
+    /// Probes the silent nodes until the future is dropped.
     pub(super) async fn probe(&self, core: &Core, leader_since: Timestamp) {
         loop {
             let (view, now) = (core.raft.view(), core.clock.now());
-            let period = liveness::HeartbeatTiming::of(&view).period;
+            let beat = liveness::HeartbeatTiming::of(&view).period;
+            let (limit, period) = (silence_limit(beat), silence_limit(beat) - beat);
             let heard = core.sessions.last_heard();
-            let is_silent = |(node, _): &(NodeId, SocketAddr)| now.since(heard.get(node).copied().unwrap_or(leader_since)) > 2 * period;
+            let is_silent = |(node, _): &(NodeId, SocketAddr)| now.since(heard.get(node).copied().unwrap_or(leader_since)) > limit;
             let (mut ports, alive): (Vec<(NodeId, SocketAddr)>, Vec<_>) = images::peer_registries(&view).partition(is_silent);
             // A host that was reinstalled and has joined again says nothing about its earlier node.
             ports.retain(|(_, port)| !alive.iter().any(|(node, taken)| taken == port && heard.contains_key(node)));
@@ -43,7 +45,7 @@ impl OverloadDetector {
                     self.lock().insert(node, core.clock.now());
                 }
             };
-            tokio::join!(join_all(ports.into_iter().map(connect)), tokio::time::sleep(period));
+            tokio::join!(join_all(ports.into_iter().map(connect)), cluster_async::tick(period));
         }
     }
 

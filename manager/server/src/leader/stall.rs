@@ -42,7 +42,7 @@ impl StallDetector {
     pub(super) async fn tick(&self, clock: &dyn Clock) {
         loop {
             self.running_since(clock.now());
-            tokio::time::sleep(TICK_INTERVAL).await;
+            cluster_async::tick(TICK_INTERVAL).await;
         }
     }
 }

@@ -10,7 +10,9 @@ use cluster_api::pb::dispatcher_client::DispatcherClient;
 use cluster_api::pb::manager_message::Item as Hear;
 use cluster_api::status::{self, code};
 use cluster_api::{ApiError, FieldError, pb};
+use cluster_async::next_tick;
 use cluster_task::{FenceError, SessionSequence};
+use cluster_types::heartbeat::silence_limit;
 use cluster_types::{
     FileContent, ImagePrefetch, KnownManagers, NodeDescription, SessionStamp, StateVersion, SyncUpdate, TaskAssignment, Version, ViewUpdate,
 };
@@ -188,7 +190,7 @@ impl<'a> SessionConnection<'a> {
 
     /// Serves the session until it ends. The reason is always returned as the error.
     async fn serve(&mut self) -> Result<std::convert::Infallible, SessionEnd> {
-        let mut beat_at = Instant::now() + self.period;
+        let mut beat_at = next_tick(self.period);
         let reports = Arc::clone(&self.agent.reports);
         let mut news = NetworkStatusUpdates::new(self.number, &self.agent.views, &*self.agent.data_path);
         loop {
@@ -199,11 +201,11 @@ impl<'a> SessionConnection<'a> {
                     self.handle_message(message.ok_or_else(|| SessionEnd::Lost("the manager closed the session".to_owned()))?).await?;
                 }
                 () = sleep_until(self.silent_at) => {
-                    return Err(SessionEnd::Lost(format!("no message from the manager for {} ms", 2 * self.period.as_millis())));
+                    return Err(SessionEnd::Lost(format!("no message from the manager for {} ms", silence_limit(self.period).as_millis())));
                 }
                 () = sleep_until(beat_at) => {
                     send_message(&self.outgoing, Say::Heartbeat(pb::Heartbeat {}))?;
-                    beat_at = Instant::now() + self.period;
+                    beat_at = next_tick(self.period);
                 }
                 () = reports.ready(), if self.outgoing.capacity() > 1 => {
                     send_message(&self.outgoing, Say::Report(self.report()))?;
@@ -232,7 +234,7 @@ impl<'a> SessionConnection<'a> {
         } else {
             self.sequence.check(stamp).map_err(broken)?;
         }
-        self.silent_at = Instant::now() + 2 * self.period;
+        self.silent_at = Instant::now() + silence_limit(self.period);
         match message.item {
             Some(Hear::Assignments(piece)) => self.handle_assignments(piece).await?,
             Some(Hear::Values(piece)) => self.handle_secrets_and_configs(piece).await?,
@@ -313,7 +315,7 @@ impl<'a> SessionConnection<'a> {
 
     fn set_period(&mut self, period_ms: u64) {
         self.period = Duration::from_millis(period_ms).clamp(*HEARTBEAT_PERIOD_RANGE.start(), *HEARTBEAT_PERIOD_RANGE.end());
-        self.silent_at = Instant::now() + 2 * self.period;
+        self.silent_at = Instant::now() + silence_limit(self.period);
     }
 }
 

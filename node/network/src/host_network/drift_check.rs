@@ -56,10 +56,10 @@ impl HostNetwork {
         let mut lookout = ChangeDetector { news, looked: None, underlay: None, overlay: None, attached: 0 };
         let weak: Weak<HostNetworkInner> = Arc::downgrade(&self.shared);
         cluster_async::spawn(async move {
-            let mut ticks = tokio::time::interval(DRIFT_CHECK_INTERVAL);
-            ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+            let mut next = Instant::now();
             loop {
-                ticks.tick().await;
+                tokio::time::sleep_until(next).await;
+                next = cluster_async::next_tick(DRIFT_CHECK_INTERVAL);
                 let Some(shared) = weak.upgrade() else { return };
                 let network = Self { shared };
                 let mut state = network.shared.state.lock().await;

@@ -63,7 +63,7 @@ impl HostNetwork {
                 }
                 network.sync_firewalls().await;
                 drop(network);
-                tokio::time::sleep(POLL_INTERVAL).await;
+                cluster_async::tick(POLL_INTERVAL).await;
             }
         });
     }

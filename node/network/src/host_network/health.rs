@@ -49,7 +49,7 @@ impl HostNetwork {
     pub async fn watch_health(self, failures: watch::Sender<Option<String>>) {
         let mut streaks = FailureStreaks::default();
         loop {
-            tokio::time::sleep(if streaks.is_unconfirmed() { RECHECK_DELAY } else { CHECK_INTERVAL }).await;
+            cluster_async::tick(if streaks.is_unconfirmed() { RECHECK_DELAY } else { CHECK_INTERVAL }).await;
             let found = streaks.record(&self.check(false).await);
             if failures.send_if_modified(|before| std::mem::replace(before, found.clone()) != found) {
                 match found {

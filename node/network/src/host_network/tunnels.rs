@@ -53,7 +53,7 @@ impl HostNetwork {
                     return;
                 }
                 drop(network);
-                tokio::time::sleep(PROBE_INTERVAL).await;
+                cluster_async::tick(PROBE_INTERVAL).await;
             }
         });
     }

@@ -21,6 +21,8 @@ use crate::{NetworkError, sysctl, veth};
 
 /// The number of idle peers that are probed in each round. With more peers, they take turns.
 const IDLE_PEERS_PER_ROUND: usize = 32;
+/// The number of rounds between the probes of a direct path that works and carries nothing.
+const RESTING_ROUNDS: usize = 5;
 
 pub(super) struct TunnelDevice {
     pub(super) public: Key,
@@ -219,10 +221,12 @@ impl TunnelDevice {
         self.exchange().await?;
         let Some(link) = &self.link else { return Ok(()) };
         self.rounds += 1;
-        let period = self.peers.len().div_ceil(IDLE_PEERS_PER_ROUND);
+        let (count, period) = (self.peers.len(), self.peers.len().div_ceil(IDLE_PEERS_PER_ROUND));
         for (number, peer) in &mut self.peers {
             peer.awaited_address().into_iter().for_each(|awaited| echo.send(awaited, SMALL));
-            if peer.has_traffic || peer.path.is_in_doubt() || (self.rounds + usize::from(*number)).is_multiple_of(period) {
+            let period = if peer.path.may_rest() { period.max(RESTING_ROUNDS) } else { period };
+            let turn = if count > IDLE_PEERS_PER_ROUND { usize::from(*number) } else { 0 };
+            if peer.has_traffic || peer.path.is_in_doubt() || (self.rounds + turn).is_multiple_of(period) {
                 let relays = topology.relays.iter().filter(|(_, relay)| ![*number, topology.own.number].contains(relay));
                 let probes = peer.path.begin_round(relays.map(|(lane, _)| *lane), link.mtu);
                 probes.into_iter().for_each(|probe| echo.send(self.plan.address(probe.lane, *number), probe.size));

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use rustix::net::sockopt::{Ipv4PathMtuDiscovery, set_ip_mtu_discover, set_socket_recv_buffer_size_force};
 use rustix::net::{AddressFamily, SendFlags, SocketFlags, SocketType, ipproto, sendto, socket_with};
+use socket2::SockFilter;
 use tokio::net::UdpSocket;
 use tokio::sync::mpsc;
 
@@ -38,6 +39,7 @@ impl EchoSocket {
         let socket = socket_with(AddressFamily::INET, SocketType::RAW, SocketFlags::CLOEXEC | SocketFlags::NONBLOCK, Some(ipproto::ICMP))?;
         // A probe must not be fragmented, even if it exceeds the MTU that was measured before.
         set_ip_mtu_discover(&socket, Ipv4PathMtuDiscovery::PROBE)?;
+        socket2::SockRef::from(&socket).attach_filter(&replies_only())?;
         let _ = set_socket_recv_buffer_size_force(&socket, RECEIVE_BUFFER_BYTES);
         let (socket, id, opened) = (Arc::new(UdpSocket::from_std(socket.into())?), rand::random(), Instant::now());
         let (sender, replies) = mpsc::channel(MAX_QUEUED_REPLIES);
@@ -64,6 +66,19 @@ impl EchoSocket {
     pub(super) fn take_replies(&mut self) -> Vec<Reply> {
         std::iter::from_fn(|| self.replies.try_recv().ok()).collect()
     }
+}
+
+/// Returns a socket filter that accepts only echo replies, so that the probes of other hosts do not wake the daemon.
+fn replies_only() -> [SockFilter; 5] {
+    // `BPF_LDX | BPF_B | BPF_MSH`, `BPF_LD | BPF_B | BPF_IND`, `BPF_JMP | BPF_JEQ` and `BPF_RET`.
+    let (load_header_length, load_byte_after_header, jump_if_equal, accept_bytes) = (0xb1, 0x50, 0x15, 0x06);
+    [
+        SockFilter::new(load_header_length, 0, 0, 0),
+        SockFilter::new(load_byte_after_header, 0, 0, 0),
+        SockFilter::new(jump_if_equal, 0, 1, 0),
+        SockFilter::new(accept_bytes, 0, 0, u32::MAX),
+        SockFilter::new(accept_bytes, 0, 0, 0),
+    ]
 }
 
 async fn receive(socket: Arc<UdpSocket>, id: [u8; 2], opened: Instant, replies: mpsc::Sender<Reply>) {

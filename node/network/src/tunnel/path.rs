@@ -67,6 +67,12 @@ impl Path {
         !self.has_worked || self.lane_misses > 0 || self.size_misses > 0
     }
 
+    /// Returns whether the path may rest between probes while it carries no traffic. The traffic of a relayed path is
+    /// counted for its relay.
+    pub(super) fn may_rest(&self) -> bool {
+        self.lane == DIRECT && self.round_trips.len() >= ROUND_TRIP_SAMPLES / 2
+    }
+
     pub(super) fn round_trip(&self) -> Duration {
         self.round_trips.iter().min().copied().unwrap_or_default()
     }

@@ -13,6 +13,8 @@ use super::path::Path;
 
 /// The bytes that may be sent to a peer between two rounds without counting as traffic.
 const IDLE_BYTES: u64 = 2048;
+/// The size of a keepalive, to which a peer does not reply.
+const KEEPALIVE_BYTES: u64 = 32;
 /// How often the preferred endpoint is set after it has come back. A packet that is still on its way
 /// from the other address can undo one attempt.
 const RETURN_ATTEMPTS: u8 = 3;
@@ -23,11 +25,13 @@ pub(super) struct Peer {
     pub(super) path: Path,
     /// The endpoint that the device last reported.
     pub(super) endpoint: Option<SocketAddr>,
+    /// Whether the last round had traffic, or a packet to which nothing came back.
     pub(super) has_traffic: bool,
     allowed: Vec<(Ipv4Addr, u8)>,
     candidates: Vec<SocketAddr>,
     attempt: usize,
     sent: u64,
+    received: u64,
     has_used_preferred: bool,
     return_attempts: u8,
     /// Whether the device has this peer with these subnets.
@@ -58,8 +62,10 @@ impl Peer {
     pub(super) fn observe(&mut self, status: Option<&PeerStatus>) {
         self.is_configured &= status.is_some();
         self.endpoint = status.and_then(|status| status.endpoint);
-        let sent = status.map_or(0, |status| status.sent);
-        self.has_traffic = sent.saturating_sub(std::mem::replace(&mut self.sent, sent)) > IDLE_BYTES;
+        let (sent, received) = status.map_or((0, 0), |status| (status.sent, status.received));
+        let is_unanswered = std::mem::replace(&mut self.received, received) == received;
+        self.has_traffic =
+            sent.saturating_sub(std::mem::replace(&mut self.sent, sent)) > if is_unanswered { KEEPALIVE_BYTES } else { IDLE_BYTES };
     }
 
     /// Returns the change that the device needs, if any.
@@ -95,6 +101,21 @@ impl Peer {
             self.return_attempts = RETURN_ATTEMPTS;
         } else if self.return_attempts > 0 {
             (self.return_attempts, self.next_endpoint) = (self.return_attempts - 1, preferred);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_single_unanswered_packet_ends_the_rest_of_a_path_but_probes_and_keepalives_do_not() {
+        let (mut peer, mut status) = (Peer::default(), PeerStatus::default());
+        for (sent, received, has_traffic) in [(0, 0, false), (1_520, 1_520, false), (32, 0, false), (144, 0, true), (9_000, 80, true)] {
+            (status.sent, status.received) = (status.sent + sent, status.received + received);
+            peer.observe(Some(&status));
+            assert_eq!(peer.has_traffic, has_traffic, "{sent} and {received}");
         }
     }
 }

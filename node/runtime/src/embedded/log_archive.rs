@@ -42,8 +42,11 @@ fn live_log(container: &Container) -> Option<LiveLog> {
 pub(super) async fn maintain(shared: Weak<Shared>) {
     let (mut links, mut compacted) = (BTreeSet::new(), Instant::now());
     loop {
-        tokio::time::sleep(LINK_INTERVAL).await;
+        cluster_async::tick(LINK_INTERVAL).await;
         let Some((archive, live)) = shared.upgrade().map(|shared| (shared.log_archive(), shared.live_logs())) else { return };
+        if live.is_empty() && links.is_empty() && compacted.elapsed() < IDLE_COMPACTION_INTERVAL {
+            continue;
+        }
         let round = move || {
             // A link that fails is tried again in the next round, and is reported when its container is removed.
             let current: BTreeSet<PathBuf> = live.iter().flat_map(|log| archive.link(log).unwrap_or_default()).collect();

@@ -21,8 +21,10 @@ use crate::{KEEPALIVE_SECONDS, PeerChange, PeerStatus, Status, public_key};
 const USER: u32 = 60_751;
 /// The process carries the traffic of all containers, so it must not wait behind them for the CPU.
 const NICENESS: i32 = -10;
-/// How often the process checks that its interface still exists.
-const INTERFACE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// How often the process checks its interface while the daemon sends no requests.
+const INTERFACE_CHECK_INTERVAL: Duration = Duration::from_secs(3);
+/// How late the kernel may fire the timers. Those of WireGuard count in seconds, but are checked four times a second.
+const TIMER_SLACK_NS: u64 = 250_000_000;
 
 type Tunnel = Device<(Transport, Tun, Tun)>;
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
@@ -53,6 +55,7 @@ async fn serve() -> Result<()> {
         tun.refresh_mtu()?;
         tokio::select! {
             () = tunnel.wait() => break,
+            () = tun.wait_for_removal() => break,
             () = tokio::time::sleep(INTERFACE_CHECK_INTERVAL) => {}
             // The daemon notices a failed request by the missing response.
             accepted = listener.accept() => drop(tokio::time::timeout(REQUEST_TIMEOUT, respond(&tunnel, &identity, accepted?.0)).await),
@@ -68,6 +71,7 @@ fn detach() -> nix::Result<()> {
     chdir("/")?;
     // Some hosts do not allow a higher priority, and the process works without it.
     let _ = rustix::process::setpriority_process(None, NICENESS);
+    nix::sys::prctl::set_timerslack(TIMER_SLACK_NS)?;
     setgroups(&[])?;
     setgid(Gid::from_raw(USER))?;
     setuid(Uid::from_raw(USER))?;
@@ -86,6 +90,7 @@ async fn respond(tunnel: &Tunnel, identity: &Status, mut stream: UnixStream) -> 
         key: found.peer.public_key.to_bytes(),
         endpoint: found.peer.endpoint,
         sent: found.stats.tx_bytes as u64,
+        received: found.stats.rx_bytes as u64,
     });
     Ok(stream.write_all(&serde_json::to_vec(&Status { peers: peers.collect(), ..*identity })?).await?)
 }

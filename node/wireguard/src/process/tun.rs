@@ -38,8 +38,13 @@ impl Tun {
         request(&file, libc::TUNSETIFF, name, &flags.to_ne_bytes())?;
         // SAFETY: A `File` stays open and refers to the same file as long as the `AsyncFd` owns it.
         #[expect(unsafe_code, reason = "tokio requires the descriptor to stay valid, which `File` guarantees")]
-        let file = unsafe { AsyncFd::register_with_interest(file, Interest::READABLE) }?;
+        let file = unsafe { AsyncFd::register_with_interest(file, Interest::READABLE | Interest::ERROR) }?;
         Ok(Self { name: name.into(), file: Arc::new(file), mtu: watch::Sender::new(super::MAX_MTU) })
+    }
+
+    /// Waits until the interface is deleted.
+    pub(super) async fn wait_for_removal(&self) {
+        let _ = self.file.ready(Interest::ERROR).await;
     }
 
     /// Reads the interface's MTU, beyond which packets must not be padded.

@@ -1,13 +1,13 @@
 //! Rechecks authorization during long-running calls, such as sessions and watches, and terminates a
 //! call whose caller has lost access.
 
-use std::sync::LazyLock;
 use std::time::Duration;
 
+use cluster_async::next_tick;
 use http::Response;
 use http_body::Frame;
 use http_body_util::{BodyExt as _, BodyStream, StreamBody};
-use tokio::time::{Instant, Interval, interval_at};
+use tokio::time::{Instant, sleep_until};
 use tonic::Status;
 use tonic::body::Body;
 use tower::BoxError;
@@ -22,16 +22,12 @@ const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) struct Recheck {
     claim: Claim,
     admit: SharedIdentityLookup,
-    look: Interval,
+    due: Instant,
 }
 
 impl Recheck {
     pub(super) fn new(claim: Claim, admit: SharedIdentityLookup) -> Self {
-        // Align the checks of all calls to the same instant, so that an idle process wakes only
-        // once per interval.
-        static FIRST: LazyLock<std::time::Instant> = LazyLock::new(std::time::Instant::now);
-        let passed = Duration::from_nanos(FIRST.elapsed().subsec_nanos().into());
-        Self { claim, admit, look: interval_at(Instant::now() + RECHECK_INTERVAL.saturating_sub(passed), RECHECK_INTERVAL) }
+        Self { claim, admit, due: next_tick(RECHECK_INTERVAL) }
     }
 
     /// Runs the call. If the caller loses access, the response or its stream ends with the
@@ -50,7 +46,8 @@ impl Recheck {
     /// Completes with the authorization error when the caller loses access.
     async fn access_lost(&mut self) -> Status {
         loop {
-            self.look.tick().await;
+            sleep_until(self.due).await;
+            self.due = next_tick(RECHECK_INTERVAL);
             if let Err(status) = self.claim.authorize(&self.admit) {
                 return status;
             }

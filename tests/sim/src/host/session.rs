@@ -96,11 +96,11 @@ impl Host {
         let now = context.now;
         let Some(agent) = &mut self.agent else { return };
         let Some(open) = agent.open() else { return };
-        open.silent_at = now + 2 * open.period;
+        open.silent_at = now + silence_millis(open.period);
         match &message.item {
             ManagerItem::Welcome(period) | ManagerItem::Heartbeat(period) => {
                 open.period = *period;
-                open.silent_at = now + 2 * *period;
+                open.silent_at = now + silence_millis(*period);
             }
             ManagerItem::Files(delivery) => delivery.apply(&mut agent.values),
             ManagerItem::Prefetch(delivery) => delivery.apply(&mut agent.ahead),
@@ -127,7 +127,7 @@ impl Host {
                     stream,
                     sequence,
                     period,
-                    silent_at: context.now + 2 * period,
+                    silent_at: context.now + silence_millis(period),
                     beat_at: context.now + period,
                 });
                 self.opened(stamp, context);
@@ -226,4 +226,8 @@ impl Host {
             self.report_within(cluster_types::TaskState::Running, context);
         }
     }
+}
+
+fn silence_millis(period: u64) -> u64 {
+    u64::try_from(cluster_types::heartbeat::silence_limit(std::time::Duration::from_millis(period)).as_millis()).unwrap_or(u64::MAX)
 }

@@ -78,7 +78,7 @@ impl Manager {
         let arrival = AgentInstance { nonce: nonce.to_string(), boot: boot.to_string() };
         let sessions = leader.nodes.entry(node).or_default();
         let present = sessions.open.and_then(|open| leader.sessions.get(&open)).map(Session::present);
-        let silence = liveness::heartbeat_period(count) * 2;
+        let silence = cluster_types::heartbeat::silence_limit(liveness::heartbeat_period(count));
         if sessions.nonces.judge(present.as_ref(), &arrival, silence, now) != AdmissionDecision::Open {
             return context.send_to_agent(stream, SessionStamp::default(), ManagerItem::Closed);
         }

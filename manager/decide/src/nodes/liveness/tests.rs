@@ -131,12 +131,12 @@ fn tasks_of_a_removed_node_are_orphaned_immediately() {
 }
 
 #[test]
-fn the_total_heartbeat_rate_is_bounded_and_the_grace_covers_four_periods() {
-    assert_eq!((heartbeat_period(5), grace(5)), (Duration::from_millis(500), GRACE));
+fn the_total_heartbeat_rate_is_bounded_and_the_grace_covers_about_three_periods() {
+    assert_eq!((heartbeat_period(5), grace(5)), (Duration::from_secs(1), GRACE));
     for nodes in [0, 1, 100, 499, 500, 501, 1_000, 5_000, 100_000, 1_000_000] {
         let (period, grace) = (heartbeat_period(nodes), grace(nodes));
         assert!(nodes as f64 / period.as_secs_f64() <= 1_000.5, "{nodes} nodes every {period:?}");
-        assert!(grace >= period.saturating_mul(4));
+        assert!(grace + Duration::from_secs(1) >= period.saturating_mul(3));
     }
 }
 
@@ -188,7 +188,7 @@ fn a_node_timeout_lengthens_the_grace_and_the_period_and_never_shortens_them() {
     };
     assert_eq!(
         [timing(5, None), timing(5, Some(3)), timing(5, Some(12)), timing(5, Some(600))],
-        [(500, 3), (500, 3), (2_000, 12), (5_000, 600)]
+        [(1_000, 3), (1_000, 3), (2_500, 12), (5_000, 600)]
     );
     assert_eq!(timing(5_000, Some(3)), timing(5_000, None));
 }

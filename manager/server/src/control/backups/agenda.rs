@@ -27,7 +27,7 @@ const MAX_BUSY_NODES: usize = 8;
 pub(super) async fn run(control: &ControlService) {
     let (mut running, mut busy) = (JoinSet::new(), BTreeSet::new());
     loop {
-        tokio::time::sleep(TICK).await;
+        cluster_async::tick(TICK).await;
         while let Some(ended) = running.try_join_next() {
             // After a panic, ending this task hands the leadership over.
             let Ok(lane) = ended else { return };
