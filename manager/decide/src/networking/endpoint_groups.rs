@@ -53,16 +53,26 @@ pub(super) fn group_of_node(count: NonZeroU16, number: u16) -> u16 {
     number % count
 }
 
-/// Returns, for each group, the addresses of its spares: one on each host that has no endpoint in the group. The choice
-/// changes as rarely as possible while endpoints come and go.
-pub(super) fn spares(count: NonZeroU16, endpoints: impl Iterator<Item = (NodeId, Ipv4Addr)>) -> Vec<BTreeSet<Ipv4Addr>> {
-    let mut hosts: BTreeMap<NodeId, Vec<Ipv4Addr>> = BTreeMap::new();
-    endpoints.for_each(|(node, address)| hosts.entry(node).or_default().push(address));
-    let of_group = |group: u16| {
-        let distance =
-            |address| (u32::from(EndpointGroups::group_of(count, address)) + u32::from(count.get() - group)) % u32::from(count.get());
-        let nearest = hosts.values().filter_map(|addresses| addresses.iter().map(|address| (distance(*address), *address)).min());
-        nearest.filter(|(distance, _)| *distance > 0).map(|(_, address)| address).collect()
+/// Returns, for each group, the addresses of its spares: one on each host that has no endpoint in the group.
+///
+/// A group that has endpoints waits for a better choice that is `starting`. Otherwise most spares would be sent and
+/// withdrawn again while a service starts.
+pub(super) fn spares(
+    count: NonZeroU16,
+    serving: impl Iterator<Item = (NodeId, Ipv4Addr)>,
+    starting: impl Iterator<Item = (NodeId, Ipv4Addr)>,
+) -> Vec<BTreeSet<Ipv4Addr>> {
+    let mut hosts: BTreeMap<NodeId, Vec<(u16, bool, Ipv4Addr)>> = BTreeMap::new();
+    for ((node, address), is_starting) in serving.map(|it| (it, false)).chain(starting.map(|it| (it, true))) {
+        hosts.entry(node).or_default().push((EndpointGroups::group_of(count, address), is_starting, address));
+    }
+    let of_group = |own: u16| {
+        let may_wait = hosts.values().flatten().any(|(group, is_starting, _)| *group == own && !is_starting);
+        let ranked = |&(group, is_starting, address): &(u16, bool, Ipv4Addr)| {
+            (may_wait || !is_starting).then_some((group.wrapping_sub(own), is_starting, address))
+        };
+        let nearest = hosts.values().filter_map(|endpoints| endpoints.iter().filter_map(ranked).min());
+        nearest.filter(|(distance, is_starting, _)| *distance > 0 && !is_starting).map(|(.., address)| address).collect()
     };
     (0..count.get()).map(of_group).collect()
 }

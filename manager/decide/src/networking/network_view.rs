@@ -18,7 +18,7 @@ mod routing;
 mod targets;
 
 use cluster_state::View;
-use cluster_types::{DesiredState, NodeId, Task, ViewItems, bug};
+use cluster_types::{DesiredState, NodeId, Task, TaskState, ViewItems, bug};
 
 pub use self::affected_nodes::{AffectedNodes, affected_nodes};
 pub use self::fabric::Fabric;
@@ -35,6 +35,16 @@ pub fn build(view: &View, node: NodeId) -> ViewItems {
 fn takes_traffic(task: &Task) -> bool {
     let goes_on = task.desired <= DesiredState::Running || bug!(EndpointStays);
     task.status.is_serving() && goes_on && !task.addresses.is_empty()
+}
+
+/// Returns whether a task has its addresses and is on its way to receiving traffic.
+fn is_starting(task: &Task) -> bool {
+    is_member(task) && task.status.state < TaskState::Running
+}
+
+/// Returns whether a task's service may be divided into groups of endpoints.
+fn may_be_divided(view: &View, task: &Task) -> bool {
+    view.service(task.service).is_some_and(|service| super::endpoint_groups::wanted_count(&service.spec) > 1)
 }
 
 /// Returns whether a task of a service from a Compose file can be found by name.

@@ -126,3 +126,20 @@ fn a_node_keeps_a_whole_service_across_leaders_and_for_a_while_after_it_needed_i
     whole.rebalance(&bed.view(), bed.now);
     assert!(whole.is_empty());
 }
+
+#[test]
+fn a_group_waits_for_a_starting_task_only_if_it_has_an_endpoint() {
+    let on_hosts = |list: &'static [(u128, u32)]| list.iter().map(|&(host, address)| (node_id(host), Ipv4Addr::from_bits(address)));
+    let spares = spares(3.try_into().unwrap(), on_hosts(&[(1, 30), (2, 61), (3, 91)]), on_hosts(&[(2, 63), (2, 65), (3, 92)]));
+    let spares = Vec::from_iter(spares.iter().map(|group| Vec::from_iter(group.iter().map(|address| address.to_bits()))));
+    assert_eq!(spares, [vec![91], vec![30], vec![30, 61, 91]]);
+}
+
+#[test]
+fn the_groups_follow_each_step_of_starting_tasks() {
+    let mut bed = cluster(100, 150);
+    let mut watcher = Watcher::new(&bed);
+    bed.update(service_id(1), |spec| (spec.mode, spec.task.placement.max_per_node) = (ServiceMode::Replicated { replicas: 1_001 }, 3));
+    bed.settle_checked(|bed| watcher.follow(bed));
+    assert!(web(&build(&bed.view(), node_id(1))).is_partial());
+}

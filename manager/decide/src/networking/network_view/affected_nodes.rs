@@ -7,7 +7,7 @@ use cluster_state::View;
 use cluster_types::{Event, Network, NetworkId, Node, NodeId, Object, Service, Task, bug};
 
 use super::fabric::node_is_ready;
-use super::{is_alive, is_attached, is_member, lists_members, routing, takes_traffic};
+use super::{is_alive, is_attached, is_member, is_starting, lists_members, may_be_divided, routing, takes_traffic};
 use crate::networking::endpoint_groups::wanted_count;
 
 /// The nodes whose view may have changed.
@@ -151,7 +151,8 @@ fn of_task(view: &View, before: Option<&Task>, after: Option<&Task>) -> Vec<Audi
     let own = changing(is_attached).filter_map(|task| task.node).map(Audience::Node);
     let listed = changing(is_member).filter(|task| lists_members(view, task));
     let named = changing(is_alive).filter(|task| lists_members(view, task)).filter_map(|task| view.service(task.service));
-    let senders = changing(takes_traffic).chain(listed).flat_map(|task| senders(view, task));
+    let spares = changing(is_starting).filter(|task| may_be_divided(view, task));
+    let senders = changing(takes_traffic).chain(listed).chain(spares).flat_map(|task| senders(view, task));
     own.chain(senders).chain(named.flat_map(|service| viewers(service))).collect()
 }
 

@@ -12,7 +12,7 @@ use cluster_types::{
 use super::peers::Peers;
 use super::prepared::{Portion, PreparedService};
 use super::routing::{self, RouterData};
-use super::{is_alive, is_attached, is_member, lists_members, takes_traffic};
+use super::{is_alive, is_attached, is_member, is_starting, lists_members, may_be_divided, takes_traffic};
 use crate::networking::endpoint_groups::{self, GroupLimits};
 
 type LeasedNetworks = BTreeMap<NodeId, BTreeMap<NetworkId, NetworkView>>;
@@ -81,7 +81,9 @@ impl Fabric {
                     services.insert(service.id);
                 }
                 Object::Task(task) => {
-                    if changes(event, takes_traffic) || (changes(event, is_member) || changes(event, is_alive)) && lists_members(view, task)
+                    if changes(event, takes_traffic)
+                        || (changes(event, is_member) || changes(event, is_alive)) && lists_members(view, task)
+                        || changes(event, is_starting) && may_be_divided(view, task)
                     {
                         services.insert(task.service);
                     }

@@ -13,7 +13,7 @@ use cluster_types::{
 
 use super::fabric::node_is_ready;
 use super::members::{Members, hold_unproven, hostname, network_name};
-use super::{is_alive, takes_traffic, targets};
+use super::{is_alive, is_starting, takes_traffic, targets};
 use crate::networking::canary;
 use crate::networking::endpoint_groups::{self, group_of_node};
 use crate::queries::targets::Targets;
@@ -80,7 +80,9 @@ impl PreparedService {
             let has_open = all.iter().any(|candidate| candidate.is_open);
             let (shown, others): (Vec<_>, Vec<_>) = all.into_iter().partition(|candidate| candidate.is_open || !has_open);
             others.into_iter().for_each(|other| hidden.entry(other.node).or_default().push((network, other.endpoint)));
-            spares.extend(count.map(|count| endpoint_groups::spares(count, shown.iter().map(|it| (it.node, it.endpoint.address)))));
+            spares.extend(count.map(|count| {
+                endpoint_groups::spares(count, shown.iter().map(|it| (it.node, it.endpoint.address)), starting(view, service, network))
+            }));
             let part = in_network(view, service, network, shown.into_iter().map(|candidate| candidate.endpoint).collect());
             let (vip, containers) = (part.vip.filter(|_| !is_stopped), members.in_network(view, service, network));
             networks.push(ServiceNetworkView { vip, containers, ..part });
@@ -150,6 +152,11 @@ impl Divided {
         let whole = SharedItems::of(ServiceView { groups: Some(EndpointGroups { count, own: None }), ..service.clone() });
         Self { count, whole, groups: (0..count.get()).map(group).collect() }
     }
+}
+
+fn starting(view: &View, service: &Service, network: NetworkId) -> impl Iterator<Item = (NodeId, Ipv4Addr)> {
+    let tasks = view.tasks_of_service(service.id).filter(|task| is_starting(task));
+    tasks.filter_map(move |task| Some((task.node?, task.addresses.iter().find(|has| has.network == network)?.address)))
 }
 
 fn routes(view: &View, service: &Service, list: Vec<Route>) -> Option<RoutesView> {
