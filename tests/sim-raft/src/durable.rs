@@ -1,4 +1,4 @@
-//! Checks whether a log entry would survive a power loss.
+//! Checks what a disk would hold after a power loss.
 
 use std::sync::Arc;
 
@@ -15,6 +15,12 @@ pub(crate) fn holds(disk: &SimDisk, id: LogId) -> bool {
     let (durable, seals) = (disk.durable(), disk.keys());
     let in_log = recover(&durable, &seals).is_ok_and(|log| log.contents.range(&(id.index..=id.index)).any(|entry| entry.log_id == id));
     in_log || snapshot_covers(durable, seals, id)
+}
+
+/// Returns whether the durable log ends in a torn write. After a start it must not, because the next segment would turn
+/// that into corruption.
+pub(crate) fn has_torn_end(disk: &SimDisk) -> bool {
+    recover(&disk.durable(), &disk.keys()).is_ok_and(|log| log.torn_bytes > 0)
 }
 
 fn snapshot_covers(disk: SimDisk, seals: KeySet, id: LogId) -> bool {

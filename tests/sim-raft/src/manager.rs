@@ -70,6 +70,9 @@ async fn open(world: &Arc<World>, id: u64, disk: &SimDisk) -> Result<(Raft, Proc
     let (disk_of_log, seals) = (Arc::new(disk.clone()), disk.keys());
     let opened = LogStore::open_without_threads(disk_of_log, seals.clone(), SEGMENT_BYTES, ask);
     let (log, writer) = opened.map_err(|error| broken(&error))?;
+    if crate::durable::has_torn_end(disk) {
+        return Err(broken(&"recovery left a torn write in the log"));
+    }
     world.check_stored_vote(id, log.clone().read_vote().await.map_err(|error| broken(&error))?);
     let snapshots = Arc::new(SnapshotStore::open(Arc::new(disk.clone()), seals).map_err(|error| broken(&error))?);
     let publisher = Arc::<Publisher>::default();
