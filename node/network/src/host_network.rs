@@ -118,6 +118,7 @@ struct HostNetworkInner {
     is_alone: AtomicBool,
     /// The divided services of which a DNS query needs all endpoints.
     queried: watch::Sender<BTreeSet<cluster_types::ServiceId>>,
+    doubts: watch::Sender<crate::spares::GroupDoubts>,
     askers: RwLock<BTreeMap<Ipv4Addr, DnsClient>>,
     /// The replicas that each container has looked up. The attachment records hold a copy.
     resolved: StdMutex<BTreeMap<TaskId, ResolvedReplicas>>,

@@ -26,8 +26,8 @@ pub struct ContainerNetwork {
 /// Returns the network of each running task of a service, as reported by `manager`.
 #[must_use]
 pub fn container_networks(lab: &Lab, manager: &str, service: &str) -> Vec<ContainerNetwork> {
-    let tasks = lab.run_ok(manager, &["service", "ps", service, "-q", "--no-trunc", "--filter", "desired-state=running"]);
-    let tasks: Vec<&str> = tasks.out.split_whitespace().collect();
+    let tasks = lab.list(manager, &["service", "ps", service, "--no-trunc", "--filter", "desired-state=running"]);
+    let tasks: Vec<&str> = tasks.iter().filter(|task| task["Node"] != "").filter_map(|task| task["ID"].as_str()).collect();
     let inspected = lab.list(manager, &[&["service", "inspect"], tasks.as_slice()].concat());
     let place = |task: &Value| {
         let pid = task["Status"]["ContainerStatus"]["PID"].as_u64()?;

@@ -17,6 +17,9 @@ const GROUP_SIZE: u64 = 1_000;
 /// A group needs many nodes, so that the differences between their loads even out.
 const MIN_NODES_PER_GROUP: usize = 50;
 
+/// The number of spares that a group has even if it is on every host, for the case that all of its containers die.
+pub(super) const MIN_SPARES: usize = 16;
+
 /// The properties of the cluster that limit the division of all services.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct GroupLimits {
@@ -53,12 +56,14 @@ pub(super) fn group_of_node(count: NonZeroU16, number: u16) -> u16 {
     number % count
 }
 
-/// Returns, for each group, the addresses of its spares: one on each host that has no endpoint in the group.
+/// Returns, for each group, the addresses of its spares: one on each host that has no endpoint in the group, and
+/// others up to `min_spares`.
 ///
 /// A group that has endpoints waits for a better choice that is `starting`. Otherwise most spares would be sent and
 /// withdrawn again while a service starts.
 pub(super) fn spares(
     count: NonZeroU16,
+    min_spares: usize,
     serving: impl Iterator<Item = (NodeId, Ipv4Addr)>,
     starting: impl Iterator<Item = (NodeId, Ipv4Addr)>,
 ) -> Vec<BTreeSet<Ipv4Addr>> {
@@ -72,7 +77,11 @@ pub(super) fn spares(
             (may_wait || !is_starting).then_some((group.wrapping_sub(own), is_starting, address))
         };
         let nearest = hosts.values().filter_map(|endpoints| endpoints.iter().filter_map(ranked).min());
-        nearest.filter(|(distance, is_starting, _)| *distance > 0 && !is_starting).map(|(.., address)| address).collect()
+        let mut spares = BTreeSet::from_iter(nearest.filter(|(distance, is_starting, _)| *distance > 0 && !is_starting).map(|it| it.2));
+        let others = hosts.values().flatten().filter(|(group, is_starting, _)| *group != own && !is_starting).map(|it| it.2);
+        let added = Vec::from_iter(others.filter(|address| !spares.contains(address)).take(min_spares.saturating_sub(spares.len())));
+        spares.extend(added);
+        spares
     };
     (0..count.get()).map(of_group).collect()
 }

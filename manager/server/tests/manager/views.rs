@@ -157,7 +157,7 @@ async fn in_a_large_cluster_a_node_gets_all_endpoints_of_a_large_service_only_on
     for (agent, demand) in
         [(&current, pb::Demand { needs_all: true, ..Default::default() }), (&busy, pb::Demand { rate: 60, ..Default::default() })]
     {
-        bed.until("it has its group", async || (1..80).contains(&endpoints(agent, "web").len())).await;
+        bed.until("it has its group", async || (1..90).contains(&endpoints(agent, "web").len())).await;
         agent.send(pb::agent_message::Item::Demands(pb::Demands { services: [(id.clone(), demand)].into() })).await;
         bed.until("it has all endpoints", async || endpoints(agent, "web").len() == 90).await;
     }

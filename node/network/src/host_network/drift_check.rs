@@ -73,6 +73,7 @@ impl HostNetwork {
                     tracing::debug!(%error, "failed to list the nftables rules");
                 }
                 network.ping_peers().await;
+                network.check_groups().await;
             }
         });
     }

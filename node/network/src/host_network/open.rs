@@ -49,6 +49,7 @@ impl HostNetwork {
             view: watch::Sender::new(local::merge_views(Arc::clone(&told), &local)),
             is_alone: AtomicBool::new(false),
             queried: watch::Sender::default(),
+            doubts: watch::Sender::default(),
             askers: RwLock::default(),
             resolved: StdMutex::default(),
             leaving: StdMutex::default(),

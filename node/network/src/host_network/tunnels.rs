@@ -21,7 +21,8 @@ impl HostNetwork {
     /// [`HostNetwork::views`] are notified when it changes.
     #[must_use]
     pub fn balancing_view(&self) -> Arc<ViewItems> {
-        crate::spares::without_spares(crate::nearby::prefer_nearby(&self.view(), &self.shared.distant.borrow()))
+        let nearby = crate::nearby::prefer_nearby(&self.view(), &self.shared.distant.borrow());
+        crate::spares::choose_endpoints(nearby, &self.shared.doubts.borrow())
     }
 
     /// Makes the WireGuard devices match the view, or removes them if the network is closed.

@@ -73,6 +73,7 @@ fn a_group_has_an_endpoint_on_every_host_and_the_groups_cover_all_replicas() {
         let (groups, addresses) = (service.groups.unwrap(), Vec::from_iter(service.networks[0].targets()));
         assert!(groups.count.get() == 3 && addresses.len() < 750, "{}", addresses.len());
         assert_eq!(BTreeSet::from_iter(addresses.iter().map(|address| hosts[address])).len(), 150);
+        assert!(addresses.iter().filter(|address| groups.is_spare(**address)).count() >= MIN_SPARES);
         covered.extend(addresses.into_iter().filter(|address| !groups.is_spare(*address)));
     }
     covered.sort();
@@ -130,7 +131,7 @@ fn a_node_keeps_a_whole_service_across_leaders_and_for_a_while_after_it_needed_i
 #[test]
 fn a_group_waits_for_a_starting_task_only_if_it_has_an_endpoint() {
     let on_hosts = |list: &'static [(u128, u32)]| list.iter().map(|&(host, address)| (node_id(host), Ipv4Addr::from_bits(address)));
-    let spares = spares(3.try_into().unwrap(), on_hosts(&[(1, 30), (2, 61), (3, 91)]), on_hosts(&[(2, 63), (2, 65), (3, 92)]));
+    let spares = spares(3.try_into().unwrap(), 0, on_hosts(&[(1, 30), (2, 61), (3, 91)]), on_hosts(&[(2, 63), (2, 65), (3, 92)]));
     let spares = Vec::from_iter(spares.iter().map(|group| Vec::from_iter(group.iter().map(|address| address.to_bits()))));
     assert_eq!(spares, [vec![91], vec![30], vec![30, 61, 91]]);
 }

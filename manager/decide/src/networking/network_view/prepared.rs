@@ -81,7 +81,12 @@ impl PreparedService {
             let (shown, others): (Vec<_>, Vec<_>) = all.into_iter().partition(|candidate| candidate.is_open || !has_open);
             others.into_iter().for_each(|other| hidden.entry(other.node).or_default().push((network, other.endpoint)));
             spares.extend(count.map(|count| {
-                endpoint_groups::spares(count, shown.iter().map(|it| (it.node, it.endpoint.address)), starting(view, service, network))
+                endpoint_groups::spares(
+                    count,
+                    endpoint_groups::MIN_SPARES,
+                    shown.iter().map(|it| (it.node, it.endpoint.address)),
+                    starting(view, service, network),
+                )
             }));
             let part = in_network(view, service, network, shown.into_iter().map(|candidate| candidate.endpoint).collect());
             let (vip, containers) = (part.vip.filter(|_| !is_stopped), members.in_network(view, service, network));
