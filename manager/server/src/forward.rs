@@ -36,8 +36,11 @@ use crate::core::{Core, LeaderLocation};
 use crate::request::{IdempotencyKey, REQUEST_HEADER};
 use crate::scope;
 
-/// How long a request waits for a leader. Including the last attempt, it ends within 2 s.
+/// How long a request waits for a leader. Without a quorum, it ends after about 2 s.
 const LEADER_WAIT_TIMEOUT: Duration = Duration::from_millis(1_500);
+/// How much longer it waits if a majority of the managers responds. Replacing a leader whose host
+/// has vanished takes longer than [`LEADER_WAIT_TIMEOUT`].
+const ELECTION_WAIT_TIMEOUT: Duration = Duration::from_secs(3);
 /// The delay between attempts while the leadership does not change.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// How long the leader may take to start responding before it is assumed to be frozen or
@@ -135,8 +138,10 @@ impl BufferedRequest {
         S: Service<Request<Body>, Response = Response<Body>, Error = Infallible> + Clone,
     {
         let hopped = self.head.headers.contains_key(HOP_HEADER);
-        let until = Instant::now() + core.leader_timeout(LEADER_WAIT_TIMEOUT);
+        let timeout = core.leader_timeout(LEADER_WAIT_TIMEOUT);
+        let (mut until, mut may_extend) = (Instant::now() + timeout, timeout == LEADER_WAIT_TIMEOUT && !hopped);
         let mut leadership = core.raft.leadership();
+        let first = *leadership.borrow();
         loop {
             match core.leader() {
                 LeaderLocation::Here => {
@@ -151,6 +156,9 @@ impl BufferedRequest {
                     Err(error) => tracing::debug!(%address, %error, "failed to forward a request to the leader"),
                 },
                 LeaderLocation::At(_) | LeaderLocation::Unknown => {}
+            }
+            if Instant::now() >= until && std::mem::take(&mut may_extend) && Box::pin(core.expects_new_leader(&first)).await {
+                until = Instant::now() + ELECTION_WAIT_TIMEOUT;
             }
             if hopped || Instant::now() >= until {
                 core.record_no_leader();

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, PoisonError, RwLock};
 
 use cluster_api::{ApiError, status};
+use cluster_raft::Leadership;
 use cluster_state::View;
 use cluster_types::{Node, Timestamp};
 use tokio_util::sync::CancellationToken;
@@ -102,14 +103,27 @@ impl Core {
         })
     }
 
+    /// Returns whether the leader of `earlier` has been replaced or soon will be, because it does not
+    /// respond and a majority of the managers does.
+    pub(crate) async fn expects_new_leader(&self, earlier: &Leadership) -> bool {
+        let view = self.raft.view();
+        let reachable = self.probe_managers(&view).await;
+        let leader_responds = self.leader_node(&view).is_some_and(|leader| reachable.contains(&leader.id));
+        reachable.len() > manager_count(&view) / 2 && (!leader_responds || *self.raft.leadership().borrow() != *earlier)
+    }
+
     /// Returns the error for a missing leader, with the number of reachable managers and the number
     /// needed for a quorum.
     pub(crate) async fn no_leader_error(&self) -> ApiError {
         let view = self.raft.view();
         let reachable = self.probe_managers(&view).await.len();
-        let total = view.nodes().filter(|node| node.manager.is_some()).count();
+        let total = manager_count(&view);
         let needed = total / 2 + 1;
         let message = format!("no leader: {reachable} of {total} managers reachable, {needed} needed");
         ApiError::no_leader(if reachable >= needed { format!("{message}; an election is under way") } else { message })
     }
+}
+
+fn manager_count(view: &View) -> usize {
+    view.nodes().filter(|node| node.manager.is_some()).count()
 }

@@ -46,6 +46,20 @@ fn a_disconnected_leader_is_replaced_without_affecting_other_containers() {
 }
 
 #[test]
+fn a_command_that_is_typed_as_the_leader_vanishes_waits_for_the_next_one() {
+    let lab = Lab::cluster(&MANAGERS, &[]);
+    for round in 0..5 {
+        let leader = lab.leader(&MANAGERS);
+        let other = MANAGERS.into_iter().find(|manager| *manager != leader).unwrap();
+        lab.unplug(&leader);
+        lab.run_ok(other, &["service", "create", "--detach", "--name", &format!("web{round}"), "--replicas", "0", "web"]);
+        lab.plug(&leader);
+        lab.until("the old leader has caught up", || (lab.list(&leader, &["service", "ls"]).len() == round + 1).then_some(()));
+        until_status(&lab, other, &leader, "Ready");
+    }
+}
+
+#[test]
 fn a_reconnected_worker_stops_the_tasks_that_were_rescheduled() {
     let lab = Lab::cluster(&["m1"], &["w1", "w2"]);
     lab.run_ok("m1", &["service", "create", "--name", "web", "--replicas", "4", "--constraint", "node.role==worker", "web"]);
