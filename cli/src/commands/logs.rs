@@ -8,11 +8,12 @@ use cluster_api::pb;
 use cluster_client::spec::timestamp::TimeArg;
 use cluster_client::{Client, Failure, LogReader};
 use cluster_types::log_filter::check_pattern;
+use futures::FutureExt as _;
 
 use crate::print;
 use crate::project::Project;
 use crate::render::age;
-use style::{PartialLine, Style};
+use style::{Output, Style};
 
 /// Arguments of `cluster logs`.
 #[derive(Debug, Args)]
@@ -123,13 +124,29 @@ impl LogOptions {
             ));
         }
         let style = Style { timestamps: self.timestamps, raw: self.raw, ids: !self.no_task_ids, no_trunc: self.no_trunc };
-        let (mut reader, mut open) = (LogReader::open(client, request, now).await?, PartialLine::default());
-        while let Some(item) = reader.next().await? {
-            match item {
-                pb::logs_response::Item::Line(line) => style.write(&line, &mut open)?,
-                pb::logs_response::Item::Notice(notice) => print::status(&format!("! {}: {}", notice.node, notice.text)),
+        let mut output = Output::new(style);
+        let copied = copy_lines(LogReader::open(client, request, now).await?, &mut output).await;
+        output.flush().and(copied)
+    }
+}
+
+/// Writes the lines as they arrive. Lines that arrive together need only one system call.
+async fn copy_lines(mut reader: LogReader, output: &mut Output) -> Result<(), Failure> {
+    loop {
+        let mut next = std::pin::pin!(reader.next());
+        let item = if let Some(item) = next.as_mut().now_or_never() {
+            item
+        } else {
+            output.flush()?;
+            next.await
+        };
+        match item? {
+            Some(pb::logs_response::Item::Line(line)) => output.write(&line)?,
+            Some(pb::logs_response::Item::Notice(notice)) => {
+                output.flush()?;
+                print::status(&format!("! {}: {}", notice.node, notice.text));
             }
+            None => return Ok(()),
         }
-        Ok(())
     }
 }

@@ -1,6 +1,6 @@
 //! Formats log lines with their timestamp and task prefix.
 
-use std::io::{IsTerminal, Write};
+use std::io::{BufWriter, IsTerminal, Stdout, Write};
 
 use cluster_api::pb;
 use cluster_client::Failure;
@@ -21,22 +21,38 @@ pub(super) struct Style {
 /// The task whose last printed line is still incomplete, if any. The rest of that line arrives in
 /// the task's next chunk.
 #[derive(Debug, Default)]
-pub(super) struct PartialLine(Option<String>);
+struct PartialLine(Option<String>);
 
-impl Style {
-    /// Writes a line to stdout or stderr, matching the container's stream.
-    pub(super) fn write(self, line: &pb::LogLine, open: &mut PartialLine) -> Result<(), Failure> {
-        if line.stderr {
-            let mut stderr = std::io::stderr().lock();
-            let terminal = stderr.is_terminal();
-            stderr.write_all(&self.bytes(line, open, terminal)).map_err(print::stdout_failure)
-        } else {
-            let mut stdout = std::io::stdout().lock();
-            let terminal = stdout.is_terminal();
-            stdout.write_all(&self.bytes(line, open, terminal)).and_then(|()| stdout.flush()).map_err(print::stdout_failure)
-        }
+/// Writes lines to stdout or stderr, matching the container's stream.
+pub(super) struct Output {
+    style: Style,
+    open: PartialLine,
+    stdout: BufWriter<Stdout>,
+    is_terminal: bool,
+}
+
+impl Output {
+    pub(super) fn new(style: Style) -> Self {
+        let stdout = std::io::stdout();
+        Self { style, open: PartialLine::default(), is_terminal: stdout.is_terminal(), stdout: BufWriter::new(stdout) }
     }
 
+    pub(super) fn write(&mut self, line: &pb::LogLine) -> Result<(), Failure> {
+        if !line.stderr {
+            return self.stdout.write_all(&self.style.bytes(line, &mut self.open, self.is_terminal)).map_err(print::stdout_failure);
+        }
+        // Both streams may go to the same place, where they must stay in order.
+        self.flush()?;
+        let mut stderr = std::io::stderr().lock();
+        stderr.write_all(&self.style.bytes(line, &mut self.open, stderr.is_terminal())).map_err(print::stdout_failure)
+    }
+
+    pub(super) fn flush(&mut self) -> Result<(), Failure> {
+        self.stdout.flush().map_err(print::stdout_failure)
+    }
+}
+
+impl Style {
     /// Formats a line. The continuation of a partial line gets no prefix. A line from another task
     /// terminates the partial line.
     fn bytes(self, line: &pb::LogLine, open: &mut PartialLine, terminal: bool) -> Vec<u8> {
