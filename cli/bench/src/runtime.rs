@@ -67,10 +67,20 @@ pub(crate) async fn start(bench: &StartBench) -> Result<Vec<StartBenchResult>, R
 /// Returns the total busy time of the host's CPUs, or zero if `/proc/stat` cannot be read.
 #[must_use]
 pub(crate) fn host_cpu_time() -> Duration {
+    // Sum user, nice, system, irq and softirq. Skip idle and iowait.
+    cpu_time_in(&[0, 1, 2, 5, 6])
+}
+
+/// Returns the part of [`host_cpu_time`] that was spent in the kernel.
+#[must_use]
+pub(crate) fn host_kernel_time() -> Duration {
+    cpu_time_in(&[2, 5, 6])
+}
+
+fn cpu_time_in(fields: &[usize]) -> Duration {
     let text = std::fs::read_to_string("/proc/stat").unwrap_or_default();
     let ticks: Vec<u64> = text.split_whitespace().skip(1).map_while(|field| field.parse().ok()).collect();
-    // Sum user, nice, system, irq and softirq. Skip idle and iowait.
-    Duration::from_millis([0, 1, 2, 5, 6].iter().filter_map(|field| ticks.get(*field)).sum::<u64>() * 10)
+    Duration::from_millis(fields.iter().filter_map(|field| ticks.get(*field)).sum::<u64>() * 10)
 }
 
 fn find_installed(name: &str) -> Option<PathBuf> {

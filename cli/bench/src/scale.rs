@@ -7,7 +7,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::runtime::host_cpu_time;
+use crate::runtime::{host_cpu_time, host_kernel_time};
 use clap::Args;
 use cluster_client::{Client, Failure, ServiceView, Target, request_id};
 use serde_json::json;
@@ -42,6 +42,7 @@ pub struct Scale {
 struct PhaseSamples {
     times: Vec<Duration>,
     cpu: Vec<Duration>,
+    kernel: Vec<Duration>,
 }
 
 impl Scale {
@@ -75,15 +76,19 @@ impl Scale {
 
 impl PhaseSamples {
     async fn measure(&mut self, step: impl Future<Output = Result<Duration, Failure>>) -> Result<(), Failure> {
-        let before = host_cpu_time();
+        let before = (host_cpu_time(), host_kernel_time());
         self.times.push(step.await?);
         tokio::time::sleep(SETTLE_TIME).await;
-        self.cpu.push(host_cpu_time().saturating_sub(before));
+        self.cpu.push(host_cpu_time().saturating_sub(before.0));
+        self.kernel.push(host_kernel_time().saturating_sub(before.1));
         Ok(())
     }
 
     fn summary(mut self, replicas: u32) -> serde_json::Value {
         let ((median, worst), (cpu, _), count) = (percentiles(&mut self.times), percentiles(&mut self.cpu), f64::from(replicas));
-        json!({ "per_second": count * 1e3 / median, "median_ms": median, "worst_ms": worst, "machine_cpu_ms_each": cpu / count })
+        json!({
+            "per_second": count * 1e3 / median, "median_ms": median, "worst_ms": worst, "machine_cpu_ms_each": cpu / count,
+            "kernel_cpu_ms_each": percentiles(&mut self.kernel).0 / count,
+        })
     }
 }
