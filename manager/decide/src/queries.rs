@@ -12,5 +12,6 @@ pub mod releases;
 pub(crate) mod replacements;
 pub mod routes;
 pub(crate) mod targets;
+pub mod unproven;
 pub mod users;
 pub mod volumes;

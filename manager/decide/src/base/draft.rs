@@ -345,8 +345,7 @@ impl<'a> Draft<'a> {
     /// Stops a task and keeps its record as history. A task that was never assigned to a node is
     /// removed instead.
     pub(crate) fn stop(&mut self, task: &Task) {
-        let desired = if task.status.state < TaskState::Assigned { DesiredState::Remove } else { DesiredState::Shutdown };
-        self.desire(task, desired);
+        self.desire(task, stopped_state(task));
     }
 
     /// Advances a task's desired state. Does nothing if it is already at or past `desired`.
@@ -441,4 +440,9 @@ fn slots_by_service(view: &View) -> BTreeMap<ServiceId, Rc<Slots>> {
         tasks.entry(task.service).or_default().push(Arc::clone(task));
     }
     tasks.into_iter().map(|(service, tasks)| (service, Rc::new(Slots::new(tasks)))).collect()
+}
+
+/// Returns the desired state that stops a task. One that never had a node is not worth keeping as history.
+pub(crate) fn stopped_state(task: &Task) -> DesiredState {
+    if task.status.state < TaskState::Assigned { DesiredState::Remove } else { DesiredState::Shutdown }
 }

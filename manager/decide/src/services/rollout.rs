@@ -42,6 +42,7 @@ use self::status::CurrentStatus;
 use self::verdict::RolloutVerdict;
 use crate::base::draft::Draft;
 use crate::base::stale::Staleness;
+use crate::queries::unproven;
 
 /// Reconciles each service that changed or has a pending timer.
 pub(crate) fn step(draft: &mut Draft<'_>) {
@@ -63,6 +64,9 @@ pub(crate) fn step(draft: &mut Draft<'_>) {
 }
 
 fn reconcile(draft: &mut Draft<'_>, service: &Service) {
+    if status::is_superseded(draft, service) {
+        stop_unproven(draft, service);
+    }
     let slots = draft.slots(service.id);
     let CurrentStatus { mut status, kind } = CurrentStatus::of(draft, service);
     let config = config(service, &status);
@@ -132,7 +136,12 @@ fn store(draft: &mut Draft<'_>, service: &Service, status: UpdateStatus) {
 fn roll_back(draft: &mut Draft<'_>, service: &Service, to: Version, why: String) {
     note(draft, service.id, format!("rolling back the update: {why}"));
     let author = Author { by: Author::ROLLOUT.to_owned(), message: why };
+    stop_unproven(draft, service);
     draft.roll_back(service, to, author);
+}
+
+fn stop_unproven(draft: &mut Draft<'_>, service: &Service) {
+    unproven::stop_tasks(draft.view, service).into_iter().for_each(|change| draft.push(change));
 }
 
 fn note(draft: &mut Draft<'_>, service: ServiceId, text: String) {

@@ -10,6 +10,7 @@ use cluster_decide::networking::routes::labels;
 use cluster_decide::planning::influence::Target;
 use cluster_decide::planning::release::rollback;
 use cluster_decide::planning::revision;
+use cluster_decide::queries::unproven;
 use cluster_decide::services::{autoscale, counts};
 use cluster_decide::storage::volume::rollbacks::removal_warnings;
 use cluster_decide::validate::{self, Problem};
@@ -99,7 +100,7 @@ pub(super) async fn roll_back(
         let author = by.author(request.message)?;
         let step = ServiceStep::RollBack { from: wake_for(core, &view, service, to).await?, to, author };
         let warnings = view.spec(id, to).map(|spec| removal_warnings(&view, Some(service), spec)).unwrap_or_default();
-        let view = core.propose(key, vec![Change::Service(id, step)]).await?;
+        let view = core.propose(key, [vec![Change::Service(id, step)], unproven::stop_tasks(&view, service)].concat()).await?;
         return Ok(pb::RollBackServiceResponse { service: Some(current_message(&view, id)?), warnings });
     }
     Ok(pb::RollBackServiceResponse { service: Some(current_message(&view, id)?), warnings: Vec::new() })

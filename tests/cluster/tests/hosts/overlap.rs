@@ -61,6 +61,32 @@ fn replicas_are_observed_together_and_a_crash_without_a_leader_costs_no_request(
 }
 
 #[test]
+fn scaling_during_the_observation_of_a_broken_release_costs_no_request() {
+    let lab = Lab::cluster_with_extra_hosts(&["m1"], &["w1"], &["client"]);
+    let project = Project::new(&lab, "shop");
+    write(&project, "sleep 1000");
+    project.run_ok(&lab, "m1", "deploy");
+    let (first, load) = (running(&lab), traffic::begin_at_rate(&lab, "client", &format!("{}:8080", lab.ip("m1")), "new", 20));
+    // The new containers run, but refuse every request, so they are never proven.
+    project.write("Dockerfile", "FROM web\nCMD trap exit TERM; httpd -f -p 81 -h /www & wait $!\n");
+    let check = "healthcheck: {test: [CMD, 'true'], interval: 1s}";
+    project.write("compose.yaml", &format!("services:\n  web: {{build: ., ports: ['8080:80'], {check}, deploy: {{replicas: 9}}}}"));
+    project.run_ok(&lab, "m1", "deploy --detach");
+    for replicas in [9, 6, 9] {
+        lab.run_ok("m1", &["scale", "--detach", &format!("shop-web={replicas}")]);
+        lab.until("every slot has a container", || {
+            let tasks = lab.running("m1", "shop-web");
+            let slots = std::collections::BTreeSet::from_iter(tasks.iter().map(|task| task["Name"].to_string()));
+            (slots.len() == replicas && tasks.len() > replicas).then_some(())
+        });
+    }
+    project.run_ok(&lab, "m1", "rollback --yes");
+    let after = running(&lab);
+    assert!(first.iter().all(|task| after.contains(task)), "{first:?} {after:?}");
+    assert_eq!(traffic::finish_load(load)["failures"], serde_json::json!([]));
+}
+
+#[test]
 fn a_server_that_dies_in_a_running_container_never_takes_over() {
     let lab = Lab::cluster(&["m1"], &[]);
     let project = Project::new(&lab, "shop");

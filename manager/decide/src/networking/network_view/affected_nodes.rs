@@ -135,7 +135,7 @@ fn has_same_view(before: &Service, after: &Service) -> bool {
 
 /// Returns the fields that determine which tasks an unproven update keeps from traffic.
 fn hold(service: &Service) -> impl PartialEq + use<> {
-    super::members::unproven_base(service).map(|base| (base, service.spec_version))
+    crate::queries::unproven::update(service).map(|update| (update.base, update.target, service.spec_version))
 }
 
 /// Returns the fields that determine the revision and canary data sent to routers.

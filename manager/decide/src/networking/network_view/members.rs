@@ -7,13 +7,13 @@ use std::sync::Arc;
 
 use cluster_state::View;
 use cluster_types::compose::dns_label;
-use cluster_types::{ContainerNames, EndpointMode, MemberView, NetworkId, Service, Task, TaskId, UpdateState, Version};
+use cluster_types::{ContainerNames, EndpointMode, MemberView, NetworkId, Service, Task, TaskId};
 
 use super::fabric::node_is_ready;
 use super::{is_member, takes_traffic};
 use crate::base::slots::SlotKey;
-use crate::base::stale::needs_restart;
 use crate::base::template::TemplateContext;
+use crate::queries::unproven;
 
 /// The maximum number of members that a view lists. The tasks of a larger service have names only
 /// while they serve traffic.
@@ -74,20 +74,11 @@ impl<'v> Members<'v> {
     }
 }
 
-/// Returns the base of a service's update, if that has a probation which no task has passed yet.
-pub(super) fn unproven_base(service: &Service) -> Option<Version> {
-    let update = service.update.as_ref().filter(|it| !it.proven && matches!(it.state, UpdateState::Updating | UpdateState::Paused))?;
-    service.spec.compose().filter(|options| options.has_probation).map(|_| update.base)
-}
-
 /// Removes the new tasks of an unproven update from those that take traffic, as long as an old one can take it. This
 /// covers the tasks without a predecessor, such as the replicas that a deploy adds.
 pub(super) fn hold_unproven(view: &View, service: &Service, tasks: &mut Vec<&Task>) {
-    let Some(base) = unproven_base(service) else { return };
-    let is_old = |task: &Task| task.spec_version <= base || view.spec_of(task).is_some_and(|spec| needs_restart(spec, &service.spec));
-    let is_reachable = |task: &Task| task.node.and_then(|node| view.node(node)).is_some_and(|node| node_is_ready(node));
-    if tasks.iter().any(|task| is_old(task) && is_reachable(task)) {
-        tasks.retain(|task| is_old(task));
+    if tasks.iter().any(|task| unproven::is_stand_in(view, service, task)) {
+        tasks.retain(|task| !unproven::includes(view, service, task));
     }
 }
 

@@ -74,6 +74,8 @@ pub(crate) fn restore(view: &View, wanted: &Restoration<'_>, author: impl Fn(&st
         Change::Service(it.id, ServiceStep::Restored { is_undo: wanted.is_undo, runs: wanted.runs.contains(&it.spec.name) })
     };
     draft.plan.changes.extend(restored.iter().map(mark));
+    let replaced = restored.iter().filter_map(|it| view.service(it.id));
+    draft.plan.changes.extend(replaced.flat_map(|old| crate::queries::unproven::stop_tasks(view, old)));
     Ok(draft.plan)
 }
 

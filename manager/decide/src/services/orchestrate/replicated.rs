@@ -15,8 +15,8 @@ use super::remove_all;
 use crate::base::draft::{Draft, NewTask};
 use crate::base::slots::Slot;
 use crate::base::stop_timeout;
-use crate::queries::file_copies;
 use crate::queries::replacements::{added_versions, must_move, replacement_version};
+use crate::queries::{file_copies, unproven};
 
 /// Adds or removes tasks until exactly `replicas` slots are filled.
 pub(super) fn reconcile(draft: &mut Draft<'_>, service: &Service, replicas: u64) {
@@ -89,7 +89,9 @@ fn surplus_slots<'a>(draft: &Draft<'_>, service: &Service, mut filled: Vec<Slot<
     let mut ranked: Vec<(u64, Slot<'a>)> = filled.into_iter().map(|slot| (rank(draft, slot, &mut seen), slot)).collect();
     // The other replicas would hide what a container has written to its copy of an uploaded file.
     let has_data = |slot: &Slot<'_>| slot.wanted().any(|task| file_copies::uses_changed(draft, task));
-    ranked.sort_by_cached_key(|(rank, slot)| (!has_data(slot), *rank));
+    // The replicas that an update has added would otherwise get all traffic before they have proved themselves.
+    let has_traffic = |slot: &Slot<'_>| slot.wanted().any(|task| unproven::is_stand_in(draft.view, service, task));
+    ranked.sort_by_cached_key(|(rank, slot)| (!has_data(slot), !has_traffic(slot), *rank));
     // If only canaries remained, they would get all traffic without a promotion.
     let base = service.update.as_ref().filter(|_| service.holds_canaries()).map(|update| update.base);
     let is_old = |(_, slot): &(u64, Slot<'_>)| slot.wanted().all(|task| Some(task.spec_version) <= base);

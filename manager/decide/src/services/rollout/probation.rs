@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use cluster_types::{ContainerStatus, NodeState, Service, ServiceSpec, Task, TaskId, TaskState, Timestamp};
+use cluster_types::{ContainerStatus, NodeState, Service, ServiceSpec, Task, TaskId, TaskState, Timestamp, UpdateConfig};
 
 use crate::base::draft::Draft;
 use crate::base::slots::Slots;
@@ -54,11 +54,13 @@ pub(crate) fn applies_to(spec: &ServiceSpec) -> bool {
 }
 
 /// Returns the time since which the leader would have learned of a running task's exit, or `None` if it would not now.
+/// A change of the task's status, such as a port that opens, starts the observation again.
 fn observed_since(draft: &Draft<'_>, task: &Task) -> Option<Timestamp> {
     let status = &draft.node(task.node?).filter(|node| node.status.state == NodeState::Ready)?.status;
     // A time in the future comes from a leader whose clock was ahead.
     let connected = Some(status.since).filter(|since| *since <= draft.now).unwrap_or_default();
-    Some(task.life.ran?.max(connected).max(draft.measurements.since))
+    let changed = Some(task.meta.updated).filter(|updated| *updated <= draft.now).unwrap_or_default();
+    Some(task.life.ran?.max(connected).max(changed).max(draft.measurements.since))
 }
 
 /// Returns when a task may take over, or `None` if it cannot be observed. One that was created after the proof
@@ -90,13 +92,15 @@ pub(super) fn of(draft: &mut Draft<'_>, (old, new): (&Task, &Task), monitor: Dur
 }
 
 /// Holds a task of the first batch whose node probes it as soon as it listens. A release that crashes after a
-/// few seconds would otherwise pass its checks in every batch before the first crash.
-pub(super) fn after_early_probe(draft: &mut Draft<'_>, task: &Task, monitor: Duration) -> Option<Probation> {
+/// few seconds would otherwise pass its checks in every batch before the first crash. The hold lasts for the monitor
+/// period, but no longer than all `batches` would have waited for their first probes.
+pub(super) fn after_early_probe(draft: &mut Draft<'_>, task: &Task, config: UpdateConfig, batches: u32) -> Option<Probation> {
     let container = &draft.spec_of(task).filter(|_| task.status.is_serving() && task.status.health.is_some())?.task.container;
     let checks = || container.readiness.iter().chain([&container.health]);
     let chosen = |time: Option<Duration>| time.filter(|time| !time.is_zero());
-    let period = checks().filter_map(|check| chosen(check.interval)).fold(monitor.min(FIRST_PROBE_DELAY), Duration::min);
-    let until = task.life.ran?.plus(period);
+    let first_probe = checks().filter_map(|check| chosen(check.interval)).fold(FIRST_PROBE_DELAY, Duration::min);
+    let longest = first_probe.saturating_mul(batches).min(config.progress_deadline / 2).max(first_probe);
+    let until = task.life.ran?.plus(config.monitor.min(longest));
     if until <= draft.now || checks().any(|check| chosen(check.start_interval).is_some()) {
         return None;
     }

@@ -55,6 +55,7 @@ pub(super) struct UpdateSlotStates<'a> {
     counted_before: Version,
     given_up: Timestamp,
     is_first_batch: bool,
+    batches: u32,
     proof: Option<Proof>,
     /// How long after its start the exit of a new task counts as a failure.
     failure_period: Duration,
@@ -99,6 +100,7 @@ impl<'a> UpdateSlotStates<'a> {
             counted_before: status.counted,
             given_up: status.given_up,
             is_first_batch: !status.proven && status.state == UpdateState::Updating && config.failure_action != FailureAction::Continue,
+            batches: u32::try_from(status.places.div_ceil(super::parallelism(config) as u64)).unwrap_or(u32::MAX),
             proof,
             failure_period: if overlaps { 2 * config.monitor } else { config.monitor },
             successions: Vec::new(),
@@ -120,7 +122,9 @@ impl<'a> UpdateSlotStates<'a> {
         let old = has_probation.then(|| serving_predecessor(draft, staleness, slot, newest)).flatten();
         let probation = match old {
             Some(old) if newest.status.is_serving() => probation::of(draft, (old, newest), self.config.monitor, self.proof),
-            None if of_update && self.is_first_batch && !has_failed => probation::after_early_probe(draft, newest, self.config.monitor),
+            None if of_update && self.is_first_batch && !has_failed => {
+                probation::after_early_probe(draft, newest, self.config, self.batches)
+            }
             Some(_) | None => None,
         };
         let has_passed = probation.is_none() && (newest.status.is_serving() || is_done);

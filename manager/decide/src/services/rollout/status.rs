@@ -45,7 +45,7 @@ impl CurrentStatus {
 
     pub(super) fn of(draft: &Draft<'_>, service: &Service) -> Self {
         let Some(update) = &service.update else { return Self::new(draft, service, false) };
-        if update.target != service.spec_version && !has_same_template(draft, service, update.target, &service.spec) {
+        if is_superseded(draft, service) {
             return Self::new(draft, service, !update.state.is_completed());
         }
         // After scaling or a similar change, a completed update stays completed and a paused update
@@ -56,6 +56,12 @@ impl CurrentStatus {
             false => Self { status: same, kind: Activation::Ongoing },
         }
     }
+}
+
+/// Returns whether the service's spec makes other tasks than the target of its stored update.
+pub(super) fn is_superseded(draft: &Draft<'_>, service: &Service) -> bool {
+    let differs = |target| target != service.spec_version && !has_same_template(draft, service, target, &service.spec);
+    service.update.as_ref().is_some_and(|update| differs(update.target))
 }
 
 /// Returns the status of a new update. Earlier failures do not count against it.

@@ -333,3 +333,58 @@ fn old_tasks_keep_their_target_port_throughout_an_undoing() {
     });
     assert_eq!(site.result(), Undone);
 }
+
+#[test]
+fn scaling_down_during_the_probation_keeps_the_old_tasks() {
+    let mut site = Site::on_probation();
+    for (replicas, old) in [(9, 6), (6, 6), (9, 6), (2, 2)] {
+        site.bed.update(site.id(), |spec| spec.mode = ServiceMode::Replicated { replicas });
+        site.run_for(MONITOR / 10);
+        assert_eq!((site.counts()[0], site.traffic().1), (old, old));
+    }
+}
+
+#[test]
+fn added_replicas_get_no_traffic_when_their_update_ends_unproven() {
+    let endings: [fn(&mut Site); 3] = [
+        |site| site.bed.end(site.tasks("web:2")[0].id, TaskState::Failed),
+        |site| site.deploy("web:3"),
+        |site| {
+            let planned = rollback::plan(&site.bed.view(), "shop", &Rollback::default(), &Author::default(), seed(&site.bed)).unwrap();
+            begin(&mut site.bed, "shop", planned);
+        },
+    ];
+    for end in endings {
+        let mut site = Site::on_probation();
+        let watcher = RefCell::new(Watcher::new(&site.bed));
+        site.bed.update(site.id(), |spec| spec.mode = ServiceMode::Replicated { replicas: 9 });
+        site.run_until(|site| site.counts() == [6, 9]);
+        end(&mut site);
+        site.run_until(|site| {
+            watcher.borrow_mut().follow(&site.bed);
+            assert!(site.traffic().1 <= site.counts()[0] || site.counts()[1] == 0);
+            !site.result().is_open()
+        });
+        assert_eq!(site.counts()[1], 0);
+    }
+}
+
+#[test]
+fn the_observation_begins_when_the_new_task_listens() {
+    let listen = |site: &mut Site, task: &Task| {
+        let container = Some(cluster_types::ContainerStatus { is_listening: true, ..task.status.container.clone().unwrap_or_default() });
+        let status = cluster_types::TaskStatus { container, ..task.status.clone() };
+        site.bed.apply(vec![Change::Task(task.id, cluster_types::TaskStep::Report(task.node.unwrap(), status))]);
+    };
+    let mut site = Site::new(1, |_| ());
+    let old = site.tasks("web:1").remove(0);
+    listen(&mut site, &old);
+    site.deploy("web:2");
+    site.run_for(2 * MONITOR);
+    let new = site.tasks("web:2").remove(0);
+    listen(&mut site, &new);
+    site.run_for(MONITOR * 9 / 10);
+    assert_eq!(site.counts(), [1, 1]);
+    site.complete(1);
+    assert_eq!((site.result(), site.counts()), (Succeeded, [0, 1]));
+}

@@ -366,12 +366,21 @@ fn a_new_task_must_listen_on_each_port_that_its_predecessor_serves() {
 
 #[test]
 fn a_release_that_passes_an_early_probe_and_then_dies_costs_one_batch_at_most() {
-    for (order, start_interval, old) in
-        [(UpdateOrder::StartFirst, None, 3), (UpdateOrder::StopFirst, None, 2), (UpdateOrder::StartFirst, Some(Duration::from_secs(1)), 0)]
-    {
-        let (mut bed, web) = settled(1, 3, |spec| (spec.update.order, spec.task.container.health.start_interval) = (order, start_interval));
+    use UpdateOrder::{StartFirst, StopFirst};
+    // With a long monitor period, the hold ends after 5 seconds for each of the three batches.
+    for (order, start_interval, (monitor, seconds), old) in [
+        (StartFirst, None, (5, 4), 3),
+        (StopFirst, None, (5, 4), 2),
+        (StartFirst, Some(Duration::from_secs(1)), (5, 4), 0),
+        (StartFirst, None, (10, 9), 3),
+        (StartFirst, None, (60, 19), 0),
+    ] {
+        let (mut bed, web) = settled(1, 3, |spec| {
+            (spec.update.order, spec.update.monitor) = (order, Duration::from_secs(monitor));
+            spec.task.container.health.start_interval = start_interval;
+        });
         image(&mut bed, web, "web:2");
-        for _ in 0..40 {
+        for _ in 0..10 * seconds {
             bed.pass();
             bed.agents();
             for task in running(&bed, web, "web:2").iter().filter(|task| task.status.health.is_none()) {
