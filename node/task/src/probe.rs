@@ -21,7 +21,7 @@ use crate::TaskMemory;
 
 /// The minimum interval between two probes. An image may configure a shorter one.
 const MIN_PROBE_INTERVAL: Duration = Duration::from_millis(10);
-/// The pause after the probe that a new port has caused. Later pauses grow to the start interval.
+/// The pause after the probe that the first open port has caused. Later pauses grow to the start interval.
 const FIRST_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// The result of a probe. The text holds the probe's output and the cause of a failure, and is at
@@ -42,7 +42,7 @@ pub(crate) struct ProbeState {
     under_way: Option<RunningProbe>,
     health: CheckHistory,
     readiness: CheckHistory,
-    /// The highest number of open ports so far, and the time at which it was reached.
+    /// The highest number of open ports so far, and the time at which the first one opened.
     open_ports: usize,
     port_opened: Option<Timestamp>,
     /// A copy of [`Checks::keeps_unhealthy`].
@@ -77,7 +77,7 @@ struct CheckHistory {
 impl ProbeState {
     fn observe_ports(&mut self, open_ports: usize, now: Timestamp) {
         if open_ports > self.open_ports {
-            (self.open_ports, self.port_opened) = (open_ports, Some(now));
+            (self.open_ports, self.port_opened) = (open_ports, self.port_opened.or(Some(now)));
             (self.health.has_new_port, self.readiness.has_new_port) = (true, true);
         }
     }
@@ -127,7 +127,9 @@ fn next_probe_time(check: CheckKind, how: &HealthCheck, started: Timestamp, memo
     let start_interval = how.start_interval.min(how.interval);
     let pause = match port_opened {
         _ if !is_starting => course.confirm_at.map_or(how.interval, |at| at.since(last).min(start_interval)),
-        _ if course.has_new_port => Duration::ZERO,
+        Some(opened) if course.has_new_port && last <= opened => Duration::ZERO,
+        // Further ports shorten the pause only so much, because a container may keep opening them.
+        Some(opened) if course.has_new_port => (last.since(opened) / 4).max(FIRST_RETRY_DELAY).min(start_interval),
         Some(opened) => (last.since(opened) / 2).max(FIRST_RETRY_DELAY).min(start_interval),
         None => start_interval,
     };

@@ -140,16 +140,27 @@ fn a_task_runs_once_it_is_healthy() {
 }
 
 #[test]
-fn each_new_port_causes_a_probe_until_the_check_has_passed() {
+fn a_new_port_brings_the_next_probe_forward_until_the_check_has_passed() {
     let mut world = World::new(Some(check(0)), None);
     assert_eq!(world.fail(), seconds(5));
-    for open_ports in [1, 2] {
-        world.observed.open_ports = open_ports;
-        assert_eq!([(); 5].map(|()| world.fail().as_millis()), [10, 50, 50, 55, 82]);
-    }
+    world.observed.open_ports = 1;
+    assert_eq!([(); 5].map(|()| world.fail().as_millis()), [10, 50, 50, 55, 82]);
+    world.observed.open_ports = 2;
+    assert_eq!([(); 2].map(|()| world.fail().as_millis()), [61, 154]);
     world.pass();
     world.observed.open_ports = 3;
     assert_eq!(world.pass(), seconds(30));
+}
+
+#[test]
+fn a_container_that_keeps_opening_ports_is_probed_less_and_less_often() {
+    let mut world = World::new(Some(check(0)), None);
+    let mut elapsed = Duration::ZERO;
+    for open_ports in 1..=25 {
+        world.observed.open_ports = open_ports;
+        elapsed += world.fail();
+    }
+    assert!(elapsed > seconds(15), "{elapsed:?}");
 }
 
 #[test]
