@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use cluster_compose::stack::Stack;
 use cluster_types::release::ReleaseState;
+use cluster_types::{Service, UpdateCause, UpdateState};
 use tokio::time::Instant;
 
 use super::aftermath;
@@ -100,7 +101,9 @@ async fn await_result(
                 number += 1;
                 continue;
             }
-            ReleaseState::InProgress if has_failed => !release.content.may_undo || started.elapsed() >= DECISION_TIMEOUT,
+            ReleaseState::InProgress if has_failed => {
+                !release.content.may_undo || started.elapsed() >= DECISION_TIMEOUT || is_paused_by_user(client, release).await?
+            }
             ReleaseState::InProgress => waits_for_user(client, release).await?,
             state => !state.is_open(),
         };
@@ -113,10 +116,19 @@ async fn await_result(
 
 /// Returns whether a service of a release has canaries to promote, or an update to resume.
 async fn waits_for_user(client: &Client, release: &ReleaseView) -> Result<bool, Failure> {
-    let waits = |view: &ServiceView| {
-        view.service.update.as_ref().is_some_and(|it| it.state.is_waiting_for_user()) && !view.service.awaits_canary_analysis()
-    };
-    Ok(client.all::<ServiceView>().await?.iter().any(|view| release.content.changed.iter().any(|name| name == view.name()) && waits(view)))
+    let waits = |it: &Service| it.update.as_ref().is_some_and(|update| update.state.is_waiting_for_user()) && !it.awaits_canary_analysis();
+    any_service(client, release, waits).await
+}
+
+/// Unlike a pause after a failure, one by a user leads to no decision of the managers.
+async fn is_paused_by_user(client: &Client, release: &ReleaseView) -> Result<bool, Failure> {
+    let is_paused = |it: &Service| it.update.as_ref().is_some_and(|update| update.state == UpdateState::Paused);
+    any_service(client, release, |it| is_paused(it) && it.update_cause() == Some(UpdateCause::User)).await
+}
+
+async fn any_service(client: &Client, release: &ReleaseView, condition: impl Fn(&Service) -> bool) -> Result<bool, Failure> {
+    let is_changed = |view: &ServiceView| release.content.changed.iter().any(|name| name == view.name());
+    Ok(client.all::<ServiceView>().await?.iter().any(|view| is_changed(view) && condition(&view.service)))
 }
 
 /// Returns the error for a release that the managers have rolled back. `observed` is how its wait has ended.
