@@ -6,6 +6,7 @@ mod alerting;
 mod autoscaling;
 mod canary_analysis;
 mod decide;
+mod grace;
 mod log_patterns;
 mod memory;
 mod overload;
@@ -161,7 +162,8 @@ fn spawn_leader_tasks(control: &ControlService, term: &LeaderTerm, search: Durat
     let (prober, probes, since) = (Arc::clone(core), Arc::clone(&overload), term.since);
     let memory = Arc::new(MemoryMonitor::default());
     let (measurer, monitor) = (Arc::clone(core), Arc::clone(&memory));
-    parts.spawn(boxed(async move { decide::run(&decider, &decide::NodeSignals { listening, overload, memory, search }).await }));
+    let signals = decide::NodeSignals { listening, overload, memory, search, grace: grace::GraceTransition::default() };
+    parts.spawn(boxed(async move { decide::run(&decider, &signals).await }));
     parts.spawn(boxed(async move { monitor.run(&measurer).await }));
     parts.spawn(boxed(async move { probes.probe(&prober, since).await }));
     parts.spawn(boxed(async move { ticking.tick(ticker.clock.as_ref()).await }));

@@ -17,6 +17,7 @@ use cluster_types::{Change, Timestamp};
 use futures::FutureExt as _;
 use tokio::time::Instant;
 
+use super::grace::GraceTransition;
 use super::memory::MemoryMonitor;
 use super::overload::OverloadDetector;
 use super::stall::StallDetector;
@@ -38,6 +39,7 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 /// What the leader knows about the nodes, other than their heartbeats.
 pub(super) struct NodeSignals {
     pub(super) listening: Arc<StallDetector>,
+    pub(super) grace: GraceTransition,
     pub(super) overload: Arc<OverloadDetector>,
     pub(super) memory: Arc<MemoryMonitor>,
     /// How long agents may need to find this leader.
@@ -149,7 +151,8 @@ fn pass(core: &Core, signs: &NodeSignals, dirty: Dirty) -> impl Future<Output = 
 /// Returns when each node was last heard from. A node that may still be searching for this leader
 /// counts as alive.
 fn presence(core: &Core, view: &View, signs: &NodeSignals, now: Timestamp) -> liveness::Presence {
-    let (grace, leader_since, search) = (liveness::HeartbeatTiming::of(view).grace, signs.listening.running_since(now), signs.search);
+    let grace = signs.grace.effective(liveness::HeartbeatTiming::of(view).grace, now);
+    let (leader_since, search) = (signs.listening.running_since(now), signs.search);
     let mut sessions = core.sessions.last_heard();
     let found = leader_since.plus(search);
     if !search.is_zero() && now < found.plus(2 * grace) {
