@@ -151,7 +151,10 @@ impl BufferedRequest {
                     }
                 }
                 LeaderLocation::At(address) if !hopped => match Box::pin(self.forward_to(place, core, address)).await {
-                    Ok(answer) if !is_not_leader_response(&answer) => return Ok(answer),
+                    Ok(answer) if !is_not_leader_response(&answer) => {
+                        core.clear_no_leader();
+                        return Ok(answer);
+                    }
                     Ok(_) => {}
                     Err(error) => tracing::debug!(%address, %error, "failed to forward a request to the leader"),
                 },

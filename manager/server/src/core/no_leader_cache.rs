@@ -39,8 +39,8 @@ impl Core {
         self.vain.record(*self.raft.leadership().borrow(), Instant::now());
     }
 
-    /// Clears the cached failure after a quorum has responded.
-    pub(super) fn clear_no_leader(&self) {
+    /// Clears the cached failure after a quorum or the leader has responded.
+    pub(crate) fn clear_no_leader(&self) {
         *self.vain.0.lock().unwrap_or_else(PoisonError::into_inner) = None;
     }
 
