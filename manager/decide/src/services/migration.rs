@@ -6,7 +6,7 @@
 //! resources. If the replacement cannot be scheduled, the old task keeps running. Only a drain's
 //! deadline stops a task without a replacement. The number of slots of a service that move at once
 //! is limited, and slots being updated count toward the limit. A migration during an update uses
-//! the new spec, so it is a step of the update and obeys its limits too. While the update is held
+//! the new spec, so it is a step of the update and obeys its limits and its probation. While the update is held
 //! or waits for a dependency, the task keeps its old spec.
 //!
 //! The pass calls this for changed services, after `enforce` has stopped the tasks that need no
@@ -24,6 +24,7 @@ use crate::base::slots::Slot;
 use crate::base::stale::Staleness;
 use crate::queries::replacements::{awaits_dependency, is_live, must_move, replacement_version};
 use crate::services::restart::policy;
+use crate::services::rollout::probation;
 
 pub use progress::{DrainProgress, drain_progress};
 
@@ -88,11 +89,13 @@ fn reconcile_slot<'a>(draft: &mut Draft<'_>, service: &Service, staleness: &mut 
         keep_one(draft, service, staleness, &staying);
         return is_updated();
     }
-    let is_replaced = staying.iter().any(|task| task.status.is_serving());
+    // The update decides when a task on probation takes over.
+    let mut is_proven = |task: &Arc<Task>| task.status.is_serving() && probation::predecessor(draft, staleness, slot, task).is_none();
+    let is_replaced = staying.iter().any(|task| is_proven(task));
     // Only one of the tasks that must move keeps running until the replacement is ready: the newest
-    // that serves traffic, or else the oldest, which has had the most time to become ready.
+    // that has the traffic, or else the oldest, which has had the most time to become ready.
     let runs = || leaving.iter().filter(|task| task.status.state == TaskState::Running);
-    let kept = runs().rfind(|task| task.status.is_serving()).or_else(|| runs().next());
+    let kept = runs().rfind(|task| is_proven(task)).or_else(|| runs().next());
     let deadline = kept.and_then(|task| deadline(draft, task));
     let kept = kept.filter(|_| !is_replaced && deadline.is_none_or(|at| at > draft.now)).copied();
     for task in leaving.iter().filter(|task| kept.is_none_or(|kept| kept.id != task.id)) {

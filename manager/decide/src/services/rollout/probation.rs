@@ -2,12 +2,13 @@
 //! all traffic until the new task has proved itself. A broken release then loses no request, even
 //! without a health check.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_types::{ContainerStatus, NodeState, Service, ServiceSpec, Task, TaskId, TaskState, Timestamp, UpdateConfig};
 
 use crate::base::draft::Draft;
-use crate::base::slots::Slots;
+use crate::base::slots::{Slot, Slots};
 use crate::base::stale::Staleness;
 use crate::queries::targets::Targets;
 
@@ -51,6 +52,18 @@ impl Proof {
 /// Returns whether the new tasks of a spec have a probation.
 pub(crate) fn applies_to(spec: &ServiceSpec) -> bool {
     spec.compose().is_some_and(|options| options.has_probation)
+}
+
+/// Returns the outdated task that keeps serving until `new` takes over. If `new` exits before that, it has
+/// failed, however long it ran.
+pub(super) fn serving_predecessor<'a>(draft: &Draft<'_>, staleness: &mut Staleness, slot: Slot<'a>, new: &Task) -> Option<&'a Arc<Task>> {
+    slot.wanted().find(|task| task.spec_version < new.spec_version && task.status.is_serving() && staleness.is_stale(draft, task))
+}
+
+/// Returns the task that keeps all traffic while `new` is on probation, or `None` if it has no probation.
+pub(crate) fn predecessor<'a>(draft: &Draft<'_>, staleness: &mut Staleness, slot: Slot<'a>, new: &Task) -> Option<&'a Arc<Task>> {
+    draft.spec_of(new).filter(|spec| applies_to(spec))?;
+    serving_predecessor(draft, staleness, slot, new)
 }
 
 /// Returns the time since which the leader would have learned of a running task's exit, or `None` if it would not now.

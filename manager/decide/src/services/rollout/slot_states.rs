@@ -9,7 +9,7 @@ use cluster_types::{
     Availability, FailureAction, NodeState, Task, TaskId, TaskState, Timestamp, UpdateConfig, UpdateState, UpdateStatus, Version, bug,
 };
 
-use super::probation::{self, Probation, Proof};
+use super::probation::{self, Probation, Proof, serving_predecessor};
 use super::replace;
 use crate::base::draft::Draft;
 use crate::base::slots::Slot;
@@ -118,8 +118,7 @@ impl<'a> UpdateSlotStates<'a> {
         let of_update = newest.spec_version > self.base;
         self.taken += u64::from(of_update);
         let is_done = newest.status.state == TaskState::Complete && !has_failed;
-        let has_probation = draft.spec_of(newest).is_some_and(|spec| probation::applies_to(spec));
-        let old = has_probation.then(|| serving_predecessor(draft, staleness, slot, newest)).flatten();
+        let old = probation::predecessor(draft, staleness, slot, newest);
         let probation = match old {
             Some(old) if newest.status.is_serving() => probation::of(draft, (old, newest), self.config.monitor, self.proof),
             None if of_update && self.is_first_batch && !has_failed => {
@@ -281,12 +280,6 @@ fn is_stranded(draft: &Draft<'_>, slot: Slot<'_>, new: &Task) -> bool {
         None => true,
     };
     new.node.is_none() && has_reason() && slot.0.iter().rfind(|old| old.node.is_some()).is_some_and(has_lost_node)
-}
-
-/// Returns the outdated task that keeps serving until `new` takes over. If `new` exits before that, it has
-/// failed, however long it ran.
-fn serving_predecessor<'a>(draft: &Draft<'_>, staleness: &mut Staleness, slot: Slot<'a>, new: &Task) -> Option<&'a Arc<Task>> {
-    slot.wanted().find(|task| task.spec_version < new.spec_version && task.status.is_serving() && staleness.is_stale(draft, task))
 }
 
 /// Returns whether a task ended on its own. This includes failing to start and completing.

@@ -388,3 +388,39 @@ fn the_observation_begins_when_the_new_task_listens() {
     site.complete(1);
     assert_eq!((site.result(), site.counts()), (Succeeded, [0, 1]));
 }
+
+#[test]
+fn a_drain_during_the_probation_keeps_the_old_task_until_a_new_one_has_passed() {
+    for is_broken in [true, false] {
+        let mut site = Site::new(1, |_| ());
+        let old = site.tasks("web:1");
+        site.deploy("web:2");
+        site.run_until(|site| site.counts() == [1, 1]);
+        let drained = Vec::from_iter(site.bed.wanted(site.id()).iter().map(|task| task.node));
+        for number in (1..=3).filter(|number| drained.contains(&Some(node_id(*number)))) {
+            site.bed.update_node(number, |node| node.availability = cluster_types::Availability::Drain);
+        }
+        site.run_for(MONITOR / 2);
+        assert_eq!((site.tasks("web:1"), site.counts(), site.traffic().1), (old, [1, 1], 1));
+        if is_broken {
+            site.bed.end(site.tasks("web:2")[0].id, TaskState::Failed);
+        }
+        site.run_until(|site| {
+            assert!(site.traffic().1 > 0);
+            !site.result().is_open() && site.bed.wanted(site.id()).iter().all(|task| !drained.contains(&task.node))
+        });
+        assert_eq!((site.result(), site.counts()), if is_broken { (Undone, [1, 0]) } else { (Succeeded, [0, 1]) });
+    }
+}
+
+#[test]
+fn a_manual_count_survives_the_undoing_of_two_unproven_releases() {
+    let mut site = Site::on_probation();
+    site.bed.update(site.id(), |spec| spec.mode = ServiceMode::Replicated { replicas: 8 });
+    site.run_for(STEP);
+    site.deploy("web:3");
+    site.run_until(|site| !site.tasks("web:3").is_empty());
+    site.bed.end(site.tasks("web:3")[0].id, TaskState::Failed);
+    site.run_until(|site| !site.result().is_open());
+    assert_eq!((site.result(), site.counts()), (Undone, [8, 0]));
+}
