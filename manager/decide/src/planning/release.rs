@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cluster_state::View;
-use cluster_types::release::{ChangedService, Origin, Release, Traits};
+use cluster_types::release::{Origin, Release, ReleaseState, Traits};
 use cluster_types::{ImageRef, ServiceSpec, stack_of};
 
 use super::stack::{Plan, stores_data};
@@ -78,11 +78,22 @@ impl Refusal {
 }
 
 /// Returns the services whose number of replicas a release has changed.
-fn rescaled_by(release: &Release) -> impl Iterator<Item = String> {
-    let is_rescaled = |(name, changed): &(&String, &ChangedService)| {
-        changed.before.as_ref().zip(release.services.get(*name)).is_some_and(|(old, new)| old.mode != new.mode)
+fn rescaled_by(view: &View, release: &Release) -> Vec<String> {
+    release.changed.keys().filter(|name| has_rescaled(view, release, name)).cloned().collect()
+}
+
+fn has_rescaled(view: &View, release: &Release, name: &str) -> bool {
+    let Some(before) = release.changed.get(name).and_then(|changed| changed.before.as_ref()) else { return false };
+    // The earlier spec may stem from an unproven release before this one, and a user may have scaled in between.
+    let is_source = |other: &&Release| {
+        other.number + 1 == release.number
+            && matches!(other.result.state, ReleaseState::Superseded | ReleaseState::Failed)
+            && other.changed.get(name).is_some_and(|changed| changed.before.as_ref() == Some(before))
     };
-    release.changed.iter().filter(is_rescaled).map(|(name, _)| name.clone())
+    match view.releases_of(&release.stack).map(|(_, other)| other).find(is_source) {
+        Some(source) => has_rescaled(view, source, name),
+        None => release.services.get(name).is_some_and(|new| before.mode != new.mode),
+    }
 }
 
 /// Returns whether a service looks like a database, whose earlier version may be unable to read the data of a later

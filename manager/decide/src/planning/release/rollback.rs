@@ -71,7 +71,7 @@ pub fn plan(view: &View, stack: &str, request: &Rollback, author: &Author, seed:
     let runs = specs.keys().filter(|name| request.runs_jobs || is_server(name) || is_serving_job(view, holder, name)).cloned().collect();
     let secrets = if request.restores_secrets { SecretVersions::Earlier } else { SecretVersions::Current };
     let later = view.releases_of(stack).map(|(_, it)| it).filter(|it| it.number > request.to.unwrap_or(last.number - 1));
-    let rescaled = later.filter(|it| !it.result.state.is_reverted()).flat_map(rescaled_by).collect();
+    let rescaled = later.filter(|it| !it.result.state.is_reverted()).flat_map(|it| rescaled_by(view, it)).collect();
     let wanted = Restoration { release: holder, specs, secrets, runs, rescaled, is_undo: false };
     let plan = restore(view, &wanted, |_| author.clone(), seed).map_err(|problems| {
         let causes = Vec::from_iter(problems.iter().map(ToString::to_string)).join("; ");

@@ -31,7 +31,7 @@ pub(super) fn plan(view: &View, stored: Stored<'_>, all: &[(&str, Progress)], mu
         specs,
         secrets: SecretVersions::Unrotated,
         runs: release.interrupted.clone(),
-        rescaled: rescaled_by(release).collect(),
+        rescaled: BTreeSet::from_iter(rescaled_by(view, release)),
         is_undo: true,
     };
     let author = |name: &str| match name == failure.service {
