@@ -28,7 +28,10 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 240
     # A binary from a newer distribution would need a newer glibc than RHEL 9 has.
-    container: rust:1.95-bookworm
+    container:
+      image: rust:1.95-bookworm
+      # The training of the binary creates hosts from namespaces, with their disks below /tmp.
+      options: --privileged --cgroupns host --volume /tmp
     steps:
       - uses: actions/checkout@v4
       - uses: actions/download-artifact@v4
@@ -36,6 +39,7 @@ jobs:
           name: macos
           path: target/macos
       - run: rustup target add aarch64-unknown-linux-gnu
+      - run: rustup component add llvm-tools
       - run: >-
           deploy/release --directory target/release-directory
           --add target/macos/dist/cluster --add target/macos/x86_64-apple-darwin/dist/cluster "$GITHUB_REF_NAME"

@@ -1,6 +1,7 @@
 //! The `cluster` binary. Parses the command line, runs one command, prints any error and sets the
 //! exit code.
 
+mod allocator;
 mod arguments;
 mod backup_file;
 mod command_line;
@@ -25,21 +26,14 @@ mod upgrade;
 mod usage;
 mod watch;
 
-use std::alloc::System;
 use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use cluster_client::{Client, Exit, Failure};
-use zeroizing_alloc::ZeroAlloc;
 
 use crate::arguments::{Arguments, Command};
 use crate::project::Project;
 use crate::target::TargetSelection;
-
-/// Zeroes memory when it is freed, including memory that libraries allocate, so that secrets do not
-/// linger on the heap.
-#[global_allocator]
-static ALLOCATOR: ZeroAlloc<System> = ZeroAlloc(System);
 
 fn main() -> ExitCode {
     if let Some(code) = commands::host::run_helper_process() {
@@ -73,6 +67,8 @@ fn run(arguments: Arguments, parsed: (clap::Command, clap::ArgMatches)) -> Resul
         Command::Host(command) => {
             // The daemon runs for a long time, and should not keep the parser in memory.
             drop(parsed);
+            #[cfg(feature = "node")]
+            allocator::use_mimalloc();
             command.run(|| target(selection))?;
         }
         Command::Completions(completions) => completions.run()?,

@@ -11,7 +11,7 @@ long_runs() { # a name, or nothing for all
 
 build_dist() {
   say "The binary that packages contain"
-  env -u RUSTC_WORKSPACE_WRAPPER deploy/build
+  env -u RUSTC_WORKSPACE_WRAPPER deploy/build --train
 }
 
 # Prints what a run lacks on this machine, if anything.
