@@ -35,9 +35,9 @@ impl Agents {
         let label = request_id()[..8].to_owned();
         let joining = Meter::start();
         let fleet = Fleet::join(&client, self.nodes, &label).await?;
-        let joined = joining.read();
+        let (joined, join_bytes) = (joining.read(), fleet.agents.view_bytes());
         crate::status(&format!("{} simulated nodes are ready after {:.1} s", self.nodes, joined.seconds));
-        let (meter, received) = (Meter::start(), fleet.agents.view_bytes());
+        let meter = Meter::start();
         let (mut view_lag, mut share_ratio) = (0.0, 0.0);
         let wait_for_views = async || {
             view_lag = fleet.agents.complete_views(self.tasks, self.timeout).await.map_err(bench_failure)?.as_secs_f64();
@@ -45,7 +45,7 @@ impl Agents {
             Ok(())
         };
         let measured = run_tasks(&client, &fleet, &label, Workload { tasks: self.tasks, timeout: self.timeout }, wait_for_views).await;
-        let (reading, received) = (meter.read(), fleet.agents.view_bytes() - received);
+        let (reading, received) = (meter.read(), fleet.agents.view_bytes() - join_bytes);
         fleet.leave().await?;
         measured?;
         let seconds = reading.seconds - view_lag;
@@ -53,7 +53,7 @@ impl Agents {
         let rate = self.tasks as f64 / seconds;
         let figures = json!({
             "nodes": self.nodes, "tasks": self.tasks, "seconds": seconds, "tasks_per_second": rate.round(),
-            "fleet_cpu_seconds": reading.cpu_seconds, "join_seconds": joined.seconds,
+            "fleet_cpu_seconds": reading.cpu_seconds, "join_seconds": joined.seconds, "join_bytes_per_node": join_bytes / self.nodes.max(1),
             "view_bytes_per_node": received / self.nodes.max(1), "view_lag_seconds": view_lag, "share_ratio": share_ratio,
         });
         print_result("agents", figures)

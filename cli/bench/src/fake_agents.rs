@@ -67,7 +67,8 @@ impl FakeFleet {
     /// # Errors
     /// Fails if [`Agent::start`] fails for any node.
     pub(crate) async fn start(nodes: Vec<FleetNode>, managers: Vec<String>) -> Result<Self, TaskStoreError> {
-        let starting = nodes.into_iter().enumerate().map(|(number, node)| start_one(number, node, managers.clone()));
+        let peers = nodes.len().saturating_sub(1);
+        let starting = nodes.into_iter().enumerate().map(|(number, node)| start_one((number, peers), node, managers.clone()));
         let started: Vec<_> = futures::stream::iter(starting).buffer_unordered(MAX_CONCURRENT_STARTS).collect().await;
         Ok(Self { agents: started.into_iter().collect::<Result<_, _>>()? })
     }
@@ -102,6 +103,12 @@ impl FakeFleet {
     /// Fails if the timeout `timeout` expires first.
     pub(crate) async fn connected(&self, timeout: Duration) -> Result<Duration, FleetTimeout> {
         let all = || self.agents.iter().all(|(agent, ..)| self.is_open(agent));
+        self.wait_until(all, self.agents.len() as u64, timeout).await
+    }
+
+    /// Waits until every agent knows all others as its peers, which is the last effect of their joining.
+    pub(crate) async fn know_each_other(&self, timeout: Duration) -> Result<Duration, FleetTimeout> {
+        let all = || self.agents.iter().all(|(.., view)| view.has_all_peers());
         self.wait_until(all, self.agents.len() as u64, timeout).await
     }
 
@@ -164,7 +171,7 @@ impl FakeFleet {
 }
 
 async fn start_one(
-    number: usize,
+    (number, peers): (usize, usize),
     node: FleetNode,
     managers: Vec<String>,
 ) -> Result<(Agent, Arc<FakeRuntime>, Arc<EndpointCounter>), TaskStoreError> {
@@ -183,7 +190,7 @@ async fn start_one(
     };
     // Fake agents receive network views, so they put the same load on the managers as real nodes.
     // They decode and keep each view, but have no data path to configure.
-    let endpoints = Arc::<EndpointCounter>::default();
+    let endpoints = Arc::new(EndpointCounter::new(peers));
     let config =
         AgentConfig { data_path: endpoints.clone(), describe: Arc::new(describe), ..AgentConfig::new(node.node, node.dial, managers) };
     Ok((Agent::start(config, Arc::clone(&runtime) as Arc<dyn cluster_runtime::Runtime>).await?, runtime, endpoints))

@@ -18,6 +18,8 @@ use crate::bench_failure;
 const MAX_CONCURRENT_REQUESTS: usize = 32;
 /// The timeout for opening all sessions.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(120);
+/// How long to wait for complete lists of peers. A node that finds no room in the address pool is never listed.
+const PEERS_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A set of simulated nodes that have joined a cluster.
 pub(crate) struct Fleet {
@@ -57,7 +59,11 @@ impl Fleet {
             let client = self.client.clone();
             async move { call_with_timeout(client.control().update_node(request)).await.map(|_| ()) }
         };
-        futures::stream::iter(&self.ids).map(set).buffer_unordered(MAX_CONCURRENT_REQUESTS).try_collect().await
+        futures::stream::iter(&self.ids).map(set).buffer_unordered(MAX_CONCURRENT_REQUESTS).try_collect::<()>().await?;
+        if self.agents.know_each_other(PEERS_TIMEOUT).await.is_err() {
+            crate::status("some nodes do not know all others yet, which may affect the results");
+        }
+        Ok(())
     }
 
     /// Stops the agents and removes their nodes from the cluster.
