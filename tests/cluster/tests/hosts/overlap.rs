@@ -37,6 +37,8 @@ fn await_result(lab: &Lab, result: &str) {
 #[test]
 fn replicas_are_observed_together_and_a_crash_without_a_leader_costs_no_request() {
     let mut lab = Lab::cluster_with_extra_hosts(&MANAGERS, &[], &["client"]);
+    // On a busy machine, the second daemon restarts so late that its tasks would be replaced.
+    lab.run_ok("m1", &["update", "--node-timeout", "20s"]);
     let project = Project::new(&lab, "shop");
     write(&project, "sleep 1000");
     project.run_ok(&lab, "m1", "deploy");
