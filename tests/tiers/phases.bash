@@ -62,6 +62,7 @@ run_tests() { # a profile of nextest, its arguments
 crates() {
   say "Unit, property and conformance tests"
   run_tests default -E 'not binary(hosts)'
+  python3 -B -m unittest discover --start-directory tests/benchmarks
 }
 
 # The simulators use virtual time, so they can run in the background on the CPU time that the other
