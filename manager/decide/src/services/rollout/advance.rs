@@ -2,11 +2,11 @@
 //! canary stage.
 
 use cluster_types::wording::STOP_FIRST_NOTE;
-use cluster_types::{FailureAction, Service, Timestamp, UpdateConfig, UpdateState, UpdateStatus, bug};
+use cluster_types::{FailureAction, Service, Timestamp, UpdateConfig, UpdateOrder, UpdateState, UpdateStatus, bug};
 
-use super::slot_states::UpdateSlotStates;
+use super::slot_states::{StaleSlot, UpdateSlotStates};
 use super::verdict::noun;
-use super::{explain, overlap, replace};
+use super::{explain, overlap, probation, replace};
 use crate::base::draft::Draft;
 use crate::queries::replacements::needs_promotion;
 use crate::queries::targets::have_moved;
@@ -99,10 +99,18 @@ fn first_batch_limit(
         }
         // The slots that are taken may be added ones that have no node yet, which proves nothing.
         None => {
-            status.proven = survey.serving > 0;
+            status.proven = survey.serving > 0 && !awaits_handover(draft, service, config, survey);
             usize::MAX
         }
     }
+}
+
+/// Returns whether the update has yet to prove itself by a probation. A new task without a predecessor cannot stand in
+/// for that, because nothing shows that it listens.
+fn awaits_handover(draft: &Draft<'_>, service: &Service, config: UpdateConfig, survey: &UpdateSlotStates<'_>) -> bool {
+    let starts_first = config.order == UpdateOrder::StartFirst && replace::why_stop_first(draft, service, config).is_none();
+    let has_predecessor = |stale: &StaleSlot<'_>| !stale.has_failed && stale.slot.wanted().any(|task| task.status.is_serving());
+    probation::applies_to(&service.spec) && starts_first && survey.stale.iter().any(has_predecessor)
 }
 
 /// Handles an update with no slots left to start. After the last monitor period, the update
