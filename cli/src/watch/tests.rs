@@ -526,7 +526,7 @@ fn drain_progress_reports_moving_and_unmovable_tasks() {
     0 s  web.2: waiting for its turn
     0 s  web.3: waiting for its turn
     1 s  web.1: -> n2: preparing
-    2 s  web.1: -> n2: stopping the old task
+    2 s  web.1: -> n2: running, but not ready for traffic yet
     3 s  web.2: cannot move: n2: 1 GiB short
     3 s  web.1: moved to n2
     web.2: moved to n2

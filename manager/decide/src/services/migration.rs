@@ -86,11 +86,12 @@ fn reconcile_slot<'a>(draft: &mut Draft<'_>, service: &Service, staleness: &mut 
     let live: Vec<&Arc<Task>> = slot.wanted().filter(|task| is_live(task)).collect();
     let (leaving, staying): (Vec<_>, Vec<_>) = live.into_iter().partition(|task| must_move(draft, task));
     if leaving.is_empty() {
-        keep_one(draft, service, staleness, &staying);
+        keep_one(draft, service, staleness, slot, &staying);
         return is_updated();
     }
     // The update decides when a task on probation takes over.
-    let mut is_proven = |task: &Arc<Task>| task.status.is_serving() && probation::predecessor(draft, staleness, slot, task).is_none();
+    let mut is_proven =
+        |task: &Arc<Task>| can_take_over(draft, slot, task) && probation::predecessor(draft, staleness, slot, task).is_none();
     let is_replaced = staying.iter().any(|task| is_proven(task));
     // Only one of the tasks that must move keeps running until the replacement is ready: the newest
     // that has the traffic, or else the oldest, which has had the most time to become ready.
@@ -118,6 +119,10 @@ fn reconcile_slot<'a>(draft: &mut Draft<'_>, service: &Service, staleness: &mut 
     }
 }
 
+fn can_take_over(draft: &Draft<'_>, slot: Slot<'_>, task: &Task) -> bool {
+    task.status.is_serving() && probation::listening_predecessor(draft, slot, task).is_none()
+}
+
 /// Returns whether the slot has at most one task that should run, and that task can stay on its
 /// node. This is the common case, so the check must be cheap.
 fn has_nothing_to_move(draft: &Draft<'_>, slot: Slot<'_>) -> bool {
@@ -140,7 +145,7 @@ fn is_in_update(service: &Service, slot: Slot<'_>) -> bool {
 
 /// Finishes a migration that is no longer needed. The replacement is kept if it serves traffic, and
 /// canceled otherwise. Slots that have two tasks because of an update are left to the update.
-fn keep_one(draft: &mut Draft<'_>, service: &Service, staleness: &mut Staleness, staying: &[&Arc<Task>]) {
+fn keep_one(draft: &mut Draft<'_>, service: &Service, staleness: &mut Staleness, slot: Slot<'_>, staying: &[&Arc<Task>]) {
     let Some((newest, older @ [_, ..])) = staying.split_last() else { return };
     let is_current = !staleness.is_stale(draft, newest);
     let mut is_same = |task: &Task| task.spec_version == newest.spec_version || (is_current && !staleness.is_stale(draft, task));
@@ -148,7 +153,7 @@ fn keep_one(draft: &mut Draft<'_>, service: &Service, staleness: &mut Staleness,
     if same.is_empty() && (newest.status.is_serving() || is_covered_by_update(service, newest)) {
         return;
     }
-    if newest.status.is_serving() {
+    if can_take_over(draft, slot, newest) {
         same.into_iter().for_each(|task| stop(draft, task, "the task's replacement has taken over"));
     } else {
         stop(draft, newest, "migration canceled: the original task keeps running");

@@ -144,6 +144,9 @@ impl DrainProgress {
                 error if error.is_empty() => "its replacement is waiting for a node".to_owned(),
                 error => format!("cannot move: {}", error.lines().collect::<Vec<_>>().join("; ")),
             },
+            Some(next) if next.task.status.is_serving() && view.task.should_run() => {
+                format!("-> {}: running, but not ready for traffic yet", next.node_hostname)
+            }
             Some(next) if next.task.status.is_serving() => format!("-> {}: stopping the old task", next.node_hostname),
             Some(next) => format!("-> {}: {}", next.node_hostname, next.task.status.state),
         }

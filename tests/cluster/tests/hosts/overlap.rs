@@ -108,3 +108,21 @@ fn a_server_that_dies_in_a_running_container_never_takes_over() {
         assert_eq!(lab.shell("m1", &format!("curl --fail --silent http://{}:{port}/", lab.ip("m1"))).code, 0, "{port}");
     }
 }
+
+#[test]
+fn draining_the_only_replica_of_a_slow_starter_costs_no_request() {
+    let lab = Lab::cluster_with_extra_hosts(&["m1"], &["w1", "w2"], &["client"]);
+    let project = Project::new(&lab, "shop");
+    let service = "image: web, command: sh -c 'echo site >/www/index.html; sleep 2; exec serve', deploy: {placement: {constraints: [node.role==worker]}}";
+    project.write("compose.yaml", &format!("services:\n  web: {{{service}, ports: ['8080:80']}}"));
+    project.run_ok(&lab, "m1", "deploy");
+    let address = format!("{}:8080", lab.ip("m1"));
+    lab.until("the site responds", || (lab.shell("client", &format!("curl --fail --silent http://{address}/")).code == 0).then_some(()));
+    // The agent looks for open ports at growing intervals, so its report may follow a moment later.
+    lab.shell("client", "sleep 2");
+    let node = || lab.running("m1", "shop-web")[0]["Node"].as_str().unwrap().to_owned();
+    let (first, load) = (node(), traffic::begin_at_rate(&lab, "client", &address, "new", 20));
+    lab.run_ok("m1", &["node", "drain", &first]);
+    assert_ne!(node(), first);
+    assert_eq!(traffic::finish_load(load)["failures"], serde_json::json!([]));
+}

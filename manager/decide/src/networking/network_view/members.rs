@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use cluster_state::View;
 use cluster_types::compose::dns_label;
-use cluster_types::{ContainerNames, EndpointMode, MemberView, NetworkId, Service, Task, TaskId};
+use cluster_types::{ContainerNames, EndpointMode, MemberView, NetworkId, Service, Task, TaskId, Timestamp, Version};
 
 use super::fabric::node_is_ready;
 use super::{is_member, takes_traffic};
@@ -36,18 +36,17 @@ impl<'v> Members<'v> {
         // traffic, or else the newest task. A task on a node that is not ready loses to any other.
         tasks.sort_by_key(|task| {
             let is_reachable = task.node.and_then(|node| view.node(node)).is_some_and(|node| node_is_ready(node));
-            let age = (task.spec_version, task.meta.created, task.id);
-            (is_reachable || !takes_traffic(task), takes_traffic(task).then_some(Reverse(age)), age)
+            (is_reachable || !takes_traffic(task), takes_traffic(task).then_some(Reverse(seniority(task))), seniority(task))
         });
         let current = tasks.iter().map(|task| (SlotKey::of(task), task.id)).collect();
         Self { tasks, current }
     }
 
-    /// Returns whether a task is on probation, during which the old task of its slot keeps all
-    /// traffic.
+    /// Returns whether the old task of a task's slot keeps all traffic until it is told to stop, as in a probation or
+    /// a move to another node.
     pub(super) fn is_on_probation(&self, view: &View, task: &Task) -> bool {
         let current = self.current.get(&SlotKey::of(task)).and_then(|id| view.task(*id));
-        current.is_some_and(|current| current.spec_version < task.spec_version && takes_traffic(current))
+        current.is_some_and(|current| seniority(current) < seniority(task) && takes_traffic(current))
             && view.spec_of(task).and_then(|spec| spec.compose()).is_some_and(|options| options.has_probation)
     }
 
@@ -72,6 +71,11 @@ impl<'v> Members<'v> {
         let is_direct = service.spec.mode.tasks() == Some(1) && (!is_fixed || service.spec.endpoint.mode == EndpointMode::Dnsrr);
         Some(ContainerNames { is_direct, members })
     }
+}
+
+/// Orders the tasks of a slot from old to new.
+fn seniority(task: &Task) -> (Version, Timestamp, TaskId) {
+    (task.spec_version, task.meta.created, task.id)
 }
 
 /// Removes the new tasks of an unproven update from those that take traffic, as long as an old one can take it. This

@@ -66,6 +66,12 @@ pub(crate) fn predecessor<'a>(draft: &Draft<'_>, staleness: &mut Staleness, slot
     serving_predecessor(draft, staleness, slot, new)
 }
 
+/// Returns the older task of a slot that keeps all traffic, because `new` does not listen on its ports yet. Unlike a
+/// probation, this also holds for a task that moves to another node with the same spec.
+pub(crate) fn listening_predecessor<'a>(draft: &Draft<'_>, slot: Slot<'a>, new: &Task) -> Option<&'a Arc<Task>> {
+    slot.wanted().take_while(|old| old.id != new.id).find(|old| old.status.is_serving() && closed_port(draft, old, new).is_some())
+}
+
 /// Returns the time since which the leader would have learned of a running task's exit, or `None` if it would not now.
 /// A change of the task's status, such as a port that opens, starts the observation again.
 fn observed_since(draft: &Draft<'_>, task: &Task) -> Option<Timestamp> {

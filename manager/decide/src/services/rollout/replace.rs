@@ -35,7 +35,8 @@ pub(super) fn replace(draft: &mut Draft<'_>, service: &Service, config: UpdateCo
 
 /// Returns the task that keeps running until its replacement is ready.
 fn kept_task<'a>(draft: &Draft<'_>, slot: Slot<'a>) -> Option<&'a Arc<Task>> {
-    slot.wanted().rfind(|task| task.status.state == TaskState::Running).map(|newest| proven_task(draft, slot, newest))
+    let newest = slot.wanted().rfind(|task| task.status.state == TaskState::Running)?;
+    Some(proven_task(draft, slot, probation::listening_predecessor(draft, slot, newest).unwrap_or(newest)))
 }
 
 /// Returns `task`, unless a superseded update has left it on probation. It has then not proved itself, and an

@@ -132,7 +132,7 @@ impl<'a> UpdateSlotStates<'a> {
             self.probations.insert(newest.id, probation);
             self.wait_for(slot, newest);
         } else if has_passed {
-            if old.is_none() {
+            if old.is_none() && probation::listening_predecessor(draft, slot, newest).is_none() {
                 stop_others(draft, slot, newest);
             }
             self.serving += usize::from(of_update);

@@ -3,6 +3,8 @@
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
+use cluster_types::Availability;
+
 use super::*;
 use crate::base::measurements::MemoryUse;
 use crate::networking::network_view::{self, tests::Watcher};
@@ -69,6 +71,33 @@ impl Site {
         let items = network_view::build(&self.bed.view(), node_id(1));
         let service = items.values().find_map(|item| if let ViewItem::Service(service) = &**item { Some(service) } else { None }).unwrap();
         (service.ports[0].target, service.networks[0].endpoints.len())
+    }
+
+    fn listen(&mut self, task: &Task) {
+        let container = Some(cluster_types::ContainerStatus { is_listening: true, ..task.status.container.clone().unwrap_or_default() });
+        let status = cluster_types::TaskStatus { container, ..task.status.clone() };
+        self.bed.apply(vec![Change::Task(task.id, cluster_types::TaskStep::Report(task.node.unwrap(), status))]);
+    }
+
+    fn control(&mut self, action: RolloutAction) {
+        let target = self.bed.view().service(self.id()).unwrap().spec_version;
+        self.bed.apply(vec![Change::Service(self.id(), ServiceStep::Control(target, action))]);
+    }
+
+    fn set_availability(&mut self, task: &Task, availability: Availability) {
+        let number = (1..=3).find(|number| task.node == Some(node_id(*number))).unwrap();
+        self.bed.update_node(number, |node| node.availability = availability);
+    }
+
+    /// Returns a site whose only replica is being drained, and that replica. Its replacement runs, but does not listen.
+    fn moving() -> (Self, Arc<Task>) {
+        let mut site = Self::new(1, |_| ());
+        site.listen(&site.tasks("web:1")[0]);
+        let old = site.tasks("web:1").remove(0);
+        site.set_availability(&old, Availability::Drain);
+        site.run_for(2 * MONITOR);
+        assert_eq!((site.counts(), site.traffic().1), ([2, 0], 1));
+        (site, old)
     }
 
     fn measure(&mut self) {
@@ -201,14 +230,10 @@ fn time_without_a_leader_or_a_session_is_no_observation() {
 #[test]
 fn a_pause_lets_only_one_replica_take_over() {
     let mut site = Site::on_probation();
-    let control = |site: &mut Site, action| {
-        let target = site.bed.view().service(site.id()).unwrap().spec_version;
-        site.bed.apply(vec![Change::Service(site.id(), ServiceStep::Control(target, action))]);
-    };
-    control(&mut site, RolloutAction::Pause);
+    site.control(RolloutAction::Pause);
     site.run_for(3 * MONITOR);
     assert_eq!(site.counts(), [5, 1]);
-    control(&mut site, RolloutAction::Resume);
+    site.control(RolloutAction::Resume);
     site.complete(6);
     assert_eq!((site.result(), site.counts()), (Succeeded, [0, 6]));
 }
@@ -371,18 +396,13 @@ fn added_replicas_get_no_traffic_when_their_update_ends_unproven() {
 
 #[test]
 fn the_observation_begins_when_the_new_task_listens() {
-    let listen = |site: &mut Site, task: &Task| {
-        let container = Some(cluster_types::ContainerStatus { is_listening: true, ..task.status.container.clone().unwrap_or_default() });
-        let status = cluster_types::TaskStatus { container, ..task.status.clone() };
-        site.bed.apply(vec![Change::Task(task.id, cluster_types::TaskStep::Report(task.node.unwrap(), status))]);
-    };
     let mut site = Site::new(1, |_| ());
     let old = site.tasks("web:1").remove(0);
-    listen(&mut site, &old);
+    site.listen(&old);
     site.deploy("web:2");
     site.run_for(2 * MONITOR);
     let new = site.tasks("web:2").remove(0);
-    listen(&mut site, &new);
+    site.listen(&new);
     site.run_for(MONITOR * 9 / 10);
     assert_eq!(site.counts(), [1, 1]);
     site.complete(1);
@@ -398,7 +418,7 @@ fn a_drain_during_the_probation_keeps_the_old_task_until_a_new_one_has_passed() 
         site.run_until(|site| site.counts() == [1, 1]);
         let drained = Vec::from_iter(site.bed.wanted(site.id()).iter().map(|task| task.node));
         for number in (1..=3).filter(|number| drained.contains(&Some(node_id(*number)))) {
-            site.bed.update_node(number, |node| node.availability = cluster_types::Availability::Drain);
+            site.bed.update_node(number, |node| node.availability = Availability::Drain);
         }
         site.run_for(MONITOR / 2);
         assert_eq!((site.tasks("web:1"), site.counts(), site.traffic().1), (old, [1, 1], 1));
@@ -423,4 +443,51 @@ fn a_manual_count_survives_the_undoing_of_two_unproven_releases() {
     site.bed.end(site.tasks("web:3")[0].id, TaskState::Failed);
     site.run_until(|site| !site.result().is_open());
     assert_eq!((site.result(), site.counts()), (Undone, [8, 0]));
+}
+
+#[test]
+fn a_drain_waits_until_the_replacement_listens() {
+    let (mut site, old) = Site::moving();
+    let mut watcher = Watcher::new(&site.bed);
+    site.listen(&site.tasks("web:1")[1]);
+    site.run_for(STEP);
+    watcher.follow(&site.bed);
+    assert_eq!((site.counts(), site.traffic().1), ([1, 0], 1));
+    assert_ne!(site.tasks("web:1")[0].id, old.id);
+}
+
+#[test]
+fn a_task_that_listens_outlasts_its_replacement_when_a_move_is_interrupted() {
+    let interruptions: [fn(&mut Site); 3] = [
+        |site| site.set_availability(&site.tasks("web:1")[0], Availability::Active),
+        |site| site.set_availability(&site.tasks("web:1")[1], Availability::Drain),
+        |site| site.deploy("web:2"),
+    ];
+    for interrupt in interruptions {
+        let (mut site, old) = Site::moving();
+        let replacement = site.tasks("web:1")[1].id;
+        interrupt(&mut site);
+        site.run_for(2 * MONITOR);
+        assert_eq!((site.tasks("web:1")[0].id, site.traffic().1), (old.id, 1));
+        assert!(site.bed.wanted(site.id()).iter().all(|task| task.id != replacement));
+    }
+}
+
+#[test]
+fn added_replicas_do_not_prove_a_release_that_was_paused() {
+    let mut site = Site::new(3, |_| ());
+    site.tasks("web:1").iter().for_each(|old| site.listen(old));
+    site.stack.services[0].spec.mode = ServiceMode::Replicated { replicas: 6 };
+    site.deploy("web:2");
+    site.run_until(|site| site.counts()[1] > 3);
+    site.control(RolloutAction::Pause);
+    site.run_for(STEP);
+    site.tasks("web:2").iter().filter(|task| task.slot <= 3).for_each(|successor| site.bed.end(successor.id, TaskState::Failed));
+    site.run_for(2 * MONITOR);
+    site.control(RolloutAction::Resume);
+    site.run_until(|site| {
+        assert_eq!((site.counts()[0], site.traffic().1), (3, 3));
+        !site.result().is_open()
+    });
+    assert_eq!(site.result(), Undone);
 }
