@@ -1,10 +1,11 @@
 //! Completes the error of a failed deploy with the failed container's last lines, and with what is
 //! serving now.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use cluster_api::pb;
-use cluster_types::{TaskState, UpdateState, Version};
+use cluster_types::{Task, TaskState, UpdateState, Version};
 
 use crate::wait::progress::WaitGoal;
 use crate::{Client, Failure, ServiceView, TaskView};
@@ -50,10 +51,15 @@ fn is_suspect(view: &TaskView, goal: &WaitGoal) -> bool {
 }
 
 async fn last_lines(client: &Client, task: &TaskView) -> Option<String> {
-    read_lines(client, pb::LogsRequest { reference: task.task.id.to_string(), tail: Some(LOG_LINES), ..Default::default() }).await
+    read_lines(
+        client,
+        pb::LogsRequest { reference: task.task.id.to_string(), tail: Some(LOG_LINES), ..Default::default() },
+        &BTreeSet::new(),
+    )
+    .await
 }
 
-/// Quotes what a service has logged since a time. The service may have been removed.
+/// Quotes what the containers of a release that began at a time have logged. The service may have been removed.
 pub(super) async fn last_output(client: &Client, service: &str, since_ms: u64) -> Option<String> {
     let request = pb::LogsRequest {
         reference: service.to_owned(),
@@ -62,15 +68,26 @@ pub(super) async fn last_output(client: &Client, service: &str, since_ms: u64) -
         archives: true,
         ..Default::default()
     };
-    let lines = tokio::time::timeout(LOG_TIMEOUT, read_lines(client, request)).await.ok()??;
+    let others = tasks_of_other_releases(client, service, since_ms).await.unwrap_or_default();
+    let lines = tokio::time::timeout(LOG_TIMEOUT, read_lines(client, request, &others)).await.ok()??;
     let lines = Vec::from_iter(lines.lines().skip(1));
     Some(format!("the last output of {service}:\n{}", lines[lines.len().saturating_sub(usize::try_from(LOG_LINES).ok()?)..].join("\n")))
 }
 
-async fn read_lines(client: &Client, request: pb::LogsRequest) -> Option<String> {
+/// Returns the IDs of the tasks that ran before a release that has been undone, or that have replaced its tasks.
+async fn tasks_of_other_releases(client: &Client, service: &str, since_ms: u64) -> Result<BTreeSet<String>, Failure> {
+    let view = client.one::<ServiceView>(service).await?;
+    let is_other =
+        |task: &Task| task.meta.created.0 < since_ms || task.spec_version == view.service.spec_version && task.status.is_serving();
+    Ok(client.tasks_of(&view).await?.iter().filter(|view| is_other(&view.task)).map(|view| view.task.id.to_string()).collect())
+}
+
+async fn read_lines(client: &Client, request: pb::LogsRequest, skipped_tasks: &BTreeSet<String>) -> Option<String> {
     let (mut stream, mut lines) = (client.control().logs(request).await.ok()?.into_inner(), String::new());
     while let Ok(Some(response)) = stream.message().await {
-        if let Some(pb::logs_response::Item::Line(line)) = response.item {
+        if let Some(pb::logs_response::Item::Line(line)) = response.item
+            && !skipped_tasks.contains(&line.task)
+        {
             lines += &format!("\n  | {}", String::from_utf8_lossy(&line.text).chars().take(500).collect::<String>().trim_end());
         }
     }
