@@ -126,3 +126,27 @@ fn draining_the_only_replica_of_a_slow_starter_costs_no_request() {
     assert_ne!(node(), first);
     assert_eq!(traffic::finish_load(load)["failures"], serde_json::json!([]));
 }
+
+#[test]
+fn a_slow_starter_that_crashes_is_undone_even_if_the_old_replica_has_died() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    let project = Project::new(&lab, "shop");
+    let write = |script: &str| {
+        let service = format!("image: web, command: sh -c '{script}', stop_grace_period: 0s, volumes: ['/run:/host:ro']");
+        project.write("compose.yaml", &format!("services:\n  web: {{{service}, ports: ['8080:80']}}"));
+    };
+    write("httpd -h /www; until test -e /host/crash; do echo old version; sleep 0.2; done; exit 1");
+    project.run_ok(&lab, "m1", "deploy");
+    write("sleep 1; exit 1");
+    let failed = project.try_run(&lab, "m1", "deploy");
+    assert!(failed.code == 8 && !failed.err.contains("| old version"), "{}", failed.err);
+
+    write("sleep 8; timeout 2 httpd -f -h /www; exit 1");
+    project.run_ok(&lab, "m1", "deploy --detach");
+    lab.until("both versions run", || (lab.running("m1", "shop-web").len() == 2).then_some(()));
+    lab.shell("m1", "touch /run/crash");
+    lab.until("the old replica has exited", || (lab.running("m1", "shop-web").len() == 1).then_some(()));
+    lab.shell("m1", "rm /run/crash");
+    let result = lab.until("the release has ended", || results(&lab, "m1", "shop").pop().filter(|it| it == "undone" || it == "succeeded"));
+    assert_eq!(result, "undone");
+}

@@ -5,11 +5,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_types::{ContainerStatus, NodeState, Service, ServiceSpec, Task, TaskId, TaskState, Timestamp, UpdateConfig};
+use cluster_types::{ContainerStatus, NodeState, Service, ServiceSpec, Task, TaskId, TaskState, Timestamp, UpdateConfig, Version};
 
 use crate::base::draft::Draft;
 use crate::base::slots::{Slot, Slots};
-use crate::base::stale::Staleness;
+use crate::base::stale::{Staleness, needs_restart};
 use crate::queries::targets::Targets;
 
 /// How long a new task may take to listen on its ports, after it has passed any health check.
@@ -70,6 +70,16 @@ pub(crate) fn predecessor<'a>(draft: &Draft<'_>, staleness: &mut Staleness, slot
 /// probation, this also holds for a task that moves to another node with the same spec.
 pub(crate) fn listening_predecessor<'a>(draft: &Draft<'_>, slot: Slot<'a>, new: &Task) -> Option<&'a Arc<Task>> {
     slot.wanted().take_while(|old| old.id != new.id).find(|old| old.status.is_serving() && closed_port(draft, old, new).is_some())
+}
+
+/// Returns the task of the spec at `base` that has served a slot until it exited or was stopped. It shows on which ports
+/// `new` must listen. Returns `None` if `new` has no probation.
+pub(super) fn former_predecessor<'a>(draft: &Draft<'_>, slot: Slot<'a>, new: &Task, base: Version) -> Option<&'a Arc<Task>> {
+    draft.spec_of(new).filter(|spec| applies_to(spec))?;
+    let base = draft.view.spec(new.service, base)?;
+    let has_served = |old: &&Arc<Task>| old.life.ran.is_some() && draft.spec_of(old).is_some_and(|spec| !needs_restart(spec, base));
+    let earlier = slot.0.iter().filter(|old| old.spec_version < new.spec_version).filter(has_served);
+    earlier.max_by_key(|old| old.status.container.as_ref().is_some_and(|container| container.is_listening))
 }
 
 /// Returns the time since which the leader would have learned of a running task's exit, or `None` if it would not now.

@@ -53,6 +53,7 @@ pub(super) struct UpdateSlotStates<'a> {
     base: Version,
     forgiven: Version,
     counted_before: Version,
+    started: Timestamp,
     given_up: Timestamp,
     is_first_batch: bool,
     batches: u32,
@@ -98,6 +99,7 @@ impl<'a> UpdateSlotStates<'a> {
             base: status.base,
             forgiven: status.forgiven,
             counted_before: status.counted,
+            started: status.started,
             given_up: status.given_up,
             is_first_batch: !status.proven && status.state == UpdateState::Updating && config.failure_action != FailureAction::Continue,
             batches: u32::try_from(status.places.div_ceil(super::parallelism(config) as u64)).unwrap_or(u32::MAX),
@@ -121,9 +123,7 @@ impl<'a> UpdateSlotStates<'a> {
         let old = probation::predecessor(draft, staleness, slot, newest);
         let probation = match old {
             Some(old) if newest.status.is_serving() => probation::of(draft, (old, newest), self.config.monitor, self.proof),
-            None if of_update && self.is_first_batch && !has_failed => {
-                probation::after_early_probe(draft, newest, self.config, self.batches)
-            }
+            None if of_update && self.is_first_batch && !has_failed => self.observe_alone(draft, slot, newest),
             Some(_) | None => None,
         };
         let has_passed = probation.is_none() && (newest.status.is_serving() || is_done);
@@ -142,6 +142,21 @@ impl<'a> UpdateSlotStates<'a> {
         } else if self.is_made_by_update(draft, staleness, (slot, newest)) {
             self.wait_for(slot, newest);
         }
+    }
+
+    /// Returns why a task of the first batch has not proved itself yet, although no old task serves in its slot.
+    fn observe_alone(&self, draft: &mut Draft<'_>, slot: Slot<'_>, new: &Task) -> Option<Probation> {
+        match probation::former_predecessor(draft, slot, new, self.base).filter(|_| new.status.is_serving()) {
+            Some(old) => probation::of(draft, (old, new), self.config.monitor, self.proof),
+            None => probation::after_early_probe(draft, new, self.config, self.batches),
+        }
+    }
+
+    /// Returns whether the exit of a new task is a failure of the update.
+    fn is_observed(&self, draft: &Draft<'_>, staleness: &mut Staleness, slot: Slot<'_>, task: &Task) -> bool {
+        let is_unproven =
+            self.is_first_batch && task.meta.created >= self.started && draft.spec_of(task).is_some_and(|spec| probation::applies_to(spec));
+        is_unproven || is_short_lived(task, self.failure_period) || serving_predecessor(draft, staleness, slot, task).is_some()
     }
 
     /// Stops the old tasks whose successors have passed their probation. Only the `limit` oldest successors
@@ -233,8 +248,7 @@ impl<'a> UpdateSlotStates<'a> {
         let mut first = true;
         for task in slot.0.iter().filter(|task| task.life.ended_at > self.forgiven && task.spec_version > self.base) {
             let has_completed = task.status.state == TaskState::Complete && draft.spec_of(task).is_some_and(|spec| spec.may_complete());
-            let has_failed = has_exited(task)
-                && (is_short_lived(task, self.failure_period) || serving_predecessor(draft, staleness, slot, task).is_some());
+            let has_failed = has_exited(task) && self.is_observed(draft, staleness, slot, task);
             if has_completed || !has_failed || staleness.is_stale(draft, task) {
                 continue;
             }

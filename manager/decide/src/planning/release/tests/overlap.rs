@@ -491,3 +491,27 @@ fn added_replicas_do_not_prove_a_release_that_was_paused() {
     });
     assert_eq!(site.result(), Undone);
 }
+
+#[test]
+fn a_release_is_observed_even_if_the_old_task_is_lost() {
+    for (listens, crashes, result) in [(true, false, Succeeded), (true, true, Undone), (false, true, Undone)] {
+        let mut site = Site::new(1, |_| ());
+        site.listen(&site.tasks("web:1")[0]);
+        site.deploy("web:2");
+        site.run_until(|site| site.counts() == [1, 1]);
+        let old = site.tasks("web:1").remove(0);
+        let status = cluster_types::TaskStatus { state: TaskState::Failed, ..old.status.clone() };
+        site.bed.apply(vec![Change::Task(old.id, cluster_types::TaskStep::Report(old.node.unwrap(), status))]);
+        site.run_for(3 * MONITOR);
+        if listens {
+            site.listen(&site.tasks("web:2")[0]);
+        }
+        site.run_for(MONITOR * 9 / 10);
+        assert_eq!((site.result().is_open(), site.traffic().1), (true, 1));
+        if crashes {
+            site.bed.end(site.tasks("web:2")[0].id, TaskState::Failed);
+        }
+        assert!(site.run_until(|site| !site.result().is_open()) < 3 * MONITOR);
+        assert_eq!((site.result(), site.counts()), (result, if crashes { [1, 0] } else { [0, 1] }));
+    }
+}
