@@ -8,8 +8,8 @@ use cluster_state::View;
 use cluster_types::outcome::RECONCILE_GRACE_PERIOD;
 use cluster_types::release::{ChangedService, Release, ReleaseState};
 use cluster_types::{
-    Cause, FailureAction, Revision, RolloutOutcome, RolloutReport, RolloutScope, Service, ServiceMode, ServiceSpec, Task, TaskState,
-    Timestamp, UpdateCause,
+    Cause, FailureAction, NodeFilter, Revision, RolloutOutcome, RolloutReport, RolloutScope, Service, ServiceMode, ServiceSpec, Task,
+    TaskState, Timestamp, UpdateCause, UpdateOrder,
 };
 
 use super::jobs::is_at_work;
@@ -149,9 +149,21 @@ impl Check<'_> {
                 let lacks_room = |task: &&&Task| task.status.cause().is_none_or(|cause| !cause.is_wait() && cause != Cause::NodeDown);
                 let unplaced = wanted.iter().filter(|task| task.status.placement_error().is_some()).filter(lacks_room);
                 let deadline = unplaced.map(|task| task.status.at.max(self.started).plus(SCHEDULING_TIMEOUT)).min();
-                self.until(service, deadline, format!("{name} cannot start: {}", report.reason))
+                self.until(service, deadline, format!("{name} cannot start{}: {}", self.beside_old_tasks(service, &wanted), report.reason))
             }
             RolloutOutcome::InProgress | RolloutOutcome::Succeeded => self.in_progress(service, &wanted, scope),
+        }
+    }
+
+    /// Returns a remark if new tasks lack resources while old tasks hold theirs, and otherwise an empty text.
+    fn beside_old_tasks(&self, service: &Service, wanted: &[&Task]) -> &'static str {
+        let lacks_resources =
+            |task: &&Task| matches!(task.status.cause(), Some(Cause::NoNode(filters)) if filters.contains_key(&NodeFilter::Resources));
+        let has_old_task = wanted.iter().any(|task| task.holds_resources() && !self.is_current(service, task));
+        if service.spec.update.order == UpdateOrder::StartFirst && has_old_task && wanted.iter().any(lacks_resources) {
+            " beside its old containers (`order: stop-first` in `update_config` frees their reservations first)"
+        } else {
+            ""
         }
     }
 
