@@ -53,6 +53,13 @@ pub(crate) async fn responses(core: &Arc<Core>, queries: BTreeMap<NodeId, pb::Us
     responses.filter_map(|response| std::future::ready(response.ok().filter(|response| response.silent.is_empty()))).collect().await
 }
 
+/// Makes a node send a message, with a query that asks for nothing and whose response is discarded.
+pub(crate) fn ping(core: &Core, node: NodeId) {
+    if let Some(session) = core.sessions.get(node) {
+        session.send(Item::UsageWanted(pb::UsageWanted::default()));
+    }
+}
+
 /// Sends the queries and forwards the responses, until all nodes have responded, the timeout
 /// expires or the client disconnects.
 async fn collect_responses(

@@ -33,6 +33,8 @@ pub(crate) struct Draft<'a> {
     pub(crate) measurements: Measurements,
     /// Becomes [`Plan::wants_memory`].
     pub(crate) wants_memory: bool,
+    /// Becomes [`Plan::pings`].
+    pub(crate) pings: BTreeSet<NodeId>,
     dirty: &'a Dirty,
     chance: IdStream,
     ids: BTreeMap<ServiceId, IdStream>,
@@ -87,6 +89,7 @@ impl<'a> Draft<'a> {
             changed_copies: BTreeSet::new(),
             measurements: Measurements::default(),
             wants_memory: false,
+            pings: BTreeSet::new(),
             dirty,
             chance: IdStream::new(seed, u128::from(view.index().0)),
             ids: BTreeMap::new(),
@@ -115,7 +118,7 @@ impl<'a> Draft<'a> {
             Step::Change(change) => Some(*change),
         });
         let changes = self.before.into_iter().chain(steps).collect();
-        Plan { changes, wake_at: self.wake_at, notes: self.notes, carry: self.carry, wants_memory: self.wants_memory }
+        Plan { changes, wake_at: self.wake_at, notes: self.notes, carry: self.carry, wants_memory: self.wants_memory, pings: self.pings }
     }
 
     // Reading the state.

@@ -11,9 +11,19 @@ pub struct Measurements {
     /// The time since which the leader has received reports without interruption. It may not know yet
     /// of a task that exited earlier.
     pub since: Timestamp,
+    /// When each node's last message arrived, or `None` if every ready node counts as heard just now. A plan asks
+    /// for a newer message with [`Plan::pings`](crate::Plan::pings).
+    pub heard: Option<Arc<BTreeMap<NodeId, Timestamp>>>,
     /// The recent use of memory, or `None` if the caller never measures it. A plan asks for it with
     /// [`Plan::wants_memory`](crate::Plan::wants_memory).
     pub memory: Option<Arc<MemoryUse>>,
+}
+
+impl Measurements {
+    /// Returns whether a message from a node has arrived at or after a time.
+    pub(crate) fn has_heard(&self, node: NodeId, at: Timestamp) -> bool {
+        self.heard.as_ref().is_none_or(|heard| heard.get(&node).is_some_and(|last| *last >= at))
+    }
 }
 
 /// The memory in use, in bytes and without reclaimable caches.

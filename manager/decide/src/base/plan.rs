@@ -1,6 +1,8 @@
 //! The result of a pass.
 
-use cluster_types::{Change, ObjectKey, Timestamp};
+use std::collections::BTreeSet;
+
+use cluster_types::{Change, NodeId, ObjectKey, Timestamp};
 
 use crate::base::dirty::Dirty;
 
@@ -29,4 +31,6 @@ pub struct Plan {
     pub carry: Dirty,
     /// Whether later passes need a recent measurement of the memory in use.
     pub wants_memory: bool,
+    /// The nodes from which later passes need a message, without waiting for their next heartbeat.
+    pub pings: BTreeSet<NodeId>,
 }

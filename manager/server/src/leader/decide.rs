@@ -22,6 +22,7 @@ use super::memory::MemoryMonitor;
 use super::overload::OverloadDetector;
 use super::stall::StallDetector;
 use crate::core::Core;
+use crate::usage;
 
 /// The longest sleep without an event. It bounds the delay that a missed wake-up can cause.
 const MAX_IDLE_INTERVAL: Duration = Duration::from_secs(30);
@@ -78,6 +79,7 @@ async fn step(core: &Core, signs: &NodeSignals, dirty: Dirty) -> Option<StepOutc
     if plan.wants_memory {
         signs.memory.request();
     }
+    plan.pings.iter().for_each(|node| usage::ping(core, *node));
     for note in &plan.notes {
         tracing::debug!(about = %note.about, "{}", note.text);
     }
@@ -154,13 +156,14 @@ fn presence(core: &Core, view: &View, signs: &NodeSignals, now: Timestamp) -> li
     let grace = signs.grace.effective(liveness::HeartbeatTiming::of(view).grace, now);
     let (leader_since, search) = (signs.listening.running_since(now), signs.search);
     let mut sessions = core.sessions.last_heard();
+    let heard = Some(Arc::new(sessions.clone()));
     let found = leader_since.plus(search);
     if !search.is_zero() && now < found.plus(2 * grace) {
         for node in view.nodes() {
             sessions.entry(node.id).or_insert(found);
         }
     }
-    let measurements = Measurements { since: leader_since, memory: Some(signs.memory.recent()) };
+    let measurements = Measurements { since: leader_since, heard, memory: Some(signs.memory.recent()) };
     let mut presence = liveness::Presence { leader_since, sessions, grace, measurements };
     signs.overload.extend_presence(view, &mut presence);
     presence

@@ -150,3 +150,29 @@ fn a_slow_starter_that_crashes_is_undone_even_if_the_old_replica_has_died() {
     let result = lab.until("the release has ended", || results(&lab, "m1", "shop").pop().filter(|it| it == "undone" || it == "succeeded"));
     assert_eq!(result, "undone");
 }
+
+#[test]
+fn a_container_whose_node_is_cut_off_does_not_take_over() {
+    let lab = Lab::cluster_with_extra_hosts(&["m1"], &["w1"], &["client"]);
+    lab.run_ok("m1", &["update", "--node-timeout", "60s"]);
+    let project = Project::new(&lab, "shop");
+    let write = |host: &str, script: &str| {
+        let service = format!("image: web, command: sh -c 'echo site >/www/index.html; httpd -h /www; {script}', stop_grace_period: 0s");
+        let placement = format!("deploy: {{placement: {{constraints: [node.hostname=={host}]}}}}");
+        project.write("compose.yaml", &format!("services:\n  web: {{{service}, {placement}, ports: ['8080:80']}}"));
+    };
+    write("m1", "sleep 1000");
+    project.run_ok(&lab, "m1", "deploy");
+    let (first, load) = (running(&lab), traffic::begin_at_rate(&lab, "client", &format!("{}:8080", lab.ip("m1")), "new", 20));
+    write("w1", "sleep 4; exit 1");
+    project.run_ok(&lab, "m1", "deploy --detach");
+    let result = || results(&lab, "m1", "shop").pop().filter(|it| it == "undone" || it == "succeeded");
+    lab.until("both versions run", || (lab.running("m1", "shop-web").len() == 2 || result().is_some()).then_some(()));
+    lab.shell("m1", "sleep 1");
+    lab.unplug("w1");
+    lab.shell("m1", "sleep 7");
+    assert!(running(&lab).contains(&first[0]));
+    assert_eq!(traffic::finish_load(load)["failures"], serde_json::json!([]));
+    lab.plug("w1");
+    assert_eq!(lab.until("the release has ended", result), "undone");
+}

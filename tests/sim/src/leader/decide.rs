@@ -63,7 +63,11 @@ impl Manager {
             leader_since: leader.listening_since(now),
             sessions: leader.last_contacts(),
             grace: liveness::grace(view.node_count()),
-            measurements: cluster_decide::base::measurements::Measurements { since: leader.listening_since(now), memory: None },
+            measurements: cluster_decide::base::measurements::Measurements {
+                since: leader.listening_since(now),
+                heard: Some(leader.last_contacts().into()),
+                memory: None,
+            },
         };
         let seed = context.chance.next_u64();
         let plan = pass(&view, now, seed, &dirty, &presence);

@@ -19,6 +19,8 @@ const LISTEN_TIMEOUT: Duration = Duration::from_secs(120);
 const TRAFFIC_TRIAL: Duration = Duration::from_millis(750);
 /// How long a container must run before its first probe, unless it listens or its check sets another time.
 const FIRST_PROBE_DELAY: Duration = Duration::from_secs(5);
+/// The shortest and the longest wait for a node's response. Between them, it is as long as the wait so far.
+const PING_INTERVALS: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(500));
 
 /// Why a task that is ready must not take over yet.
 #[derive(Clone, Copy)]
@@ -33,7 +35,7 @@ pub(super) enum Probation {
 #[derive(Clone, Copy)]
 pub(super) struct Proof {
     task: TaskId,
-    /// The end of its monitor period.
+    /// The end of its monitor period. It stays in the future until its node has been heard after that period.
     at: Timestamp,
 }
 
@@ -44,8 +46,10 @@ impl Proof {
             return None;
         }
         let ready = slots.tasks().iter().filter(|task| task.should_run() && task.status.is_serving() && !staleness.is_stale(draft, task));
-        let (since, _, task) = ready.filter_map(|task| Some((observed_since(draft, task)?, task.life.ran, task.id))).min()?;
-        Some(Self { task, at: since.plus(monitor) })
+        let (since, _, task, node) =
+            ready.filter_map(|task| Some((observed_since(draft, task)?, task.life.ran, task.id, task.node?))).min()?;
+        let at = since.plus(monitor);
+        Some(Self { task, at: if draft.measurements.has_heard(node, at) { at } else { at.max(draft.now.plus(PING_INTERVALS.0)) } })
     }
 }
 
@@ -103,6 +107,15 @@ fn monitored_until(draft: &Draft<'_>, task: &Task, monitor: Duration, proof: Opt
     })
 }
 
+/// Returns whether a task's node has been silent since its monitor period ended, and pings it if so. A node that
+/// is cut off stays ready for the node timeout, and cannot report an exit meanwhile.
+fn awaits_node(draft: &mut Draft<'_>, task: &Task, end: Timestamp) -> bool {
+    let Some(node) = task.node.filter(|node| !draft.measurements.has_heard(*node, end)) else { return false };
+    draft.pings.insert(node);
+    draft.wake(draft.now.plus(draft.now.since(end).clamp(PING_INTERVALS.0, PING_INTERVALS.1)), task.service);
+    true
+}
+
 /// Returns why `new`, which is ready, must not take over from `old` yet.
 pub(super) fn of(draft: &mut Draft<'_>, (old, new): (&Task, &Task), monitor: Duration, proof: Option<Proof>) -> Option<Probation> {
     draft.spec_of(new).filter(|spec| applies_to(spec))?;
@@ -117,7 +130,7 @@ pub(super) fn of(draft: &mut Draft<'_>, (old, new): (&Task, &Task), monitor: Dur
     if until > draft.now {
         draft.wake(until, new.service);
     }
-    closed.map(Probation::Closed).or((until > draft.now).then_some(Probation::Monitored))
+    closed.map(Probation::Closed).or_else(|| (until > draft.now || awaits_node(draft, new, until)).then_some(Probation::Monitored))
 }
 
 /// Holds a task of the first batch whose node probes it as soon as it listens. A release that crashes after a

@@ -515,3 +515,33 @@ fn a_release_is_observed_even_if_the_old_task_is_lost() {
         assert_eq!((site.result(), site.counts()), (result, if crashes { [1, 0] } else { [0, 1] }));
     }
 }
+
+#[test]
+fn no_task_takes_over_while_the_node_of_the_first_one_is_silent() {
+    for (crashes, result) in [(true, Undone), (false, Succeeded)] {
+        let mut site = Site::on_probation();
+        let first = site.tasks("web:2").into_iter().min_by_key(|task| (task.life.ran, task.id)).unwrap();
+        let (silent, never) = (first.node.unwrap(), site.bed.now.plus(100 * MONITOR));
+        let heard = (1..=3).map(node_id).map(|node| (node, if node == silent { site.bed.now } else { never }));
+        site.bed.measurements.heard = Some(Arc::new(heard.collect()));
+        site.run_for(3 * MONITOR);
+        assert_eq!((site.counts(), site.bed.pass().pings), ([6, 6], [silent].into()));
+        if crashes {
+            site.bed.end(first.id, TaskState::Failed);
+        }
+        site.bed.measurements.heard = None;
+        site.complete(6);
+        assert_eq!(site.result(), result);
+    }
+}
+
+#[test]
+fn a_release_without_room_beside_the_old_tasks_says_how_to_free_it() {
+    let mut site = Site::new(3, |stack| stack.services[0].spec.task.reservation.nano_cpus = 3_000_000_000);
+    site.deploy("web:2");
+    site.run_until(|site| !site.result().is_open());
+    let view = site.bed.view();
+    let (_, release) = crate::queries::releases::latest(&view, "shop").unwrap();
+    assert_eq!((site.result(), site.counts()), (Undone, [3, 0]));
+    assert!(release.result.reason.contains("order: stop-first"), "{}", release.result.reason);
+}
