@@ -7,10 +7,10 @@ use clap::{ArgMatches, CommandFactory as _, FromArgMatches as _, Parser, Subcomm
 use cluster_client::{Failure, Host};
 
 use crate::commands::{
-    alerts, attach, backup, backup_target, certificate, ci, commit, completions, config, context, cp, dashboard, doctor, env, events, exec,
-    host, image, init, join, join_token, leave, login, logout, logs, man_pages, network, node, notify, port_forward, ps, rebalance,
-    recover, registry, requests, restart, rollout, route, run, secret, service, stack, stats, status, system, token, top, uninstall,
-    unlock, unlock_key, update, upgrade, volume, what_if, why,
+    adopt, alerts, attach, backup, backup_target, certificate, ci, commit, completions, config, context, cp, dashboard, doctor, env,
+    events, exec, host, image, init, join, join_token, leave, login, logout, logs, man_pages, network, node, notify, port_forward, ps,
+    rebalance, recover, registry, requests, restart, rollout, route, run, secret, service, stack, stats, status, system, token, top,
+    uninstall, unlock, unlock_key, update, upgrade, volume, what_if, why,
 };
 use crate::project::with_full_names;
 use crate::target::{TargetSelection, env_var};
@@ -136,6 +136,8 @@ pub(crate) enum Command {
     Notify(notify::Notify),
     /// Diagnose a host and its container network, and suggest fixes
     Doctor(doctor::Doctor),
+    /// Take over a running Swarm stack or Compose project from Docker
+    Adopt(adopt::Adopt),
     /// Manage nodes
     #[command(subcommand)]
     Node(node::Node),

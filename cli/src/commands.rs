@@ -1,6 +1,7 @@
 //! The command implementations, with one module per command and one submodule per subcommand. The
 //! `batch` module supports commands that take several objects.
 
+pub(crate) mod adopt;
 pub(crate) mod alerts;
 pub(crate) mod attach;
 pub(crate) mod backup;

@@ -20,7 +20,21 @@ const GROUPS: [(&str, &[&str]); 7] = [
     ("Image commands", &["image", "login", "logout", "registry"]),
     (
         "Cluster commands",
-        &["init", "node", "join", "join-token", "leave", "upgrade", "update", "rebalance", "backup", "recover", "uninstall", "daemon"],
+        &[
+            "init",
+            "adopt",
+            "node",
+            "join",
+            "join-token",
+            "leave",
+            "upgrade",
+            "update",
+            "rebalance",
+            "backup",
+            "recover",
+            "uninstall",
+            "daemon",
+        ],
     ),
     ("Access and shell commands", &["context", "token", "ca", "unlock", "unlock-key", "completions"]),
 ];

@@ -114,6 +114,7 @@ async fn run_with_client(command: Command, client: &Client) -> Result<(), Failur
         Command::Status(status) => status.run(client).await,
         Command::Alerts(alerts) => alerts.run(client).await,
         Command::Notify(notify) => notify.run(client).await,
+        Command::Adopt(adopt) => adopt.run(client).await,
         Command::Doctor(doctor) => doctor.run(client).await,
         Command::Upgrade(upgrade) => upgrade.run(client).await,
         Command::Node(node) => node.run(client).await,

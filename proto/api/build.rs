@@ -33,7 +33,10 @@ const FILES: [&str; 17] = [
 ];
 
 /// The messages that contain a key or a secret. `src/redact.rs` implements `Debug` for them.
-const REDACTED_MESSAGES: [&str; 18] = [
+const REDACTED_MESSAGES: [&str; 21] = [
+    "AdoptHostMessage",
+    "AdoptResponse",
+    "Adoption",
     "SetVariablesRequest",
     "AddChannelRequest",
     "BackupTargetSettings",

@@ -45,7 +45,7 @@ pub(crate) struct Init {
     #[arg( value_parser = clap::value_parser!(u8).range(8..=29))]
     network_size: Option<u8>,
     /// UDP port for container traffic between nodes. Encryption also reserves the next two ports.
-    /// Cannot be changed later [default: 4789]
+    /// Cannot be changed later. On a node of a swarm, the default is 4792 [default: 4789]
     #[arg(long, alias = "data-path-port", value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
     data_port: Option<u16>,
     /// Require an unlock key whenever a manager restarts, and print that key

@@ -66,7 +66,7 @@ pub fn service(spec: &ServiceSpec) -> Vec<Problem> {
     if bytes > limits::MAX_SPEC_BYTES {
         problems.add("", format!("the encoded spec is {bytes} bytes: the limit is {} bytes", limits::MAX_SPEC_BYTES));
     }
-    name(&mut problems, "name", &spec.name);
+    name_in_any_case(&mut problems, "name", &spec.name);
     labels(&mut problems, &spec.labels);
     check_service_label(spec).unwrap_or_else(|why| problems.add("labels", format!("{POLICY_LABEL}: {why}")));
     crate::validate::alerts::check_policy(spec).unwrap_or_else(|why| problems.add("labels", why));
@@ -98,9 +98,11 @@ pub fn content(called: &str, content: &NamedContent) -> Vec<Problem> {
     let mut problems = Problems::default();
     match content {
         NamedContent::BackupRepository(_) | NamedContent::Alert(_) | NamedContent::Silence(_) | NamedContent::Release(_) => {}
-        NamedContent::Token(_) | NamedContent::BackupTarget(_) | NamedContent::Channel(_) | NamedContent::Preview(_) => {
-            name(&mut problems, "name", called)
-        }
+        NamedContent::Token(_)
+        | NamedContent::Adoption(_)
+        | NamedContent::BackupTarget(_)
+        | NamedContent::Channel(_)
+        | NamedContent::Preview(_) => name(&mut problems, "name", called),
         NamedContent::Value(_) => versioned_files::name(&mut problems, called),
         NamedContent::Manifest(manifest) => images::manifest(&mut problems, called, manifest),
         NamedContent::Tag(_) => images::name(&mut problems, called),
@@ -206,6 +208,13 @@ fn name(problems: &mut Problems, field: &str, name: &str) {
                 Quoted(name)
             ),
         );
+    }
+}
+
+/// Checks the name of a service or a network, which may have capital letters, as in Swarm.
+fn name_in_any_case(problems: &mut Problems, field: &str, text: &str) {
+    if !syntax::is_name(&text.to_ascii_lowercase()) {
+        name(problems, field, text);
     }
 }
 

@@ -248,6 +248,10 @@ impl Control for ControlService {
         change_by!(self, versioned_file::create, request, "CreateValue")
     }
 
+    async fn label_value(&self, request: Request<pb::LabelValueRequest>) -> Result<Response<pb::LabelValueResponse>, Status> {
+        change!(self, versioned_file::label, request, "LabelValue")
+    }
+
     async fn write_value(&self, request: Request<pb::WriteValueRequest>) -> Result<Response<pb::WriteValueResponse>, Status> {
         change_by!(self, versioned_file::write, request, "WriteValue")
     }

@@ -99,6 +99,8 @@ keyed!(
     CreateTokenRequest,
     RemoveNamedRequest,
     CreateValueRequest,
+    LabelValueRequest,
+    WriteAdoptionRequest,
     SetLoginRequest,
     SetRoutingRequest,
     ImportCertificateRequest,

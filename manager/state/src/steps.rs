@@ -141,6 +141,7 @@ pub(crate) fn update_named(named: &mut Named, new: &Named) -> Result<(), String>
         | NamedContent::Alert(_)
         | NamedContent::Silence(_)
         | NamedContent::Preview(_)
+        | NamedContent::Adoption(_)
         | NamedContent::BackupTarget(_)
         | NamedContent::BackupRepository(_) => new.content.clone(),
     };

@@ -29,6 +29,9 @@ const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 #[derive(Clone)]
 pub(crate) struct Containers {
     pub(crate) runtime: Arc<dyn Runtime>,
+    /// The same runtime, unless it is the fake one.
+    #[cfg_attr(not(feature = "docker-api"), expect(dead_code, reason = "only adoptions need it"))]
+    pub(crate) embedded: Option<EmbeddedRuntime>,
     /// The image store, the builder and the registry. The fake runtime has none.
     pub(crate) images: Option<ImageService>,
     /// The standalone containers. The fake runtime has none.
@@ -68,7 +71,7 @@ pub(crate) async fn open(config: &DaemonConfig) -> Result<Containers, DaemonErro
         RuntimeKind::Fake => {
             let runtime = Arc::new(FakeRuntime::without_history());
             let (store, data_path) = (Arc::new(NoHostStore), Arc::new(NoDataPath));
-            Ok(Containers { runtime, images: None, plain: None, store, network: None, data_path })
+            Ok(Containers { runtime, embedded: None, images: None, plain: None, store, network: None, data_path })
         }
         RuntimeKind::Embedded => embedded(config).await,
     }
@@ -93,7 +96,7 @@ async fn embedded(config: &DaemonConfig) -> Result<Containers, DaemonError> {
         data_dir: config.data_dir.join("runtime"),
         volumes_dir: config.data_dir.join("volumes"),
         tag: tag.clone(),
-        images: Arc::new(images.clone()),
+        images: tags::current_images(images.clone(), Arc::clone(&registry)),
         network: Some(network.clone()),
         shim: ShimCommand::default(),
         log: LogLimits::default(),
@@ -127,7 +130,7 @@ async fn embedded(config: &DaemonConfig) -> Result<Containers, DaemonError> {
         claim_volumes: Box::new(move |claims| claimed.upgrade().map_or((), |engine| engine.claim_volumes(claims))),
     });
     let (images, network) = (Some(ImageService { builder, registry }), Some(network));
-    Ok(Containers { runtime: Arc::new(runtime), images, plain, store, network, data_path })
+    Ok(Containers { embedded: Some(runtime.clone()), runtime: Arc::new(runtime), images, plain, store, network, data_path })
 }
 
 /// Periodically removes unused images if the disk is nearly full, even if other data filled it.

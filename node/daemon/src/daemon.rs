@@ -118,7 +118,7 @@ async fn serve(config: DaemonConfig, key: Option<UnlockKey>) -> Result<ExitActio
     let _metrics = serve_metrics(&membership, &containers).await?;
     let renewal_task = cluster_async::spawn(renewal::run(Arc::clone(&membership)));
     let follower = cluster_async::spawn(readdress::watch_address(Arc::clone(&membership)));
-    let routes = membership.host.control.routes(Local::routes(Arc::clone(&membership), containers.clone()));
+    let routes = membership.host.control.routes(Local::routes(Arc::clone(&membership), containers.clone()).await?);
     notify_ready();
     let stop = CancellationToken::new();
     let served = incoming::serve_socket(routes, Box::pin(socket::connections(listener)), Box::pin(stop.clone().cancelled_owned()));

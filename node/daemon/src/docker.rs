@@ -17,8 +17,7 @@ use cluster_host::socket;
 pub(crate) async fn open(config: &DaemonConfig, containers: &Containers) -> Result<AbortOnDropHandle<()>, DaemonError> {
     let step = "failed to open the Docker API socket";
     let listener = socket::listen(&docker_socket(&config.socket)).map_err(DaemonError::host(step))?;
-    let target = Target { host: cluster_client::Host::Socket(config.socket.clone()), proof: None, name: None };
-    let client = Client::open(&target, |_| {}).await.map_err(|failure| DaemonError::Host { step, reason: failure.what })?;
+    let client = own_client(config).await?;
     let store = Arc::clone(&containers.store);
     let commit: CommitFn = Box::new(move |task, wanted| {
         let store = Arc::clone(&store);
@@ -28,4 +27,12 @@ pub(crate) async fn open(config: &DaemonConfig, containers: &Containers) -> Resu
         Engine::new(client, containers.plain.clone(), commit).with_builder(containers.images.as_ref().map(|images| images.builder.clone())),
     );
     Ok(AbortOnDropHandle::new(cluster_async::spawn(listeners::open(config, engine, listener).await?)))
+}
+
+/// Returns a client of this daemon, which connects on its first request.
+pub(crate) async fn own_client(config: &DaemonConfig) -> Result<Client, DaemonError> {
+    let target = Target { host: cluster_client::Host::Socket(config.socket.clone()), proof: None, name: None };
+    Client::open(&target, |_| {})
+        .await
+        .map_err(|failure| DaemonError::Host { step: "failed to create the daemon's own client", reason: failure.what })
 }

@@ -4,6 +4,8 @@
 //! registry, the metrics endpoint and the Docker API, and serves the Unix socket. This crate holds
 //! only that wiring, the startup and the shutdown.
 
+#[cfg(feature = "docker-api")]
+mod adoptions;
 mod cleanup;
 mod containers;
 mod daemon;

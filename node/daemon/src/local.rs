@@ -17,19 +17,29 @@ use crate::doctor;
 
 /// The number of messages buffered for a slow client.
 const CHANNEL_CAPACITY: usize = 16;
+#[cfg(not(feature = "docker-api"))]
+const NO_DOCKER_API: &str = "this daemon was built without the Docker API, which adoptions need";
 
 /// The implementation of the `Local` service.
 pub(crate) struct Local {
     membership: Arc<Membership>,
     containers: Containers,
+    #[cfg(feature = "docker-api")]
+    adoptions: crate::adoptions::Adoptions,
 }
 
 impl Local {
     /// Returns the services that the socket always offers.
-    pub(crate) fn routes(membership: Arc<Membership>, containers: Containers) -> Routes {
+    pub(crate) async fn routes(membership: Arc<Membership>, containers: Containers) -> Result<Routes, DaemonError> {
         let keyring = membership.host.keyring.clone();
-        let local = LocalServer::new(Self { membership, containers }).max_decoding_message_size(cluster_types::limits::MAX_MESSAGE_BYTES);
-        autolock::routes(keyring, Routes::new(local))
+        let local = Self {
+            #[cfg(feature = "docker-api")]
+            adoptions: crate::adoptions::Adoptions::start(&membership, &containers).await?,
+            membership,
+            containers,
+        };
+        let local = LocalServer::new(local).max_decoding_message_size(cluster_types::limits::MAX_MESSAGE_BYTES);
+        Ok(autolock::routes(keyring, Routes::new(local)))
     }
 
     fn images(&self) -> Result<&ImageService, DaemonError> {
@@ -62,6 +72,20 @@ impl pb::local_server::Local for Local {
     async fn diagnose(&self, _: Request<pb::DiagnoseRequest>) -> Result<Response<pb::DiagnoseResponse>, Status> {
         let status = self.status(Request::new(pb::StatusRequest {})).await?.into_inner();
         Ok(Response::new(doctor::diagnose(&self.membership.host.config, &self.containers, status).await))
+    }
+
+    async fn adopt(&self, _request: Request<pb::AdoptRequest>) -> Result<Response<pb::AdoptResponse>, Status> {
+        #[cfg(feature = "docker-api")]
+        return self.adoptions.handle(_request.into_inner()).await.map(Response::new);
+        #[cfg(not(feature = "docker-api"))]
+        Err(Status::failed_precondition(NO_DOCKER_API))
+    }
+
+    async fn adopt_on_host(&self, _request: Request<pb::AdoptHostMessage>) -> Result<Response<pb::AdoptHostMessage>, Status> {
+        #[cfg(feature = "docker-api")]
+        return self.adoptions.handle_on_host(_request.into_inner()).await.map(Response::new);
+        #[cfg(not(feature = "docker-api"))]
+        Err(Status::failed_precondition(NO_DOCKER_API))
     }
 
     async fn init(&self, request: Request<pb::InitRequest>) -> Result<Response<pb::InitResponse>, Status> {

@@ -49,6 +49,16 @@ impl ImageService {
         Ok(Response::new(pb::ImportImageResponse { images: imported.iter().map(images::image_to_proto).collect() }))
     }
 
+    /// Imports an archive with one image, and stores it in the cluster under the repository of `name`, without
+    /// a tag. Returns its digest.
+    #[compile_once]
+    pub async fn import_untagged(&self, archive: Box<dyn std::io::Read + Send>, name: &ImageRef) -> Result<String, Status> {
+        let imported = self.builder.images.import(archive, None).await.map_err(to_status)?;
+        let image = imported.first().ok_or_else(|| Status::invalid_argument("the archive has no image"))?;
+        self.registry.publish_untagged(image, std::slice::from_ref(name)).await?;
+        Ok(image.digest.clone())
+    }
+
     /// Builds an image, and streams the progress.
     #[compile_once]
     pub async fn build_image(

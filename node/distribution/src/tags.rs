@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use cluster_image::{ImageError, ImageStore, helper_credentials};
 use cluster_manager::{ImageDeclarations, LookupFailure, TagResolution, TagResolver};
+use cluster_runtime::{ImageLease, ImageSource, LocalImage, RuntimeError};
 use cluster_types::{ImageRef, Manifest, Platform, RegistryCredentials};
 
 use crate::image_volumes::ImageVolumes;
@@ -70,4 +71,44 @@ impl TagResolver for HostTagResolver {
 async fn with_timeout<T>(limit: Duration, registry: &str, response: impl Future<Output = Result<T, ImageError>>) -> Result<T, ImageError> {
     let slow = |_| ImageError::Unreachable { registry: registry.to_owned(), reason: format!("no response within {} s", limit.as_secs()) };
     tokio::time::timeout(limit, response).await.map_err(slow)?
+}
+
+/// The images of a host's containers. A tag without a digest is looked up again for each container.
+struct CurrentImages {
+    images: ImageStore,
+    registry: Arc<NodeRegistry>,
+}
+
+/// Returns the source of images for this host's runtime.
+pub fn current_images(images: ImageStore, registry: Arc<NodeRegistry>) -> Arc<dyn ImageSource> {
+    Arc::new(CurrentImages { images, registry })
+}
+
+impl CurrentImages {
+    /// Returns a reference to the image that a tag now stands for, or `None` if that is unknown.
+    async fn look_up(&self, tag: &ImageRef) -> Option<String> {
+        if let Some(digest) = tokio::time::timeout(REGISTRY_TIMEOUT, self.registry.resolve_tag(tag)).await.ok()?.ok()? {
+            return Some(ImageRef { digest: Some(digest), ..tag.clone() }.to_string());
+        }
+        let local = self.images.resolve(&tag.to_string())?;
+        let digest = with_timeout(REGISTRY_TIMEOUT, &tag.registry, self.images.resolve_tag(tag)).await.ok()?;
+        let is_current = [&local.id, &local.digest].into_iter().chain(&local.index).any(|known| *known == digest);
+        Some(if is_current { local.digest } else { self.images.pull(tag, None, |_| {}).await.ok()?.digest })
+    }
+}
+
+#[tonic::async_trait]
+impl ImageSource for CurrentImages {
+    /// As in Swarm, the host's own image is used if the registry does not respond.
+    async fn ensure(&self, reference: &str) -> Result<(LocalImage, ImageLease), RuntimeError> {
+        let current = match reference.parse::<ImageRef>() {
+            Ok(tag) if tag.digest.is_none() && !reference.starts_with("sha256:") => self.look_up(&tag).await,
+            _ => None,
+        };
+        ImageSource::ensure(&self.images, current.as_deref().unwrap_or(reference)).await
+    }
+
+    fn hold(&self, id: &str) -> Option<ImageLease> {
+        self.images.hold(id)
+    }
 }

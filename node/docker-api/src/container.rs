@@ -6,13 +6,14 @@ mod archive;
 mod attach;
 mod commit;
 mod create;
-mod create_request;
+pub(crate) mod create_request;
 pub(crate) mod exec;
 mod inspect;
 mod lifecycle;
 pub(crate) mod list;
 mod logs;
 mod stats;
+mod task;
 mod top;
 
 use std::sync::Arc;

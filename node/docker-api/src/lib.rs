@@ -9,7 +9,8 @@
 //! 1. `wire`, `host` and `builtin_network`: Docker's HTTP conventions and facts about this host.
 //! 2. `engine` and `handler`: the state that handlers share, and the definition of an endpoint.
 //! 3. The resources: `swarm`, `image`, `volume`, `network` and `container`.
-//! 4. The endpoints that span resources: `events`, `disk_usage` and `system`.
+//! 4. The endpoints that span resources: `events`, `disk_usage` and `system`. Beside them, `translate`
+//!    offers the parsers of the resources to adoptions.
 //! 5. `endpoints`: the routing table.
 //! 6. `server`: HTTP connections and their limits.
 //! 7. `listeners`: the Unix sockets and the TLS port.
@@ -28,6 +29,7 @@ mod network;
 mod server;
 mod swarm;
 mod system;
+pub mod translate;
 mod volume;
 mod wire;
 

@@ -157,7 +157,9 @@ async fn dispatch(engine: Arc<Engine>, request: Request<DrainOnDrop>, access: Ac
     let (version, path) = Version::split(&path)?;
     let (endpoint, object) = endpoints::find(method.as_str(), path).ok_or_else(|| ApiError::not_found("page not found"))?;
     if access < endpoint.needs {
-        let message = format!("this client has read-only access, but {method} {path} requires `--docker-access full`");
+        let message = format!(
+            "this client has read-only access, but {method} {path} requires full access: give a service the container label `cluster.docker-access=full`, or issue a certificate with `--docker-access full`"
+        );
         return Err(ApiError::new(StatusCode::FORBIDDEN, message));
     }
     let answer = (endpoint.answer)(engine, Call::new(request.into_parts(), version, object, access, gone));

@@ -27,6 +27,7 @@ use cluster_client::{Config, Secret};
 
 use crate::handler::{Endpoint, endpoints};
 pub(crate) use info::{info, state};
+pub(crate) use spec::{docker_json, read_foreign};
 
 pub(crate) const ENDPOINTS: &[Endpoint] = endpoints! {
     GET "/swarm" Read => cluster::inspect,

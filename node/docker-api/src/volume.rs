@@ -1,9 +1,11 @@
-//! The volume endpoints for this host. Volumes that services created are listed too, but cannot be
-//! removed here.
+//! The volume endpoints for this host. Volumes that services created are listed too, and the managers
+//! remove those.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use cluster_api::pb;
+use cluster_client::{VolumeView, call_with_timeout, request_id};
 use cluster_runtime::Runtime as _;
 use cluster_standalone::{ANONYMOUS_VOLUME_LABEL, Container, StandaloneEngine, StandaloneError, Volume};
 use serde::Deserialize;
@@ -61,9 +63,36 @@ async fn create(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
 }
 
 async fn remove(engine: &Arc<Engine>, call: Call) -> ApiResult {
-    match engine.standalone()?.remove_volume(&call.object).await {
+    let plain = engine.standalone()?;
+    if let Some(volume) = plain.volume(&call.object).ok().filter(|volume| volume.is_clusters)
+        && plain.list().await.iter().all(|container| container.is_task || !container.uses(&volume.name))
+        && let Some(id) = abandoned(engine, &volume.name).await
+    {
+        return remove_recorded(engine, &volume.name, id).await;
+    }
+    match plain.remove_volume(&call.object).await {
         Err(StandaloneError::Missing(_)) if call.flag("force") => reply::no_content(),
         outcome => outcome.map_err(ApiError::from).and_then(|()| reply::no_content()),
+    }
+}
+
+/// Returns the ID of this node's volume if no service has it any longer. Only a manager can tell.
+async fn abandoned(engine: &Engine, name: &str) -> Option<String> {
+    let (volumes, node) = (engine.client.all::<VolumeView>().await.ok()?, engine.client.local_node_id().await);
+    let found = volumes.into_iter().find(|view| view.named.name == name && view.is_on(&node))?;
+    (found.services.is_empty() && found.former_services.is_empty()).then(|| found.named.id.to_string())
+}
+
+async fn remove_recorded(engine: &Engine, name: &str, reference: String) -> ApiResult {
+    let request = pb::RemoveVolumeRequest { reference, only_forget: false, request_id: request_id() };
+    if let Err(failure) = call_with_timeout(engine.client.control().remove_volume(request)).await {
+        // Clients repeat the request after this phrase, while the last container is stopping.
+        return Err(StandaloneError::Conflict(format!("remove {name}: volume is in use: {}", failure.what)).into());
+    }
+    match engine.standalone()?.remove_volume(name).await {
+        // Only a volume that was created through this API has a record of its own here.
+        Ok(()) | Err(StandaloneError::Missing(_)) => reply::no_content(),
+        Err(error) => Err(error.into()),
     }
 }
 

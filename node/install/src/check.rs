@@ -10,7 +10,7 @@ use cluster_client::{Failure, call_with_timeout};
 use cluster_host::config::DaemonConfig;
 use cluster_host::{DaemonError, machine};
 use cluster_membership::{IdentityStore, Keyring, preflight};
-use cluster_types::{NetworkPool, Protocol, REGISTRY_PORT, Scheme};
+use cluster_types::{Protocol, REGISTRY_PORT, Scheme};
 use nix::sys::statvfs::statvfs;
 
 use crate::{Reporter, service};
@@ -166,7 +166,7 @@ fn disk() -> Result<String, Failure> {
 /// fails.
 async fn firewall(config: &DaemonConfig, part: &SetupRole, tell: Reporter<'_>) -> Vec<String> {
     let (SetupRole::First(NewCluster { data_port, .. }) | SetupRole::Further { data_port, .. }) = part;
-    let data_port = u16::try_from(*data_port).ok().filter(|port| *port != 0).unwrap_or(NetworkPool::for_new_cluster().data_port);
+    let data_port = u16::try_from(*data_port).ok().filter(|port| *port != 0).unwrap_or_else(preflight::default_data_port);
     let tcp = [config.listen.port(), REGISTRY_PORT, Scheme::Http.port(), Scheme::Https.port()].map(|port| (port, Protocol::Tcp));
     // Ignore errors, because firewall rules cannot be listed until nftables is installed. The
     // daemon's own checks will detect a blocked port later.

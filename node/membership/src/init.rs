@@ -17,6 +17,22 @@ use cluster_host::{machine, pool};
 /// The Raft ID of the first manager.
 const FIRST: u64 = 1;
 
+/// Returns the data port of a new cluster. A swarm on this host needs the usual one as long as it has an overlay network.
+#[must_use]
+pub fn default_data_port() -> u16 {
+    const SWARM_GOSSIP_PORT: u16 = 7946;
+    const BESIDE_SWARM: u16 = 4792;
+    let is_in_swarm = cluster_network::ports_in_use("thread-self").contains(&(SWARM_GOSSIP_PORT, cluster_types::Protocol::Udp));
+    if is_in_swarm { BESIDE_SWARM } else { cluster_types::NetworkPool::for_new_cluster().data_port }
+}
+
+/// Returns the address pool and the data port of a new cluster.
+pub(crate) fn choose_network(request: &pb::InitRequest, own: std::net::SocketAddr) -> Result<cluster_types::NetworkPool, DaemonError> {
+    let asked = request.network.clone().unwrap_or_default();
+    let data_port = if asked.data_port == 0 { default_data_port().into() } else { asked.data_port };
+    Ok(pool::choose(pb::NetworkPool { data_port, ..asked }, &pool::used_subnets(own))?)
+}
+
 /// Creates the cluster: the CA, the Raft log, its first entry and the node's identity, in that
 /// order. It is safe to retry after a failure at any step.
 ///
@@ -27,7 +43,7 @@ pub(crate) async fn init(host: &Host, request: pb::InitRequest) -> Result<(Membe
     let asked = Some(request.advertise_address.clone()).filter(|asked| !asked.is_empty()).or_else(|| host.config.advertise.clone());
     let advertise = address::choose(asked.as_deref(), host.config.listen.port(), None)
         .map_err(DaemonError::host("failed to determine the advertise address"))?;
-    let network = pool::choose(request.network.clone().unwrap_or_default(), &pool::used_subnets(advertise.address))?;
+    let network = choose_network(&request, advertise.address)?;
     if host.engine.network.is_some() {
         prober::require_free_port(network.data_port).await?;
         if request.overlay_encryption != Some(false) {

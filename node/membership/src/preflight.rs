@@ -6,11 +6,12 @@ use cluster_async::compile_once;
 pub use cluster_network::firewall::{PortCommands, port_commands};
 use tokio::net::TcpListener;
 
+pub use crate::init::default_data_port;
 use crate::join::CheckResult;
 use crate::{join, prober};
 use cluster_host::config::DaemonConfig;
 use cluster_host::error::DaemonError;
-use cluster_host::{address, pool, requirements};
+use cluster_host::{address, requirements};
 
 /// Checks that the host meets the requirements for running containers.
 ///
@@ -67,7 +68,7 @@ pub async fn init(
     let advertise =
         address::choose(asked, config.listen.port(), None).map_err(DaemonError::host("failed to determine the advertise address"))?;
     tell(CheckResult::Passed(format!("{} ({})", advertise.address, advertise.reason)).into_response("address"));
-    let network = pool::choose(request.network.clone().unwrap_or_default(), &pool::used_subnets(advertise.address))?;
+    let network = crate::init::choose_network(request, advertise.address)?;
     tell(
         CheckResult::Passed(format!(
             "{} is not in use on this host; cluster hosts will be unable to reach other machines in that range (see --addr-pool)",

@@ -73,7 +73,24 @@ pub(crate) fn flush(netfilter: &Netfilter, addresses: &BTreeSet<Ipv4Addr>, which
 /// Deletes the UDP flows to `ports` that are not translated, and returns their number. Blocks while it reads
 /// the conntrack table.
 pub(crate) fn flush_untranslated(netfilter: &Netfilter, ports: &BTreeSet<u16>) -> Result<usize, NetworkError> {
-    let is_meant = |found: &ConntrackEntry| found.protocol == UDP && !found.is_translated && ports.contains(&found.port);
+    flush_where(netfilter, |found| found.protocol == UDP && !found.is_translated && ports.contains(&found.port))
+}
+
+/// Like [`flush_untranslated`], for all UDP flows to `ports`.
+pub(crate) fn flush_udp(netfilter: &Netfilter, ports: &BTreeSet<u16>) -> Result<usize, NetworkError> {
+    flush_where(netfilter, |found| found.protocol == UDP && ports.contains(&found.port))
+}
+
+/// Counts the TCP connections to some addresses and ports that are not closed.
+pub(crate) fn count_open(netfilter: &Netfilter, addresses: &BTreeSet<Ipv4Addr>, ports: &BTreeSet<u16>) -> Result<usize, NetworkError> {
+    let is_meant =
+        |it: ConntrackEntry| it.protocol != UDP && !it.has_ended && ports.contains(&it.port) && addresses.contains(&it.destination);
+    let mut count = 0;
+    netfilter.exchange(GET, REQUEST | DUMP, &[], |body| count += usize::from(ConntrackEntry::read(body).is_some_and(is_meant)))?;
+    Ok(count)
+}
+
+fn flush_where(netfilter: &Netfilter, is_meant: impl Fn(&ConntrackEntry) -> bool) -> Result<usize, NetworkError> {
     let mut entries = Vec::new();
     netfilter.exchange(GET, REQUEST | DUMP, &[], |body| {
         entries.extend(ConntrackEntry::read(body).filter(|found| is_meant(found) && entries.len() < MAX_DELETIONS).map(|found| found.name));

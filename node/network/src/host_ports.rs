@@ -74,6 +74,12 @@ impl HostPorts {
         taken
     }
 
+    /// Makes ports available at once, because their owner has given them up for good.
+    pub(crate) fn forget(&mut self, ports: &BTreeSet<PortKey>) {
+        self.theirs.retain(|key, _| !ports.contains(key));
+        self.save();
+    }
+
     fn save(&self) {
         let keys: Vec<&PortKey> = self.theirs.keys().collect();
         let fresh = self.file.with_extension("new");
@@ -86,16 +92,23 @@ impl HostPorts {
 
 /// Returns the ports that are bound on addresses where published ports are served.
 fn used_ports() -> BTreeSet<PortKey> {
+    ports_in_use("thread-self")
+}
+
+/// Returns the ports that are bound in the network namespace of a process, which is a name in `/proc`. Of the
+/// loopback addresses, only 127.0.0.1 counts.
+#[must_use]
+pub fn ports_in_use(process: &str) -> BTreeSet<(u16, Protocol)> {
     let tables = [("tcp", Protocol::Tcp), ("tcp6", Protocol::Tcp), ("udp", Protocol::Udp), ("udp6", Protocol::Udp)];
-    tables.into_iter().flat_map(|(table, protocol)| ports(table).into_iter().map(move |port| (port, protocol))).collect()
+    tables.into_iter().flat_map(|(table, protocol)| ports(process, table).into_iter().map(move |port| (port, protocol))).collect()
 }
 
 /// Returns the ports in one `/proc` socket table that are bound on addresses where published ports
 /// are served. A TCP table lists the listeners first, so we stop reading at the first connection;
 /// there may be a hundred thousand of them.
-fn ports(table: &str) -> Vec<u16> {
+fn ports(process: &str, table: &str) -> Vec<u16> {
     // A kernel without IPv6 has no IPv6 tables.
-    let Ok(file) = File::open(format!("/proc/thread-self/net/{table}")) else { return Vec::new() };
+    let Ok(file) = File::open(format!("/proc/{process}/net/{table}")) else { return Vec::new() };
     let lines = BufReader::new(file).lines().skip(1).map_while(Result::ok);
     let sockets = lines.map_while(|line| parse_line(&line)).take_while(|socket| socket.listens || table.starts_with("udp"));
     sockets.filter(|socket| socket.matters).map(|socket| socket.port).collect()

@@ -19,6 +19,7 @@ pub mod fabric;
 pub mod firewall;
 mod forwarding;
 pub mod health;
+pub mod hold;
 pub mod host_network;
 mod host_ports;
 mod ingress;
@@ -47,6 +48,7 @@ pub use attachment::{AttachOptions, Attachment};
 pub use cluster_wireguard as wireguard;
 pub use error::NetworkError;
 pub use host_network::{DnsClient, HostNetwork, NetworkConfig};
+pub use host_ports::ports_in_use;
 pub use naming::PROBE_MAGIC;
 pub use tunnel::{PathKind, PeerPath};
 

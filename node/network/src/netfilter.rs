@@ -43,6 +43,12 @@ impl Netfilter {
         Ok(Self { socket: Mutex::new((socket, 0)) })
     }
 
+    /// Enlarges the receive buffer, if that is permitted.
+    pub(crate) fn set_receive_buffer(&self, bytes: usize) {
+        let (socket, _) = &*self.socket.lock().unwrap_or_else(PoisonError::into_inner);
+        let _ = sockopt::set_socket_recv_buffer_size_force(socket, bytes);
+    }
+
     /// Returns the nftables generation, which every transaction in this namespace increments.
     pub(crate) fn generation(&self) -> Result<u32, NetworkError> {
         let mut generation = None;

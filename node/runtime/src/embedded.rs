@@ -57,8 +57,9 @@ pub use crate::cgroup::has_cgroup_v2;
 pub use config::{EmbeddedConfig, ImageSource, LocalImage, ShimCommand};
 pub use freeze::FrozenContainer;
 pub use orphans::kill_orphans;
+pub use probe::HealthProbe;
 pub use uploads::{UPLOAD_RECORD, mark_upload_record_as_restored};
-pub use volumes::{VolumeDirectories, VolumeWriters, export_directory, volume_names};
+pub use volumes::{EXTERNAL_DIRECTORY, VolumeDirectories, VolumeWriters, export_directory, volume_names};
 
 use crate::cgroup::{Layout, scope};
 use crate::log::archive::LogSearch;
@@ -90,6 +91,7 @@ struct Shared {
     /// Serializes the operations on each container.
     verbs: Mutex<BTreeMap<TaskId, Arc<tokio::sync::Mutex<()>>>>,
     events: broadcast::Sender<ContainerEvent>,
+    health_probes: broadcast::Sender<HealthProbe>,
     is_shutting_down: std::sync::atomic::AtomicBool,
     /// Held for reading by each start that is in progress.
     launches: tokio::sync::RwLock<()>,
@@ -121,6 +123,7 @@ impl EmbeddedRuntime {
             containers: Mutex::default(),
             verbs: Mutex::default(),
             events: broadcast::channel(EVENT_CHANNEL_CAPACITY).0,
+            health_probes: broadcast::channel(probe::CHANNEL_CAPACITY).0,
             is_shutting_down: false.into(),
             launches: tokio::sync::RwLock::default(),
         };

@@ -27,7 +27,7 @@ mod seccomp;
 pub mod shim;
 mod signal;
 pub mod spec;
-mod standalone;
+pub mod standalone;
 mod terminal;
 pub mod usage;
 

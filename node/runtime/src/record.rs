@@ -80,6 +80,9 @@ pub struct Record {
     /// The profile and the label. This is `None` if the container is older than that feature.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub confinement: Option<Confinement>,
+    /// The container's ID for Docker clients. It is empty if the container is older than this field.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub docker_id: String,
 }
 
 impl Record {
@@ -219,6 +222,12 @@ impl ContainerDir {
     pub(crate) fn hostname(&self) -> PathBuf {
         self.0.join("hostname")
     }
+    /// The path from which the host name is mounted. Programs find their container's ID in that path,
+    /// which `/proc/self/mountinfo` shows.
+    pub(crate) fn mounted_hostname(&self, record: &Record) -> PathBuf {
+        if record.docker_id.is_empty() { self.hostname() } else { self.0.join(format!("containers/{}/hostname", record.docker_id)) }
+    }
+
     pub(crate) fn resolv_conf(&self) -> PathBuf {
         self.0.join("resolv.conf")
     }

@@ -36,3 +36,16 @@ pub struct StandaloneOptions {
     #[serde(skip_serializing_if = "CgroupOptions::is_default")]
     pub cgroup: CgroupOptions,
 }
+
+/// Returns the 64-digit ID under which Docker clients see a container, whether it is a task's or
+/// standalone.
+#[must_use]
+pub fn container_id(task: cluster_types::TaskId) -> String {
+    hex_id(task.bits())
+}
+
+/// Returns an ID in Docker's format.
+#[must_use]
+pub fn hex_id(bits: u128) -> String {
+    format!("{:x}", <sha2::Sha256 as sha2::Digest>::digest(bits.to_be_bytes()))
+}

@@ -9,27 +9,15 @@ use cluster_runtime::StandaloneOptions;
 use cluster_types::{NetworkId, PublishedPort, TaskAddress, TaskId, TaskSpec};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use sha2::{Digest as _, Sha256};
 
 use crate::{Health, RestartPolicy, StandaloneError};
-
-/// Returns the 64-digit ID under which Docker clients see a container, whether it is a task's or
-/// standalone.
-#[must_use]
-pub fn container_id(task: TaskId) -> String {
-    hex_id(task.bits())
-}
-
-pub(crate) fn hex_id(bits: u128) -> String {
-    format!("{:x}", Sha256::digest(bits.to_be_bytes()))
-}
 
 /// A container as the Docker API sees it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Container {
     /// The container's ID in the runtime.
     pub task: TaskId,
-    /// The ID that users see: [`container_id`] of `task`.
+    /// The ID that users see: [`crate::container_id`] of `task`.
     pub id: String,
     /// The creation time in nanoseconds since the epoch.
     pub created_ns: u64,

@@ -92,6 +92,11 @@ struct Index {
     /// The leases for which a release request may already have been sent. No more addresses are
     /// allocated from their blocks, even while the network view still lists the blocks.
     ending: BTreeSet<u64>,
+    /// The health of the containers of tasks. A container that an earlier daemon has started has none
+    /// until its next probe, because a proxy would stop using a container whose health is starting.
+    task_health: BTreeMap<cluster_types::TaskId, crate::Health>,
+    /// When this daemon started, in nanoseconds since the epoch.
+    opened_ns: u64,
 }
 
 impl Index {
@@ -130,7 +135,12 @@ impl StandaloneEngine {
         let begun: Vec<_> = all.iter().filter(|container| !reference.is_empty() && container.id.starts_with(reference)).collect();
         match (named, begun.as_slice()) {
             (Some(found), _) | (None, &[found]) => Ok(Arc::clone(found)),
-            (None, []) => Err(StandaloneError::Missing(format!("No such container: {reference}"))),
+            (None, []) => {
+                // A program finds its own container by its host name, which in Docker is the start of the ID.
+                let has_hostname = |it: &&Arc<Container>| it.is_task && it.desired.spec.container.hostname.as_deref() == Some(reference);
+                let running = all.iter().filter(has_hostname).find(|container| container.state.phase.is_up());
+                running.cloned().ok_or_else(|| StandaloneError::Missing(format!("No such container: {reference}")))
+            }
             (None, _) => Err(StandaloneError::Invalid(format!("multiple IDs found with provided prefix: {reference}"))),
         }
     }

@@ -1,8 +1,9 @@
-//! Derives a standalone container's health from its probe results, by Docker's rules. Unlike a
-//! task, an unhealthy container keeps running and may recover. This module performs no I/O.
+//! Derives the health that Docker clients see from a container's probe results, by Docker's rules.
+//! This module performs no I/O.
 
 use std::time::Duration;
 
+use cluster_runtime::ProbeOutcome;
 use cluster_types::{HealthCheck, HealthState};
 use serde::{Deserialize, Serialize};
 
@@ -31,6 +32,18 @@ pub struct Probe {
     pub code: i32,
     /// The probe's output.
     pub output: String,
+}
+
+impl Probe {
+    /// Describes the outcome of a probe, if it has run.
+    pub(crate) fn of(outcome: ProbeOutcome, check: &HealthCheck, began_ns: u64, ended_ns: u64) -> Option<Self> {
+        let (code, output) = match outcome {
+            ProbeOutcome::Exited { code, output } => (code, output),
+            ProbeOutcome::TimedOut { output } => (-1, format!("Health check exceeded timeout ({:?}): {output}", check.timeout)),
+            ProbeOutcome::NotRun(_) => return None,
+        };
+        Some(Self { began_ns, ended_ns, code, output })
+    }
 }
 
 impl Health {

@@ -26,7 +26,8 @@ mod volume;
 
 pub use block_lease::BlockLeaseClient;
 pub use cluster_image::{Image, ImageConfig};
-pub use container::{Container, Endpoint, Phase, StandaloneSpec, State, container_id};
+pub use cluster_runtime::standalone::container_id;
+pub use container::{Container, Endpoint, Phase, StandaloneSpec, State};
 pub use engine::{PendingAttach, StandaloneConfig, StandaloneEngine, StopOptions, WaitCondition, find_network, start_failure_exit_code};
 pub use error::StandaloneError;
 pub use events::{Event, EventLog, now_ns};

@@ -10,7 +10,7 @@ use cluster_types::{NetworkId, Subnet};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::container::hex_id;
+use cluster_runtime::standalone::hex_id;
 
 /// The default network. Containers have no DNS names in it.
 pub const BRIDGE: &str = "bridge";

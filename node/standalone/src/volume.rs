@@ -31,6 +31,6 @@ impl Volume {
     #[must_use]
     pub fn anonymous(mut self) -> Self {
         self.labels.insert(ANONYMOUS_VOLUME_LABEL.to_owned(), String::new());
-        Self { name: crate::container::hex_id(rand::random()), ..self }
+        Self { name: cluster_runtime::standalone::hex_id(rand::random()), ..self }
     }
 }

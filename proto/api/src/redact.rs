@@ -19,6 +19,7 @@ redacted_debug!(InitResponse, UnlockRequest, UpdateClusterResponse, GetUnlockKey
 redacted_debug!(CreateValueRequest, WriteValueRequest, NodeValue, Hello, SetLoginRequest, FindLoginResponse);
 redacted_debug!(ImportCertificateRequest, SetIssuerRequest, AddChannelRequest, SetVariablesRequest);
 redacted_debug!(BackupTargetSettings, JobRepository, JobResult, OpenJob);
+redacted_debug!(AdoptHostMessage, AdoptResponse, Adoption);
 
 #[cfg(test)]
 mod tests {

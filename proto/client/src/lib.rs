@@ -8,6 +8,7 @@
 //! The workflows are in [`deploy`], [`wait`], [`update`], [`build`] and [`upgrade`]. They report
 //! their progress to a callback as typed events.
 
+pub mod adoptions;
 pub mod alerts;
 mod backup;
 pub mod build;

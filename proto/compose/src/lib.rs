@@ -47,6 +47,7 @@ pub use diagnostic::{Diagnostic, Diagnostics, Location, SourceFile};
 pub use limits::MAX_FILE_BYTES;
 pub use load::{LoadedProject, load, outline};
 pub use model::Project;
+pub use print::print_file;
 pub use request::{FileSystem, LoadRequest, StoredVariables};
 pub use stored::read_env_file;
 pub use value::{Bytes, ComposeDuration, Mode};

@@ -45,6 +45,11 @@ impl LoadedProject {
         self.places.get(path)
     }
 
+    /// Returns whether the files have exactly this path.
+    pub(crate) fn has_key(&self, path: &str) -> bool {
+        self.places.contains(path)
+    }
+
     /// Creates a diagnostic at the source location of `path`, for errors found after loading.
     #[must_use]
     pub fn diagnostic(&self, path: &str, what: impl Into<String>) -> Diagnostic {

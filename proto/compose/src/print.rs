@@ -45,6 +45,20 @@ impl Project {
     }
 }
 
+/// Formats JSON as a Compose file in which nothing is interpolated.
+#[must_use]
+pub fn print_file(project: &Value) -> String {
+    fn escape(value: &Value) -> Value {
+        match value {
+            Value::String(text) => Value::String(text.replace('$', "$$")),
+            Value::Array(list) => list.iter().map(escape).collect(),
+            Value::Object(map) => Value::Object(map.iter().map(|(key, value)| (key.clone(), escape(value))).collect()),
+            other => other.clone(),
+        }
+    }
+    yaml::print(&escape(project))
+}
+
 /// Returns the maps in the top-level section `key`.
 fn entries<'p>(project: &'p mut Value, key: &str) -> impl Iterator<Item = &'p mut Map<String, Value>> {
     let section = project.get_mut(key).and_then(Value::as_object_mut);

@@ -40,6 +40,10 @@ impl SourceMap {
         }
     }
 
+    pub(crate) fn contains(&self, path: &str) -> bool {
+        self.0.contains_key(path)
+    }
+
     /// Gives the implied value `to` the location of `from`.
     pub(crate) fn copy(&mut self, from: &str, to: &str) {
         if let Some(place) = self.get(from).cloned() {

@@ -20,6 +20,7 @@ mod logging;
 mod mounts;
 mod networks;
 mod options;
+mod origins;
 mod ports;
 mod routes;
 mod unsupported;

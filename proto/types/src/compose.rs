@@ -156,6 +156,14 @@ impl ServiceSpec {
         self.task.container.compose.as_deref()
     }
 
+    /// Returns the name that Swarm gives a service of a stack file, such as `shop_web`.
+    #[must_use]
+    pub fn swarm_name(&self) -> Option<String> {
+        let stack = crate::stack_of(&self.labels)?;
+        let key = self.compose()?.container_prefix.strip_prefix(stack)?.strip_prefix('-')?;
+        Some(format!("{stack}_{key}").to_ascii_lowercase()).filter(|name| is_resolvable_name(name))
+    }
+
     /// Returns whether a replica that exits with 0 has finished its work, although the service is
     /// not a job. A service that has ports or routes is expected to keep running.
     #[must_use]

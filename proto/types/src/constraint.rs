@@ -114,6 +114,13 @@ impl FromStr for Constraint {
     }
 }
 
+/// If a constraint or a preference names a label of Docker's engine, returns it with the node label of
+/// that name.
+#[must_use]
+pub fn as_node_label(text: &str) -> Option<String> {
+    text.trim_start().strip_prefix("engine.labels.").map(|rest| format!("node.labels.{rest}"))
+}
+
 fn is_allowed_char(c: char) -> bool {
     c.is_ascii_alphanumeric() || "-_.:/".contains(c)
 }

@@ -79,8 +79,10 @@ impl FormatVersion {
     /// Options for AppArmor and SELinux, mount propagation, maintenance pages, the cookies of forward
     /// authentication, and join tokens with limits.
     pub const CONFINEMENT: Self = Self(25);
+    /// Adoptions of Docker's stacks, and containers that mount the host's `/proc`.
+    pub const ADOPTION: Self = Self(26);
     /// The newest format that this binary supports.
-    pub const NEWEST: Self = Self::CONFINEMENT;
+    pub const NEWEST: Self = Self::ADOPTION;
 
     /// Returns whether this is the format that all binaries support.
     #[must_use]
@@ -150,6 +152,9 @@ impl Named {
             NamedContent::Routing(routing) if !routing.maintenance.is_empty() => FormatVersion::CONFINEMENT,
             NamedContent::Routing(routing) if routing.chains.values().any(Chain::passes_cookies) => FormatVersion::CONFINEMENT,
             NamedContent::Release(release) => release.services.values().map(|spec| spec.format()).fold(FormatVersion::RELEASES, Ord::max),
+            NamedContent::Adoption(_) => FormatVersion::ADOPTION,
+            NamedContent::Alert(alert) if alert.problem.rule == crate::alert::Rule::Adoption => FormatVersion::ADOPTION,
+            NamedContent::Silence(silence) if silence.rule == Some(crate::alert::Rule::Adoption) => FormatVersion::ADOPTION,
             NamedContent::Preview(_) => FormatVersion::RELEASES,
             NamedContent::Token(token) if token.limits.is_some() => FormatVersion::RELEASES,
             NamedContent::Channel(channel) if channel.has_selection() => FormatVersion::RELEASES,
@@ -211,6 +216,7 @@ impl ServiceSpec {
         let has_volume = container.mounts.iter().any(|mount| matches!(mount.kind, MountKind::Volume(_)));
         let asks = self.task.sidecar_of().is_some() || self.task.networks.iter().any(|attachment| attachment.address.is_some());
         let words = [
+            (container.mounts.iter().any(Mount::is_host_proc), FormatVersion::ADOPTION),
             (!container.isolation.confinement.is_default(), FormatVersion::CONFINEMENT),
             (container.mounts.iter().any(|mount| !mount.sharing.is_default()), FormatVersion::CONFINEMENT),
             (self.routes.iter().any(|route| route.chain.passes_cookies()), FormatVersion::CONFINEMENT),

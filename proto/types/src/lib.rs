@@ -7,6 +7,7 @@
 
 pub mod access;
 pub mod activity;
+pub mod adoption;
 pub mod alert;
 pub mod assignment;
 pub mod backup;

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::adoption::Adoption;
 use crate::alert::{Alert, Channel, Silence};
 use crate::backup::{BackupTarget, Repository};
 use crate::release::{Preview, Release};
@@ -68,6 +69,8 @@ pub enum NamedContent {
     Release(Box<Release>),
     /// The record of a temporary stack.
     Preview(Preview),
+    /// The record of an adoption of Docker's stacks.
+    Adoption(Box<Adoption>),
 }
 
 /// The kinds of named objects.
@@ -105,6 +108,8 @@ pub enum NamedKind {
     Release,
     /// Previews.
     Preview,
+    /// Adoptions.
+    Adoption,
 }
 
 impl NamedContent {
@@ -128,6 +133,7 @@ impl NamedContent {
             Self::Silence(_) => NamedKind::Silence,
             Self::Release(_) => NamedKind::Release,
             Self::Preview(_) => NamedKind::Preview,
+            Self::Adoption(_) => NamedKind::Adoption,
         }
     }
 }
@@ -164,6 +170,7 @@ only! {
     "Returns the silence" silence Silence(Silence);
     "Returns the release" release Release(Release);
     "Returns the preview" preview Preview(Preview);
+    "Returns the adoption" adoption Adoption(Adoption);
 }
 
 impl Named {
@@ -202,6 +209,7 @@ impl NamedKind {
             Self::Silence => "silence",
             Self::Release => "release",
             Self::Preview => "preview",
+            Self::Adoption => "adoption",
         }
     }
 }

@@ -476,6 +476,14 @@ pub struct RestartPolicy {
     pub window: Duration,
 }
 
+impl RestartPolicy {
+    /// Returns the value of `max_attempts` for a requested one. More than can be counted means no limit.
+    #[must_use]
+    pub fn countable(attempts: u64) -> u64 {
+        if attempts > crate::limits::MAX_RESTART_ATTEMPTS { 0 } else { attempts }
+    }
+}
+
 impl Default for RestartPolicy {
     fn default() -> Self {
         Self {

@@ -169,7 +169,7 @@ pub(crate) async fn deploy(client: &Client, mut application: Application, how: &
     let scaled = how.scale.iter().map(|(name, _)| name.clone()).collect();
     let release = pb::ReleaseOptions { commit, scaled, may_undo: how.may_undo, ..how.release.options(&application) };
     let options = PlanOptions { prune, resolve: how.resolve, is_rollback: how.is_rollback, release };
-    let plan = DeployPlan::new(client, stack, options, &show).await?;
+    let plan = DeployPlan::new(client, stack, options, &show).await.map_err(|failure| application.locate(failure))?;
     let planned = application.masked(&plan);
     confirm(client, &stack.name, &planned, (how.yes, if how.is_rollback { "rollback" } else { "deploy" }))?;
     let mut deployment = plan.apply(message, &show).await?;

@@ -132,7 +132,7 @@ impl ComposeFiles {
         stack.notes.iter().filter(|_| !files.is_quiet).for_each(note);
         let services = loaded.project.services.iter();
         let public_variables = services.map(|(key, service)| (service_name(&stack.name, key), inline_variables(service))).collect();
-        Ok(Application { stack, keys, is_partial: false, public_variables, directory: loaded.directory })
+        Ok(Application { stack, keys, is_partial: false, public_variables, directory: loaded.directory.clone(), source: Some(loaded) })
     }
 }
 

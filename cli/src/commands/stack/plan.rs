@@ -44,7 +44,8 @@ impl Plan {
         let release = self.release.options(&application);
         let options = PlanOptions { release, ..PlanOptions::new(!self.no_prune && !application.is_partial, self.resolve.mode()) };
         let stack = &application.stack;
-        let planned = &application.masked(&DeployPlan::new(client, stack, options, &show).await?);
+        let plan = DeployPlan::new(client, stack, options, &show).await.map_err(|failure| application.locate(failure))?;
+        let planned = &application.masked(&plan);
         planned.warnings.iter().for_each(|warning| print::status(&format!("warning: {warning}")));
         for service in stack.services.iter().filter(|service| service.build.is_some()) {
             print::status(&format!("note: {} would be built first; this plan assumes that its image does not change", service.key));

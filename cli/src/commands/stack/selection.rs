@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use clap::Args;
 use cluster_api::pb;
 use cluster_client::deploy::{DeployPlan, retain_services, with_dependencies};
-use cluster_client::{Client, Exit, Failure, ServiceView, suggest};
+use cluster_client::{Cause, Client, Exit, Failure, ServiceView, suggest};
+use cluster_compose::LoadedProject;
 use cluster_compose::stack::{Stack, StackService, service_name};
 use cluster_types::{ImageRef, Mount, MountKind, ServiceSpec, stack_of};
 
@@ -35,6 +36,8 @@ pub(crate) struct Application {
     pub(crate) public_variables: BTreeMap<String, BTreeSet<String>>,
     /// The project's directory, or empty if the stack does not come from files.
     pub(crate) directory: String,
+    /// The files, if the stack comes from any.
+    pub(crate) source: Option<LoadedProject>,
 }
 
 impl Selection {
@@ -74,7 +77,22 @@ fn inherited_volume(service: &StackService, earlier: &ServiceSpec) -> Option<Str
 impl Application {
     /// Wraps a stack that does not come from local files.
     pub(crate) fn new(stack: Stack) -> Self {
-        Self { stack, keys: Vec::new(), is_partial: false, public_variables: BTreeMap::new(), directory: String::new() }
+        Self { stack, keys: Vec::new(), is_partial: false, public_variables: BTreeMap::new(), directory: String::new(), source: None }
+    }
+
+    /// Replaces the managers' names for invalid fields with the keys of the files and their lines.
+    pub(crate) fn locate(&self, mut failure: Failure) -> Failure {
+        let mut located = Vec::new();
+        failure.causes.retain(|cause| {
+            let Cause::Field(field) = cause else { return true };
+            let found = self.source.as_ref().and_then(|files| files.explain(&field.field, &field.reason));
+            found.map(|diagnostic| located.push(diagnostic.to_string())).is_none()
+        });
+        if located.is_empty() {
+            return failure;
+        }
+        let describe = |cause| if let Cause::Field(field) = cause { Cause::Message(field.to_string()) } else { cause };
+        Failure { what: located.join("\n\n"), causes: failure.causes.into_iter().map(describe).collect(), ..failure }
     }
 
     /// Returns the variables whose values may be shown for every service that has them.

@@ -32,7 +32,7 @@ pub fn for_node(view: &View, node: NodeId, held: &BTreeSet<TaskId>) -> Assignmen
         let spec = view.spec_of(task)?;
         let shared = || {
             let container = &spec.task.container;
-            (Arc::new(spec.task.clone()), template::has_templates(container) || container.volumes().next().is_some())
+            (Arc::new(with_stack_label(spec)), template::has_templates(container) || container.volumes().next().is_some())
         };
         let (template, is_filled) = templates.entry((task.service, task.spec_version)).or_insert_with(shared);
         let facts = TemplateContext { service: task.service, spec, task, node: told.map(|node| &**node) };
@@ -51,6 +51,15 @@ pub fn for_node(view: &View, node: NodeId, held: &BTreeSet<TaskId>) -> Assignmen
         ))
     };
     if told.is_none() { Assignments::new() } else { sent.filter_map(assign).collect() }
+}
+
+/// Returns the template of a service's tasks, in which containers name their stack, as in Swarm.
+fn with_stack_label(spec: &ServiceSpec) -> TaskSpec {
+    let mut task = spec.task.clone();
+    if let Some(stack) = cluster_types::stack_of(&spec.labels).filter(|_| spec.compose().is_some()) {
+        task.container.labels.insert(cluster_types::STACK_LABEL.to_owned(), stack.to_owned());
+    }
+    task
 }
 
 /// Returns the nodes whose assignments an event may have changed. A status report alone changes none.

@@ -155,6 +155,7 @@ impl<'v> Scope<'v> {
             NamedContent::Silence(silence) => silence.target.as_deref().is_some_and(|target| self.has_service_or_stack(target)),
             NamedContent::Channel(channel) => !channel.stacks.is_empty() && channel.stacks.iter().all(|pattern| self.has_stack(pattern)),
             NamedContent::Token(_)
+            | NamedContent::Adoption(_)
             | NamedContent::Login(_)
             | NamedContent::Issuer(_)
             | NamedContent::Routing(_)

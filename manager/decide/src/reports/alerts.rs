@@ -76,7 +76,17 @@ fn conditions(view: &View, readings: &Readings, now: Timestamp) -> Vec<Condition
     all.extend(services::conditions(view, readings, now));
     all.extend(backups::conditions(view, readings, now));
     all.extend(routing::certificate_conditions(view, now));
+    all.extend(failing_adoptions(view));
     all
+}
+
+/// Describes the adoptions whose step keeps failing. Their services may run on neither side.
+fn failing_adoptions(view: &View) -> impl Iterator<Item = Condition> {
+    crate::queries::adoptions::open(view).filter(|(_, adoption)| !adoption.error.is_empty()).map(|(named, adoption)| {
+        let summary = format!("the adoption of {} cannot complete its step {}", named.name, adoption.step.word());
+        let condition = Condition::new(Rule::Adoption, ("adoption", &named.name), summary).details([adoption.error.clone()]);
+        if adoption.step.holds_ports() { condition.critical() } else { condition }.next("cluster adopt")
+    })
 }
 
 /// Returns the notification channels, by name.

@@ -152,6 +152,10 @@ impl UserEvent {
                     alert::describe(named, before.and_then(Object::object), is_gone)
                 }
                 NamedContent::Release(it) => (it.stack.clone(), release::describe(named, before.and_then(Object::object), is_gone)),
+                NamedContent::Adoption(it) => {
+                    let before = before.and_then(Object::object).and_then(|named| named.content.adoption());
+                    (named.name.clone(), release::describe_adoption(it, before))
+                }
                 NamedContent::Preview(it) => {
                     let before = before.and_then(Object::object).and_then(|named| named.content.preview());
                     (named.name.clone(), release::describe_preview(it, before, is_gone))

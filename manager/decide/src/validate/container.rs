@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::str::FromStr;
 
 use cluster_types::compose::is_resolvable_name;
-use cluster_types::{ContainerSpec, HOST_GATEWAY, ImageRef, NetworkMode, TaskSpec};
+use cluster_types::{ContainerSpec, HOST_GATEWAY, HostNamespace, ImageRef, NetworkMode, TaskSpec};
 
 use super::syntax::{self, Quoted};
 use super::{Problems, compose, duration, health, isolation, labels, logging, mounts, security, versioned_files};
@@ -19,6 +19,13 @@ pub(super) fn check(problems: &mut Problems, task: &TaskSpec) {
     names(problems, container);
     labels(problems, &container.labels);
     mounts::check(problems, &container.mounts);
+    let has_own_processes = !container.isolation.shares_namespace(HostNamespace::Pid);
+    if let Some(place) = container.mounts.iter().position(|mount| mount.is_host_proc() && has_own_processes) {
+        problems.add(
+            &format!("mounts[{place}].target"),
+            "the host's /proc needs the host's PID namespace: add `pid: host`, or mount it at /host/proc",
+        );
+    }
     versioned_files::check(problems, container);
     security::check(problems, task);
     isolation::check(problems, container);

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use cluster_types::compose::is_resolvable_name;
 use cluster_types::{EndpointMode, NetworkMode, NetworkSpec, ServiceSpec, TaskSpec, limits};
 
-use super::{Problems, labels, name, syntax};
+use super::{Problems, labels, name, name_in_any_case, syntax};
 
 /// Names that no network may have, because a service uses them to select a network mode.
 const RESERVED_NAMES: [&str; 2] = ["host", "none"];
@@ -14,7 +14,7 @@ const PREFIX_LENGTHS: std::ops::RangeInclusive<u8> = 8..=29;
 
 /// Validates a network spec.
 pub(super) fn check(problems: &mut Problems, spec: &NetworkSpec) {
-    name(problems, "name", &spec.name);
+    name_in_any_case(problems, "name", &spec.name);
     if RESERVED_NAMES.contains(&spec.name.as_str()) {
         problems.add("name", format!("{} is reserved for a network mode: choose another name", spec.name));
     }
@@ -40,7 +40,7 @@ pub(super) fn attachments(problems: &mut Problems, task: &TaskSpec) {
         NetworkMode::Service(_) => Some("the container shares another service's network: remove `networks`, or set them on that service"),
     };
     if let NetworkMode::Service(other) = &task.network {
-        name(problems, "network", other);
+        name_in_any_case(problems, "network", other);
         if !task.container.dns.is_empty() {
             problems.add(
                 "container.dns",

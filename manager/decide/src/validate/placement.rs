@@ -56,7 +56,7 @@ fn affinity(problems: &mut Problems, affinity: &Affinity) {
     match &affinity.target {
         // The target may be a name or an ID. One check covers both, because every ID is also a
         // valid name.
-        AffinityTarget::With(service) | AffinityTarget::Without(service) if !syntax::is_name(service) => {
+        AffinityTarget::With(service) | AffinityTarget::Without(service) if !syntax::is_name(&service.to_ascii_lowercase()) => {
             problems.add("", format!("{} is not a valid service name or ID", Quoted(service)));
         }
         AffinityTarget::With(_) | AffinityTarget::Without(_) => {}

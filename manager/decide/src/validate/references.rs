@@ -18,6 +18,10 @@ use crate::queries::parents::sharing_error;
 #[must_use]
 pub fn service_in_cluster(view: &View, spec: &ServiceSpec, own: Option<ServiceId>) -> Vec<Problem> {
     let mut problems = Problems::default();
+    let mut others = view.services().map(|other| &other.spec.name).filter(|name| **name != spec.name);
+    if let Some(other) = others.find(|name| name.eq_ignore_ascii_case(&spec.name)) {
+        problems.add("name", format!("differs only in case from that of the service {other}, which DNS cannot tell apart: choose another"));
+    }
     for (place, attachment) in spec.task.networks.iter().enumerate() {
         match view.network(attachment.network) {
             None => problems.add(&format!("task.networks[{place}].network"), format!("network {} does not exist", attachment.network)),

@@ -76,10 +76,10 @@ fn a_spec_that_uses_everything_is_accepted() {
 #[test]
 fn names_are_dns_labels() {
     let long = "a".repeat(64);
-    for name in ["", "-web", "web-", "_web", "Web", "we b", "web.1", "wéb", "a/../b", &long] {
+    for name in ["", "-web", "web-", "_web", "we b", "web.1", "wéb", "a/../b", &long] {
         assert_eq!(refused(|spec| spec.name = name.to_owned()), ["name"], "{name}");
     }
-    for name in ["a", "web-1", "shop_web", "1web", &long[1..]] {
+    for name in ["a", "Web", "web-1", "shop_web", "1web", &long[1..]] {
         assert_eq!(refused(|spec| spec.name = name.to_owned()), [] as [&str; 0], "{name}");
     }
 }

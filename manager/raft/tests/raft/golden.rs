@@ -264,3 +264,17 @@ fn confinement_maintenance_and_join_limits_are_stored_with_format_25() {
     assert_eq!(bytes, fs::read(cluster_golden::golden_paths("confinement").remove(0)).unwrap());
     assert_eq!((stored.0.format(), &stored), (FormatVersion::CONFINEMENT, &codec::read(&bytes).unwrap()));
 }
+
+#[test]
+fn adoptions_are_stored_with_format_26() {
+    use cluster_types::adoption::{Adoption, Step};
+    use cluster_types::*;
+    let steps = [Step::Prepare, Step::PrepareReturn, Step::Finish]
+        .map(|first| Vec::from_iter(std::iter::successors(Some(first), |step| step.next())));
+    let (stacks, volumes) = (["shop".to_owned()].into(), ["shop_data".to_owned()].into());
+    let adoption = Adoption { step: Step::Stop, stacks, volumes, reversed_by: "a".into(), error: "b".into(), plan: b"{}".to_vec().into() };
+    let (stored, mut bytes) = ((NamedContent::Adoption(Box::new(adoption)), steps.concat(), alert::Rule::Adoption), Vec::new());
+    codec::write(&mut bytes, &stored).unwrap();
+    assert_eq!(bytes, fs::read(cluster_golden::golden_paths("adoption").remove(0)).unwrap());
+    assert_eq!(stored, codec::read(&bytes).unwrap());
+}

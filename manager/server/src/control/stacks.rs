@@ -1,5 +1,6 @@
-//! The `Stacks` service: releases, stored variables and previews, and the leader's work on them.
+//! The `Stacks` service: releases, stored variables, previews and adoptions, and the leader's work on them.
 
+mod adoptions;
 mod previews;
 mod releases;
 mod results;
@@ -48,6 +49,14 @@ impl Stacks for ControlService {
 
     async fn close_preview(&self, request: Request<pb::RemoveNamedRequest>) -> Result<Response<pb::RemoveNamedResponse>, Status> {
         change_by!(self, previews::close, request, "ClosePreview")
+    }
+
+    async fn list_adoptions(&self, request: Request<pb::ListNamedRequest>) -> Result<Response<pb::ListNamedResponse>, Status> {
+        read!(self, adoptions::list, request)
+    }
+
+    async fn write_adoption(&self, request: Request<pb::WriteAdoptionRequest>) -> Result<Response<pb::Named>, Status> {
+        change_by!(self, adoptions::write, request, "WriteAdoption")
     }
 }
 

@@ -81,6 +81,21 @@ pub(super) async fn write(
     Ok(pb::WriteValueResponse { value, is_new, services: services.iter().map(|service| service.spec.name.clone()).collect() })
 }
 
+/// Replaces the labels of a secret or config.
+pub(super) async fn label(core: &Core, key: IdempotencyKey, request: pb::LabelValueRequest) -> Result<pb::LabelValueResponse, ApiError> {
+    let view = core.read_current().await?;
+    let old = reference::named(&view, parse_kind(request.kind)?.into(), &request.reference)?;
+    let mut new = Named { labels: request.labels.into_iter().collect(), ..Named::clone(old) };
+    // An update keeps the stored versions, which may not fit in one entry.
+    if let NamedContent::Value(values) = &mut new.content {
+        values.versions.clear();
+    }
+    named::reject_problems(validate::named(&new))?;
+    core.propose(key, vec![Change::Update { object: Object::Named(Arc::new(new)), expect: cluster_types::Version(request.expect) }])
+        .await?;
+    Ok(pb::LabelValueResponse {})
+}
+
 fn services_using(view: &View, object: NamedId) -> impl Iterator<Item = &Arc<Service>> {
     view.services().filter(move |service| service.spec.task.container.uses(object))
 }

@@ -87,6 +87,7 @@ pub(super) async fn remove(
             return Err(ApiError::precondition(format!("volume `{}` belongs to a restore, and is removed automatically", named.name)));
         }
         if !request.only_forget {
+            check_not_adopted(&view, named)?;
             inventory::check_no_containers(&control.core, &[named.id]).await?;
         }
         for node in nodes_with_data(&view, named).filter(|_| !request.only_forget) {
@@ -104,6 +105,16 @@ pub(super) async fn remove(
         }
         _ => error,
     })
+}
+
+/// Fails if an adoption may have to give a volume back to Docker, which has no other copy.
+fn check_not_adopted(view: &View, named: &Named) -> Result<(), ApiError> {
+    let Some(adoption) = cluster_decide::queries::adoptions::needing(view, &named.name) else { return Ok(()) };
+    let error = ApiError::precondition(format!(
+        "volume `{}` holds Docker's only copy of its data until the adoption of {adoption} is over",
+        named.name
+    ));
+    Err(error.hint(format!("keep the stack here: cluster adopt {adoption} --finish     or return it: cluster adopt {adoption} --back")))
 }
 
 /// Returns the nodes that store the volume in a local directory: its own node, and any that still

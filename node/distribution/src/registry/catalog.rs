@@ -67,7 +67,7 @@ impl NodeRegistry {
         })
     }
 
-    async fn resolve_tag(&self, named: &ImageRef) -> Result<Option<String>, ApiError> {
+    pub(crate) async fn resolve_tag(&self, named: &ImageRef) -> Result<Option<String>, ApiError> {
         let (repository, tag) = (named.cluster_repository(), named.tag.clone().unwrap_or_default());
         let request = pb::FindImageRequest { repository, tag, digest: String::new(), vouched: !named.is_cluster_registry() };
         let found = ask!(self.link, None, find_image(request))?.manifest;

@@ -21,7 +21,8 @@ use crate::wire::{ApiError, ApiResult, Call, go, reply, spelling};
 pub(super) async fn create(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
     let (plain, body) = (engine.standalone()?, Value::Object(call.json().await?));
     let image = image(engine, go::field(&body, "Image").as_str().unwrap_or_default(), call.param("platform")).await?;
-    let CreateRequest { mut desired, host, mut warnings } = create_request::parse(&body, call.param("name"), &image)?;
+    let CreateRequest { mut desired, host, mut warnings } =
+        create_request::parse(&body, call.param("name"), (&image.config, &image.id, &image.digest))?;
     // The Docker CLI interprets any 404 as a missing image, so report other missing objects as 400.
     let not_of_image = |fault: ApiError| if fault.status == StatusCode::NOT_FOUND { ApiError::bad_request(fault.message) } else { fault };
     connect(engine, &body, &host, &mut desired).await.map_err(not_of_image)?;

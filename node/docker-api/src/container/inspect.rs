@@ -8,7 +8,7 @@ use cluster_types::{MountKind, NetworkMode, PublishedPort};
 use serde_json::{Map, Value, json};
 
 use super::exec::Execs;
-use super::{find_container, list};
+use super::{find_container, list, task};
 use crate::engine::Engine;
 use crate::network::endpoint;
 use crate::wire::{ApiResult, Call, go, reply, spelling};
@@ -63,7 +63,7 @@ fn config(container: &Container) -> Value {
         "Entrypoint": words(spec.command.as_deref().unwrap_or_default()), "Image": container.desired.image, "Volumes": null,
         "WorkingDir": spec.dir.as_deref().unwrap_or_default(), "OnBuild": null, "Labels": spec.labels,
     });
-    let mut config = go::overlaid(own, given);
+    let mut config = go::overlaid(go::overlaid(own, given), &task::config(container));
     config["Hostname"] = json!(spec.hostname.as_deref().unwrap_or_default());
     config
 }
@@ -78,6 +78,7 @@ fn host_config(container: &Container) -> Value {
         "PidsLimit": null, "Ulimits": null,
     });
     let mut host = go::overlaid(usual, &spelling::canonical(&desired.given["HostConfig"]));
+    host = go::overlaid(host, &task::host_config(container));
     for (key, usual) in [("ShmSize", json!(64 << 20)), ("IpcMode", json!("private")), ("Runtime", json!("runc"))] {
         if !go::is_set(&host[key]) {
             host[key] = usual;

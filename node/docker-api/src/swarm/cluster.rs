@@ -51,7 +51,7 @@ pub(super) async fn swarm_and_tokens(moment: &Snapshot) -> Result<(Value, Value)
         "CreatedAt": created,
         "UpdatedAt": created,
         "Spec": {
-            "Name": cluster.name,
+            "Name": if Settings::of(cluster).is_named { &cluster.name } else { DEFAULT_SWARM_NAME },
             "Labels": {},
             "Orchestration": { "TaskHistoryRetentionLimit": limits::TASK_HISTORY },
             "Raft": {},

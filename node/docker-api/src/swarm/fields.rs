@@ -29,7 +29,8 @@ struct ParseState {
     /// The memory addresses of the values that were read.
     taken: BTreeSet<usize>,
     idle: Vec<String>,
-    fault: Option<ApiError>,
+    warnings: Vec<String>,
+    faults: Vec<ApiError>,
 }
 
 /// The result of parsing a body.
@@ -37,18 +38,26 @@ pub(super) struct Parsed<T> {
     pub(super) made: T,
     /// The known Docker fields that were set but have no effect.
     pub(super) idle: Vec<String>,
+    /// What else the client should know about its values.
+    pub(super) warnings: Vec<String>,
     /// The fields that were set but never read.
     pub(super) unknown: Vec<String>,
 }
 
 /// Parses a body with `make`. Fails with the first field error.
 pub(super) fn read<T>(body: &Value, make: impl FnOnce(&Fields<'_>) -> T) -> Result<Parsed<T>, ApiError> {
+    let (parsed, faults) = read_all(body, make);
+    faults.into_iter().next().map_or(Ok(parsed), Err)
+}
+
+/// Parses as much of a body as possible, and also returns all field errors.
+pub(super) fn read_all<T>(body: &Value, make: impl FnOnce(&Fields<'_>) -> T) -> (Parsed<T>, Vec<ApiError>) {
     let notes = RefCell::default();
     let made = make(&Fields { value: body, path: String::new(), notes: &notes });
-    let ParseState { taken, idle, fault } = notes.into_inner();
+    let ParseState { taken, idle, warnings, faults } = notes.into_inner();
     let mut unknown = Vec::new();
     collect_unread(body, "", &taken, &mut unknown);
-    fault.map_or(Ok(Parsed { made, idle, unknown }), Err)
+    (Parsed { made, idle, warnings, unknown }, faults)
 }
 
 /// Like [`read`], but rejects unread fields. Use this for endpoints whose response cannot contain
@@ -172,6 +181,11 @@ impl<'a> Fields<'a> {
         }
     }
 
+    /// Records a warning about a field.
+    pub(super) fn warn(&self, key: &str, what: impl Display) {
+        self.notes.borrow_mut().warnings.push(format!("{}: {what}", child_path(&self.path, key)));
+    }
+
     /// Rejects a field unless it is unset or its value is in `usual`.
     pub(super) fn allow_only(&self, key: &str, usual: &[&str], instead: &str) {
         if self.non_zero::<Value>(key).is_some_and(|value| !value.as_str().is_some_and(|word| usual.contains(&word))) {
@@ -190,7 +204,10 @@ impl<'a> Fields<'a> {
     }
 
     fn record_error(&self, fault: ApiError) {
-        self.notes.borrow_mut().fault.get_or_insert(fault);
+        let faults = &mut self.notes.borrow_mut().faults;
+        if faults.len() < MAX_LISTED_FIELDS && !faults.contains(&fault) {
+            faults.push(fault);
+        }
     }
 }
 
@@ -207,7 +224,7 @@ mod tests {
             body.ignore::<i64>("Score", &[]);
             (body.get::<String>("Name"), body.each("Ports").map(|port| port.get::<u16>("Port")).sum::<u16>())
         });
-        let Parsed { made, idle, unknown } = read.unwrap();
+        let Parsed { made, idle, unknown, .. } = read.unwrap();
         assert_eq!((made, idle, unknown), (("web".to_owned(), 1), vec!["Score".to_owned()], vec!["Ports[0].Odd".to_owned()]));
     }
 

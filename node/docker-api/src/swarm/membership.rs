@@ -88,6 +88,7 @@ fn init_request(body: &Fields<'_>) -> pb::InitRequest {
 fn init_settings(body: &Fields<'_>) -> Settings {
     let mut settings = Settings::default().merged(&body.at("Spec"));
     settings.unused_pools = body.parsed("DefaultAddrPool", str::parse::<Subnet>).iter().skip(1).map(Subnet::to_string).collect();
+    settings.is_named = !init_request(body).name.is_empty();
     settings.data_path_address = ignored_data_path_address(body);
     settings
 }
@@ -115,7 +116,15 @@ async fn recover(engine: &Engine, request: pb::InitRequest) -> Result<(), ApiErr
             "--force-new-cluster keeps the cluster's address pool and autolock setting; omit those flags",
         ));
     }
-    let request = pb::RecoverRequest { confirmed: true, advertise_address: request.advertise_address, ..Default::default() };
+    // The only manager of a working cluster already is what a recovery would make it.
+    let force = cache::snapshot(engine).await.is_ok_and(|moment| moment.cluster.managers == 1);
+    if force {
+        let host = call_with_timeout(engine.local()?.status(pb::StatusRequest {})).await?;
+        if request.advertise_address.is_empty() || without_port(&request.advertise_address) == without_port(&host.advertise_address) {
+            return Ok(());
+        }
+    }
+    let request = pb::RecoverRequest { force, confirmed: true, advertise_address: request.advertise_address, ..Default::default() };
     Ok(call_without_timeout(engine.local()?.recover(futures::stream::iter([request]))).await.map(drop)?)
 }
 

@@ -98,7 +98,7 @@ pub(crate) async fn create(engine: &Engine, body: &Value) -> Result<(String, Str
 }
 
 fn read(body: &Value) -> Result<(NetworkSpec, String), ApiError> {
-    let Parsed { made: mut spec, idle, unknown } = fields::read(body, spec)?;
+    let Parsed { made: mut spec, idle, unknown, .. } = fields::read(body, spec)?;
     if !unknown.is_empty() {
         return Err(ApiError::not_implemented(format!("unsupported fields: {}; omit them", list_fields(&unknown))));
     }

@@ -99,8 +99,8 @@ pub(super) async fn create<K: VersionedFileResource>(engine: &Arc<Engine>, mut c
     reply::created(&json!({ "ID": made.value.unwrap_or_default().id }))
 }
 
-/// Updates the data, which creates a new version that is rolled out to the services that use it.
-/// Docker, in contrast, only allows label changes.
+/// Updates the labels, which is all that Docker allows, or the data. New data becomes a new version,
+/// which is rolled out to the services that use it.
 pub(super) async fn update<K: VersionedFileResource>(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
     let version = cluster::version(&call)?;
     let spec = fields::read_strict(&call.json().await?, Spec::read)?;
@@ -108,11 +108,13 @@ pub(super) async fn update<K: VersionedFileResource>(engine: &Arc<Engine>, mut c
     if named.meta.version.0 != version {
         return Err(ApiError::out_of_sequence());
     }
-    if (&spec.name, &spec.labels, spec.is_template) != (&named.name, &named.labels, values.is_template) {
-        return Err(ApiError::not_implemented(format!(
-            "the name, labels and templating of a {} cannot be changed; create a new one",
-            K::NOUN
-        )));
+    if (&spec.name, spec.is_template) != (&named.name, values.is_template) {
+        return Err(ApiError::bad_request(format!("the name and templating of a {} cannot be changed; create a new one", K::NOUN)));
+    }
+    if spec.labels != named.labels {
+        let (reference, labels) = (named.id.to_string(), spec.labels.into_iter().collect());
+        let request = pb::LabelValueRequest { request_id: request_id(), kind: kind::<K>(), reference, expect: version, labels };
+        call_with_timeout(engine.client.control().label_value(request)).await?;
     }
     if let Some(data) = spec.data {
         let reference = named.id.to_string();

@@ -51,10 +51,25 @@ pub(super) async fn inspect(engine: &Arc<Engine>, call: Call) -> ApiResult {
     .await
 }
 
+/// Returns the spec from before the last request. Scaling and an unchanged spec add no revision.
 async fn previous(moment: &Snapshot, service: &Service) -> Result<Option<Arc<DockerSpec>>, ApiError> {
+    let is_unchanged = service.update.as_ref().is_some_and(|update| update.target == service.spec_version && is_resubmitted(update));
     match &service.history[..] {
+        [.., last] if is_unchanged || last.scaled.is_some() => moment.spec(service.id, service.spec_version).await,
         [.., before, _] => moment.spec(service.id, before.spec_version).await,
         _ => Ok(None),
+    }
+}
+
+/// Gives the ports of an endpoint the names that they have in its spec.
+fn name_ports(endpoint: &mut Value) {
+    let requested = endpoint["Spec"]["Ports"].as_array().cloned().unwrap_or_default();
+    for port in endpoint.get_mut("Ports").and_then(Value::as_array_mut).into_iter().flatten() {
+        let is_same =
+            |other: &&Value| ["TargetPort", "Protocol", "PublishedPort"].iter().all(|key| other[key].is_null() || other[key] == port[key]);
+        if let Some(name) = requested.iter().find(is_same).and_then(|other| other.get("Name")) {
+            port["Name"] = name.clone();
+        }
     }
 }
 
@@ -62,6 +77,7 @@ fn to_json(view: &ServiceView, previous: Option<&DockerSpec>, with_status: bool,
     let (mut shown, service) = (view.inspect(), &view.service);
     shown["Spec"] = DockerSpec::new(Arc::clone(&service.spec)).to_json(with_defaults);
     shown["Endpoint"]["Spec"] = shown["Spec"]["EndpointSpec"].clone();
+    name_ports(&mut shown["Endpoint"]);
     shown["ServiceStatus"]["CompletedTasks"] = json!(view.completions.0);
     if let Some(previous) = previous {
         shown["PreviousSpec"] = previous.to_json(with_defaults);
@@ -88,7 +104,10 @@ fn to_json(view: &ServiceView, previous: Option<&DockerSpec>, with_status: bool,
 fn is_of_last_change(update: &UpdateStatus, service: &Service) -> bool {
     let scaled = service.history.last().and_then(|revision| revision.scaled.as_ref());
     let is_scaled_since = scaled.zip(update.completed).is_some_and(|(scaled, completed)| scaled.at >= completed);
-    // The managers record that the same spec was submitted again as progress after completion.
-    let is_resubmitted = update.completed.is_some_and(|completed| update.progressed > completed);
-    update.target == service.spec_version && !(update.state.is_completed() && (is_scaled_since || is_resubmitted))
+    update.target == service.spec_version && !(update.state.is_completed() && (is_scaled_since || is_resubmitted(update)))
+}
+
+/// The managers record that the same spec was submitted again as progress after completion.
+fn is_resubmitted(update: &UpdateStatus) -> bool {
+    update.completed.is_some_and(|completed| update.progressed > completed)
 }

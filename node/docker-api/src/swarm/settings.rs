@@ -35,6 +35,9 @@ pub(super) struct Settings {
     /// The numeric settings, by `SECTION.KEY`.
     numbers: BTreeMap<String, i64>,
     labels: BTreeMap<String, String>,
+    /// Whether the cluster got its name through this API. Any other swarm is called `default`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_named: bool,
     /// The requested address pools after the first, which is the only one that is used.
     pub(super) unused_pools: Vec<String>,
     /// The requested address for container traffic, if it differs from the advertised one.
@@ -59,6 +62,8 @@ impl Settings {
         for key in ["ExternalCAs", "SigningCACert", "SigningCAKey"] {
             authority.allow_only(key, &[], "the cluster always uses its own CA; omit this field");
         }
+        // Docker ignores this obsolete field too.
+        spec.given::<Value>("AcceptancePolicy");
         spec.allow_only("TaskDefaults", &[], "set the log driver on each service");
         for setting @ (section, key) in NUMBERS {
             let can_be_zero = setting == HISTORY || key == "KeepOldSnapshots";

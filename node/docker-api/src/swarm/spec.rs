@@ -17,7 +17,7 @@ mod tests;
 use std::sync::Arc;
 
 use cluster_client::{NetworkView, spec_json};
-use cluster_types::{Service, ServiceSpec, UpdateConfig};
+use cluster_types::{DOCKER_ACCESS_LABEL, Mount, MountKind, Service, ServiceSpec, UpdateConfig};
 use serde_json::{Value, json};
 
 use super::fields::{self, Parsed, list_fields};
@@ -51,11 +51,11 @@ impl DockerSpec {
     }
 
     /// Returns the JSON. Like Docker, it omits default update and rollback settings unless
-    /// `with_defaults` is set.
+    /// `with_defaults` is set or a client has sent them.
     pub(super) fn to_json(&self, with_defaults: bool) -> Value {
         let mut json = self.json.clone();
         for (key, config) in [("UpdateConfig", self.spec.update), ("RollbackConfig", self.spec.rollback)] {
-            if !with_defaults && config == UpdateConfig::default() {
+            if !with_defaults && config == UpdateConfig::default() && !passthrough::has_field(&self.spec, key) {
                 json.as_object_mut().and_then(|json| json.remove(key));
             }
         }
@@ -70,16 +70,35 @@ impl DockerSpec {
 
 /// Parses a new spec, or one that replaces `old`. Also returns warnings for the client.
 pub(super) fn read(body: &Value, old: Option<&ServiceSpec>, networks: &[NetworkView]) -> Result<(ServiceSpec, Vec<String>), ApiError> {
-    let Parsed { made: mut spec, idle, unknown } = translate(body, networks)?;
-    if let Some(label) = passthrough::label(&with_network_ids(body, networks), &spec) {
+    let Parsed { made: mut spec, idle, unknown, mut warnings } = translate(body, networks)?;
+    if let Some(label) = passthrough::label(&with_network_ids(body, networks), &spec, old) {
         spec.labels.insert(passthrough::LABEL.to_owned(), label);
     }
     if let Some(old) = old {
         extensions::carry_over(old, &translate(&docker_json(old), &[])?.made, &mut spec);
     }
     extensions::apply_labels(old, &mut spec)?;
-    let warnings = [("kept in the spec but ignored", idle), ("unknown fields were dropped", unknown)];
-    Ok((spec, warnings.iter().filter(|(_, all)| !all.is_empty()).map(|(what, all)| format!("{what}: {}", list_fields(all))).collect()))
+    let lists = [("kept in the spec but ignored", idle), ("unknown fields were dropped", unknown)];
+    warnings.extend(lists.iter().filter(|(_, all)| !all.is_empty()).map(|(what, all)| format!("{what}: {}", list_fields(all))));
+    if has_default_access(&spec) && !old.is_some_and(has_default_access) {
+        warnings.push(format!(
+            "the Docker socket is read-only: a service that makes changes through it needs the container label {DOCKER_ACCESS_LABEL}=full"
+        ));
+    }
+    Ok((spec, warnings))
+}
+
+/// Converts a spec of another swarm. Returns it with its warnings and with all of its errors.
+pub(crate) fn read_foreign(body: &Value) -> (ServiceSpec, Vec<String>, Vec<ApiError>) {
+    let (Parsed { made, idle, unknown, mut warnings }, faults) = fields::read_all(body, |spec| service::read(spec, &[]));
+    warnings.extend(idle.iter().chain(&unknown).map(|field| format!("{field} is ignored")));
+    (made, warnings, faults)
+}
+
+/// Returns whether a service mounts the Docker socket without choosing its access.
+fn has_default_access(spec: &ServiceSpec) -> bool {
+    let is_socket = |mount: &Mount| matches!(&mount.kind, MountKind::Bind { source } if cluster_runtime::is_docker_socket(source));
+    spec.task.container.mounts.iter().any(is_socket) && !spec.task.container.labels.contains_key(DOCKER_ACCESS_LABEL)
 }
 
 /// Continues a canary stage if an update keeps the image of the canaries, which all replicas would otherwise get.
@@ -110,18 +129,27 @@ fn translate(body: &Value, networks: &[NetworkView]) -> Result<Parsed<ServiceSpe
 }
 
 /// Converts a spec to Docker JSON in canonical form, without passthrough values.
-fn docker_json(spec: &ServiceSpec) -> Value {
+pub(crate) fn docker_json(spec: &ServiceSpec) -> Value {
     let mut spec = spec.clone();
     spec.labels.remove(passthrough::LABEL);
     extensions::strip_extensions(&mut spec.task.container);
     let mut json = spec_json(&spec);
     EXTENSION_FIELDS.iter().for_each(|(path, keys)| strip(&mut json, path, keys));
+    let mounts = json.pointer_mut("/TaskTemplate/ContainerSpec/Mounts").and_then(Value::as_array_mut);
+    for mount in mounts.into_iter().flatten().filter_map(Value::as_object_mut) {
+        mount.get_mut("VolumeOptions").into_iter().for_each(omit_zeros);
+        mount.retain(|_, value| crate::wire::go::is_set(value));
+    }
     // Always include `Resources`, because clients access it without checking that it exists.
     let resources = &mut json["TaskTemplate"]["Resources"];
     if resources.is_null() {
         *resources = json!({});
     }
     json
+}
+
+fn omit_zeros(json: &mut Value) {
+    json.as_object_mut().into_iter().for_each(|fields| fields.retain(|_, value| crate::wire::go::is_set(value)));
 }
 
 fn strip(json: &mut Value, path: &str, keys: &[&str]) {

@@ -65,7 +65,7 @@ impl ListedChain {
 
     /// Returns whether this chain shows that its table belongs to a cluster daemon.
     fn marks_our_table(&self) -> bool {
-        self.table.starts_with(TABLE_PREFIX) && self.name == "martian"
+        self.table.starts_with(TABLE_PREFIX) && ["martian", "park"].contains(&self.name.as_str())
     }
 
     fn is_iptables_builtin(&self) -> bool {

@@ -22,3 +22,23 @@ impl State {
 fn is_held(held: &BTreeMap<TaskId, Vec<ReservedPort>>, key: PortKey) -> bool {
     held.values().flatten().any(|held| (held.port.published, held.port.protocol) == key)
 }
+
+impl HostNetwork {
+    /// Lets services take ports that another program has just given up, without the usual delay.
+    #[cluster_async::compile_once]
+    pub async fn accept_ports(&self, ports: &crate::hold::Ports) {
+        self.shared.state.lock().await.host_ports.forget(ports);
+    }
+
+    /// Returns the published ports that this host forwards to a container.
+    #[cluster_async::compile_once]
+    pub async fn served_ports(&self) -> crate::hold::Ports {
+        super::reconcile::served_ports(&self.rule_inputs(&*self.shared.state.lock().await)).collect()
+    }
+
+    /// Returns the tag that distinguishes this daemon's kernel objects.
+    #[must_use]
+    pub fn tag(&self) -> &str {
+        &self.shared.config.tag
+    }
+}

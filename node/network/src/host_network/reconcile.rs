@@ -216,12 +216,15 @@ impl HostNetwork {
 }
 
 fn served_udp_ports(inputs: &RuleInputs) -> BTreeSet<u16> {
+    served_ports(inputs).filter(|(_, protocol)| *protocol == Protocol::Udp).map(|(port, _)| port).collect()
+}
+
+pub(super) fn served_ports(inputs: &RuleInputs) -> impl Iterator<Item = PortKey> {
     let services = inputs.view.values().filter_map(|item| if let ViewItem::Service(service) = &**item { Some(service) } else { None });
     let served = services.filter(|service| service.networks.first().is_some_and(|network| network.targets().next().is_some()));
     let ingress =
         served.flat_map(|service| &service.ports).map(|port| (port.published, port.protocol)).filter(|port| !inputs.closed.contains(port));
-    let all = ingress.chain(inputs.forwards.iter().map(|forward| (forward.published, forward.protocol)));
-    all.filter(|(_, protocol)| *protocol == Protocol::Udp).map(|(port, _)| port).collect()
+    ingress.chain(inputs.forwards.iter().map(|forward| (forward.published, forward.protocol)))
 }
 
 pub(super) fn forwards(attachment: &Attachment) -> impl Iterator<Item = PortForward> + '_ {

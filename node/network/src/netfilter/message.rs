@@ -22,6 +22,7 @@ const NETLINK_HEADER_BYTES: usize = 16;
 /// netfilter message.
 const NFGENMSG_BYTES: usize = 4;
 const AF_INET: u8 = 2;
+const NFPROTO_INET: u8 = 1;
 /// `NLA_F_NESTED`, and the mask that removes the flags from an attribute's type.
 const NESTED: u16 = 0x8000;
 const TYPE_MASK: u16 = 0x3fff;
@@ -38,6 +39,18 @@ pub(crate) enum NetlinkResponse<'a> {
 /// Encodes a complete message for the IPv4 family.
 pub(crate) fn request(kind: u16, flags: u16, sequence: u32, body: &[u8]) -> Vec<u8> {
     message(kind, flags, sequence, 0, body)
+}
+
+/// Encodes a message about a queue of packets.
+pub(crate) fn for_queue(kind: u16, queue: u16, body: &[u8]) -> Vec<u8> {
+    message(kind, REQUEST, 0, queue, body)
+}
+
+/// Encodes a message about a table of the family `inet`.
+pub(crate) fn for_inet(kind: u16, flags: u16, body: &[u8]) -> Vec<u8> {
+    let mut bytes = request(kind, flags, 0, body);
+    bytes[NETLINK_HEADER_BYTES] = NFPROTO_INET;
+    bytes
 }
 
 /// Wraps nftables messages in one transaction with sequence number 0.

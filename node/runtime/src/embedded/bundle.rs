@@ -32,6 +32,7 @@ impl EmbeddedRuntime {
         for part in ["rootfs", "upper", "work"] {
             private_dir(&dir.join(part)).map_err(|error| failed(&error))?;
         }
+        record.docker_id.clear();
         let spec = spec::build(&record, &ContainerDir(dir.to_owned()), &Accounts::default()).map_err(|error| failed(&error))?;
         let config = spec::oci::config(&record, &spec).to_string();
         for (file, text) in [("hosts", ""), ("hostname", ""), ("resolv.conf", ""), ("config.json", &config)] {

@@ -33,6 +33,11 @@ pub(super) fn write(
         NetworkMode::None => (LOCAL_HOSTS.to_owned(), external_resolv_conf(spec, &read_host_resolv_conf()), None),
     };
     std::fs::write(directory.hostname(), format!("{}\n", record.hostname))?;
+    let mounted = directory.mounted_hostname(record);
+    if let Some(parent) = mounted.parent().filter(|_| mounted != directory.hostname()) {
+        std::fs::create_dir_all(parent)?;
+        link(&directory.hostname(), &mounted)?;
+    }
     // A sidecar has a separate file only if it has settings of its own for that file.
     let has_own_resolver = !spec.dns_search.is_empty() || !spec.dns_options.is_empty();
     match parent.filter(|_| !has_own_resolver) {

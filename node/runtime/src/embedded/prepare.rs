@@ -137,6 +137,7 @@ pub(super) fn record(shared: &Shared, config: &ContainerConfig, image: LocalImag
         upload_images: Vec::new(),
         parent: None,
         confinement: None,
+        docker_id: crate::standalone::container_id(config.task),
     }
 }
 

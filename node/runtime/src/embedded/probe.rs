@@ -2,9 +2,32 @@
 
 use cluster_types::{CheckKind, ContainerPhase, TaskId};
 
-use super::{Shared, failed};
+use super::{EmbeddedRuntime, Shared, failed};
 use crate::shim::message::{Reply, Request, ShimOperation};
+use crate::usage::now_ns;
 use crate::{ProbeOutcome, RuntimeError};
+
+/// The number of results that are kept for a slow subscriber.
+pub(super) const CHANNEL_CAPACITY: usize = 256;
+
+/// The result of one run of a task's health check.
+#[derive(Debug, Clone)]
+pub struct HealthProbe {
+    /// The task.
+    pub task: TaskId,
+    /// The start in nanoseconds since the epoch.
+    pub began_ns: u64,
+    /// The result.
+    pub outcome: ProbeOutcome,
+}
+
+impl EmbeddedRuntime {
+    /// Subscribes to the results of the health checks of tasks.
+    #[must_use]
+    pub fn health_probes(&self) -> tokio::sync::broadcast::Receiver<HealthProbe> {
+        self.shared.health_probes.subscribe()
+    }
+}
 
 /// Runs one of a container's checks. It does not block other operations, so the container can be
 /// stopped or removed during the probe.
@@ -20,10 +43,15 @@ pub(super) async fn probe(shared: &Shared, task: TaskId, check: CheckKind) -> Re
     if container.phase() != ContainerPhase::Running {
         return Ok(ProbeOutcome::NotRun("the container is not running".to_owned()));
     }
+    let began_ns = now_ns();
     let request = Request { verb: ShimOperation::Probe(check), dir: container.directory.0.clone() };
     Ok(match shared.spawner.call(&request, &[]).await.map_err(failed("contact the shim"))? {
         Some(Reply::Probed(outcome)) => {
             container.sleep.record_probe(check, matches!(outcome, ProbeOutcome::Exited { code: 0, .. }));
+            if check == CheckKind::Health && !container.is_standalone() {
+                // There may be no subscriber.
+                let _ = shared.health_probes.send(HealthProbe { task, began_ns, outcome: outcome.clone() });
+            }
             outcome
         }
         Some(Reply::Failed(reason) | Reply::Rejected(reason)) => ProbeOutcome::NotRun(reason),

@@ -76,6 +76,14 @@ impl EmbeddedRuntime {
         Ok(())
     }
 
+    /// Makes the next exit of a container count as a failure, whatever its exit code.
+    ///
+    /// # Errors
+    /// Returns [`RuntimeError::Missing`] if there is no such container.
+    pub fn fail_at_exit(&self, task: TaskId, reason: &str) -> Result<(), RuntimeError> {
+        self.shared.find(task).map(|container| container.set_start_error(cluster_types::Cause::Exit, reason))
+    }
+
     /// Parses a signal name or number.
     #[must_use]
     pub fn signal_number(name: &str) -> Option<i32> {
@@ -123,6 +131,15 @@ impl EmbeddedRuntime {
     #[must_use]
     pub fn standalone_containers(&self) -> Vec<TaskId> {
         self.shared.map().iter().filter(|(_, container)| container.is_standalone()).map(|(task, _)| *task).collect()
+    }
+
+    /// Returns the names of the containers of a stack's tasks that run or are about to.
+    #[must_use]
+    pub fn containers_of_stack(&self, stack: &str) -> Vec<String> {
+        let all = self.shared.map();
+        let active = all.values().filter(|container| !container.is_standalone() && container.phase() != ContainerPhase::Exited);
+        let configs = active.map(|container| &container.record.config);
+        configs.filter(|config| cluster_types::stack_of(&config.spec.container.labels) == Some(stack)).map(|it| it.name.clone()).collect()
     }
 
     /// Returns the directory that has one subdirectory per volume.

@@ -40,6 +40,10 @@ const DELETING_PREFIX: &str = ".gone-";
 /// The name prefix of directories that are being imported.
 const IMPORTING_PREFIX: &str = ".comes-";
 
+/// The name of the directories that hold adopted volumes on other file systems. The node's directory of volumes has a
+/// symbolic link for each.
+pub const EXTERNAL_DIRECTORY: &str = "cluster-volumes";
+
 /// Returns the sizes of the named volumes, omitting those that are not on this node.
 pub(super) async fn sizes(shared: &Arc<Shared>, names: &[String]) -> BTreeMap<String, VolumeSize> {
     let dir = shared.config.volumes_dir.clone();
@@ -127,7 +131,11 @@ pub(super) fn remove_leftovers(dir: &Path) -> io::Result<()> {
 fn delete_in_background(directories: Vec<PathBuf>) {
     drop(cluster_async::spawn_blocking(move || {
         for directory in directories {
-            if let Err(error) = crate::remove_tree(&directory) {
+            let external = fs::read_link(&directory).ok().filter(|path| path.parent().is_some_and(|it| it.ends_with(EXTERNAL_DIRECTORY)));
+            let removed = external.filter(|path| path.exists()).map_or(Ok(()), |path| crate::remove_tree(&path));
+            if let Err(error) =
+                removed.and_then(|()| if directory.is_symlink() { fs::remove_file(&directory) } else { crate::remove_tree(&directory) })
+            {
                 tracing::warn!(%error, directory = %directory.display(), "failed to delete the data of a removed volume");
             }
         }

@@ -173,9 +173,11 @@ fn cgroup_mounts(record: &Record) -> Vec<Mount> {
 pub(super) fn container_mounts(record: &Record, directory: &ContainerDir) -> Result<Vec<Mount>, SpecError> {
     let spec = &record.config.spec.container;
     let mut all = Vec::new();
-    for (target, source) in
-        [("/etc/resolv.conf", directory.resolv_conf()), ("/etc/hostname", directory.hostname()), ("/etc/hosts", directory.hosts())]
-    {
+    for (target, source) in [
+        ("/etc/resolv.conf", directory.resolv_conf()),
+        ("/etc/hostname", directory.mounted_hostname(record)),
+        ("/etc/hosts", directory.hosts()),
+    ] {
         // A user's mount at the same target replaces the generated file.
         if !spec.mounts.iter().any(|mount| mount.target == target) {
             all.push(Mount::of(target, MountSource::Path(source), access(spec.read_only)));

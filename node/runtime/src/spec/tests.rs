@@ -44,6 +44,7 @@ fn record(spec: TaskSpec, image: ImageSettings) -> Record {
         upload_images: Vec::new(),
         parent: None,
         confinement: None,
+        docker_id: String::new(),
         docker_socket: None,
     }
 }

@@ -26,6 +26,7 @@ impl StandaloneEngine {
             ending: endings.load()?.into_iter().collect(),
             networks: networks.load::<Network>()?.into_iter().map(|network| (network.key, network)).collect(),
             volumes: volumes.load::<Volume>()?.into_iter().map(|volume| (volume.name.clone(), volume)).collect(),
+            opened_ns: crate::now_ns(),
             ..Index::default()
         });
         let plain = Arc::new(Self {
@@ -50,6 +51,7 @@ impl StandaloneEngine {
             cluster_async::spawn(Arc::clone(&plain).resume(entry));
         }
         cluster_async::spawn(super::task_events::follow(Arc::downgrade(&plain)));
+        cluster_async::spawn(super::task_events::follow_health(Arc::downgrade(&plain)));
         Ok(plain)
     }
 

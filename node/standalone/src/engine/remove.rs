@@ -9,14 +9,14 @@ use crate::{Container, Phase, StandaloneError};
 
 impl StandaloneEngine {
     /// Removes a container. `force` kills it if it is running, and `volumes` also removes its
-    /// anonymous volumes. A task's container is only killed, because the agent removes it.
+    /// anonymous volumes.
     ///
     /// # Errors
     /// Fails if the container is running without `force`, or on an I/O error.
     #[compile_once]
     pub async fn remove(&self, container: &Container, force: bool, volumes: bool) -> Result<(), StandaloneError> {
-        if force && container.is_task && container.state.phase.is_up() {
-            return self.kill_and_wait(container).await;
+        if container.is_task {
+            return self.remove_task(container, force).await;
         }
         let entry = self.entry(container)?;
         if force {

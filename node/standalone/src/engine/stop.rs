@@ -47,6 +47,9 @@ impl StandaloneEngine {
     /// # Errors
     /// See [`StandaloneEngine::stop`] and [`StandaloneEngine::start`].
     pub async fn restart(self: &Arc<Self>, container: &Container, how: StopOptions) -> Result<(), StandaloneError> {
+        if container.is_task {
+            return self.restart_task(container, how).await;
+        }
         self.entry(container)?.lock_operations().await?.comes_back = true;
         self.stop(container, how).await?;
         self.start(container).await?;

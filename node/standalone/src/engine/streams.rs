@@ -66,7 +66,16 @@ impl StandaloneEngine {
     pub fn wait(&self, container: &Container, until: WaitCondition) -> BoxFuture<'static, i32> {
         let (before, runtime, task) = (container.state.clone(), self.runtime().clone(), container.task);
         let Ok(entry) = self.entry(container) else {
-            return async move { runtime.wait_for_exit(task).await.container.exit_code.unwrap_or(before.code) }.boxed();
+            let mut changes = runtime.events();
+            let exit = async move {
+                let code = runtime.wait_for_exit(task).await.container.exit_code.unwrap_or(before.code);
+                while matches!(until, WaitCondition::Removed) && runtime.record(task).is_ok() {
+                    // Any change, and a missed one too, is a reason to look again.
+                    let _ = changes.recv().await;
+                }
+                code
+            };
+            return exit.boxed();
         };
         let is_over = move |state: &State| match until {
             WaitCondition::NotRunning => !before.phase.is_up() || !state.phase.is_up() || state.ends > before.ends,

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_runtime::{ProbeOutcome, Runtime as _};
+use cluster_runtime::Runtime as _;
 use cluster_types::{CheckKind, HealthCheck, HealthState, ObservedContainer};
 use futures::future::BoxFuture;
 
@@ -89,12 +89,7 @@ impl StandaloneEngine {
 
     async fn probe(&self, container: &Container, check: &HealthCheck) -> Option<Probe> {
         let began_ns = now_ns();
-        let (code, output) = match self.runtime().probe(container.task, CheckKind::Health).await.ok()? {
-            ProbeOutcome::Exited { code, output } => (code, output),
-            ProbeOutcome::TimedOut { output } => (-1, format!("Health check exceeded timeout ({:?}): {output}", check.timeout)),
-            ProbeOutcome::NotRun(_) => return None,
-        };
-        Some(Probe { began_ns, ended_ns: now_ns(), code, output })
+        Probe::of(self.runtime().probe(container.task, CheckKind::Health).await.ok()?, check, began_ns, now_ns())
     }
 
     async fn record_probe(&self, entry: &Entry, check: &HealthCheck, probe: Probe) {

@@ -2,13 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use cluster_runtime::Runtime as _;
+use cluster_runtime::embedded::HealthProbe;
 use cluster_types::TaskId;
 use tokio::sync::broadcast::error::RecvError;
 
 use super::StandaloneEngine;
-use crate::{Container, Phase};
+use crate::{Container, Phase, Probe, now_ns};
 
 /// The actions in the life of a task's container, in order.
 const ACTIONS: [&str; 3] = ["create", "start", "die"];
@@ -38,9 +40,40 @@ pub(super) async fn follow(engine: Weak<StandaloneEngine>) {
                 let code = (*action == "die").then(|| ("exitCode", container.state.code.to_string()));
                 engine.emit(container, action, code.as_slice());
             }
+            if now.is_none() {
+                engine.index().task_health.remove(&task);
+            }
             known.extend(now.map(|container| (task, container)));
         }
     }
+}
+
+/// Records the results of the agent's health checks until the engine is dropped.
+pub(super) async fn follow_health(engine: Weak<StandaloneEngine>) {
+    let Some(mut probes) = engine.upgrade().map(|engine| engine.runtime().health_probes()) else { return };
+    loop {
+        match (probes.recv().await, engine.upgrade()) {
+            (Ok(probe), Some(engine)) => drop(record_probe(&engine, probe).await),
+            (Err(RecvError::Lagged(_)), Some(_)) => {}
+            (Err(RecvError::Closed), _) | (_, None) => return,
+        }
+    }
+}
+
+async fn record_probe(engine: &StandaloneEngine, HealthProbe { task, began_ns, outcome }: HealthProbe) -> Option<()> {
+    let observed = engine.runtime().observe(task).await.ok()?;
+    let check = observed.checks.health.as_ref()?;
+    let probe = Probe::of(outcome, check, began_ns, now_ns())?;
+    let age = Duration::from_nanos(began_ns.saturating_sub(observed.at.0.saturating_mul(1_000_000)));
+    let word = {
+        let mut index = engine.index();
+        let health = index.task_health.entry(task).or_default();
+        let before = health.state;
+        health.record(check, age, probe);
+        (health.state != before).then(|| health.as_str())
+    }?;
+    engine.emit(&*engine.task(task).await?, &format!("health_status: {word}"), &[]);
+    Some(())
 }
 
 /// Returns the actions that lead from one phase to another. `None` means that the container does

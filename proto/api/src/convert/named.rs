@@ -1,5 +1,6 @@
 //! Conversions for named objects. Secret fields are never included.
 
+use cluster_types::adoption::Adoption;
 use cluster_types::volume::{VolumeDirectory, VolumeInventory};
 use cluster_types::{AccessLevel, Id, Named, NamedContent, Payload, RegistryCredentials, TokenRecord, Volume};
 
@@ -60,6 +61,7 @@ impl From<&NamedContent> for pb::named::Content {
             NamedContent::Silence(silence) => Self::Silence(silence.into()),
             NamedContent::Release(release) => Self::Release((&**release).into()),
             NamedContent::Preview(preview) => Self::Preview(preview.into()),
+            NamedContent::Adoption(adoption) => Self::Adoption(pb::Adoption { plan: Vec::new(), ..(&**adoption).into() }),
         }
     }
 }
@@ -85,6 +87,7 @@ impl TryFrom<pb::named::Content> for NamedContent {
             pb::named::Content::Certificate(certificate) => Ok(Self::Certificate(Box::new(certificate.into()))),
             pb::named::Content::Issuer(issuer) => Ok(Self::Issuer(Box::new(issuer.try_into()?))),
             pb::named::Content::Routing(routing) => Ok(Self::Routing(routing.try_into()?)),
+            pb::named::Content::Adoption(adoption) => Ok(Self::Adoption(Box::new(adoption.try_into()?))),
             pb::named::Content::Channel(_)
             | pb::named::Content::Alert(_)
             | pb::named::Content::Silence(_)
@@ -94,6 +97,23 @@ impl TryFrom<pb::named::Content> for NamedContent {
                 Err(FieldError::new("content", "is incomplete without its keys, which are never sent"))
             }
         }
+    }
+}
+
+impl From<&Adoption> for pb::Adoption {
+    fn from(adoption: &Adoption) -> Self {
+        let Adoption { step, stacks, volumes, reversed_by, error, plan } = adoption.clone();
+        let (stacks, volumes) = (stacks.into_iter().collect(), volumes.into_iter().collect());
+        Self { step: step.word().to_owned(), stacks, volumes, reversed_by, error, plan: plan.bytes().to_vec() }
+    }
+}
+
+impl TryFrom<pb::Adoption> for Adoption {
+    type Error = FieldError;
+
+    fn try_from(pb::Adoption { step, stacks, volumes, reversed_by, error, plan }: pb::Adoption) -> Result<Self, FieldError> {
+        let (stacks, volumes) = (stacks.into_iter().collect(), volumes.into_iter().collect());
+        Ok(Self { step: parsed("step", &step)?, stacks, volumes, reversed_by, error, plan: plan.into() })
     }
 }
 

@@ -318,7 +318,9 @@ fn mount(mount: &Mount) -> Value {
             insert_nonempty(&mut options, "NoCopy", json!(volume.no_copy));
             insert_nonempty(&mut options, "Labels", json!(volume.labels));
             if !volume.options.is_empty() {
-                insert_nonempty(&mut options, "DriverConfig", json!({ "Name": "local", "Options": volume.options }));
+                let mut own = volume.options.clone();
+                let driver = own.remove(cluster_types::volume::DRIVER_OPTION).unwrap_or_else(|| "local".to_owned());
+                insert_nonempty(&mut options, "DriverConfig", json!({ "Name": driver, "Options": own }));
             }
             insert_nonempty(&mut object, "VolumeOptions", Value::Object(options));
         }

@@ -31,9 +31,9 @@ impl Converter<'_> {
             labels: service.labels.clone().into_iter().chain(self.docker_access(path, service)).collect(),
             mounts,
             hosts: service.extra_hosts.iter().map(|host| format!("{}:{}", host.name, host.address)).collect(),
-            dns: service.dns.clone(),
-            dns_search: service.dns_search.clone(),
-            dns_options: service.dns_opt.clone(),
+            dns: without_empty(&service.dns),
+            dns_search: without_empty(&service.dns_search),
+            dns_options: without_empty(&service.dns_opt),
             domain: non_empty(&service.domainname),
             init: service.init.unwrap_or_default(),
             read_only: service.read_only,
@@ -81,6 +81,11 @@ impl Converter<'_> {
         let there = service.depends_on.iter().filter(|(key, _)| self.loaded.project.services.contains_key(*key));
         there.map(|(key, dependency)| Dependency { service: name(key), condition: condition(&dependency.condition) }).collect()
     }
+}
+
+/// Leaves out the entries that unset variables have left empty, which Compose ignores.
+fn without_empty(texts: &[String]) -> Vec<String> {
+    texts.iter().filter_map(|text| non_empty(text)).collect()
 }
 
 pub(super) fn non_empty(text: &str) -> Option<String> {

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use cluster_types::constraint::ConstraintKey;
-use cluster_types::limits::MAX_PIDS;
+use cluster_types::constraint::{ConstraintKey, as_node_label};
+use cluster_types::limits::{MAX_PIDS, MAX_RESTART_ATTEMPTS};
 use cluster_types::{
     Constraint, EndpointMode, EndpointSpec, FailureAction, GenericRequests, Limits, Placement, Platform, Ratio, Reservation,
     RestartCondition, RestartPolicy, ServiceMode, UpdateConfig, UpdateOrder,
@@ -27,6 +27,7 @@ impl Converter<'_> {
         let replicas = deploy.and_then(|deploy| deploy.replicas).or(service.scale);
         let count = replicas.and_then(|replicas| u64::try_from(replicas).ok()).unwrap_or(1);
         let mode = match deploy.map_or("", |deploy| deploy.mode.as_str()) {
+            "" | "replicated-job" if count == 0 => ServiceMode::Replicated { replicas: 0 },
             "" if self.runs_once(path, service) => ServiceMode::ReplicatedJob { max_concurrent: count, total: count },
             "" | "replicated" => ServiceMode::Replicated { replicas: count },
             "global" => ServiceMode::Global,
@@ -54,7 +55,11 @@ impl Converter<'_> {
             "on-failure" | "" => RestartCondition::OnFailure,
             _ => RestartCondition::Any,
         };
-        let policy = RestartPolicy { condition, max_attempts: tries.parse().unwrap_or_default(), ..RestartPolicy::default() };
+        let policy = RestartPolicy {
+            condition,
+            max_attempts: self.attempts(&format!("{path}.restart"), tries.parse().unwrap_or_default()),
+            ..RestartPolicy::default()
+        };
         let is_job = self.runs_once(path, service) || service.deploy.as_ref().is_some_and(|deploy| deploy.mode.ends_with("-job"));
         if is_job { policy } else { RestartPolicy { delay: RESTART_DELAYS.0, max_delay: RESTART_DELAYS.1, ..policy } }
     }
@@ -85,10 +90,18 @@ impl Converter<'_> {
         RestartPolicy {
             condition,
             delay: policy.delay.map_or(default.delay, |delay| delay.0),
-            max_attempts: policy.max_attempts.and_then(|attempts| u64::try_from(attempts).ok()).unwrap_or_default(),
+            max_attempts: self.attempts(path, policy.max_attempts.and_then(|attempts| u64::try_from(attempts).ok()).unwrap_or_default()),
             window: policy.window.map_or(default.window, |window| window.0),
             ..default
         }
+    }
+
+    fn attempts(&mut self, path: &str, requested: u64) -> u64 {
+        let counted = RestartPolicy::countable(requested);
+        if counted != requested {
+            self.note(path, format!("more than {MAX_RESTART_ATTEMPTS} restart attempts count as no limit"));
+        }
+        counted
     }
 
     pub(super) fn placement(&mut self, path: &str, service: &Service) -> Placement {
@@ -120,9 +133,9 @@ impl Converter<'_> {
 
     /// Replaces a label of Docker's engine with the node label of the same name.
     fn without_engine_labels(&mut self, path: &str, text: &str) -> String {
-        let Some(rest) = text.trim_start().strip_prefix("engine.labels.") else { return text.to_owned() };
+        let Some(on_nodes) = as_node_label(text) else { return text.to_owned() };
         self.note(&format!("{path}.deploy.placement"), "engine.labels are read as node labels: set them with `cluster node update`");
-        format!("node.labels.{rest}")
+        on_nodes
     }
 
     pub(super) fn update(&mut self, path: &str, config: Option<&model::UpdateConfig>) -> UpdateConfig {

@@ -119,6 +119,13 @@ impl Converter<'_> {
             }
         }
         mount.mode = reference.mode.map_or(mount.mode, |mode| mode.0);
+        if mount.mode > 0o777 {
+            self.note(
+                path,
+                format!("the mode {} gives the permissions {:04o}; an octal mode needs a leading zero", mount.mode, mount.mode & 0o777),
+            );
+            mount.mode &= 0o777;
+        }
         Some(mount)
     }
 }

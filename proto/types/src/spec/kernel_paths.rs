@@ -6,6 +6,13 @@ use super::{Mount, MountKind};
 const REPLACEABLE_PROC_FILES: [&str; 8] = ["cpuinfo", "diskstats", "loadavg", "meminfo", "slabinfo", "stat", "swaps", "uptime"];
 
 impl Mount {
+    /// Returns whether this mounts the host's `/proc` in place of the container's.
+    #[must_use]
+    pub fn is_host_proc(&self) -> bool {
+        let is_proc = |path: &str| path.trim_end_matches('/') == "/proc";
+        is_proc(&self.target) && matches!(&self.kind, MountKind::Bind { source } if is_proc(source))
+    }
+
     /// Returns whether the mount is allowed on `/dev`, on or in `/sys`, or on a file in `/proc`, and
     /// names such a target. Only bind mounts are, which require an operator.
     #[must_use]
@@ -14,6 +21,7 @@ impl Mount {
         let is_plain = self.target.starts_with('/') && !self.target.contains('\0') && !parts.contains(&"..");
         let is_kernel_path = match parts[..] {
             ["dev"] | ["sys", ..] => true,
+            ["proc"] => self.is_host_proc(),
             ["proc", file] => REPLACEABLE_PROC_FILES.contains(&file),
             _ => false,
         };

@@ -141,9 +141,9 @@ fn errors_have_their_exit_codes() {
     let missing = daemon.try_run(&["service", "scale", "wbe=3"]);
     assert_eq!((missing.code, missing.stderr.contains("did you mean `web`?")), (3, true), "{}", missing.text());
     assert_eq!(daemon.try_run(&["service", "create", "--name", "web", "nginx"]).code, 5);
-    let refused = daemon.try_run(&["service", "create", "--name", "Bad_Name", "nginx"]);
+    let refused = daemon.try_run(&["service", "create", "--name", "Bad.Name", "nginx"]);
     assert!(
-        refused.code == 1 && refused.stderr.contains("error[E0201]: name: `Bad_Name`") && refused.stderr.contains("such as `bad-name`"),
+        refused.code == 1 && refused.stderr.contains("error[E0201]: name: `Bad.Name`") && refused.stderr.contains("such as `bad-name`"),
         "{}",
         refused.text()
     );

@@ -114,6 +114,7 @@ fn objects(view: &View) -> BTreeMap<ObjectKey, Object> {
         NamedKind::Silence,
         NamedKind::Release,
         NamedKind::Preview,
+        NamedKind::Adoption,
         NamedKind::Routing,
     ]);
     let named = kinds.flat_map(|kind| view.named_of(kind, "")).cloned().map(Object::Named);

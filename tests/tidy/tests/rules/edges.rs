@@ -115,6 +115,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "cluster-daemon",
         &[
+            "cluster-adopt",
             "cluster-backup-host",
             "cluster-types",
             "cluster-fake-runtime",
@@ -131,6 +132,22 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "cluster-network",
             "cluster-requests",
             "cluster-router",
+            "cluster-runtime",
+            "cluster-standalone",
+        ],
+    ),
+    // Adoptions reach the cluster as a client, and this host's containers, ports and images directly.
+    (
+        "cluster-adopt",
+        &[
+            "cluster-types",
+            "cluster-api",
+            "cluster-client",
+            "cluster-compose",
+            "cluster-distribution",
+            "cluster-docker-api",
+            "cluster-network",
+            "cluster-paths",
             "cluster-runtime",
             "cluster-standalone",
         ],

@@ -191,6 +191,7 @@ fn in_network(view: &View, service: &Service, network: NetworkId, mut endpoints:
     endpoints.sort();
     let attachment = service.spec.task.networks.iter().find(|attachment| attachment.network == network);
     let mut aliases = attachment.map(|attachment: &NetworkAttachment| attachment.aliases.clone()).unwrap_or_default();
+    aliases.extend(service.spec.swarm_name().filter(|name| !aliases.contains(name)));
     // A node cannot tell which hyphens in the name of a network stand for dots.
     let suffix = network_name(view, service, network);
     if suffix.contains('.') {

@@ -1,5 +1,6 @@
-//! The events of releases and previews. They have the name of their stack.
+//! The events of releases, previews and adoptions. They have the name of their stack.
 
+use cluster_types::adoption::Adoption;
 use cluster_types::release::{Preview, ReleaseState};
 use cluster_types::{Named, Version};
 
@@ -31,4 +32,12 @@ pub(super) fn describe_preview(preview: &Preview, before: Option<&Preview>, is_g
         None => Some(EventDetails::new("create", format!("created for {}", preview.project))),
         Some(before) => (preview.is_closing && !before.is_closing).then(|| EventDetails::new("update", "is being removed")),
     }
+}
+
+/// The reasons for failures are left out. They may quote Docker's settings, which only operators may see.
+pub(super) fn describe_adoption(adoption: &Adoption, before: Option<&Adoption>) -> Option<EventDetails> {
+    let step = adoption.step.word();
+    before
+        .is_none_or(|before| before.step != adoption.step)
+        .then(|| EventDetails::new("update", format!("reached {step}")).with("step", step))
 }

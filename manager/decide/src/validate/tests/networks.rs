@@ -32,7 +32,7 @@ fn each_network_spec_field_is_validated() {
     let of = |spec: NetworkSpec| network(&spec).into_iter().map(|problem| problem.field).collect::<Vec<_>>();
     let good = || NetworkSpec { name: "back".to_owned(), ..NetworkSpec::default() };
     assert_eq!(of(NetworkSpec { subnet: Some("10.1.0.0/24".parse().unwrap()), ..good() }), [] as [&str; 0]);
-    for name in ["", "Back", "a.b", "host", "none", &"a".repeat(64)] {
+    for name in ["", "a.b", "host", "none", &"a".repeat(64)] {
         assert_eq!(of(NetworkSpec { name: name.to_owned(), ..good() }), ["name"], "{name}");
     }
     assert_eq!(of(NetworkSpec { labels: BTreeMap::from([(" ".to_owned(), String::new())]), ..good() }), ["labels"]);

@@ -120,6 +120,7 @@ fn resolve(view: &View, request: &pb::MoveVolumesRequest) -> Result<(Vec<Arc<Nam
     let mut volumes = BTreeMap::new();
     for text in &request.references {
         let named = reference::volume(view, text)?;
+        super::check_not_adopted(view, named)?;
         volumes.insert(named.id, Arc::clone(named));
     }
     let to = Arc::clone(reference::node(view, &request.node)?);

@@ -113,18 +113,19 @@ pub(in crate::container) fn check_unsupported(given: &Value) -> Result<Vec<Strin
     check_options(given, cluster_runtime::embedded::has_cgroup_v2())
 }
 
+/// Returns the keys whose values are not supported, each with its error.
+pub(crate) fn unsupported(given: &Value) -> impl Iterator<Item = (&'static str, ApiError)> {
+    let set = UNSUPPORTED_OPTIONS.iter().filter(|(key, _)| go::is_set(go::field(given, key)));
+    let set = set.map(|(key, why)| (*key, ApiError::not_implemented(format!("HostConfig.{key} is not supported: {why}"))));
+    set.chain(ALLOWED_VALUES.iter().filter_map(|(key, words)| {
+        let word = go::field(given, key).as_str().filter(|word| !words.contains(word))?;
+        Some((*key, ApiError::bad_request(format!("HostConfig.{key} cannot be {word:?}: omit it, or use {}", words[1..].join(" or ")))))
+    }))
+}
+
 pub(super) fn check_options(given: &Value, has_cgroup_v2: bool) -> Result<Vec<String>, ApiError> {
+    unsupported(given).next().map_or(Ok(()), |(_, fault)| Err(fault))?;
     let given = |key| go::field(given, key);
-    if let Some((key, why)) = UNSUPPORTED_OPTIONS.iter().find(|(key, _)| go::is_set(given(key))) {
-        return Err(ApiError::not_implemented(format!("HostConfig.{key} is not supported: {why}")));
-    }
-    if let Some((key, words)) = ALLOWED_VALUES.iter().find(|(key, words)| given(key).as_str().is_some_and(|word| !words.contains(&word))) {
-        return Err(ApiError::bad_request(format!(
-            "HostConfig.{key} cannot be {}: omit it, or use {}",
-            given(key),
-            words[1..].join(" or ")
-        )));
-    }
     // The runtime protects a fixed set of kernel paths. Ignoring any other path would expose data.
     for key in ["MaskedPaths", "ReadonlyPaths"] {
         let mut paths = given(key).as_array().into_iter().flatten().filter_map(Value::as_str);

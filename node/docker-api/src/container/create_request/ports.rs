@@ -53,7 +53,9 @@ impl Binding {
             Ok(IpAddr::V6(_)) => return Ok(None),
             Err(_) => return Err(ApiError::bad_request(format!("invalid host address: {:?}", self.host_ip))),
         };
-        let published = if self.host_port.is_empty() { 0 } else { number(&self.host_port)? };
+        // Of a range, Docker takes a free port. The first is taken here, as for a service.
+        let first = self.host_port.split('-').next().unwrap_or_default();
+        let published = if self.host_port.is_empty() { 0 } else { number(first)? };
         Ok(Some(PublishedPort { target, published, protocol, mode: PublishMode::Host, address }))
     }
 }

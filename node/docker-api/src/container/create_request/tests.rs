@@ -15,7 +15,7 @@ fn parse_request(body: Value) -> Result<CreateRequest, ApiError> {
         ..Default::default()
     };
     let (id, digest) = ("sha256:1".to_owned(), "sha256:2".to_owned());
-    parse(&body, "/web", &Image { id, names: Vec::new(), digest, index: None, created: None, size: 0, config, layers: Vec::new() })
+    parse(&body, "/web", (&config, &id, &digest))
 }
 
 #[test]

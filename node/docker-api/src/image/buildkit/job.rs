@@ -126,6 +126,9 @@ async fn build_image(
     progress: &Progress,
 ) -> Result<pb::Image, ApiError> {
     let order = BuildOptions::parse(solve, make)?;
+    if order.inlines_cache {
+        progress.step("the inline cache was not written: each host uses its own build cache", async { Ok(()) }).await?;
+    }
     if order.names_caches {
         progress.step("--cache-from was ignored: each host uses its own build cache", async { Ok(()) }).await?;
     }

@@ -62,7 +62,7 @@ messages! {
     }
     Graph { 1 => steps: Vec<Vec<u8>> [bytes = "vec", repeated], }
     Cache {
-        4 => exports: Vec<Empty> [message, repeated],
+        4 => exports: Vec<Exporter> [message, repeated],
         5 => imports: Vec<Empty> [message, repeated],
     }
     Exporter {

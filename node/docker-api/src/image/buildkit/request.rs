@@ -12,7 +12,7 @@ use crate::image::{check_platform, parse_reference};
 use crate::wire::ApiError;
 
 const OMIT_HINT: &str = "build without it";
-const CACHE_HINT: &str = "build without them; each host uses its own build cache";
+const CACHE_HINT: &str = "build without it; each host uses its own build cache";
 
 /// The prefix of an additional build context that is an image.
 const IMAGE_SCHEME: &str = "docker-image://";
@@ -51,6 +51,8 @@ pub(super) struct BuildOptions {
     /// Whether cache imports were requested. They are ignored, just as BuildKit ignores unavailable
     /// caches.
     pub(super) names_caches: bool,
+    /// Whether the image should carry its build cache. That does not affect its files, and is ignored.
+    pub(super) inlines_cache: bool,
 }
 
 impl BuildOptions {
@@ -60,6 +62,7 @@ impl BuildOptions {
         make.options.iter().try_for_each(|(key, value)| order.apply_option(key, value.clone()))?;
         let imports = solve.cache.as_ref().is_some_and(|cache| !cache.imports.is_empty());
         order.names_caches = imports || !make.imports.is_empty() || make.options.keys().any(|key| key.starts_with("cache-"));
+        order.inlines_cache = solve.cache.as_ref().is_some_and(|cache| !cache.exports.is_empty());
         let number = |key: &str| make.options.get(key).and_then(|text| text.parse().ok());
         order.built.nano_cpus = nano_cpus(number("cpuquota"), number("cpuperiod"));
         let old = Exporter { kind: solve.old_exporter.clone(), attributes: solve.old_attributes.clone() };
@@ -122,7 +125,7 @@ fn check_supported(solve: &SolveRequest, make: &GatewaySolveRequest) -> Result<(
             "using one build as the context of another",
             "build that image first, and reference it in FROM or COPY --from",
         ),
-        (!cache.exports.is_empty(), "--cache-to and BUILDKIT_INLINE_CACHE", CACHE_HINT),
+        (cache.exports.iter().any(|export| export.kind != "inline"), "--cache-to, except type=inline", CACHE_HINT),
         (solve.policy.is_some(), "source policies", "build without them"),
     ];
     refusals.iter().find(|(is_asked, ..)| *is_asked).map_or(Ok(()), |(_, what, instead)| Err(unsupported(what, instead)))

@@ -29,7 +29,8 @@ pub(in crate::swarm) async fn create(engine: &Arc<Engine>, mut call: Call) -> Ap
     if spec.schedule.is_some() && call.header("user-agent").starts_with("Docker-Client") {
         warnings.push("the job only runs on its schedule, so without --detach the docker command waits indefinitely".to_owned());
     }
-    let request = pb::CreateServiceRequest { spec: Some((&spec).into()), request_id: request_id(), ..Default::default() };
+    let request =
+        pb::CreateServiceRequest { spec: Some((&spec).into()), request_id: request_id(), resolve: resolve(&spec), ..Default::default() };
     let made = with_phrase(client, call_with_timeout(client.control().create_service(request)).await, &spec, None).await?;
     let service = service_from_response(made.service)?.service;
     wait_until_reconciled(client, &service).await;
@@ -58,12 +59,25 @@ async fn replace(engine: &Engine, service: &Service, body: &Value, credentials: 
     spec::keep_canaries(service, &mut spec);
     warnings.extend(login::store_credentials(client, credentials, &spec.task.container.image).await);
     let (reference, expect, request_id) = (service.id.to_string(), service.meta.version.0, request_id());
-    let request =
-        pb::UpdateServiceRequest { reference, expect, spec: Some((&spec).into()), request_id, always_advance: true, ..Default::default() };
+    let request = pb::UpdateServiceRequest {
+        reference,
+        expect,
+        spec: Some((&spec).into()),
+        request_id,
+        always_advance: true,
+        resolve: resolve(&spec),
+        message: String::new(),
+    };
     let changed = call_with_timeout(client.control().update_service(request)).await;
     let changed = with_phrase(client, changed, &spec, Some(&service.spec)).await?;
     wait_until_reconciled(client, &service_from_response(changed.service)?.service).await;
     Ok(warnings_json(&warnings, &changed.warnings))
+}
+
+/// Docker's clients pin an image themselves. A tag that they leave unpinned must stay so, because its
+/// new tasks are meant to run the tag's current image.
+fn resolve(spec: &ServiceSpec) -> i32 {
+    if spec.task.container.image.contains('@') { pb::Resolve::Changed } else { pb::Resolve::Never }.into()
 }
 
 /// Puts Docker's phrase before the error with which the managers rejected a spec.

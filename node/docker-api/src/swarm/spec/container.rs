@@ -1,6 +1,6 @@
 //! Parses the `ContainerSpec` of a task template.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_client::spec::value;
 use cluster_types::confinement::{ConfinementOptions, UNCONFINED};
@@ -108,5 +108,9 @@ fn disabled_protections(privileges: &Fields<'_>) -> BTreeSet<Protection> {
 fn logging(log: &Fields<'_>) -> Logging {
     let drivers = LogDriver::ALL.map(LogDriver::as_str);
     log.allow_only("Name", &drivers, &format!("use one of {}", drivers.join(", ")));
-    Logging { driver: LogDriver::from_name(&log.get::<String>("Name")).unwrap_or_default(), options: log.get("Options") }
+    let driver = LogDriver::from_name(&log.get::<String>("Name")).unwrap_or_default();
+    let mut options: BTreeMap<String, String> = log.get("Options");
+    options.keys().filter(|option| !driver.supports_option(option)).for_each(|option| log.at("Options").ignore::<String>(option, &[]));
+    options.retain(|option, _| driver.supports_option(option));
+    Logging { driver, options }
 }

@@ -1,6 +1,7 @@
 //! Parses a container's mounts, secrets and configs.
 
-use cluster_types::{FileKind, FileMount, Mount, MountKind, MountSharing, VolumeMount};
+use cluster_types::volume::DRIVER_OPTION;
+use cluster_types::{FileKind, FileMount, Mount, MountKind, MountSharing, VolumeMount, VolumeOptions};
 
 use crate::swarm::fields::Fields;
 
@@ -28,8 +29,9 @@ fn bind(source: String, options: &Fields<'_>, sharing: &mut MountSharing) -> Mou
 fn volume(name: String, options: &Fields<'_>) -> VolumeMount {
     options.allow_only("Subpath", &[], "volume subpaths are not supported; mount the whole volume");
     let driver = options.at("DriverConfig");
-    driver.allow_only("Name", &["local"], "the only volume driver is local, which can also mount NFS and CIFS");
-    VolumeMount { name, no_copy: options.get("NoCopy"), options: driver.get("Options"), labels: options.get("Labels") }
+    let mut driver_options: VolumeOptions = driver.get("Options");
+    driver_options.extend(driver.non_zero("Name").filter(|name: &String| name != "local").map(|name| (DRIVER_OPTION.to_owned(), name)));
+    VolumeMount { name, no_copy: options.get("NoCopy"), options: driver_options, labels: options.get("Labels") }
 }
 
 fn tmpfs(options: &Fields<'_>) -> MountKind {
@@ -47,11 +49,15 @@ pub(super) fn file_reference(kind: FileKind, reference: &Fields<'_>) -> FileMoun
     let usual = FileMount::newest(kind, &name, &file.non_zero("Name").unwrap_or_else(|| name.clone()));
     let id = format!("{noun}ID");
     let owner = |key| file.non_zero(key).and_then(|number: String| file.ok_or_invalid(key, number.parse())).unwrap_or_default();
+    let mode: u32 = file.given("Mode").unwrap_or(usual.mode);
+    if mode > 0o777 {
+        file.warn("Mode", format!("{mode} gives the permissions {:04o}; an octal mode needs a leading zero", mode & 0o777));
+    }
     FileMount {
         object: reference.non_zero(&id).and_then(|text: String| reference.ok_or_invalid(&id, text.parse())).unwrap_or(usual.object),
         uid: owner("UID"),
         gid: owner("GID"),
-        mode: file.given("Mode").unwrap_or(usual.mode),
+        mode: mode & 0o777,
         ..usual
     }
 }

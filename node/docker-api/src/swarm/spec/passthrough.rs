@@ -8,7 +8,7 @@
 
 use std::collections::BTreeMap;
 
-use cluster_types::ServiceSpec;
+use cluster_types::{ServiceSpec, UpdateConfig};
 use serde_json::{Map, Value};
 
 use super::{docker_json, translate};
@@ -28,9 +28,17 @@ type Overrides = BTreeMap<String, Value>;
 
 /// Returns the label value for a spec that was parsed from `body`, or `None` if the body matches
 /// the canonical form.
-pub(super) fn label(body: &Value, spec: &ServiceSpec) -> Option<String> {
+pub(super) fn label(body: &Value, spec: &ServiceSpec, old: Option<&ServiceSpec>) -> Option<String> {
     let (ours, mut kept) = (docker_json(spec), Overrides::new());
     differences(body, &ours, "", &mut kept);
+    // Default settings are returned only if a client has sent them, which one stored value records.
+    // An update may only repeat the defaults that it has read, and must then change nothing.
+    for (key, config) in [("UpdateConfig", spec.update), ("RollbackConfig", spec.rollback)] {
+        let is_repeated = old.is_some_and(|old| !has_field(old, key) && docker_json(old)[key] == body[key]);
+        if config == UpdateConfig::default() && !is_zero(&body[key]) && !is_repeated {
+            kept.insert(format!("/{key}/Parallelism"), config.parallelism.into());
+        }
+    }
     // Do not store network names, because Docker returns networks by ID. The IDs of the built-in
     // `host` and `none` networks are stored.
     let is_network = |path: &str| path.starts_with("/TaskTemplate/Networks/") && path.ends_with("/Target");
@@ -43,6 +51,12 @@ pub(super) fn restore(spec: &ServiceSpec) -> Value {
     let ours = docker_json(spec);
     let Some(kept) = spec.labels.get(LABEL).and_then(|label| serde_json::from_str(label).ok()) else { return ours };
     apply_overrides(&ours, &retain_equivalent(&ours, kept)).unwrap_or(ours)
+}
+
+/// Returns whether a value below a top-level field is stored.
+pub(super) fn has_field(spec: &ServiceSpec, key: &str) -> bool {
+    let kept: Overrides = spec.labels.get(LABEL).and_then(|label| serde_json::from_str(label).ok()).unwrap_or_default();
+    kept.keys().any(|path| path.split('/').nth(1) == Some(key))
 }
 
 fn differences(theirs: &Value, ours: &Value, path: &str, kept: &mut Overrides) {

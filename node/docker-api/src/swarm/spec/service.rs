@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use cluster_client::NetworkView;
+use cluster_types::constraint::as_node_label;
 use cluster_types::{
     EndpointSpec, GenericRequests, Limits, NetworkAttachment, NetworkId, NetworkMode, Placement, Platform, PublishedPort, Ratio,
     Reservation, RestartPolicy, ServiceMode, ServiceSpec, TaskSpec, UpdateConfig, limits,
@@ -128,11 +129,15 @@ fn generic_resources(reservations: &Fields<'_>) -> GenericRequests {
 fn restart(policy: &Fields<'_>) -> RestartPolicy {
     let usual = RestartPolicy::default();
     let delay = policy.duration("Delay").unwrap_or(usual.delay);
+    let max_attempts = policy.get("MaxAttempts");
+    if max_attempts > limits::MAX_RESTART_ATTEMPTS {
+        policy.warn("MaxAttempts", format!("more than {} attempts count as no limit", limits::MAX_RESTART_ATTEMPTS));
+    }
     RestartPolicy {
         condition: policy.non_zero("Condition").unwrap_or_default(),
         delay,
         max_delay: usual.max_delay.max(delay),
-        max_attempts: policy.get("MaxAttempts"),
+        max_attempts: RestartPolicy::countable(max_attempts),
         window: policy.duration("Window").unwrap_or_default(),
     }
 }
@@ -146,10 +151,14 @@ fn placement(placement: &Fields<'_>) -> Placement {
             platforms.push(platform);
         }
     }
+    let on_nodes = |key: &str, text: &str| {
+        as_node_label(text).inspect(|_| placement.warn(key, "engine.labels are read as node labels")).unwrap_or_else(|| text.to_owned())
+    };
+    let spread = |preference: Fields<'_>| on_nodes("Preferences", &preference.at("Spread").get::<String>("SpreadDescriptor"));
     Placement {
-        constraints: placement.parsed("Constraints", str::parse),
+        constraints: placement.parsed("Constraints", |text| on_nodes("Constraints", text).parse()),
         max_per_node: placement.get("MaxReplicas"),
-        preferences: placement.each("Preferences").map(|preference| preference.at("Spread").get("SpreadDescriptor")).collect(),
+        preferences: placement.each("Preferences").map(spread).collect(),
         platforms,
         ..Placement::default()
     }

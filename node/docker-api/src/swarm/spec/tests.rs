@@ -160,3 +160,10 @@ fn only_a_new_image_ends_a_canary_stage() {
         assert_eq!(spec.update.canary, canary, "{state:?} {key}");
     }
 }
+
+#[test]
+fn default_update_settings_are_returned_if_they_were_sent() {
+    let body = json!({ "Name": "web", "TaskTemplate": { "ContainerSpec": { "Image": "web" } }, "RollbackConfig": { "Parallelism": 1 } });
+    let shown = DockerSpec::new(Arc::new(read(&body, None, &[]).unwrap().0)).to_json(false);
+    assert_eq!((&shown["RollbackConfig"]["Parallelism"], shown.get("UpdateConfig")), (&json!(1), None));
+}

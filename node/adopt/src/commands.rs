@@ -1,0 +1,210 @@
+//! Handles the requests of `cluster adopt` on a manager. They only read, or change the direction in a record.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use cluster_api::pb::{self, AdoptAction};
+use cluster_api::status::{ApiError, ApiErrorKind, code};
+use cluster_client::adoptions::{self, AdoptionRecord};
+use cluster_client::deploy::{DeployPlan, PlanOptions};
+use cluster_client::{Client, Exit, Failure, ServiceView, VolumeView};
+use cluster_types::adoption::{Adoption, Step};
+use cluster_types::stack_of;
+use tonic::Status;
+
+use crate::hosts::reasons;
+use crate::plan::{Draft, Plan, draft};
+use crate::survey::Survey;
+use crate::units::{self, Unit, stack_name};
+
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Handles a request. `client` is connected to this daemon.
+///
+/// # Errors
+/// A name is unknown, the adoption is in no state for the request, or the managers cannot be reached.
+#[cluster_async::compile_once]
+pub async fn handle(client: Client, request: pb::AdoptRequest) -> Result<pb::AdoptResponse, Status> {
+    let all = adoptions::list(&client, "").await.map_err(to_error)?;
+    let is_named = |record: &&AdoptionRecord| request.names.iter().any(|name| record.adoption.stacks.contains(&stack_name(name)));
+    let open = Vec::from_iter(all.iter().filter(|record| !record.adoption.step.is_final()));
+    let Some(name) = open.iter().copied().find(is_named).map(|record| &record.name) else {
+        let last = all.iter().filter(is_named).max_by_key(|record| record.version);
+        return Ok(match (request.action(), last.map(|record| (&record.name, record.adoption.step))) {
+            (AdoptAction::List, _) => list(&client, &open).await?,
+            (AdoptAction::Plan | AdoptAction::Begin, _) => begin(&client, &request, &all).await?,
+            (AdoptAction::Back, Some((name, Step::Returned)))
+            | (AdoptAction::Files | AdoptAction::Finish, Some((name, Step::Finished))) => {
+                pb::AdoptResponse { adoption: name.clone(), ..Default::default() }
+            }
+            (_, Some((name, step))) => {
+                return Err(ApiError::precondition(format!("the adoption of {name} is over: it has {}", step.word())).into());
+            }
+            (_, None) => return Err(ApiError::not_found("adoption", &request.names.join(" ")).hint("list them: cluster adopt").into()),
+        });
+    };
+    let record = adoptions::list(&client, name).await.map_err(to_error)?.pop().unwrap_or_default();
+    if let Some(other) = request.names.iter().find(|name| !record.adoption.stacks.contains(&stack_name(name))) {
+        return Err(
+            ApiError::precondition(format!("{other} is not part of the adoption of {name}; name it in a command of its own")).into()
+        );
+    }
+    Ok(steer(&client, &request, record).await?)
+}
+
+async fn survey(client: &Client) -> Result<Survey, ApiError> {
+    Survey::take(client).await.map_err(|error| ApiError::precondition(format!("{error:#}")))
+}
+
+async fn list(client: &Client, open: &[&AdoptionRecord]) -> Result<pb::AdoptResponse, ApiError> {
+    let mut survey = survey(client).await?;
+    let mut response = pb::AdoptResponse { refusals: std::mem::take(&mut survey.gaps), ..Default::default() };
+    let units = units::all(&survey);
+    for (position, unit) in units.iter().enumerate().filter(|(_, unit)| open.iter().all(|it| !it.adoption.stacks.contains(&unit.stack()))) {
+        let companions = units::companions(&survey, &units, &BTreeSet::from([position]));
+        let mut draft = draft(&survey, &units, &companions.keys().copied().chain([position]).collect(), false);
+        ask_managers(client, &mut draft).await?;
+        response.found.push(pb::DockerStack {
+            name: unit.name.clone(),
+            kind: unit.kind.to_owned(),
+            hosts: BTreeSet::from_iter(unit.containers().map(|(host, _)| host.name.clone())).into_iter().collect(),
+            services: unit.members.keys().cloned().collect(),
+            companions: companions.keys().map(|other| units[*other].name.clone()).collect(),
+            refusals: draft.refusals,
+        });
+    }
+    Ok(response)
+}
+
+/// Makes the plan, and records it if the request says so and nothing prevents it.
+async fn begin(client: &Client, request: &pb::AdoptRequest, records: &[AdoptionRecord]) -> Result<pb::AdoptResponse, ApiError> {
+    let survey = survey(client).await?;
+    let units = units::all(&survey);
+    let mut draft = draft(&survey, &units, &choose(&survey, &units, &request.names)?, request.replace_traefik);
+    ask_managers(client, &mut draft).await?;
+    let Draft { mut plan, stacks, steps, notes, losses, refusals } = draft;
+    let mut response = pb::AdoptResponse { steps, notes, losses, refusals, ..Default::default() };
+    if request.action() == AdoptAction::Begin && response.refusals.is_empty() {
+        plan.timeout = Some(Duration::from_millis(request.timeout_ms)).filter(|timeout| !timeout.is_zero()).unwrap_or(DEFAULT_TIMEOUT);
+        let (name, volumes) = (stack_name(&request.names[0]), plan.volumes.iter().map(|volume| volume.paths.name.clone()).collect());
+        let version = records.iter().find(|record| record.name == name).map_or(0, |record| record.version);
+        let adoption = Adoption { stacks, volumes, plan: serde_json::to_vec(&plan).unwrap_or_default().into(), ..Adoption::default() };
+        adoptions::write(client, &mut AdoptionRecord { name: name.clone(), version, adoption }).await.map_err(to_error)?;
+        response.adoption = name;
+    }
+    Ok(response)
+}
+
+fn choose(survey: &Survey, units: &[Unit<'_>], names: &[String]) -> Result<BTreeSet<usize>, ApiError> {
+    let is_named = |unit: &Unit<'_>, name: &String| unit.name == *name || unit.stack() == *name;
+    let missing = names.iter().map(String::as_str).find(|name| units.iter().all(|unit| !is_named(unit, &(*name).to_owned())));
+    if let Some(name) = missing.or(names.is_empty().then_some("")) {
+        let mut error = ApiError::not_found("Docker stack", name).hint("see what Docker runs: cluster adopt");
+        error.message = [format!("Docker runs no stack, project, service or container `{name}`")]
+            .into_iter()
+            .chain(survey.gaps.clone())
+            .collect::<Vec<_>>()
+            .join("; ");
+        return Err(error);
+    }
+    Ok((0..units.len()).filter(|position| names.iter().any(|name| is_named(&units[*position], name))).collect())
+}
+
+/// Lets the managers validate the services. The secrets, networks and images do not exist yet, and are left out.
+async fn ask_managers(client: &Client, draft: &mut Draft) -> Result<(), ApiError> {
+    for mut stack in draft.plan.files.keys().filter_map(|name| draft.plan.try_load(name).ok()) {
+        stack.networks.clear();
+        for service in &mut stack.services {
+            (service.networks, service.spec.task.container.values, service.build) = (Vec::new(), Vec::new(), Some(Default::default()));
+        }
+        match DeployPlan::new(client, &stack, PlanOptions::new(false, pb::Resolve::Never), &|_| {}).await {
+            Ok(plan) => draft.notes.extend(plan.response(|_, _| true).warnings.into_iter().filter(|warning| warning.contains("traefik."))),
+            Err(failure) if matches!(failure.exit, Exit::Unavailable | Exit::Timeout) => return Err(to_error(failure)),
+            Err(failure) => draft.refusals.extend(reasons(&failure).iter().map(|reason| format!("{}: {reason}", stack.name))),
+        }
+    }
+    Ok(())
+}
+
+/// Handles a request for an adoption that is not over.
+async fn steer(client: &Client, request: &pb::AdoptRequest, mut record: AdoptionRecord) -> Result<pb::AdoptResponse, ApiError> {
+    let (name, before) = (record.name.clone(), record.adoption.clone());
+    let mut response = pb::AdoptResponse { adoption: name.clone(), ..Default::default() };
+    let mut plan: Plan =
+        serde_json::from_slice(before.plan.bytes()).map_err(|error| ApiError::precondition(format!("cannot read the plan: {error}")))?;
+    let is_possible = match (request.action(), before.step) {
+        (AdoptAction::Begin, Step::Switched) => compare(client, &plan).await.map(|_| true)?,
+        (AdoptAction::Begin, step) if step.is_return() => record.adoption.reverse(),
+        (AdoptAction::Back, step) if !step.is_return() => {
+            check_no_other_users(client, &before).await?;
+            record.adoption.reverse()
+        }
+        (AdoptAction::Files | AdoptAction::Finish, Step::Switched | Step::Finish) => {
+            response.notes = compare(client, &plan).await?;
+            response.files = plan.files.keys().map(|stack| (stack.clone(), plan.file(stack))).collect();
+            record.adoption.step = if request.action() == AdoptAction::Finish { Step::Finish } else { before.step };
+            true
+        }
+        (AdoptAction::Files | AdoptAction::Finish, _) => false,
+        _ => true,
+    };
+    if !is_possible {
+        let error =
+            ApiError::precondition(format!("the adoption of {name} is at the step {}, where that is not possible", before.step.word()));
+        return Err(error.hint("wait until it has ended: cluster adopt"));
+    }
+    if matches!(request.action(), AdoptAction::Begin | AdoptAction::Back | AdoptAction::Finish) && record.adoption.step.next().is_some() {
+        // The command reports only an error that occurs after this request.
+        record.adoption.error.clear();
+        if request.timeout_ms > 0 {
+            plan.timeout = Duration::from_millis(request.timeout_ms);
+            record.adoption.plan = serde_json::to_vec(&plan).unwrap_or_default().into();
+        }
+    }
+    if record.adoption != before {
+        adoptions::write(client, &mut record).await.map_err(to_error)?;
+    }
+    Ok(response)
+}
+
+async fn check_no_other_users(client: &Client, adoption: &Adoption) -> Result<(), ApiError> {
+    let services = client.all::<ServiceView>().await.map_err(to_error)?;
+    let is_other = |view: &&ServiceView| stack_of(&view.spec().labels).is_none_or(|stack| !adoption.stacks.contains(stack));
+    for volume in client.all::<VolumeView>().await.map_err(to_error)?.iter().filter(|view| adoption.volumes.contains(&view.named.name)) {
+        if let Some(user) =
+            services.iter().filter(is_other).map(ServiceView::name).find(|name| volume.services.iter().any(|user| user == name))
+        {
+            let error = ApiError::precondition(format!("the volume {} cannot return to Docker while {user} mounts it", volume.named.name));
+            return Err(error.hint(format!("remove that service first: cluster service rm {user}")));
+        }
+    }
+    Ok(())
+}
+
+/// Returns a note for each stack that its file no longer describes. Fails if Docker has the only copy of a stack.
+async fn compare(client: &Client, plan: &Plan) -> Result<Vec<String>, ApiError> {
+    let (services, mut notes) = (client.all::<ServiceView>().await.map_err(to_error)?, Vec::new());
+    for stack in plan.files.keys().filter_map(|name| plan.try_load(name).ok()).filter(|stack| !stack.services.is_empty()) {
+        let name = &stack.name;
+        if services.iter().all(|view| stack_of(&view.spec().labels) != Some(name)) {
+            let error = ApiError::precondition(format!("the stack {name} has been removed from the cluster, so only Docker still has it"));
+            return Err(error.hint(format!("return to Docker: cluster adopt {name} --back")));
+        }
+        let planned = DeployPlan::new(client, &stack, PlanOptions::new(true, pb::Resolve::Never), &|_| {}).await;
+        if !planned.is_ok_and(|planned| planned.response(|_, _| true).steps.is_empty()) {
+            notes.push(format!("{name} has been changed since the switch, and its file describes it as it was then"));
+        }
+    }
+    Ok(notes)
+}
+
+fn to_error(failure: Failure) -> ApiError {
+    let kind = match failure.exit {
+        Exit::Unavailable => ApiErrorKind::Unavailable,
+        Exit::Conflict => ApiErrorKind::Conflict,
+        Exit::Timeout => ApiErrorKind::Timeout,
+        _ => ApiErrorKind::Precondition,
+    };
+    let error = ApiError::new(kind, failure.code.as_deref().unwrap_or(code::PRECONDITION), reasons(&failure).join("; "));
+    failure.fixes.into_iter().next().into_iter().fold(error, ApiError::hint)
+}

@@ -1,0 +1,98 @@
+//! Runs on the leader, performs the steps of each adoption in progress, and records them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use cluster_client::Client;
+use cluster_client::adoptions::{self, AdoptionRecord};
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::hosts::{Hosts, failed};
+use crate::plan::Plan;
+use crate::steps::{Work, until};
+
+/// How long a step is tried before it has failed. This covers the restart of a daemon or of Docker.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(20);
+/// How often the record is checked for a change by a user, and the pause before a failed step is repeated.
+const INTERVAL: Duration = Duration::from_millis(500);
+
+/// The tasks that drive the adoptions.
+pub struct Drivers {
+    client: Client,
+    running: BTreeMap<String, AbortOnDropHandle<()>>,
+}
+
+impl Drivers {
+    /// Creates the drivers of a daemon. `client` is connected to it.
+    #[must_use]
+    pub fn new(client: &Client) -> Self {
+        Self { client: client.clone(), running: BTreeMap::new() }
+    }
+
+    /// Drives exactly these adoptions from now on. Only the leader may name any.
+    pub fn follow(&mut self, names: BTreeSet<String>) {
+        self.running.retain(|name, task| names.contains(name) && !task.is_finished());
+        for name in names {
+            let start = |name: &String| AbortOnDropHandle::new(cluster_async::spawn(run(self.client.clone(), name.clone())));
+            self.running.entry(name).or_insert_with_key(start);
+        }
+    }
+}
+
+async fn run(client: Client, name: String) {
+    while let Err(error) = drive(&client, &name).await {
+        tracing::info!(adoption = name, "reading the adoption again: {error:#}");
+        tokio::time::sleep(INTERVAL).await;
+    }
+}
+
+/// Performs steps until the adoption rests. Fails if its record cannot be written, or another has changed it.
+async fn drive(client: &Client, name: &str) -> Result<()> {
+    let found = adoptions::list(client, name).await.map_err(failed)?.pop();
+    let Some(mut record) = found.filter(|record| record.adoption.step.next().is_some()) else { return Ok(()) };
+    // With the new version, the hosts refuse what a former leader still sends.
+    adoptions::write(client, &mut record).await.map_err(failed)?;
+    while record.adoption.step.next().is_some() {
+        let plan: Plan = serde_json::from_slice(record.adoption.plan.bytes()).context("cannot read the plan")?;
+        let hosts = Hosts::new(client, (name.to_owned(), record.version), plan.hosts.clone());
+        let (work, before) = (Work { name, step: record.adoption.step, plan: &plan, hosts }, record.adoption.clone());
+        tracing::info!(adoption = name, step = before.step.word(), "performing a step");
+        // A step that keeps failing must not leave clients waiting forever.
+        let is_holding = before.step.holds_ports() && before.error.is_empty();
+        let result = tokio::select! {
+            result = until(RETRY_TIMEOUT, || work.perform()) => result,
+            () = work.keep_holding(), if is_holding => continue,
+            () = changed(client, &record) => anyhow::bail!("another request has changed it"),
+        };
+        match result {
+            Ok(changed) => {
+                if let Some(plan) = changed {
+                    record.adoption.plan = serde_json::to_vec(&plan)?.into();
+                }
+                record.adoption.advance();
+            }
+            Err(error) => {
+                tracing::warn!(adoption = name, step = before.step.word(), "a step has failed: {error:#}");
+                record.adoption.fail(format!("{error:#}"));
+                if !record.adoption.error.is_empty() {
+                    work.release().await;
+                }
+            }
+        }
+        if record.adoption != before {
+            adoptions::write(client, &mut record).await.map_err(failed)?;
+        }
+    }
+    Ok(())
+}
+
+/// Completes once the stored record is newer than this one.
+async fn changed(client: &Client, record: &AdoptionRecord) {
+    loop {
+        tokio::time::sleep(INTERVAL).await;
+        if adoptions::list(client, "").await.is_ok_and(|all| all.iter().any(|it| it.name == record.name && it.version > record.version)) {
+            return;
+        }
+    }
+}

@@ -1,0 +1,152 @@
+//! The part of an adoption that each daemon performs on its own host, at the request of a manager's daemon.
+
+mod directories;
+mod docker;
+mod holds;
+mod images;
+mod processes;
+mod volumes;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use anyhow::{Result, ensure};
+use base64::Engine as _;
+use cluster_api::pb;
+use cluster_client::Client;
+use cluster_distribution::ImageService;
+use cluster_network::HostNetwork;
+use cluster_network::hold::Ports;
+use cluster_runtime::EmbeddedRuntime;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use tokio::sync::{OwnedRwLockReadGuard, RwLock};
+use tonic::Status;
+
+pub(crate) use self::docker::DockerResponse;
+pub(crate) use self::volumes::{Placement, VolumeOperation, VolumePaths};
+
+/// A request from the daemon that performs an adoption.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Request {
+    /// The adoption, and the version of its record that the sender acts on. A host refuses changes that are older
+    /// than one it has seen, because they come from a former leader or a step that was given up.
+    pub(crate) adoption: (String, u64),
+    pub(crate) operation: Operation,
+}
+
+/// What a host can do. Each operation can be repeated.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) enum Operation {
+    /// Returns whether Docker is installed.
+    HasDocker,
+    /// Sends a request to Docker, and returns a [`DockerResponse`].
+    Docker { method: String, path: String, body: Value },
+    /// Returns the ports that are bound in the network namespace of a process, or else in that of the host.
+    BoundPorts(Option<u64>),
+    /// Returns the published ports that the cluster forwards.
+    ServedPorts,
+    /// Lets the cluster open ports that Docker has closed.
+    AcceptPorts(Ports),
+    /// Returns a file of a running container in base64, or `null` if it does not exist.
+    ReadFile { pid: u64, path: String },
+    /// Returns the names of the cluster's active containers of some stacks.
+    Containers(Vec<String>),
+    /// Stores an image of Docker in the cluster, in the repository of `name`, and returns its digest.
+    ImportImage { id: String, name: String },
+    /// Loads an image of the cluster into Docker.
+    ExportImage(String),
+    /// Starts or extends the hold of some ports.
+    Hold(Ports),
+    /// Returns the number of open connections to some ports.
+    OpenConnections(Ports),
+    /// Ends the hold.
+    Release(Ports),
+    /// Returns the [`Placement`] of the directory of a Docker volume.
+    InspectVolume(PathBuf),
+    /// Changes who has a volume.
+    Volume(VolumeOperation, VolumePaths),
+}
+
+/// This daemon's host.
+pub struct LocalHost {
+    runtime: EmbeddedRuntime,
+    network: HostNetwork,
+    images: ImageService,
+    /// A client of this daemon.
+    client: Client,
+    holds: holds::Holds,
+    /// The newest version of each adoption. A change holds the lock for reading, so that it ends before one of a
+    /// newer version begins.
+    versions: Mutex<BTreeMap<String, Arc<RwLock<u64>>>>,
+}
+
+impl LocalHost {
+    /// Creates the host's side of adoptions. `client` is connected to this daemon.
+    #[must_use]
+    pub fn new(runtime: EmbeddedRuntime, network: HostNetwork, images: ImageService, client: Client) -> Self {
+        Self { holds: holds::Holds::new(network.tag()), runtime, network, images, client, versions: Mutex::default() }
+    }
+
+    /// Performs an operation to its end, even if the caller disconnects.
+    ///
+    /// # Errors
+    /// The request is invalid or outdated, or the operation fails.
+    #[cluster_async::compile_once]
+    pub async fn handle(self: Arc<Self>, request: pb::AdoptHostMessage) -> Result<pb::AdoptHostMessage, Status> {
+        let request = serde_json::from_slice(&request.json).map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let done = cluster_async::spawn(async move { self.perform(request).await }).await;
+        let response = done.map_err(|error| Status::internal(error.to_string()))?;
+        let json = response.map_err(|error| Status::failed_precondition(format!("{error:#}")))?.to_string().into_bytes();
+        Ok(pb::AdoptHostMessage { json })
+    }
+
+    async fn perform(&self, Request { adoption: (name, version), operation }: Request) -> Result<Value> {
+        let is_change =
+            matches!(&operation, Operation::Volume(..)) || matches!(&operation, Operation::Docker { method, .. } if method != "GET");
+        let _turn = if is_change { Some(self.turn(&name, version).await?) } else { None };
+        let volumes = self.runtime.volumes_dir().to_owned();
+        Ok(match operation {
+            Operation::HasDocker => json!(docker::is_installed()),
+            Operation::Docker { method, path, body } => json!(docker::call(&method, &path, &body).await?),
+            Operation::BoundPorts(pid) => {
+                json!(cluster_network::ports_in_use(&pid.map_or("thread-self".to_owned(), |pid| pid.to_string())))
+            }
+            Operation::ServedPorts => json!(self.network.served_ports().await),
+            Operation::AcceptPorts(ports) => {
+                self.network.accept_ports(&ports).await;
+                Value::Null
+            }
+            Operation::ReadFile { pid, path } => {
+                let content = blocking(move || processes::read_file(pid, &path)).await?;
+                json!(content.map(|bytes| base64::engine::general_purpose::STANDARD.encode(bytes)))
+            }
+            Operation::Containers(stacks) => stacks.iter().flat_map(|stack| self.runtime.containers_of_stack(stack)).collect(),
+            Operation::ImportImage { id, name } => json!(images::import(&self.images, &id, &name).await?),
+            Operation::ExportImage(reference) => images::export(&self.client, reference).await.map(|()| Value::Null)?,
+            Operation::Hold(ports) => self.holds.extend(&name, version, ports).await.map(|()| Value::Null)?,
+            Operation::OpenConnections(ports) => json!(blocking(move || Ok(cluster_network::hold::open_connections(&ports)?)).await?),
+            Operation::Release(ports) => self.holds.release(&name, version, ports).await.map(|()| Value::Null)?,
+            Operation::InspectVolume(data) => json!(blocking(move || volumes::inspect(&volumes, &data)).await?),
+            Operation::Volume(operation, paths) => {
+                blocking(move || volumes::perform(&volumes, operation, &paths)).await.map(|()| Value::Null)?
+            }
+        })
+    }
+
+    async fn turn(&self, name: &str, version: u64) -> Result<OwnedRwLockReadGuard<u64>> {
+        let newest = Arc::clone(self.versions.lock().unwrap_or_else(PoisonError::into_inner).entry(name.to_owned()).or_default());
+        if *newest.read().await < version {
+            let mut newest = newest.write().await;
+            *newest = version.max(*newest);
+        }
+        let turn = newest.read_owned().await;
+        ensure!(*turn == version, "a later step of the adoption has begun");
+        Ok(turn)
+    }
+}
+
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
+    cluster_async::spawn_blocking(work).await?
+}

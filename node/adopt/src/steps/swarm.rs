@@ -1,0 +1,158 @@
+//! Stops, starts and removes the services of the swarm.
+
+use anyhow::{Context as _, Result, anyhow, ensure};
+use cluster_types::NodeId;
+use futures::future::try_join_all;
+use serde_json::{Value, json};
+
+use super::{Work, until};
+use crate::json::{encode, items, text};
+use crate::plan::{ADOPTION_LABEL, SwarmService, stopped_spec};
+use crate::units::SERVICE_LABEL;
+
+impl Work<'_> {
+    /// Returns a host whose Docker can manage the swarm.
+    pub(super) async fn swarm_manager(&self) -> Result<NodeId> {
+        let mut error = anyhow!("no node manages the swarm");
+        for node in &self.plan.swarm_managers {
+            match self.hosts.get(*node, "/swarm").await {
+                Ok(_) => return Ok(*node),
+                Err(cause) => error = cause,
+            }
+        }
+        Err(error)
+    }
+
+    /// Returns the services that are not jobs. Those have completed, and a change would run them again.
+    fn servers(&self) -> impl Iterator<Item = &SwarmService> {
+        self.plan.services.iter().filter(|service| ["Replicated", "Global"].iter().any(|mode| service.spec["Mode"].get(mode).is_some()))
+    }
+
+    async fn find_service(&self, service: &SwarmService) -> Result<Option<(NodeId, Value)>> {
+        let manager = self.swarm_manager().await?;
+        Ok(self.hosts.find(manager, &format!("/services/{}", text(&service.spec["Name"]))).await?.map(|found| (manager, found)))
+    }
+
+    /// Replaces the spec of a service, and returns its ID.
+    pub(super) async fn update(&self, service: &SwarmService, spec: Value) -> Result<String> {
+        let (manager, current) = self.find_service(service).await?.context("Docker no longer has one of the services")?;
+        let id = text(&current["ID"]);
+        self.hosts.post(manager, &format!("/services/{id}/update?version={}", current["Version"]["Index"]), spec).await?;
+        Ok(id.to_owned())
+    }
+
+    pub(super) async fn check_services_unchanged(&self) -> Result<()> {
+        for service in &self.plan.services {
+            let is_same = self.find_service(service).await?.is_some_and(|(_, current)| current["Spec"] == service.spec);
+            ensure!(is_same, "{} has changed in Docker since the plan was made", text(&service.spec["Name"]));
+        }
+        Ok(())
+    }
+
+    pub(super) async fn check_services_exist(&self) -> Result<()> {
+        for service in self.servers() {
+            let name = text(&service.spec["Name"]);
+            self.find_service(service).await?.with_context(|| format!("Docker no longer has the service {name}; deploy it there again"))?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn stop_services(&self) -> Result<()> {
+        self.pause_nodes(None).await?;
+        try_join_all(self.servers().map(|service| self.stop_service(service))).await.map(drop)
+    }
+
+    /// Swarm reports a task as stopped before its container has exited, so this asks each host.
+    async fn stop_service(&self, service: &SwarmService) -> Result<()> {
+        let Some((_, current)) = self.find_service(service).await? else { return Ok(()) };
+        let stopped = stopped_spec(&service.spec, self.name);
+        if !is_stopped(&current, &stopped) {
+            self.update(service, stopped).await?;
+        }
+        let (id, name, participants) = (text(&current["ID"]), text(&service.spec["Name"]), self.participants().await?);
+        let check = || async {
+            for node in &participants {
+                ensure!(self.containers_of(*node, id).await?.is_empty(), "{name} is still running in Docker on {}", self.hosts.name(*node));
+            }
+            let is_active = |task: &Value| task["DesiredState"] == "running" || task["DesiredState"] == "ready";
+            ensure!(!self.tasks_of(id).await?.iter().any(is_active), "Swarm has not stopped {name}");
+            Ok(())
+        };
+        until(self.plan.timeout + self.plan.stop_grace, check).await
+    }
+
+    /// Lists the running containers of a service on a host.
+    pub(super) async fn containers_of(&self, node: NodeId, service: &str) -> Result<Vec<Value>> {
+        let filters = encode(&json!({ "label": [format!("{SERVICE_LABEL}={service}")] }).to_string());
+        Ok(items(&self.hosts.get(node, &format!("/containers/json?filters={filters}")).await?).to_vec())
+    }
+
+    pub(super) async fn tasks_of(&self, service: &str) -> Result<Vec<Value>> {
+        let filters = encode(&json!({ "service": [service] }).to_string());
+        Ok(items(&self.hosts.get(self.swarm_manager().await?, &format!("/tasks?filters={filters}")).await?).to_vec())
+    }
+
+    pub(super) async fn start_services(&self) -> Result<()> {
+        let stopped = try_join_all(self.servers().map(|service| self.prepare_start(service))).await?;
+        let stopped = Vec::from_iter(stopped.into_iter().flatten());
+        let placed = async {
+            for service in &stopped {
+                self.start_slots(service).await?;
+            }
+            Ok(())
+        };
+        let placed: Result<()> = placed.await;
+        placed.and(self.pause_nodes(None).await)?;
+        try_join_all(stopped.iter().map(|service| self.update(service, service.restored.clone()))).await?;
+        until(self.plan.timeout, || try_join_all(self.servers().map(|service| self.check_service(service)))).await.map(drop)
+    }
+
+    /// Returns the service once it has no containers, unless it was never stopped or a user has deployed it again.
+    async fn prepare_start<'s>(&self, service: &'s SwarmService) -> Result<Option<&'s SwarmService>> {
+        let spec = self.find_service(service).await?.map(|(_, mut current)| current["Spec"].take()).unwrap_or_default();
+        let sources =
+            |spec: &Value| Vec::from_iter(items(&spec["TaskTemplate"]["ContainerSpec"]["Mounts"]).iter().map(|it| it["Source"].clone()));
+        let has_renamed_volumes = spec == service.spec && sources(&service.spec) != sources(&service.restored);
+        if spec["Labels"].get(ADOPTION_LABEL).is_none() && !has_renamed_volumes {
+            return Ok(None);
+        }
+        // A new container must not share a volume with one that is still stopping.
+        self.stop_service(service).await.map(|()| Some(service))
+    }
+
+    async fn check_service(&self, service: &SwarmService) -> Result<()> {
+        let (_, current) = self.find_service(service).await?.context("Docker no longer has one of the services")?;
+        let id = text(&current["ID"]);
+        let (name, tasks, participants) = (text(&service.spec["Name"]), self.tasks_of(id).await?, self.participants().await?);
+        let running = Vec::from_iter(tasks.iter().filter(|task| task["DesiredState"] == "running" && task["Status"]["State"] == "running"));
+        let involved = self.plan.images.iter().flat_map(|image| &image.hosts).collect::<std::collections::BTreeSet<_>>();
+        // The replicas of a host that is down may have nowhere else to run.
+        let wanted =
+            if involved.iter().all(|node| participants.contains(node)) { service.goal.running } else { service.goal.running.min(1) };
+        let error = tasks.iter().filter(|task| task["Status"].get("Err").is_some()).max_by_key(|task| text(&task["UpdatedAt"]));
+        let error = error.map(|task| format!(": {}", text(&task["Status"]["Err"]))).unwrap_or_default();
+        ensure!(running.len() >= wanted, "Docker runs {} of {wanted} replicas of {name}{error}", running.len());
+        let mut serving = 0;
+        for node in participants {
+            for container in self.containers_of(node, id).await?.iter().filter(|_| wanted > 0) {
+                let pid = self.hosts.get(node, &format!("/containers/{}/json", text(&container["Id"]))).await?["State"]["Pid"].as_u64();
+                self.check_listening(name, (node, pid.unwrap_or_default()), &service.goal.listening).await?;
+                serving += 1;
+            }
+        }
+        // Swarm still lists the tasks of a host that has restarted.
+        ensure!(serving >= wanted.min(1), "no container of {name} is running in Docker{error}");
+        Ok(())
+    }
+
+    pub(super) async fn remove_services(&self) -> Result<()> {
+        for service in &self.plan.services {
+            self.hosts.delete(self.swarm_manager().await?, &format!("/services/{}", service.id)).await?;
+        }
+        Ok(())
+    }
+}
+
+fn is_stopped(current: &Value, stopped: &Value) -> bool {
+    ["/Labels", "/Mode", "/TaskTemplate/Placement/Constraints"].iter().all(|path| current["Spec"].pointer(path) == stopped.pointer(path))
+}

@@ -1,0 +1,103 @@
+//! Passes the volumes between Docker and the cluster, and keeps the cluster's records of them in step.
+
+use std::path::Path;
+
+use anyhow::Result;
+use cluster_api::pb;
+use cluster_client::{VolumeView, call_with_timeout, request_id};
+use cluster_types::{NodeId, stack_of};
+use futures::future::try_join_all;
+use serde_json::json;
+
+use super::Work;
+use crate::host::{Operation, Placement, VolumeOperation};
+use crate::hosts::failed;
+use crate::plan::VolumeMove;
+
+impl Work<'_> {
+    /// Returns the volumes, except for those of nodes that have been removed from the cluster.
+    async fn volumes(&self) -> Result<Vec<&VolumeMove>> {
+        let participants = self.participants().await?;
+        Ok(self.plan.volumes.iter().filter(|volume| participants.contains(&volume.node)).collect())
+    }
+
+    async fn change_volume(&self, operation: VolumeOperation, volume: &VolumeMove) -> Result<()> {
+        self.hosts.ask(volume.node, Operation::Volume(operation, volume.paths.clone())).await
+    }
+
+    /// Fails if a node is gone, unless this only tidies up. A service must never start without its data.
+    pub(super) async fn change_volumes(&self, operation: VolumeOperation) -> Result<()> {
+        let volumes =
+            if matches!(operation, VolumeOperation::Unprotect) { self.volumes().await? } else { self.plan.volumes.iter().collect() };
+        try_join_all(volumes.into_iter().map(|volume| self.change_volume(operation, volume))).await.map(drop)
+    }
+
+    /// Binds each volume to its node before a task can create an empty one elsewhere.
+    pub(super) async fn record_volumes(&self) -> Result<()> {
+        let client = &self.hosts.client;
+        let known = client.all::<VolumeView>().await.map_err(failed)?;
+        for VolumeMove { node, paths, labels, .. } in self.plan.volumes.iter().filter(|volume| !volume.is_per_node) {
+            if let Some(view) = known.iter().find(|view| view.named.name == paths.name) {
+                anyhow::ensure!(view.volume.node == Some(*node), "the cluster has another volume {} by now", paths.name);
+                continue;
+            }
+            let (name, labels) = (paths.name.clone(), labels.clone().into_iter().collect());
+            let request = pb::CreateVolumeRequest { name, labels, node: node.to_string(), request_id: request_id(), ..Default::default() };
+            call_with_timeout(client.control().create_volume(request)).await.map_err(failed)?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn forget_volumes(&self) -> Result<()> {
+        let client = &self.hosts.client;
+        for view in client.all::<VolumeView>().await.map_err(failed)? {
+            let is_moved = self.plan.volumes.iter().any(|it| it.paths.name == view.named.name && view.volume.node == Some(it.node));
+            // A volume with options has its data elsewhere.
+            let is_own = stack_of(&view.named.labels).is_some_and(|stack| self.plan.files.contains_key(stack));
+            if is_moved || is_own && !view.volume.options.is_empty() && view.services.is_empty() {
+                let request = pb::RemoveVolumeRequest { reference: view.named.id.to_string(), only_forget: true, request_id: request_id() };
+                call_with_timeout(client.control().remove_volume(request)).await.map_err(failed)?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) async fn return_volumes(&self) -> Result<()> {
+        for volume in &self.plan.volumes {
+            // Docker returns a volume that exists, so this changes nothing for most.
+            let name = volume.paths.returned.file_name().unwrap_or_default().to_string_lossy();
+            self.hosts.post(volume.node, "/volumes/create", json!({ "Name": name })).await?;
+        }
+        self.change_volumes(VolumeOperation::Return).await?;
+        // The last step of the return insists on this. Here it only keeps the volumes from being reported as missing.
+        if let Err(error) = self.forget_volumes().await {
+            tracing::info!(adoption = self.name, "keeping the records of the volumes for now: {error:#}");
+        }
+        Ok(())
+    }
+
+    /// Removes the anonymous volumes whose data has returned under a name.
+    pub(super) async fn remove_renamed_volumes(&self) {
+        for VolumeMove { node, paths, .. } in self.plan.volumes.iter().filter(|volume| volume.paths.docker != volume.paths.returned) {
+            if self.hosts.ask::<Placement>(*node, Operation::InspectVolume(paths.docker.clone())).await.is_ok_and(|found| found.is_empty) {
+                self.remove_empty(*node, &paths.docker).await;
+            }
+        }
+    }
+
+    /// A container outside the stacks may still refer to the volume, which then stays.
+    async fn remove_empty(&self, node: NodeId, directory: &Path) {
+        if let Err(error) = self.hosts.delete(node, &format!("/volumes/{}", directory.file_name().unwrap_or_default().display())).await {
+            tracing::info!(adoption = self.name, "keeping an empty volume of Docker: {error:#}");
+        }
+    }
+
+    pub(super) async fn remove_docker_volumes(&self) -> Result<()> {
+        for volume in self.volumes().await? {
+            self.change_volume(VolumeOperation::Abandon, volume).await?;
+            self.remove_empty(volume.node, &volume.paths.docker).await;
+            self.remove_empty(volume.node, &volume.paths.returned).await;
+        }
+        Ok(())
+    }
+}
