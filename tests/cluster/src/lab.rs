@@ -176,8 +176,12 @@ impl Lab {
         self.shell(host, "kill -STOP $(cat /run/daemon.pid)");
         meanwhile(self);
         // nsenter stops with its child, and continues the child when it is continued itself.
+        // It may not have stopped yet.
         for (_, launcher) in self.daemons.iter().filter(|(owner, _)| owner == host) {
-            run(Command::new("kill").args(["-CONT", &launcher.id().to_string()]));
+            self.until("the daemon continues", || {
+                run(Command::new("kill").args(["-CONT", &launcher.id().to_string()]));
+                (self.shell(host, "grep -q '^State:.T' /proc/$(cat /run/daemon.pid)/status").code != 0).then_some(())
+            });
         }
     }
 

@@ -2,6 +2,7 @@
 //! with a module for each subject. [`cluster_lab::Lab`] creates the hosts.
 
 mod addresses;
+mod adopt;
 mod adoption;
 mod attacks;
 mod autolock;

@@ -1,0 +1,37 @@
+//! What the plan says about an installation with many kinds of settings, and that those survive both directions.
+
+use super::shop::Shop;
+
+/// Services that share the stack's network, or have settings that few have.
+const OTHERS: &str = "set -e; serve() { docker service create -qd --no-resolve-image --endpoint-mode dnsrr --stop-grace-period 1s \"$@\"; }
+    echo spare | docker secret create spare -
+    serve --name Agent --mode global --constraint node.role==manager --network shop_default --mount src=cache,dst=/cache \
+        --env 'ME={{.Service.Name}}' --limit-memory 64M --ulimit nofile=100:200 --cap-add NET_ADMIN --host old:10.9.8.7 shop-web
+    serve --name idle --replicas 0 --network shop_default --secret spare shop-web
+    docker run -d --name odd --security-opt seccomp=allow.json --stop-timeout 1 shop-web";
+
+#[test]
+fn the_plan_names_every_obstacle_and_a_group_moves_together() {
+    let shop = Shop::swarm();
+    shop.run("m1", &format!("echo '{{\"defaultAction\":\"SCMP_ACT_ALLOW\"}}' >allow.json; {OTHERS}"));
+    let agent = "docker exec $(docker ps -qf name=Agent) sh -c";
+    shop.lab.until("the agent runs", || {
+        (shop.lab.shell("m1", &format!("{agent} 'echo kept >/cache/file; echo lost >/notes'")).code == 0).then_some(())
+    });
+    let refused = shop.lab.try_run("m1", &["adopt", "shop", "odd"]);
+    for expected in ["Agent shares the network shop_default with shop", "idle shares", "seccomp", "/notes", "Nothing was changed"] {
+        assert!(refused.code == 1 && refused.err.contains(expected), "{expected}: {refused:?}");
+    }
+    assert_eq!(shop.lab.try_run("m1", &["adopt", "absent"]).code, 3);
+    shop.start_client();
+    shop.adopt(&["Agent", "idle", "--yes"]);
+    let probe = "echo $ME; cat /cache/file; ulimit -n; busybox grep -c old /etc/hosts; for peer in shop_db:5432 tasks.shop_web:80 Agent:80; do busybox nc ${peer%:*} ${peer#*:} -e busybox true; done";
+    assert_eq!(shop.lab.run_ok("m1", &["exec", "agent-agent", "sh", "-ec", probe]).out, "Agent\nkept\n100\n1\n");
+    shop.lab.run_ok("m1", &["service", "scale", "idle-idle=1"]);
+    assert_eq!(shop.lab.run_ok("m1", &["exec", "idle-idle", "cat", "/run/secrets/spare"]).out, "spare\n");
+    shop.adopt(&["--back"]);
+    assert_eq!(shop.run("m1", &format!("{agent} '{probe}'")), "Agent\nkept\n100\n1");
+    assert_eq!(shop.run("m1", "docker run --rm $(docker images --format '{{.Repository}}:{{.Tag}}' 'cluster-adopt/*') cat /notes"), "lost");
+    assert_eq!(shop.lab.list("m1", &["secret", "ls"]).len(), 0);
+    assert!(shop.check_orders().iter().all(|order| order.is_stored));
+}
