@@ -55,3 +55,18 @@ fn image_and_service_commands_match_docker() {
 fn recorded_requests_match_docker() {
     compare(include_str!("docker/requests.txt"));
 }
+
+#[test]
+fn generated_services_match_docker() {
+    let lab = standalone_lab(&["m1", "d1"]);
+    let (socket, count) = (lab.directory().join("docker.sock"), std::env::var("CLUSTER_SPECS").unwrap_or("500".to_owned()));
+    let start = format!("dockerd -H unix://{} --data-root /var/lib/cluster/docker --exec-root /run/docker", socket.display());
+    lab.shell("d1", &format!("{start} >/run/dockerd.log 2>&1 </dev/null &"));
+    let docker = format!("docker -H unix://{}", socket.display());
+    lab.until("docker has the image", || (lab.shell("d1", &format!("{docker} load -i {}", lab.image().display())).code == 0).then_some(()));
+    assert_eq!(lab.shell("d1", &format!("{docker} swarm init --advertise-addr {}", lab.ip("d1"))).code, 0);
+    lab.form(&["m1"], &[]);
+    let program = cluster_lab::lab::root().join("tests/docker/specs/compare.py");
+    let compared = lab.shell("m1", &format!("python3 -B {} /run/cluster/docker.sock {} {count}", program.display(), socket.display()));
+    assert_eq!(compared.code, 0, "{}{}", compared.out, compared.err);
+}
