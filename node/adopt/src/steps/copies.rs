@@ -5,7 +5,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use cluster_api::pb;
-use cluster_client::{Config, Exit, NetworkView, Secret, VersionedFileResource, VersionedFileView, call_with_timeout, request_id};
+use cluster_client::{Cause, Config, Exit, NetworkView, Secret, VersionedFileResource, VersionedFileView, call_with_timeout, request_id};
 use cluster_types::{FileKind, NetworkSpec, NodeId};
 use futures::future::try_join_all;
 use serde_json::{Value, json};
@@ -142,7 +142,9 @@ impl Work<'_> {
                 let request = pb::ImportCertificateRequest { request_id: request_id(), chain, key };
                 match call_with_timeout(self.hosts.client.control().import_certificate(request)).await {
                     // Traefik never removes a certificate that has expired.
-                    Err(failure) if crate::hosts::reasons(&failure).concat().contains("expired") => {}
+                    Err(failure) if matches!(failure.causes[..], [Cause::Field(_)]) => {
+                        tracing::warn!(adoption = self.name, "skipping a certificate of Traefik: {:#}", failed(failure));
+                    }
                     result => result.map(drop).map_err(failed)?,
                 }
             }

@@ -24,10 +24,10 @@ services:
     labels: {traefik.http.routers.hidden.rule: Host(`hidden.test`)}
 "#;
 
-/// Writes a certificate, and a store as Traefik keeps it.
+/// Writes a certificate, and a store as Traefik keeps it, which also has an unusable one.
 const CERTIFICATE: &str = r#"mkdir acme; openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=secure.test -addext subjectAltName=DNS:secure.test \
     -addext basicConstraints=CA:FALSE -keyout key.pem -out cert.pem 2>/dev/null
-    printf '{"le": {"Certificates": [{"certificate": "%s", "key": "%s"}]}}' "$(base64 -w0 cert.pem)" "$(base64 -w0 key.pem)" >acme/acme.json"#;
+    printf '{"le": {"Certificates": [{"certificate": "eA==", "key": "eA=="}, {"certificate": "%s", "key": "%s"}]}}' "$(base64 -w0 cert.pem)" "$(base64 -w0 key.pem)" >acme/acme.json"#;
 
 fn install_traefik() -> PathBuf {
     let prefix = Path::new(env!("CARGO_TARGET_TMPDIR")).join("traefik");
