@@ -10,10 +10,8 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::hosts::{Hosts, failed};
 use crate::plan::Plan;
-use crate::steps::{Work, until};
+use crate::steps::{RETRY_TIMEOUT, Work, until};
 
-/// How long a step is tried before it has failed. This covers the restart of a daemon or of Docker.
-const RETRY_TIMEOUT: Duration = Duration::from_secs(20);
 /// How often the record is checked for a change by a user, and the pause before a failed step is repeated.
 const INTERVAL: Duration = Duration::from_millis(500);
 

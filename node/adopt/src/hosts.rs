@@ -22,6 +22,16 @@ const QUICK_TIMEOUT: Duration = Duration::from_secs(10);
 const DOCKER_TIMEOUT: Duration = Duration::from_secs(620);
 const IMAGE_TIMEOUT: Duration = Duration::from_secs(3_600);
 
+/// The context of an error of a host or of its Docker, as opposed to a state that has not been reached yet.
+#[derive(Debug)]
+pub(crate) struct FailedHost(pub(crate) String);
+
+impl std::fmt::Display for FailedHost {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
 /// The connections of one step of an adoption, or of one survey.
 pub(crate) struct Hosts {
     pub(crate) client: Client,
@@ -51,7 +61,7 @@ impl Hosts {
 
     /// Performs an operation on a node. An error names the node.
     pub(crate) async fn ask<T: DeserializeOwned>(&self, node: NodeId, operation: Operation) -> Result<T> {
-        let response = Box::pin(self.exchange(node, operation)).await.with_context(|| self.name(node).to_owned())?;
+        let response = Box::pin(self.exchange(node, operation)).await.with_context(|| FailedHost(self.name(node).to_owned()))?;
         Ok(serde_json::from_slice(&response)?)
     }
 

@@ -37,6 +37,8 @@ pub(crate) const ADOPTION_LABEL: &str = "cluster.adoption";
 pub(crate) struct Plan {
     /// How long the services may take to start.
     pub(crate) timeout: Duration,
+    /// How long a proxy needs to find the services once they run.
+    pub(crate) settle: Duration,
     /// The longest time that a container may take to stop.
     pub(crate) stop_grace: Duration,
     pub(crate) hosts: BTreeMap<NodeId, String>,

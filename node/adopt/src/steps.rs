@@ -20,9 +20,11 @@ use cluster_types::{NodeId, NodeState};
 use tokio::time::Instant;
 
 use crate::host::{Operation, VolumeOperation};
-use crate::hosts::{Hosts, failed};
+use crate::hosts::{FailedHost, Hosts, failed};
 use crate::plan::Plan;
 
+/// How long a step is tried before it has failed. This covers the restart of a daemon or of Docker.
+pub(crate) const RETRY_TIMEOUT: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// One step of an adoption in progress.
@@ -52,6 +54,9 @@ impl Work<'_> {
             Step::CleanUp => Box::pin(self.clean_up()).await?,
             Step::Finish => Box::pin(self.finish()).await?,
             Step::Switched | Step::Returned | Step::Finished => {}
+        }
+        if matches!(self.step, Step::Start | Step::StartDocker) {
+            tokio::time::sleep(self.plan.settle).await;
         }
         Ok(None)
     }
@@ -121,15 +126,37 @@ impl Work<'_> {
     }
 }
 
-/// Repeats a check or an action until it succeeds. Returns its last error once the time is up.
+/// Repeats a check or an action until it succeeds. Returns its last error once the time is up, or earlier if a host
+/// keeps failing.
 pub(crate) async fn until<T, F: Future<Output = Result<T>>>(timeout: Duration, attempt: impl Fn() -> F) -> Result<T> {
     let started = Instant::now();
+    let mut last_response = started;
     loop {
-        match attempt().await {
-            Err(_) if started.elapsed() < timeout => {
-                tokio::time::sleep(POLL_INTERVAL.max(started.elapsed() / 20).min(POLL_INTERVAL * 10)).await
-            }
-            result => return result,
+        let result = attempt().await;
+        let Err(error) = &result else { return result };
+        if !error.is::<FailedHost>() {
+            last_response = Instant::now();
         }
+        if started.elapsed() >= timeout || last_response.elapsed() >= RETRY_TIMEOUT {
+            return result;
+        }
+        tokio::time::sleep((started.elapsed() / 20).clamp(POLL_INTERVAL, POLL_INTERVAL * 10)).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_failing_host_ends_a_wait_before_a_slow_service_does() {
+        let attempts = async |error: fn() -> anyhow::Error| {
+            let count = std::cell::Cell::new(0);
+            let attempt = || async { Err::<(), _>(error()).inspect_err(|_| count.set(count.get() + 1)) };
+            assert!(until(RETRY_TIMEOUT * 30, attempt).await.is_err());
+            count.get()
+        };
+        let failing = attempts(|| anyhow::anyhow!("not connected").context(FailedHost("a".to_owned())).context("cannot stop")).await;
+        assert!(failing > 1 && failing * 5 < attempts(|| anyhow::anyhow!("not healthy")).await);
     }
 }

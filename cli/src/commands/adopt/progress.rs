@@ -55,7 +55,8 @@ pub(super) async fn follow(client: &Client, name: &str, goal: Step) -> Result<()
         }
         Ok(())
     } else if adoption.step.next().is_none() {
-        let what = if adoption.reversed_by.is_empty() { "another command has turned it around" } else { "the switch has failed" };
+        let failed = if goal == Step::Returned { "the return has failed" } else { "the switch has failed" };
+        let what = if adoption.reversed_by.is_empty() { "another command has turned it around" } else { failed };
         Err(failure("E0305", format!("{name} {}, because {what}", describe(adoption.step).split(',').next().unwrap_or_default()))
             .exit(Exit::RolledBack))
     } else {

@@ -69,6 +69,11 @@ pub(crate) struct Placement {
 /// Examines the volume in Docker's directory `docker`. `own` is the cluster's directory of volumes.
 pub(super) fn inspect(own: &Path, docker: &Path) -> Result<Placement> {
     let is_empty = fs::read_dir(docker.join(DOCKER_DATA)).is_ok_and(|mut entries| entries.next().is_none());
+    // An earlier return has left it protected.
+    let staged = own.join(format!(".adopted-{}", docker.file_name().unwrap_or_default().display())).join(DATA);
+    if staged.canonicalize().is_ok_and(|staged| fs::read_link(docker.join(DOCKER_DATA)).is_ok_and(|target| target == staged)) {
+        return Ok(Placement { is_empty, ..Placement::default() });
+    }
     Ok(match choose_directory(own, docker) {
         Ok(external) => Placement { external, is_empty, obstacle: None },
         Err(error) => Placement { external: None, is_empty, obstacle: Some(format!("{error:#}")) },
@@ -193,8 +198,17 @@ impl Volume<'_> {
         if self.is_protected() {
             let target = self.link_target()?;
             let link = self.links().find(|link| fs::read_link(link).is_ok_and(|found| found == target));
-            let link = link.with_context(|| format!("Docker no longer has it; its data is in {}", target.display()))?;
-            self.exchange(link.parent().unwrap_or(&link))?;
+            let docker = link.as_deref().and_then(Path::parent);
+            let has_other_data = fs::read_dir(self.paths.returned.join(DOCKER_DATA)).is_ok_and(|mut entries| entries.next().is_some());
+            ensure!(docker.is_some() || has_other_data, "Docker no longer has it; its data is in {}", target.display());
+            match docker {
+                Some(docker) if Pair::open(docker, &self.staged)?.is_some() => self.exchange(docker)?,
+                // A restore has put the data on another file system, or a user has replaced Docker's link.
+                _ => {
+                    tracing::warn!(directory = %target.display(), "the data of a returned volume stays outside Docker's directory");
+                    return Ok(());
+                }
+            }
         }
         if !self.staged.exists() {
             return Ok(());
@@ -295,6 +309,21 @@ mod tests {
         assert_eq!([Return, Unprotect].map(|operation| volume.perform(operation)), [(true, false); 2]);
         assert_eq!(fs::read_dir(&volume.paths.docker).unwrap().count(), 2);
         assert!(volume.own.join("shop_data/data").is_dir());
+    }
+
+    #[test]
+    fn a_volume_that_was_restored_to_another_file_system_returns_and_can_be_adopted_again() {
+        let mut volume = Fixture::new("old");
+        let elsewhere = tempfile::tempdir_in("/dev/shm").unwrap();
+        (volume.own, volume.paths.name) = (elsewhere.path().to_owned(), "old".to_owned());
+        [Protect, Take].iter().for_each(|operation| perform(&volume.own, *operation, &volume.paths).unwrap());
+        fs::remove_file(volume.own.join("old")).unwrap();
+        fs::create_dir_all(volume.own.join("old/data")).unwrap();
+        fs::write(volume.own.join("old/data/rows"), "restored").unwrap();
+        assert!([Return, Unprotect].iter().all(|operation| volume.perform(*operation).0));
+        assert_eq!(inspect(&volume.own, &volume.paths.docker).unwrap(), Placement::default());
+        assert_eq!([Protect, Take].map(|operation| volume.perform(operation).0), [true, false]);
+        assert_eq!(fs::read(volume.own.join("old/data/rows")).unwrap(), b"restored");
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Makes a plan from a survey, together with everything that the user must know before it begins.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use cluster_compose::stack::service_name;
 use cluster_network::hold::Ports;
@@ -14,6 +15,9 @@ use crate::units::{self, Member, Unit};
 
 /// The profile of the services that Docker does not run at present. They are in the file, but are not deployed.
 const STOPPED_PROFILE: &str = "stopped";
+
+/// Traefik applies changes at most every two seconds.
+const PROXY_DELAY: Duration = Duration::from_secs(3);
 
 /// A plan with its explanation.
 #[derive(Debug, Default)]
@@ -100,6 +104,7 @@ pub(crate) fn draft(survey: &Survey, units: &[Unit<'_>], chosen: &BTreeSet<usize
     planner.check_traefik(replaces_traefik);
     planner.note_outsiders();
     let mut draft = planner.draft;
+    draft.plan.settle = if has_observer { PROXY_DELAY } else { Duration::ZERO };
     for stack in draft.plan.files.keys() {
         draft.refusals.extend(draft.plan.try_load(stack).err().unwrap_or_default());
     }
@@ -165,6 +170,7 @@ impl<'s> Planner<'s> {
         self.place(&mut subject);
         self.grant_socket(&mut subject);
         self.note_templates(&subject);
+        self.note_directories(&subject);
         if subject.is_stopped {
             subject.keys["profiles"] = json!([STOPPED_PROFILE]);
             self.note(&subject, format!("it does not run and is not started; the Compose file has it in the profile `{STOPPED_PROFILE}`"));
@@ -190,6 +196,20 @@ impl<'s> Planner<'s> {
         }
         if subject.spec.task.network == cluster_types::NetworkMode::Host && !subject.is_stopped {
             self.note(subject, "it uses the host's network, so connections to it are refused while it restarts");
+        }
+    }
+
+    /// A directory of the host cannot be taken from Docker as a volume is.
+    fn note_directories(&mut self, subject: &Subject<'_>) {
+        for mount in subject.spec.task.container.mounts.iter().filter(|mount| !mount.read_only) {
+            if let MountKind::Bind { source } = &mount.kind
+                && !cluster_runtime::is_docker_socket(source)
+            {
+                self.note(
+                    subject,
+                    format!("if it is deployed to Docker again after the switch, both sides write to {source}, which can corrupt data"),
+                );
+            }
         }
     }
 

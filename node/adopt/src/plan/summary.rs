@@ -18,7 +18,7 @@ pub(super) fn steps(plan: &Plan) -> Vec<String> {
     steps.extend(plan.values.iter().map(|value| format!("copy {} {}", value.kind.noun(), value.name)));
     steps.extend(plan.images.iter().map(|image| format!("copy image {} from {}", image.name, host(&image.source))));
     for (_, paths) in plan.certificates.iter().filter(|(_, paths)| !paths.is_empty()) {
-        steps.push(format!("import Traefik's certificates from {}", paths.join(" or ")));
+        steps.push(format!("import Traefik's certificates, if it has any in {}", paths.join(" or ")));
     }
     for (node, ports) in &plan.ports {
         let ports = list(ports.iter().map(|(port, protocol)| format!("{port}/{}", protocol.as_str())).collect());

@@ -56,6 +56,9 @@ impl Work<'_> {
         let (client, stacks) = (&self.hosts.client, Vec::from_iter(self.plan.files.keys().cloned()));
         let services = client.all::<ServiceView>().await.map_err(failed)?;
         let has_run = services.iter().any(|view| self.plan.goals.contains_key(view.name()));
+        if has_run {
+            self.kill_duplicates().await?;
+        }
         try_join_all(stacks.iter().map(|stack| remove_stack(client, stack, &|_| {}))).await.map_err(failed)?;
         let check = || async {
             let nodes = client.all::<NodeView>().await.map_err(failed)?;

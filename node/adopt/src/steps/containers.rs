@@ -16,6 +16,9 @@ use crate::plan::{Container, ImageCopy};
 /// The fields of a network's inspection with which it is created again.
 const NETWORK_FIELDS: [&str; 8] = ["Name", "Driver", "Internal", "Attachable", "EnableIPv6", "Options", "Labels", "IPAM"];
 
+/// A CPU quota in microseconds that is above the kernel's maximum.
+const IMPOSSIBLE_QUOTA: u64 = 1 << 50;
+
 impl Work<'_> {
     fn waves(&self) -> Vec<Vec<&Container>> {
         let mut waves: BTreeMap<usize, Vec<&Container>> = BTreeMap::new();
@@ -51,8 +54,35 @@ impl Work<'_> {
         if self.inspect(container).await?.is_some() {
             self.send(container, "update", json!({ "RestartPolicy": { "Name": "no" } })).await?;
             self.hosts.try_docker(container.node, "POST", &format!("/containers/{}/stop", container.name), Value::Null).await?;
+            // `docker compose up` must give a bind mount no second writer. The kernel rejects this quota, so the container
+            // cannot start. Docker accepts no quota beside `--cpus`, which leaves the limit of one process.
+            let mut fence = json!({ "PidsLimit": 1 });
+            if container.creation["HostConfig"]["NanoCpus"].as_u64().unwrap_or_default() == 0 {
+                fence["CpuQuota"] = IMPOSSIBLE_QUOTA.into();
+            }
+            self.hosts.try_docker(container.node, "POST", &format!("/containers/{}/update", container.name), fence).await?;
         }
         ensure!(!self.inspect(container).await?.is_some_and(|current| is_up(&current)), "{} is still running in Docker", container.name);
+        Ok(())
+    }
+
+    /// Kills what a user has started in Docker beside the cluster. Its view of a shared directory is outdated, so it
+    /// must neither serve after the return nor write its state in an orderly stop.
+    pub(super) async fn kill_duplicates(&self) -> Result<()> {
+        let mut running = Vec::new();
+        for container in &self.plan.containers {
+            running.extend(self.inspect(container).await?.filter(is_up).map(|_| (container.node, container.name.clone())));
+        }
+        for node in self.participants().await? {
+            for service in &self.plan.services {
+                let label = format!("com.docker.swarm.service.name={}", text(&service.spec["Name"]));
+                running.extend(self.containers_with(node, &label).await?.iter().map(|found| (node, text(&found["Id"]).to_owned())));
+            }
+        }
+        for (node, name) in running {
+            tracing::warn!(adoption = self.name, container = name, "killing a container that Docker has run beside the cluster");
+            self.hosts.try_docker(node, "POST", &format!("/containers/{name}/kill"), Value::Null).await?;
+        }
         Ok(())
     }
 
@@ -65,7 +95,10 @@ impl Work<'_> {
     }
 
     async fn start_container(&self, container: &Container) -> Result<()> {
-        self.send(container, "update", json!({ "RestartPolicy": container.creation["HostConfig"]["RestartPolicy"] })).await?;
+        let config = &container.creation["HostConfig"];
+        let limit = |key: &str| config[key].as_i64().filter(|limit| *limit > 0).unwrap_or(-1);
+        let settings = json!({ "RestartPolicy": config["RestartPolicy"], "PidsLimit": limit("PidsLimit"), "CpuQuota": limit("CpuQuota") });
+        self.send(container, "update", settings).await?;
         if container.goal.running > 0 {
             self.send(container, "start", Value::Null).await?;
             if container.is_awaited {

@@ -83,7 +83,11 @@ impl Work<'_> {
 
     /// Lists the running containers of a service on a host.
     pub(super) async fn containers_of(&self, node: NodeId, service: &str) -> Result<Vec<Value>> {
-        let filters = encode(&json!({ "label": [format!("{SERVICE_LABEL}={service}")] }).to_string());
+        self.containers_with(node, &format!("{SERVICE_LABEL}={service}")).await
+    }
+
+    pub(super) async fn containers_with(&self, node: NodeId, label: &str) -> Result<Vec<Value>> {
+        let filters = encode(&json!({ "label": [label] }).to_string());
         Ok(items(&self.hosts.get(node, &format!("/containers/json?filters={filters}")).await?).to_vec())
     }
 
@@ -114,6 +118,10 @@ impl Work<'_> {
             |spec: &Value| Vec::from_iter(items(&spec["TaskTemplate"]["ContainerSpec"]["Mounts"]).iter().map(|it| it["Source"].clone()));
         let has_renamed_volumes = spec == service.spec && sources(&service.spec) != sources(&service.restored);
         if spec["Labels"].get(ADOPTION_LABEL).is_none() && !has_renamed_volumes {
+            let kept = with_renamed_volumes(&spec, &service.restored);
+            if kept != spec {
+                self.update(service, kept).await?;
+            }
             return Ok(None);
         }
         // A new container must not share a volume with one that is still stopping.
@@ -155,4 +163,20 @@ impl Work<'_> {
 
 fn is_stopped(current: &Value, stopped: &Value) -> bool {
     ["/Labels", "/Mode", "/TaskTemplate/Placement/Constraints"].iter().all(|path| current["Spec"].pointer(path) == stopped.pointer(path))
+}
+
+/// Returns a spec that a user has deployed, with the names of the volumes that it would otherwise create empty.
+fn with_renamed_volumes(spec: &Value, restored: &Value) -> Value {
+    let mut mounts = items(&spec["TaskTemplate"]["ContainerSpec"]["Mounts"]).to_vec();
+    let mut spec = spec.clone();
+    for named in items(&restored["TaskTemplate"]["ContainerSpec"]["Mounts"]).iter().filter(|mount| mount["Type"] == "volume") {
+        let is_taken =
+            |mount: &Value| mount["Target"] == named["Target"] && (mount["Type"] != "volume" || !text(&mount["Source"]).is_empty());
+        if !mounts.iter().any(is_taken) {
+            mounts.retain(|mount| mount["Target"] != named["Target"]);
+            mounts.push(named.clone());
+            spec["TaskTemplate"]["ContainerSpec"]["Mounts"] = mounts.clone().into();
+        }
+    }
+    spec
 }

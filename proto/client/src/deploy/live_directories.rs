@@ -1,0 +1,34 @@
+//! Refuses to replace a directory that a service writes to on its host with an upload of that same directory.
+//! This happens when a project's own file is deployed after the project was adopted from Docker.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use cluster_compose::stack::Stack;
+use cluster_types::{Mount, MountKind, Upload};
+
+use crate::{Failure, ServiceView};
+
+pub(super) fn check(stack: &Stack, deployed: &BTreeMap<String, ServiceView>) -> Result<(), Failure> {
+    for spec in stack.services.iter().map(|service| &service.spec) {
+        let mounts = deployed.get(&spec.name).into_iter().flat_map(|view| &view.spec().task.container.mounts);
+        let mut uploads = mounts.filter_map(|mount| Some((mount, spec.task.container.upload(&mount.target)?)));
+        if let Some((path, source)) = uploads.find_map(|(mount, upload)| Some((live_path(mount, upload)?, &upload.source))) {
+            let failure =
+                Failure::new("E0420", format!("{} writes to {path} on its host, and would get a copy of {source} instead", spec.name));
+            return Err(failure
+                .cause("a copy of a directory in use can be corrupt, and lacks all later writes")
+                .fix(format!("to keep the directory, mount it by its absolute path: {path}"))
+                .fix(format!("to use a copy, stop the service, and then deploy with: --overwrite {source}"))
+                .note("Nothing was changed."));
+        }
+    }
+    Ok(())
+}
+
+fn live_path<'m>(mount: &'m Mount, upload: &Upload) -> Option<&'m str> {
+    let MountKind::Bind { source } = &mount.kind else { return None };
+    let relative = upload.source.trim_start_matches("./").trim_start_matches("../");
+    let is_same = relative == "." || Path::new(source).ends_with(relative);
+    (is_same && !mount.read_only && !upload.is_file && upload.overwrite_ms == 0).then_some(source)
+}
