@@ -156,6 +156,13 @@ impl Work<'_> {
     pub(super) async fn remove_services(&self) -> Result<()> {
         for service in &self.plan.services {
             self.hosts.delete(self.swarm_manager().await?, &format!("/services/{}", service.id)).await?;
+            // Swarm removes exited containers only after a while, and Docker keeps their volumes until then.
+            let filters = encode(&json!({ "label": [format!("{SERVICE_LABEL}={}", service.id)] }).to_string());
+            for node in self.participants().await? {
+                for container in items(&self.hosts.get(node, &format!("/containers/json?all=1&filters={filters}")).await?) {
+                    self.hosts.delete(node, &format!("/containers/{}", text(&container["Id"]))).await?;
+                }
+            }
         }
         Ok(())
     }
