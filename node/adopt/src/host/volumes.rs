@@ -213,6 +213,11 @@ impl Volume<'_> {
         if !self.staged.exists() {
             return Ok(());
         }
+        // A disk that fails to answer must not make the data look absent.
+        match fs::symlink_metadata(self.staged.join(DATA)) {
+            Ok(found) => ensure!(found.is_symlink(), "{} still has data", self.staged.display()),
+            Err(error) => ensure!(error.kind() == io::ErrorKind::NotFound, "cannot read {}: {error}", self.staged.display()),
+        }
         self.links().try_for_each(|link| replace_with_directory(&link))?;
         // What is left are a link and the cluster's own notes about the volume.
         let directory = self.staged.canonicalize()?;
