@@ -293,13 +293,24 @@ impl ImageStore {
     }
 
     /// Removes build cache entries whose layers belong to no image, except those for which `stays`
-    /// returns true. `stays` receives the entry's creation time in RFC 3339 format.
+    /// returns true. `stays` receives the entry's creation time in RFC 3339 format. With `bytes`, it
+    /// removes the least recently used entries until that much has been freed.
     ///
     /// # Errors
     /// Fails on a disk error.
-    pub async fn prune_build_cache(&self, stays: impl Fn(&str) -> bool + Send + 'static) -> Result<Removed, ImageError> {
+    pub async fn prune_build_cache(
+        &self,
+        bytes: Option<u64>,
+        stays: impl Fn(&str) -> bool + Send + 'static,
+    ) -> Result<Removed, ImageError> {
         let inner = Arc::clone(&self.inner);
-        blocking(move || reclaim::prune_build_cache(&inner, stays)).await
+        blocking(move || reclaim::prune_build_cache(&inner, bytes, stays)).await
+    }
+
+    /// Returns the free space of the store's file system in bytes, or 0 if it cannot be read.
+    #[must_use]
+    pub fn free_bytes(&self) -> u64 {
+        self.inner.disk.space().map_or(0, |(free, _)| free)
     }
 
     /// Removes unused, untagged images and the build cache entries whose layers belong to no image.

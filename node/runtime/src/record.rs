@@ -98,12 +98,12 @@ impl Record {
 
     /// Returns the process whose PID namespace the container joins, if any.
     pub(crate) fn pid_parent(&self) -> Option<ProcessId> {
-        self.parent.filter(|_| self.config.spec.joins().is_some_and(|joins| joins.pid))
+        self.parent.filter(|_| self.config.joins().is_some_and(|joins| joins.pid))
     }
 
     /// Returns the process whose IPC namespace and `/dev/shm` the container shares, if any.
     pub(crate) fn ipc_parent(&self) -> Option<ProcessId> {
-        self.parent.filter(|_| self.config.spec.joins().is_some_and(|joins| joins.ipc))
+        self.parent.filter(|_| self.config.joins().is_some_and(|joins| joins.ipc))
     }
 
     /// Returns the container's mount points, other than those that every container has.

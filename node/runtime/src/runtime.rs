@@ -73,6 +73,11 @@ impl ContainerConfig {
         }
     }
 
+    /// Returns the PID and IPC namespaces of another container that this one joins, if any.
+    pub(crate) fn joins(&self) -> Option<&cluster_types::JoinedNamespaces> {
+        self.spec.joins().or_else(|| self.standalone.as_ref()?.joins.as_ref())
+    }
+
     /// Returns whether the container gets Docker's behavior where that differs from a service's.
     pub(crate) fn follows_docker(&self) -> bool {
         self.spec.container.compose.is_some() || self.standalone.is_some()

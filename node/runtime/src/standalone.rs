@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use cluster_types::CgroupOptions;
+use cluster_types::{CgroupOptions, JoinedNamespaces};
 use serde::{Deserialize, Serialize};
 
 /// The empty file that programs check to detect that they run in Docker.
@@ -35,6 +35,9 @@ pub struct StandaloneOptions {
     /// Further settings of the container's cgroup.
     #[serde(skip_serializing_if = "CgroupOptions::is_default")]
     pub cgroup: CgroupOptions,
+    /// The namespaces of another container that this one joins. `service` is the ID of that container.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub joins: Option<JoinedNamespaces>,
 }
 
 /// Returns the 64-digit ID under which Docker clients see a container, whether it is a task's or

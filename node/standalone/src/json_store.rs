@@ -83,6 +83,7 @@ mod tests {
             it.uses("data") && it.desired.restart == crate::RestartPolicy::OnFailure(3) && it.state.health.is_some()
         };
         assert!(all("plain-container.json").iter().all(is_whole));
+        assert!(all::<crate::Container>("plain-container.json").iter().any(|it| it.desired.standalone.joins.is_some()));
         assert!(all::<crate::Network>("plain-network.json").iter().all(|network| network.range.is_some()));
         assert!(all::<crate::Volume>("plain-volume.json").iter().all(|volume| volume.labels.len() == 1));
     }

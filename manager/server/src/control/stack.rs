@@ -209,10 +209,13 @@ fn parse_request(view: &View, request: &pb::DeployStackRequest) -> Result<StackS
             is_background,
         })
     };
+    let services = request.services.iter().map(service).collect::<Result<_, _>>().or_else(|first| {
+        super::versioned_file::check_all_exist(view, request.services.iter().filter_map(|service| service.spec.as_ref())).and(Err(first))
+    });
     Ok(StackSpec {
         name: request.name.clone(),
         networks: request.networks.iter().map(network).collect::<Result<_, _>>()?,
-        services: request.services.iter().map(service).collect::<Result<_, _>>()?,
+        services: services?,
         keeps_others: request.keep_others,
         kept_services: request.keep_services.clone(),
         prune_except: request.prune.as_ref().map(|prune| parse_files("prune.keep.kind", &prune.keep)).transpose()?,

@@ -183,6 +183,16 @@ pub(super) fn resolve(view: &View, spec: &mut ServiceSpec) -> Result<(), ApiErro
     spec.task.container.values.iter_mut().try_for_each(|mount| resolve_mount(view, mount))
 }
 
+/// Fails if any secret or config is missing, and names all of those.
+pub(super) fn check_all_exist<'s>(view: &View, specs: impl Iterator<Item = &'s pb::ServiceSpec>) -> Result<(), ApiError> {
+    let specs = specs.filter_map(|spec| ServiceSpec::try_from(spec.clone()).ok());
+    let errors = specs.flat_map(|spec| spec.task.container.values).filter_map(|mut mount| resolve_mount(view, &mut mount).err());
+    let missing = errors.filter(|error| error.kind == ApiErrorKind::NotFound);
+    let distinct = BTreeMap::from_iter(missing.map(|error| (error.message.clone(), error)));
+    let merge = |all: ApiError, next: ApiError| ApiError { message: format!("{}; {}", all.message, next.message), ..all };
+    distinct.into_values().reduce(merge).map_or(Ok(()), Err)
+}
+
 fn resolve_mount(view: &View, mount: &mut FileMount) -> Result<(), ApiError> {
     let noun = mount.kind.noun();
     let named = if mount.object == NamedId::from_bits(0) {

@@ -151,6 +151,7 @@ pub(super) fn standalone_keys(options: &StandaloneOptions, task: &mut TaskSpec) 
         cgroup,
         executable,
         is_lasting: _,
+        joins: _,
         memory_reservation: _,
     } = options;
     let CgroupOptions { parent, cpu_period, swappiness, disables_oom_kill, io_weight, devices } = cgroup;

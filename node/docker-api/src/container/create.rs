@@ -7,7 +7,7 @@ use std::sync::Arc;
 use cluster_api::pb;
 use cluster_client::call_without_timeout;
 use cluster_standalone::{BRIDGE, Endpoint, Image, StandaloneEngine, StandaloneSpec};
-use cluster_types::{ImageRef, Mount, MountKind, NetworkMode};
+use cluster_types::{ImageRef, JoinedNamespaces, Mount, MountKind, NetworkMode};
 use http::StatusCode;
 use serde_json::{Map, Value, json};
 
@@ -26,6 +26,7 @@ pub(super) async fn create(engine: &Arc<Engine>, mut call: Call) -> ApiResult {
     // The Docker CLI interprets any 404 as a missing image, so report other missing objects as 400.
     let not_of_image = |fault: ApiError| if fault.status == StatusCode::NOT_FOUND { ApiError::bad_request(fault.message) } else { fault };
     connect(engine, &body, &host, &mut desired).await.map_err(not_of_image)?;
+    join_namespaces(plain, &host, &mut desired).await.map_err(not_of_image)?;
     mount_volumes_from(plain, &host, &mut desired).await.map_err(not_of_image)?;
     create_request::add_anonymous(&mut desired)?;
     create_request::check_volume_driver(&desired)?;
@@ -116,6 +117,21 @@ async fn endpoints(engine: &Engine, given: &Value, host: &HostConfig) -> Result<
     all.sort_by_key(|endpoint| endpoint.name != first.name);
     all.iter_mut().take(1).for_each(|endpoint| endpoint.links.extend(host.links.iter().cloned()));
     Ok(all)
+}
+
+/// Applies `--pid container:NAME` and `--ipc container:NAME`.
+async fn join_namespaces(plain: &StandaloneEngine, host: &HostConfig, desired: &mut StandaloneSpec) -> Result<(), ApiError> {
+    for (key, mode) in [("PidMode", &host.pid_mode), ("IpcMode", &host.ipc_mode)] {
+        let Some(reference) = mode.strip_prefix("container:") else { continue };
+        let id = plain.find(reference).await?.id.clone();
+        let joins = desired.standalone.joins.get_or_insert_with(|| JoinedNamespaces { service: id.clone(), ..Default::default() });
+        if joins.service != id || desired.spec.sidecar_of().is_some_and(|other| other != id) {
+            return Err(ApiError::bad_request("a container can share namespaces with only one other: name the same in each option"));
+        }
+        *(if key == "PidMode" { &mut joins.pid } else { &mut joins.ipc }) = true;
+        desired.given["HostConfig"][key] = format!("container:{id}").into();
+    }
+    Ok(())
 }
 
 /// Applies `--volumes-from NAME[:ro]`.

@@ -207,13 +207,14 @@ impl BuildCache {
     pub(super) fn trim(&mut self, index: &Index, cap: u64) -> u64 {
         let free = self.remove_unused_layers(index);
         let all = self.bytes(index) + self.steps.len() as u64 * STEP_OVERHEAD_BYTES;
-        free + if all > cap { self.evict(index, all - cap, STEP_OVERHEAD_BYTES) } else { 0 }
+        free + if all > cap { self.evict(index, all - cap, STEP_OVERHEAD_BYTES, |_| false) } else { 0 }
     }
 
     /// Evicts steps, least recently used first, until `bytes` are freed. Returns the size of the
-    /// removed layers.
-    pub(super) fn evict(&mut self, index: &Index, bytes: u64, for_a_step: u64) -> u64 {
-        let mut steps: Vec<(u64, Digest)> = self.steps.iter().map(|(key, step)| (step.used, key.clone())).collect();
+    /// removed layers. `stays` exempts steps by the time of their creation.
+    pub(super) fn evict(&mut self, index: &Index, bytes: u64, for_a_step: u64, stays: impl Fn(&str) -> bool) -> u64 {
+        let mut steps: Vec<(u64, Digest)> =
+            self.steps.iter().filter(|(_, step)| !stays(&step.created)).map(|(key, step)| (step.used, key.clone())).collect();
         steps.sort_unstable();
         let mut sharing: BTreeMap<Digest, usize> = BTreeMap::new();
         self.steps.values().for_each(|step| *sharing.entry(step.directory.clone()).or_default() += 1);

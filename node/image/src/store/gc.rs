@@ -27,7 +27,7 @@ impl Inner {
                 return Ok(all);
             }
             let removed = reclaim::change(self, |state| {
-                let freed = state.cache.evict(&state.index, missing, 0);
+                let freed = state.cache.evict(&state.index, missing, 0, |_| false);
                 let image = least_recently_used(self, state).filter(|_| freed == 0);
                 Ok(image.map_or_else(|| Removed { freed, ..Removed::default() }, |digest| reclaim::remove_images(state, &[digest])))
             })?;

@@ -32,8 +32,14 @@ pub(super) fn untag(inner: &Inner, name: String) -> Result<Removed, ImageError> 
 }
 
 /// Removes build cache entries whose layers belong to no image.
-pub(super) fn prune_build_cache(inner: &Inner, stays: impl Fn(&str) -> bool) -> Result<Removed, ImageError> {
-    change(inner, |state| Ok(Removed { freed: state.cache.clear(&state.index, stays), ..Removed::default() }))
+pub(super) fn prune_build_cache(inner: &Inner, bytes: Option<u64>, stays: impl Fn(&str) -> bool) -> Result<Removed, ImageError> {
+    change(inner, |State { index, cache, .. }| {
+        let freed = match bytes {
+            Some(bytes) => cache.evict(index, bytes, 0, stays),
+            None => cache.clear(index, stays),
+        };
+        Ok(Removed { freed, ..Removed::default() })
+    })
 }
 
 /// Removes unused images (only untagged ones, unless `all` is set) and build cache entries whose

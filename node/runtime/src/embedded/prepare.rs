@@ -60,7 +60,7 @@ pub(super) async fn acquire_resources(shared: &Shared, config: &ContainerConfig)
 /// Chooses the container's AppArmor profile and SELinux label.
 async fn confine(shared: &Shared, config: &ContainerConfig, has_docker_socket: bool) -> Result<Confinement, String> {
     let (host, container) = (confinement::host_support(false).await, &config.spec.container);
-    let parent = config.network_parent.filter(|_| config.spec.joins().is_some()).and_then(|task| shared.find(task).ok());
+    let parent = config.network_parent.filter(|_| config.joins().is_some()).and_then(|task| shared.find(task).ok());
     let is_other = |other: &&Arc<Container>| {
         other.record.label().is_some() && other.record.config.task != config.task && other.phase() != ContainerPhase::Exited
     };
@@ -78,7 +78,7 @@ async fn confine(shared: &Shared, config: &ContainerConfig, has_docker_socket: b
 
 /// Returns the main process of the container whose PID or IPC namespace this one joins.
 fn parent_process(shared: &Shared, config: &ContainerConfig) -> Result<Option<ProcessId>, RuntimeError> {
-    let Some(joins) = config.spec.joins() else { return Ok(None) };
+    let Some(joins) = config.joins() else { return Ok(None) };
     let started = config.network_parent.and_then(|task| super::exec::running(shared, task).ok());
     let reason = || format!("cannot share a namespace of {}: its container is no longer running on this node", joins.service);
     started.map(|started| Some(started.init)).ok_or_else(|| RuntimeError::Failed(reason()))

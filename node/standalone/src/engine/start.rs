@@ -79,13 +79,15 @@ impl StandaloneEngine {
         Ok(())
     }
 
-    /// Returns the container whose network namespace this one shares.
+    /// Returns the container whose network, PID or IPC namespace this one shares.
     async fn network_parent(&self, container: &Container) -> Result<Option<TaskId>, StandaloneError> {
-        let Some(reference) = container.desired.spec.sidecar_of() else { return Ok(None) };
+        let network = container.desired.spec.sidecar_of().map(|reference| (reference, "network"));
+        let joins = container.desired.standalone.joins.as_ref().map(|it| (it.service.as_str(), if it.ipc { "IPC" } else { "PID" }));
+        let Some((reference, namespace)) = network.or(joins) else { return Ok(None) };
         let other = self.find(reference).await?;
         match other.state.phase.has_process() {
             true => Ok(Some(other.task)),
-            false => Err(StandaloneError::Conflict(format!("cannot join network of a non running container: {}", other.id))),
+            false => Err(StandaloneError::Conflict(format!("cannot join {namespace} of a non running container: {}", other.id))),
         }
     }
 
@@ -148,6 +150,7 @@ impl Container {
             addresses: self.state.addresses.clone(),
             network_parent,
             counts_ports: false,
+            standalone: Some(self.desired.standalone.clone()),
             ..self.stopped_config()
         }
     }
@@ -166,7 +169,7 @@ impl Container {
             generic: Default::default(),
             network_parent: None,
             counts_ports: false,
-            standalone: Some(self.desired.standalone.clone()),
+            standalone: Some(cluster_runtime::StandaloneOptions { joins: None, ..self.desired.standalone.clone() }),
         }
     }
 }

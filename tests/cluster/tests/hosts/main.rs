@@ -26,6 +26,7 @@ mod docker;
 mod docker_access;
 mod docker_attach;
 mod docker_compared;
+mod docker_expectations;
 mod docker_image;
 mod docker_standalone;
 mod docker_swarm;

@@ -61,8 +61,8 @@ pub(in crate::container) struct HostConfig {
     devices: Vec<Device>,
     device_cgroup_rules: Vec<String>,
     device_requests: Vec<DeviceRequest>,
-    pid_mode: String,
-    ipc_mode: String,
+    pub(in crate::container) pid_mode: String,
+    pub(in crate::container) ipc_mode: String,
     #[serde(rename = "UTSMode")]
     uts_mode: String,
     cgroupns_mode: String,
@@ -119,6 +119,9 @@ pub(crate) fn unsupported(given: &Value) -> impl Iterator<Item = (&'static str, 
     let set = set.map(|(key, why)| (*key, ApiError::not_implemented(format!("HostConfig.{key} is not supported: {why}"))));
     set.chain(ALLOWED_VALUES.iter().filter_map(|(key, words)| {
         let word = go::field(given, key).as_str().filter(|word| !words.contains(word))?;
+        if ["PidMode", "IpcMode"].contains(key) && word.starts_with("container:") {
+            return None;
+        }
         Some((*key, ApiError::bad_request(format!("HostConfig.{key} cannot be {word:?}: omit it, or use {}", words[1..].join(" or ")))))
     }))
 }

@@ -94,7 +94,7 @@ fn unsupported_options_cause_a_warning_or_an_error() {
     );
     for host in [
         json!({ "Runtime": "runsc" }),
-        json!({ "PidMode": "container:a" }),
+        json!({ "PidMode": "private" }),
         json!({ "SecurityOpt": ["seccomp={}"] }),
         json!({ "Binds": ["/a:/b:everywhere"] }),
         json!({ "Binds": ["/a:/b", "/c:/b/"] }),

@@ -95,11 +95,9 @@ impl Control {
         if asked.filters.iter().any(|filter| !filter.is_empty()) {
             return Err(unsupported("this filter", "prune everything, or use the `until` filter"));
         }
-        if [asked.reserved, asked.most, asked.free] != [0; 3] {
-            return Err(prune::size_limit_unsupported());
-        }
+        let [reserved, most, free] = [asked.reserved, asked.most, asked.free].map(|bytes| u64::try_from(bytes).unwrap_or_default());
         let until = (asked.younger_nanoseconds > 0).then(|| jiff::Timestamp::now().as_second() - asked.younger_nanoseconds / 1_000_000_000);
-        let gone = prune::prune_build_cache(&self.engine, until).await?;
+        let gone = prune::prune_build_cache(&self.engine, until, prune::CacheSizes { reserved, most, free }).await?;
         Ok(stream::iter(gone).map(|(id, size)| Record { id, size, ..Record::default() }).boxed())
     }
 }

@@ -1,0 +1,48 @@
+//! Settings that Swarm and Compose accept, and the messages about them.
+
+use cluster_lab::{CommandOutput, Lab};
+
+fn run(lab: &Lab, file: &str, script: &str) -> CommandOutput {
+    assert!(std::fs::write(lab.directory().join("compose.yaml"), file).is_ok());
+    lab.shell("m1", &format!("cd {}; export DOCKER_HOST=unix:///run/cluster/docker.sock; {script}", lab.directory().display()))
+}
+
+#[test]
+fn a_stack_file_keeps_what_swarm_takes_and_a_read_only_socket_gets_a_warning() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    let file = "
+version: '3.8'
+services:
+  tool:
+    image: web
+    volumes: [/var/run/docker.sock:/var/run/docker.sock]
+    secrets: [{source: key, mode: 600}]
+    logging: {driver: json-file, options: {tag: a, labels: b, env: c, compress: 'true', mode: non-blocking}}
+    deploy: {placement: {constraints: [engine.labels.zone==a]}}
+secrets: {key: {file: compose.yaml}}";
+    lab.run_ok("m1", &["node", "update", "--label-add", "zone=a", "m1"]);
+    let deployed = run(&lab, file, "docker stack deploy --resolve-image never -c compose.yaml Shop 2>&1");
+    assert_eq!(deployed.code, 0, "{deployed:?}");
+    lab.until_running("m1", "Shop_tool", 1);
+    let created = run(&lab, "", "docker service create -d --mount type=bind,src=/var/run/docker.sock,dst=/var/run/docker.sock web");
+    assert!(created.code == 0 && created.err.contains("cluster.docker-access=full"), "{created:?}");
+}
+
+#[test]
+fn a_plan_takes_what_compose_takes_and_names_all_missing_secrets() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    let file = "
+services:
+  off: {image: web, restart: 'no', deploy: {replicas: 0}}
+  monitor: {image: web, pid: host, volumes: ['/proc:/proc'], dns_search: '${DOMAIN:-}'}";
+    let deployed = run(&lab, file, "$CLUSTER_BIN deploy -p app --yes");
+    assert_eq!(deployed.code, 0, "{deployed:?}");
+    lab.run_ok("m1", &["exec", "app-monitor", "sh", "-c", "grep -qs cluster /proc/*/comm"]);
+    assert_eq!(lab.running("m1", "app-off").len(), 0);
+    let file = "
+services: {a: {image: web, secrets: [first]}, b: {image: web, secrets: [first], configs: [second]}}
+secrets: {first: {external: true}}
+configs: {second: {external: true}}";
+    let refused = run(&lab, file, "$CLUSTER_BIN plan -p other");
+    assert!(refused.code == 3 && refused.err.contains("`first`") && refused.err.contains("`second`"), "{refused:?}");
+}
