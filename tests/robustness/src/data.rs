@@ -13,4 +13,7 @@ mod plan;
 mod run;
 mod views;
 
+pub(crate) use self::client::Client;
+pub(crate) use self::database::PORT;
+pub(crate) use self::model::{Records, Response};
 pub(crate) use self::run::Run;

@@ -4,6 +4,8 @@
 pub(crate) enum Invariant {
     NoRecordIsLost,
     NoStartOnOlderData,
+    OneWriter,
+    OneSideServes,
     RollbackIsReported,
     SecondWriterIsReported,
     BackupRestores,

@@ -3,6 +3,7 @@
 
 #![expect(clippy::expect_used, clippy::print_stdout, reason = "a test program prints its results, and panics if it cannot run")]
 
+mod adoptions;
 mod causes;
 mod data;
 mod faults;
@@ -12,6 +13,7 @@ mod outages;
 mod scenario;
 mod shrink;
 mod tally;
+mod terminals;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitCode;
@@ -30,6 +32,8 @@ enum ScenarioName {
     Data,
     /// Check that the reported problems match what the clients of a stack experience
     Outages,
+    /// Check that a database that moves between Docker and the cluster has one writer and loses no data
+    Adoptions,
 }
 
 /// Runs random commands and faults against real daemons, and checks invariants
@@ -44,7 +48,7 @@ struct Options {
     /// Number of consecutive seeds
     #[arg(long, default_value_t = 8)]
     seeds: u64,
-    /// Number of steps for each seed [default: 30 for data, 10 for outages]
+    /// Number of steps for each seed [default: 30 for data, 10 for outages, 25 for adoptions]
     #[arg(long)]
     steps: Option<usize>,
     /// Perform only the steps with these numbers
@@ -113,6 +117,7 @@ fn main() -> ExitCode {
     let test = match options.scenario {
         ScenarioName::Data => test_seed::<data::Run>,
         ScenarioName::Outages => test_seed::<outages::Run>,
+        ScenarioName::Adoptions => test_seed::<adoptions::Run>,
     };
     let (results, tallies): (Vec<bool>, Vec<Tally>) = std::thread::scope(|scope| {
         let job = || Vec::from_iter(std::iter::from_fn(next).map(|seed| test(seed, &options)));

@@ -9,6 +9,5 @@ mod plan;
 mod run;
 mod sample;
 mod stack;
-mod terminals;
 
 pub(crate) use self::run::Run;

@@ -10,8 +10,8 @@ use crate::outages::model::{LONG_OUTAGE, Model};
 use crate::outages::plan::{Plan, Setup, Step};
 use crate::outages::sample::Sample;
 use crate::outages::stack::{Service, Stack};
-use crate::outages::terminals::Terminals;
 use crate::scenario::{Outcome, Scenario};
+use crate::terminals::Terminals;
 
 /// The pause between two samples.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(4);
