@@ -153,10 +153,10 @@ async fn steer(client: &Client, request: &pb::AdoptRequest, mut record: Adoption
             ApiError::precondition(format!("the adoption of {name} is at the step {}, where that is not possible", before.step.word()));
         return Err(error.hint("wait until it has ended: cluster adopt"));
     }
-    if matches!(request.action(), AdoptAction::Begin | AdoptAction::Back | AdoptAction::Finish) && record.adoption.step.next().is_some() {
+    if matches!(request.action(), AdoptAction::Begin | AdoptAction::Back | AdoptAction::Finish) {
         // The command reports only an error that occurs after this request.
         record.adoption.error.clear();
-        if request.timeout_ms > 0 {
+        if request.timeout_ms > 0 && record.adoption.step.next().is_some() {
             plan.timeout = Duration::from_millis(request.timeout_ms);
             record.adoption.plan = serde_json::to_vec(&plan).unwrap_or_default().into();
         }

@@ -1,4 +1,4 @@
-//! Runs on the leader, performs the steps of each adoption in progress, and records them.
+//! Runs on the leader, performs the steps of each adoption that is not over, and records them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use cluster_client::Client;
 use cluster_client::adoptions::{self, AdoptionRecord};
+use cluster_types::adoption::{Adoption, Step};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::hosts::{Hosts, failed};
@@ -45,44 +46,57 @@ async fn run(client: Client, name: String) {
     }
 }
 
-/// Performs steps until the adoption rests. Fails if its record cannot be written, or another has changed it.
+/// Performs steps until the adoption is over. Fails if its record cannot be written, or another has changed it.
 async fn drive(client: &Client, name: &str) -> Result<()> {
     let found = adoptions::list(client, name).await.map_err(failed)?.pop();
-    let Some(mut record) = found.filter(|record| record.adoption.step.next().is_some()) else { return Ok(()) };
+    let Some(mut record) = found.filter(|record| !record.adoption.step.is_final()) else { return Ok(()) };
     // With the new version, the hosts refuse what a former leader still sends.
     adoptions::write(client, &mut record).await.map_err(failed)?;
-    while record.adoption.step.next().is_some() {
+    while !record.adoption.step.is_final() {
         let plan: Plan = serde_json::from_slice(record.adoption.plan.bytes()).context("cannot read the plan")?;
         let hosts = Hosts::new(client, (name.to_owned(), record.version), plan.hosts.clone());
-        let (work, before) = (Work { name, step: record.adoption.step, plan: &plan, hosts }, record.adoption.clone());
-        tracing::info!(adoption = name, step = before.step.word(), "performing a step");
-        // A step that keeps failing must not leave clients waiting forever.
-        let is_holding = before.step.holds_ports() && before.error.is_empty();
-        let result = tokio::select! {
-            result = until(RETRY_TIMEOUT, || work.perform()) => result,
-            () = work.keep_holding(), if is_holding => continue,
+        let work = Work { name, step: record.adoption.step, plan: &plan, hosts };
+        let after = tokio::select! {
+            after = proceed(&work, record.adoption.clone()) => after?,
             () = changed(client, &record) => anyhow::bail!("another request has changed it"),
         };
-        match result {
-            Ok(changed) => {
-                if let Some(plan) = changed {
-                    record.adoption.plan = serde_json::to_vec(&plan)?.into();
-                }
-                record.adoption.advance();
-            }
-            Err(error) => {
-                tracing::warn!(adoption = name, step = before.step.word(), "a step has failed: {error:#}");
-                record.adoption.fail(format!("{error:#}"));
-                if !record.adoption.error.is_empty() {
-                    work.release().await;
-                }
-            }
-        }
+        let before = std::mem::replace(&mut record.adoption, after);
         if record.adoption != before {
             adoptions::write(client, &mut record).await.map_err(failed)?;
         }
     }
     Ok(())
+}
+
+/// Returns the adoption after its current step. While it rests, that is after Docker has started a duplicate.
+async fn proceed(work: &Work<'_>, mut adoption: Adoption) -> Result<Adoption> {
+    if adoption.step == Step::Switched {
+        adoption.warn(work.watch_docker().await);
+        return Ok(adoption);
+    }
+    tracing::info!(adoption = work.name, step = work.step.word(), "performing a step");
+    // A step that keeps failing must not leave clients waiting forever.
+    let is_holding = work.step.holds_ports() && adoption.error.is_empty();
+    let result = tokio::select! {
+        result = until(RETRY_TIMEOUT, || work.perform()) => result,
+        () = work.keep_holding(), if is_holding => return Ok(adoption),
+    };
+    match result {
+        Ok(changed) => {
+            if let Some(plan) = changed {
+                adoption.plan = serde_json::to_vec(&plan)?.into();
+            }
+            adoption.advance();
+        }
+        Err(error) => {
+            tracing::warn!(adoption = work.name, step = work.step.word(), "a step has failed: {error:#}");
+            adoption.fail(format!("{error:#}"));
+            if !adoption.error.is_empty() {
+                work.release().await;
+            }
+        }
+    }
+    Ok(adoption)
 }
 
 /// Completes once the stored record is newer than this one.

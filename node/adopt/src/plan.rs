@@ -25,12 +25,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 pub(crate) use self::draft::{Draft, draft};
-pub(crate) use self::swarm::stopped_spec;
+pub(crate) use self::swarm::{NOWHERE, stopped_spec};
 pub(crate) use self::traefik::certificates_in;
 use crate::host::VolumePaths;
-
-/// Marks the objects that an adoption has created in the cluster, and the services that it has stopped in Docker.
-pub(crate) const ADOPTION_LABEL: &str = "cluster.adoption";
+pub(crate) use crate::units::ADOPTION_LABEL;
 
 #[derive(Debug, Default, Clone, Serialize, Deserialize)]
 #[serde(default)]
@@ -160,6 +158,16 @@ pub(crate) struct Layer {
     pub(crate) container: String,
     /// The image in which Docker keeps those files.
     pub(crate) image: String,
+}
+
+impl Container {
+    /// Returns whether it can write to a path of its host, which cannot be taken from Docker as a volume is.
+    pub(crate) fn writes_to_host(&self) -> bool {
+        crate::json::texts(&self.creation["HostConfig"]["Binds"]).iter().any(|bind| {
+            let (source, modes) = (bind.split(':').next().unwrap_or_default(), bind.rsplit(':').next().unwrap_or_default());
+            source.starts_with('/') && modes.starts_with("rw") && !cluster_runtime::is_docker_socket(source)
+        })
+    }
 }
 
 impl ImageCopy {

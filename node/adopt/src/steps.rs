@@ -4,6 +4,7 @@
 mod cluster;
 mod containers;
 mod copies;
+mod duplicates;
 mod ports;
 mod slots;
 mod swarm;
@@ -81,6 +82,7 @@ impl Work<'_> {
     }
 
     async fn start_docker(&self) -> Result<()> {
+        self.unblock_networks().await?;
         self.restore_docker().await?;
         // Docker creates a container only if it can read its volumes.
         self.restore_containers().await?;

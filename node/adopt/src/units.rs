@@ -10,8 +10,10 @@ use crate::survey::{Host, Survey};
 
 pub(crate) const SERVICE_LABEL: &str = "com.docker.swarm.service.id";
 pub(crate) const PROJECT_LABEL: &str = "com.docker.compose.project";
+/// Marks the objects that an adoption has created, and the services that it has stopped in Docker.
+pub(crate) const ADOPTION_LABEL: &str = "cluster.adoption";
 /// The networks that every container can join, and that tie nothing together.
-const BUILT_IN_NETWORKS: [&str; 5] = ["bridge", "host", "none", "ingress", "docker_gwbridge"];
+pub(crate) const BUILT_IN_NETWORKS: [&str; 5] = ["bridge", "host", "none", "ingress", "docker_gwbridge"];
 
 /// A Swarm stack, a Compose project, or a service or a container that belongs to neither. It becomes one stack.
 #[derive(Debug)]
@@ -117,12 +119,19 @@ pub(crate) fn slot(container: &Value) -> u64 {
     of_task.unwrap_or(text(&labels["com.docker.compose.container-number"])).parse().unwrap_or_default()
 }
 
+/// A service that an adoption has stopped has its stack's label only in the spec of its containers.
+fn stack_of_service(spec: &Value) -> Option<&str> {
+    let is_stopped = spec["Labels"].get(ADOPTION_LABEL).is_some();
+    let owner = if is_stopped { &spec["TaskTemplate"]["ContainerSpec"] } else { spec };
+    owner["Labels"][STACK_LABEL].as_str()
+}
+
 /// Returns all units, sorted by name. The projects of different hosts are separate units even if they have one name.
 pub(crate) fn all(survey: &Survey) -> Vec<Unit<'_>> {
     let mut units: BTreeMap<(String, &'static str, &str), BTreeMap<String, Member<'_>>> = BTreeMap::new();
     let containers = || survey.hosts.iter().flat_map(|host| host.containers.iter().map(move |container| (host, container)));
     for service in &survey.swarm.services {
-        let (name, stack) = (text(&service["Spec"]["Name"]), service["Spec"]["Labels"][STACK_LABEL].as_str());
+        let (name, stack) = (text(&service["Spec"]["Name"]), stack_of_service(&service["Spec"]));
         let key = stack.and_then(|stack| name.strip_prefix(stack)?.strip_prefix('_')).unwrap_or(name);
         let own = containers().filter(|(_, container)| container["Config"]["Labels"][SERVICE_LABEL] == service["ID"]).collect();
         let unit = stack.map_or((name.to_owned(), "service", ""), |stack| (stack.to_owned(), "stack", ""));

@@ -46,8 +46,8 @@ async fn drive(membership: Arc<Membership>, mut drivers: Drivers) {
         let raft = membership.node().await.and_then(|node| node.raft).filter(|raft| raft.leadership().borrow().is_self_and_ready);
         let view = raft.map(|raft| raft.view());
         let all = view.iter().flat_map(|view| view.named_of(NamedKind::Adoption, ""));
-        let moving = all.filter(|named| named.content.adoption().is_some_and(|adoption| adoption.step.next().is_some()));
-        drivers.follow(BTreeSet::from_iter(moving.map(|named| named.name.clone())));
+        let open = all.filter(|named| named.content.adoption().is_some_and(|adoption| !adoption.step.is_final()));
+        drivers.follow(BTreeSet::from_iter(open.map(|named| named.name.clone())));
         drop(view);
         cluster_async::tick(CHECK_INTERVAL).await;
     }

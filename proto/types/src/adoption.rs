@@ -22,7 +22,7 @@ pub struct Adoption {
     pub volumes: BTreeSet<String>,
     /// The failure after which the adoption has turned around by itself, or empty.
     pub reversed_by: String,
-    /// Why the current step keeps failing, or empty.
+    /// Why the current step keeps failing, or what Docker has started since the switch, or empty.
     pub error: String,
     /// What was found in Docker and what becomes of it, as JSON. It may contain passwords.
     pub plan: Payload,
@@ -147,12 +147,17 @@ impl Adoption {
 
     /// Records that the current step has failed. The first failure turns the adoption around. After a second
     /// one, the step is repeated, because turning again would stop and start both sides forever.
-    pub fn fail(&mut self, mut error: String) {
-        error.truncate(error.floor_char_boundary(crate::limits::MAX_ERROR_BYTES));
-        match self.step.opposite().filter(|_| self.reversed_by.is_empty()) {
-            Some(step) => (self.step, self.reversed_by, self.error) = (step, error, String::new()),
-            None => self.error = error,
+    pub fn fail(&mut self, error: String) {
+        self.warn(error);
+        if let Some(step) = self.step.opposite().filter(|_| self.reversed_by.is_empty()) {
+            (self.step, self.reversed_by) = (step, std::mem::take(&mut self.error));
         }
+    }
+
+    /// Records a problem without changing the step.
+    pub fn warn(&mut self, mut error: String) {
+        error.truncate(error.floor_char_boundary(crate::limits::MAX_ERROR_BYTES));
+        self.error = error;
     }
 
     /// Turns the adoption around at a user's request. Returns false if it is too late for that.

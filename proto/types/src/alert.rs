@@ -45,7 +45,7 @@ rules! {
     DiskFilling = "disk-filling", "A node's disk will be full within hours.";
     NodeMemory = "node-memory", "A node is running out of memory.";
     VolumeData = "volume-data", "A volume's data is missing from its node, or has suddenly shrunk.";
-    Adoption = "adoption", "A step of `cluster adopt` keeps failing.";
+    Adoption = "adoption", "A step of `cluster adopt` keeps failing, or Docker has started an adopted stack again.";
     UpdateFailed = "update-failed", "An update was paused or rolled back because it failed.";
     JobFailed = "job-failed", "The last run of a job failed.";
     OutOfMemory = "out-of-memory", "The kernel killed a container.";

@@ -35,6 +35,7 @@ fn describe(step: Step) -> &'static str {
 pub(super) fn state(adoption: &Adoption) -> String {
     match adoption.error.as_str() {
         "" => describe(adoption.step).to_owned(),
+        error if adoption.step == Step::Switched => format!("{}; {error}", describe(adoption.step)),
         error => format!("stuck while {}: {error}", describe(adoption.step)),
     }
 }

@@ -25,6 +25,7 @@ use std::sync::Arc;
 
 use cluster_diagnosis::FindingKind;
 use cluster_state::View;
+use cluster_types::adoption::Step;
 use cluster_types::alert::{Alert, Channel, Problem, Rule};
 use cluster_types::{Change, Named, NamedContent, NamedKind, Object, Timestamp, stack_of};
 
@@ -80,12 +81,19 @@ fn conditions(view: &View, readings: &Readings, now: Timestamp) -> Vec<Condition
     all
 }
 
-/// Describes the adoptions whose step keeps failing. Their services may run on neither side.
+/// Describes the adoptions whose services may run on neither side, or have run on both.
 fn failing_adoptions(view: &View) -> impl Iterator<Item = Condition> {
     crate::queries::adoptions::open(view).filter(|(_, adoption)| !adoption.error.is_empty()).map(|(named, adoption)| {
-        let summary = format!("the adoption of {} cannot complete its step {}", named.name, adoption.step.word());
-        let condition = Condition::new(Rule::Adoption, ("adoption", &named.name), summary).details([adoption.error.clone()]);
-        if adoption.step.holds_ports() { condition.critical() } else { condition }.next("cluster adopt")
+        let name = &named.name;
+        let condition = |summary: String| Condition::new(Rule::Adoption, ("adoption", name), summary);
+        if adoption.step == Step::Switched {
+            let advice = "Turn off what deploys to Docker, and check the data in bind mounts. The command below ends this alert.";
+            let condition = condition(format!("{name} has run in Docker beside the cluster"));
+            return condition.details([adoption.error.clone(), advice.to_owned()]).next(format!("cluster adopt {name}"));
+        }
+        let condition = condition(format!("the adoption of {name} cannot complete its step {}", adoption.step.word()));
+        let condition = condition.details([adoption.error.clone()]).next("cluster adopt");
+        if adoption.step.holds_ports() { condition.critical() } else { condition }
     })
 }
 

@@ -199,16 +199,17 @@ impl<'s> Planner<'s> {
         }
     }
 
-    /// A directory of the host cannot be taken from Docker as a volume is.
+    /// Docker can be kept from a directory of the host only through a service's spec or a container's network.
     fn note_directories(&mut self, subject: &Subject<'_>) {
+        let networks = subject.member.containers.iter().flat_map(|(_, container)| entries(&container["NetworkSettings"]["Networks"]));
+        if subject.member.service.is_some() || networks.into_iter().any(|(name, _)| !units::BUILT_IN_NETWORKS.contains(&name.as_str())) {
+            return;
+        }
         for mount in subject.spec.task.container.mounts.iter().filter(|mount| !mount.read_only) {
             if let MountKind::Bind { source } = &mount.kind
                 && !cluster_runtime::is_docker_socket(source)
             {
-                self.note(
-                    subject,
-                    format!("if it is deployed to Docker again after the switch, both sides write to {source}, which can corrupt data"),
-                );
+                self.note(subject, format!("if it is created again in Docker, both sides write to {source} until it has been killed"));
             }
         }
     }

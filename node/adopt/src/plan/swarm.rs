@@ -2,25 +2,26 @@
 
 use cluster_docker_api::translate;
 use cluster_types::constraint::ConstraintKey;
-use cluster_types::{FileKind, PublishMode};
+use cluster_types::{FileKind, PublishMode, STACK_LABEL};
 use serde_json::{Value, json};
 
 use super::draft::{Planner, Subject, declare, user_labels};
 use super::{ADOPTION_LABEL, SwarmService, ValueCopy, render};
 use crate::json::{entries, items, push, take, text};
 
-/// No node satisfies this constraint. A global service cannot be scaled, so it is stopped with it.
-const NOWHERE: &str = "node.id==adopted";
+/// No node satisfies this constraint, so a service that has it starts no task, whatever its mode and scale.
+pub(crate) const NOWHERE: &str = "node.id==adopted";
 
-/// Returns the spec in which a service has no tasks and no ports.
+/// Returns the spec in which a service has no tasks and no ports. Without the label of its stack, `docker stack deploy`
+/// fails because the name is taken, and `docker stack rm` leaves it alone.
 pub(crate) fn stopped_spec(spec: &Value, adoption: &str) -> Value {
     let mut spec = spec.clone();
     spec["Labels"][ADOPTION_LABEL] = adoption.into();
+    take(&mut spec["Labels"], STACK_LABEL);
     take(&mut spec["EndpointSpec"], "Ports");
+    push(&mut spec["TaskTemplate"]["Placement"]["Constraints"], NOWHERE.into());
     if spec["Mode"].get("Replicated").is_some() {
         spec["Mode"]["Replicated"]["Replicas"] = 0.into();
-    } else {
-        push(&mut spec["TaskTemplate"]["Placement"]["Constraints"], NOWHERE.into());
     }
     spec
 }

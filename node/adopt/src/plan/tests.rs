@@ -157,6 +157,7 @@ fn a_stack_keeps_its_data_and_finds_it_again_after_a_return() {
     assert!(matches!(&draft.losses[..], [only] if only.contains("on b: /etc/key (")), "{:?}", draft.losses);
     let stopped = stopped_spec(&plan.services[1].spec, "shop");
     assert_eq!((&stopped["Mode"]["Replicated"]["Replicas"], stopped["EndpointSpec"].get("Ports")), (&json!(0), None));
+    assert_eq!(stopped["Labels"], json!({ "cluster.adoption": "shop" }), "`docker stack deploy` must not find it");
 }
 
 #[test]

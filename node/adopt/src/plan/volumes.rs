@@ -95,6 +95,11 @@ impl<'s> Planner<'s> {
         let directory = directory.trim_matches('-');
         let owner = format!("{:.32}", format!("{}_{}", subject.unit.stack(), subject.key));
         let start = format!("{owner}_{}", directory[directory.len().saturating_sub(24)..].trim_start_matches('-'));
+        // A return has left volumes with such names, which a later deploy to Swarm has abandoned.
+        let in_docker = self.survey.hosts.iter().flat_map(|host| &host.volumes).map(|volume| text(&volume["Name"]));
+        let taken = Vec::from_iter(in_docker.chain(self.survey.volumes.iter().map(String::as_str)));
+        let is_free = |start: &String| !taken.iter().any(|name| name == start || *name == format!("{start}-1"));
+        let start = [start.clone()].into_iter().chain((2..usize::MAX).map(|n| format!("{start}{n}"))).find(is_free).unwrap_or_default();
         match shared {
             Some(known) => known.paths.name.clone(),
             None if subject.spec.mode.is_global() => start,

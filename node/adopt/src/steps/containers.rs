@@ -46,7 +46,7 @@ impl Work<'_> {
         for wave in self.waves().into_iter().rev() {
             try_join_all(wave.into_iter().map(|container| self.stop_container(container))).await?;
         }
-        Ok(())
+        self.block_networks().await
     }
 
     /// With `restart: always`, Docker would start it again after a reboot.
@@ -63,26 +63,6 @@ impl Work<'_> {
             self.hosts.try_docker(container.node, "POST", &format!("/containers/{}/update", container.name), fence).await?;
         }
         ensure!(!self.inspect(container).await?.is_some_and(|current| is_up(&current)), "{} is still running in Docker", container.name);
-        Ok(())
-    }
-
-    /// Kills what a user has started in Docker beside the cluster. Its view of a shared directory is outdated, so it
-    /// must neither serve after the return nor write its state in an orderly stop.
-    pub(super) async fn kill_duplicates(&self) -> Result<()> {
-        let mut running = Vec::new();
-        for container in &self.plan.containers {
-            running.extend(self.inspect(container).await?.filter(is_up).map(|_| (container.node, container.name.clone())));
-        }
-        for node in self.participants().await? {
-            for service in &self.plan.services {
-                let label = format!("com.docker.swarm.service.name={}", text(&service.spec["Name"]));
-                running.extend(self.containers_with(node, &label).await?.iter().map(|found| (node, text(&found["Id"]).to_owned())));
-            }
-        }
-        for (node, name) in running {
-            tracing::warn!(adoption = self.name, container = name, "killing a container that Docker has run beside the cluster");
-            self.hosts.try_docker(node, "POST", &format!("/containers/{name}/kill"), Value::Null).await?;
-        }
         Ok(())
     }
 
@@ -168,7 +148,9 @@ impl Work<'_> {
 
     async fn restore_container(&self, container: &Container) -> Result<()> {
         let (node, name) = (container.node, &container.name);
-        if self.inspect(container).await?.is_none() {
+        // One that a user has created since has another version, and may have new anonymous volumes.
+        if self.inspect(container).await?.is_none_or(|current| current["Id"] != container.id && !is_up(&current)) {
+            self.hosts.delete(node, &format!("/containers/{name}")).await?;
             let mut body = container.creation.clone();
             let tagged = self.hosts.find(node, &format!("/images/{}/json", text(&body["Image"]))).await?;
             if tagged.is_none_or(|image| image["Id"] != container.image_id) {
@@ -214,7 +196,7 @@ impl Work<'_> {
 
     /// Removes Docker's networks, secrets, configs and kept layers. Docker refuses that for those that others use.
     pub(super) async fn remove_unused(&self) {
-        let networks = self.plan.docker_networks.iter().map(|(node, network)| (*node, format!("/networks/{}", text(&network["Id"]))));
+        let networks = self.plan.docker_networks.iter().map(|(node, network)| (*node, format!("/networks/{}", text(&network["Name"]))));
         let layers = self.plan.layers.iter().map(|layer| (layer.node, format!("/images/{}", layer.image)));
         let mut objects = Vec::from_iter(networks.chain(layers));
         if let Ok(manager) = self.swarm_manager().await {

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::{Work, until};
 use crate::json::{encode, items, text};
-use crate::plan::{ADOPTION_LABEL, SwarmService, stopped_spec};
+use crate::plan::{ADOPTION_LABEL, NOWHERE, SwarmService, stopped_spec};
 use crate::units::SERVICE_LABEL;
 
 impl Work<'_> {
@@ -24,11 +24,11 @@ impl Work<'_> {
     }
 
     /// Returns the services that are not jobs. Those have completed, and a change would run them again.
-    fn servers(&self) -> impl Iterator<Item = &SwarmService> {
+    pub(super) fn servers(&self) -> impl Iterator<Item = &SwarmService> {
         self.plan.services.iter().filter(|service| ["Replicated", "Global"].iter().any(|mode| service.spec["Mode"].get(mode).is_some()))
     }
 
-    async fn find_service(&self, service: &SwarmService) -> Result<Option<(NodeId, Value)>> {
+    pub(super) async fn find_service(&self, service: &SwarmService) -> Result<Option<(NodeId, Value)>> {
         let manager = self.swarm_manager().await?;
         Ok(self.hosts.find(manager, &format!("/services/{}", text(&service.spec["Name"]))).await?.map(|found| (manager, found)))
     }
@@ -83,11 +83,7 @@ impl Work<'_> {
 
     /// Lists the running containers of a service on a host.
     pub(super) async fn containers_of(&self, node: NodeId, service: &str) -> Result<Vec<Value>> {
-        self.containers_with(node, &format!("{SERVICE_LABEL}={service}")).await
-    }
-
-    pub(super) async fn containers_with(&self, node: NodeId, label: &str) -> Result<Vec<Value>> {
-        let filters = encode(&json!({ "label": [label] }).to_string());
+        let filters = encode(&json!({ "label": [format!("{SERVICE_LABEL}={service}")] }).to_string());
         Ok(items(&self.hosts.get(node, &format!("/containers/json?filters={filters}")).await?).to_vec())
     }
 
@@ -118,7 +114,7 @@ impl Work<'_> {
             |spec: &Value| Vec::from_iter(items(&spec["TaskTemplate"]["ContainerSpec"]["Mounts"]).iter().map(|it| it["Source"].clone()));
         let has_renamed_volumes = spec == service.spec && sources(&service.spec) != sources(&service.restored);
         if spec["Labels"].get(ADOPTION_LABEL).is_none() && !has_renamed_volumes {
-            let kept = with_renamed_volumes(&spec, &service.restored);
+            let kept = with_renamed_volumes(&with_return_constraints(&spec, service), &service.restored);
             if kept != spec {
                 self.update(service, kept).await?;
             }
@@ -170,6 +166,18 @@ impl Work<'_> {
 
 fn is_stopped(current: &Value, stopped: &Value) -> bool {
     ["/Labels", "/Mode", "/TaskTemplate/Placement/Constraints"].iter().all(|path| current["Spec"].pointer(path) == stopped.pointer(path))
+}
+
+/// Returns a spec whose tasks were killed as duplicates, with the constraints that lead them to their data.
+fn with_return_constraints(spec: &Value, service: &SwarmService) -> Value {
+    let constraints = |spec: &Value| items(&spec["TaskTemplate"]["Placement"]["Constraints"]).to_vec();
+    let (mut spec, current) = (spec.clone(), constraints(spec));
+    if current.iter().any(|constraint| constraint == NOWHERE) {
+        let added = constraints(&service.restored).into_iter().skip(constraints(&service.spec).len());
+        let all = current.into_iter().filter(|constraint| constraint != NOWHERE).chain(added);
+        spec["TaskTemplate"]["Placement"]["Constraints"] = all.collect();
+    }
+    spec
 }
 
 /// Returns a spec that a user has deployed, with the names of the volumes that it would otherwise create empty.

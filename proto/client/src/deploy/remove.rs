@@ -48,7 +48,20 @@ pub async fn volumes_to_remove(client: &Client, project: &Project) -> Result<Vec
     let mut volumes = volumes_of(client, &project.name).await?;
     volumes
         .retain(|view| belongs_to(project, &view.named) && !may_be_inactive(project, &view.named) && !view.services.iter().any(is_foreign));
-    Ok(volumes)
+    check_not_adopted(client, &volumes).await.map(|()| volumes)
+}
+
+/// The managers refuse such a volume too, but only after the services have been removed.
+async fn check_not_adopted(client: &Client, volumes: &[VolumeView]) -> Result<(), Failure> {
+    // Older managers have no adoptions, and a stack's token may not list them.
+    for record in crate::adoptions::list(client, "").await.unwrap_or_default() {
+        if let Some(volume) = volumes.iter().map(VolumeView::name).find(|name| record.adoption.volumes.contains(*name)) {
+            let what = format!("volume `{volume}` holds Docker's only copy of its data until the adoption of {} is over", record.name);
+            let failure = Failure::new(cluster_api::status::code::PRECONDITION, what).note("Nothing was changed.");
+            return Err(failure.fix(format!("end the adoption first: cluster adopt {} --finish", record.name)));
+        }
+    }
+    Ok(())
 }
 
 fn belongs_to(project: &Project, volume: &Named) -> bool {

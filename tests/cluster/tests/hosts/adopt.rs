@@ -2,6 +2,7 @@
 
 #![expect(clippy::print_stdout, reason = "the waits are measured, but not asserted")]
 
+mod duplicates;
 mod kills;
 mod refusals;
 mod shop;
@@ -103,34 +104,6 @@ fn replicas_on_several_hosts_find_their_own_volumes_on_both_sides() {
         assert_eq!(in_docker(), before);
     }
     assert_eq!(shop.run("m1", "docker node ls --format '{{.Availability}}'"), "Active\nActive");
-}
-
-#[test]
-fn a_database_in_a_bind_mount_gets_no_second_writer_and_is_not_replaced_with_a_copy() {
-    let shop = Shop::project();
-    shop.run("m1", "docker compose down; cp -r db/root/data pg; chown -R 65534 pg; sed -i 's#data:/data#./pg:/data#' compose.yaml");
-    shop.run("m1", "docker compose up -d");
-    shop.start_client();
-    shop.await_orders();
-    shop.adopt(&[]);
-    shop.lab.shell("m1", &format!("cd {}/shop; docker compose up -d db", shop.lab.directory().display()));
-    assert_eq!(shop.run("m1", "docker ps -q"), "");
-    let own = shop.lab.try_run("m1", &["deploy", "-f", &shop.lab.directory().join("shop/compose.yaml").display().to_string()]);
-    assert!(own.code == 1 && own.err.contains("would get a copy of"), "{own:?}");
-    // A container that is created again has no such limit, and must not serve after the return.
-    let process = "docker inspect -f '{{.State.Pid}}' shop-db-1";
-    let duplicate = shop.run(
-        "m1",
-        &format!(
-            "printf 'services: {{db: {{command: sleep 999}}}}' >idle.yaml; docker compose -f compose.yaml -f idle.yaml up -d db; {process}"
-        ),
-    );
-    assert_eq!(shop.lab.try_run("m1", &["adopt", "shop", "--back", "--timeout", "2s"]).code, 8);
-    assert_ne!(shop.run("m1", process), duplicate);
-    shop.run("m1", "docker compose rm -f db");
-    shop.adopt(&["--back"]);
-    shop.await_orders();
-    shop.check_orders();
 }
 
 #[test]

@@ -94,6 +94,21 @@ fn run_once(shop: &mut Shop, victim: Victim, flags: &[&str], steps: &[&'static s
     missed
 }
 
+fn kill_during_finish(shop: &mut Shop, victim: Victim) {
+    shop.adopt(&[]);
+    let offset = usize::try_from(shop.lab.log_bytes("m1")).unwrap_or_default();
+    let directory = shop.lab.directory().join("files").display().to_string();
+    let mut command = shop.lab.spawn("m1", &["adopt", "shop", "--finish", "--output", &directory]);
+    assert!(await_step(shop, offset, "finish"));
+    shop.lab.shell("m1", if victim == Victim::Command { "pkill -KILL -f '[a]dopt shop'" } else { "true" });
+    kill_and_restart(shop, victim);
+    let _ = command.wait();
+    let is_over = || shop.lab.try_run("m1", &["adopt", "shop", "--back"]).err.contains("is over");
+    shop.lab.until("the adoption is over", || is_over().then_some(()));
+    shop.await_orders();
+    super::finish(shop);
+}
+
 fn kill_at_every_step(mut shop: Shop, victim: Victim) {
     shop.start_client();
     let (mut forward, mut back, mut rounds) = (FORWARD.to_vec(), BACK.to_vec(), 0);
@@ -106,6 +121,7 @@ fn kill_at_every_step(mut shop: Shop, victim: Victim) {
             shop.check_orders();
         }
     }
+    kill_during_finish(&mut shop, victim);
     let orders = shop.check_orders();
     let refused = orders.iter().filter(|order| order.is_refused).count();
     println!(
@@ -149,4 +165,30 @@ fn the_docker_of_a_single_server_is_killed_at_every_step() {
 #[test]
 fn a_single_server_loses_power_at_every_step() {
     kill_at_every_step(Shop::project(), Victim::Host("m1"));
+}
+
+/// Returns curl's exit code, which is 7 for a refused connection and 28 for one that waits.
+fn connect(shop: &Shop) -> i32 {
+    shop.lab.shell("c1", &format!("curl -s -m 2 http://{}:8080/", shop.lab.ip("m1"))).code
+}
+
+#[test]
+fn a_hold_ends_by_itself_and_a_stuck_step_is_reported() {
+    let mut shop = Shop::swarm();
+    let mut command = shop.lab.spawn("m1", &["adopt", "shop"]);
+    assert!(await_step(&shop, 0, "take-volumes"));
+    shop.lab.kill_daemon("m1", "KILL");
+    shop.lab.power_off("w1");
+    assert_eq!(connect(&shop), 28);
+    shop.lab.until("connections no longer wait", || (connect(&shop) == 7).then_some(()));
+    shop.lab.start("m1");
+    let is_reported = || shop.lab.try_run("m1", &["status"]).out.contains("the adoption of shop cannot complete");
+    shop.lab.until_after(Duration::from_secs(200), "the step is reported", || is_reported().then_some(()));
+    assert_eq!(connect(&shop), 7);
+    let _ = command.wait();
+    shop.lab.power_on("w1");
+    shop.start_docker("w1");
+    shop.lab.until("the adoption rests", || is_resting(&shop).then_some(()));
+    shop.start_client();
+    shop.await_orders();
 }
