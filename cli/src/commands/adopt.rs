@@ -69,7 +69,7 @@ impl Adopt {
         let (name, goal) = match self {
             _ if self.names.is_empty() => return self.list(client).await,
             Self { plan: true, .. } => return self.show_plan(client).await.map(drop),
-            Self { back: true, .. } => (self.send(client, AdoptAction::Back).await?.adoption, Step::Returned),
+            Self { back: true, .. } => (warn(self.send(client, AdoptAction::Back).await?).adoption, Step::Returned),
             Self { finish: true, .. } => (self.finish(client).await?, Step::Finished),
             _ => (self.begin(client).await?, Step::Switched),
         };
@@ -150,8 +150,7 @@ impl Adopt {
 
     /// The files are written first, because the cluster forgets them with the finish.
     async fn finish(&self, client: &Client) -> Result<String, Failure> {
-        let response = self.send(client, AdoptAction::Files).await?;
-        response.notes.iter().for_each(|note| print::status(&format!("warning: {note}")));
+        let response = warn(self.send(client, AdoptAction::Files).await?);
         if !response.files.is_empty() {
             self.confirm(client, "Remove the stacks from Docker? They cannot return afterwards.")?;
         }
@@ -168,6 +167,12 @@ impl Adopt {
         }
         Err(Failure::usage("adoption canceled").exit(Exit::Error).note("Nothing was changed."))
     }
+}
+
+/// Prints the notes of a response as warnings.
+fn warn(response: pb::AdoptResponse) -> pb::AdoptResponse {
+    response.notes.iter().for_each(|note| print::status(&format!("warning: {note}")));
+    response
 }
 
 fn section(heading: &str, lines: &[String]) -> String {

@@ -39,7 +39,7 @@ use cluster_types::{FileKind, Named, NamedContent, NetworkSpec, NodeSpec, Servic
 use self::syntax::Quoted;
 use crate::queries::backup_policy::check_service_label;
 
-pub use self::references::service_in_cluster;
+pub use self::references::{namesake, service_in_cluster};
 pub(crate) use self::routes::check_route as route;
 pub use self::routes::host as route_host;
 

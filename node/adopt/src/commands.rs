@@ -7,7 +7,7 @@ use cluster_api::pb::{self, AdoptAction};
 use cluster_api::status::{ApiError, ApiErrorKind, code};
 use cluster_client::adoptions::{self, AdoptionRecord};
 use cluster_client::deploy::{DeployPlan, PlanOptions};
-use cluster_client::{Client, Exit, Failure, ServiceView, VolumeView};
+use cluster_client::{Client, Exit, Failure, NodeView, ServiceView, VolumeView};
 use cluster_types::adoption::{Adoption, Step};
 use cluster_types::stack_of;
 use tonic::Status;
@@ -89,7 +89,9 @@ async fn begin(client: &Client, request: &pb::AdoptRequest, records: &[AdoptionR
         let (name, volumes) = (stack_name(&request.names[0]), plan.volumes.iter().map(|volume| volume.paths.name.clone()).collect());
         let version = records.iter().find(|record| record.name == name).map_or(0, |record| record.version);
         let adoption = Adoption { stacks, volumes, plan: serde_json::to_vec(&plan).unwrap_or_default().into(), ..Adoption::default() };
-        adoptions::write(client, &mut AdoptionRecord { name: name.clone(), version, adoption }).await.map_err(to_error)?;
+        adoptions::write(client, &mut AdoptionRecord { name: name.clone(), version, adoption, ..Default::default() })
+            .await
+            .map_err(to_error)?;
         response.adoption = name;
     }
     Ok(response)
@@ -136,13 +138,15 @@ async fn steer(client: &Client, request: &pb::AdoptRequest, mut record: Adoption
         (AdoptAction::Begin, Step::Switched) => compare(client, &plan).await.map(|_| true)?,
         (AdoptAction::Begin, step) if step.is_return() => record.adoption.reverse(),
         (AdoptAction::Back, step) if !step.is_return() => {
-            check_no_other_users(client, &before).await?;
+            response.notes = check_volumes(client, &before).await?;
             record.adoption.reverse()
         }
         (AdoptAction::Files | AdoptAction::Finish, Step::Switched | Step::Finish) => {
-            response.notes = compare(client, &plan).await?;
+            response.notes = [compare(client, &plan).await?, absent_hosts(client, &plan).await?].concat();
             response.files = plan.files.keys().map(|stack| (stack.clone(), plan.file(stack))).collect();
-            record.adoption.step = if request.action() == AdoptAction::Finish { Step::Finish } else { before.step };
+            if request.action() == AdoptAction::Finish {
+                (record.adoption.step, record.adoption.reversed_by) = (Step::Finish, String::new());
+            }
             true
         }
         (AdoptAction::Files | AdoptAction::Finish, _) => false,
@@ -167,18 +171,23 @@ async fn steer(client: &Client, request: &pb::AdoptRequest, mut record: Adoption
     Ok(response)
 }
 
-async fn check_no_other_users(client: &Client, adoption: &Adoption) -> Result<(), ApiError> {
-    let services = client.all::<ServiceView>().await.map_err(to_error)?;
-    let is_other = |view: &&ServiceView| stack_of(&view.spec().labels).is_none_or(|stack| !adoption.stacks.contains(stack));
-    for volume in client.all::<VolumeView>().await.map_err(to_error)?.iter().filter(|view| adoption.volumes.contains(&view.named.name)) {
-        if let Some(user) =
-            services.iter().filter(is_other).map(ServiceView::name).find(|name| volume.services.iter().any(|user| user == name))
-        {
-            let error = ApiError::precondition(format!("the volume {} cannot return to Docker while {user} mounts it", volume.named.name));
-            return Err(error.hint(format!("remove that service first: cluster service rm {user}")));
+/// Returns a note for each volume that the stacks have gained since the switch. Fails if other services use an adopted one.
+async fn check_volumes(client: &Client, adoption: &Adoption) -> Result<Vec<String>, ApiError> {
+    let (services, mut notes) = (client.all::<ServiceView>().await.map_err(to_error)?, Vec::new());
+    let is_own = |view: &&ServiceView| stack_of(&view.spec().labels).is_some_and(|stack| adoption.stacks.contains(stack));
+    for volume in client.all::<VolumeView>().await.map_err(to_error)? {
+        let users = services.iter().filter(|view| volume.services.iter().any(|user| user == view.name()));
+        let ((own, others), name): ((Vec<_>, Vec<_>), _) = (users.partition(is_own), &volume.named.name);
+        if adoption.volumes.contains(name) {
+            if let Some(user) = others.first().map(|view| view.name()) {
+                let error = ApiError::precondition(format!("the volume {name} cannot return to Docker while {user} mounts it"));
+                return Err(error.hint(format!("remove that service first: cluster service rm {user}")));
+            }
+        } else if let Some(user) = own.first().filter(|_| volume.volume.options.is_empty()) {
+            notes.push(format!("the volume {name} of {} did not come from Docker, so its data stays in the cluster", user.name()));
         }
     }
-    Ok(())
+    Ok(notes)
 }
 
 /// Returns a note for each stack that its file no longer describes. Fails if Docker has the only copy of a stack.
@@ -192,10 +201,18 @@ async fn compare(client: &Client, plan: &Plan) -> Result<Vec<String>, ApiError> 
         }
         let planned = DeployPlan::new(client, &stack, PlanOptions::new(true, pb::Resolve::Never), &|_| {}).await;
         if !planned.is_ok_and(|planned| planned.response(|_, _| true).steps.is_empty()) {
-            notes.push(format!("{name} has been changed since the switch, and its file describes it as it was then"));
+            notes.push(format!("{name} has been changed since the switch, so deploying its file would undo those changes"));
         }
     }
     Ok(notes)
+}
+
+/// Returns a note for each host whose Docker cannot be reached any more.
+async fn absent_hosts(client: &Client, plan: &Plan) -> Result<Vec<String>, ApiError> {
+    let nodes = client.all::<NodeView>().await.map_err(to_error)?;
+    let used = plan.hosts.iter().filter(|(id, _)| plan.images.iter().any(|image| image.hosts.contains(id)));
+    let absent = used.filter(|(id, name)| nodes.iter().all(|view| view.node.id != **id && view.node.description.hostname != **name));
+    Ok(absent.map(|(_, name)| format!("{name} is no longer in the cluster, so its Docker keeps its containers and volumes")).collect())
 }
 
 fn to_error(failure: Failure) -> ApiError {

@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use cluster_client::Client;
 use cluster_client::adoptions::{self, AdoptionRecord};
+use cluster_client::{Client, NodeView};
 use cluster_types::adoption::{Adoption, Step};
 use tokio_util::task::AbortOnDropHandle;
 
+use crate::host::Operation;
 use crate::hosts::{Hosts, failed};
 use crate::plan::Plan;
 use crate::steps::{RETRY_TIMEOUT, Work, until};
@@ -53,8 +54,8 @@ async fn drive(client: &Client, name: &str) -> Result<()> {
     // With the new version, the hosts refuse what a former leader still sends.
     adoptions::write(client, &mut record).await.map_err(failed)?;
     while !record.adoption.step.is_final() {
-        let plan: Plan = serde_json::from_slice(record.adoption.plan.bytes()).context("cannot read the plan")?;
-        let hosts = Hosts::new(client, (name.to_owned(), record.version), plan.hosts.clone());
+        let plan = read_plan(client, &record.adoption).await?;
+        let hosts = Hosts::new(client, (name.to_owned(), (record.created, record.version)), plan.hosts.clone());
         let work = Work { name, step: record.adoption.step, plan: &plan, hosts };
         let after = tokio::select! {
             after = proceed(&work, record.adoption.clone()) => after?,
@@ -68,6 +69,22 @@ async fn drive(client: &Client, name: &str) -> Result<()> {
     Ok(())
 }
 
+/// A host that has left the cluster and joined again has another ID, which replaces the old one everywhere.
+async fn read_plan(client: &Client, adoption: &Adoption) -> Result<Plan> {
+    let mut text = String::from_utf8_lossy(adoption.plan.bytes()).into_owned();
+    let plan: Plan = serde_json::from_str(&text).context("cannot read the plan")?;
+    let (nodes, hosts) = (client.all::<NodeView>().await.map_err(failed)?, Hosts::new(client, Default::default(), plan.hosts.clone()));
+    for (old, name) in plan.hosts.iter().filter(|(id, _)| nodes.iter().all(|view| view.node.id != **id)) {
+        let new = nodes.iter().map(|view| &view.node).find(|it| it.description.hostname == *name && !plan.hosts.contains_key(&it.id));
+        if let Some(new) = new
+            && hosts.ask(new.id, Operation::HasDocker).await.unwrap_or(false)
+        {
+            text = text.replace(&old.to_string(), &new.id.to_string());
+        }
+    }
+    Ok(serde_json::from_str(&text)?)
+}
+
 /// Returns the adoption after its current step. While it rests, that is after Docker has started a duplicate.
 async fn proceed(work: &Work<'_>, mut adoption: Adoption) -> Result<Adoption> {
     if adoption.step == Step::Switched {
@@ -77,8 +94,9 @@ async fn proceed(work: &Work<'_>, mut adoption: Adoption) -> Result<Adoption> {
     tracing::info!(adoption = work.name, step = work.step.word(), "performing a step");
     // A step that keeps failing must not leave clients waiting forever.
     let is_holding = work.step.holds_ports() && adoption.error.is_empty();
+    let is_start = matches!(work.step, Step::Start | Step::StartDocker);
     let result = tokio::select! {
-        result = until(RETRY_TIMEOUT, || work.perform()) => result,
+        result = until(if is_start { RETRY_TIMEOUT.min(work.plan.timeout) } else { RETRY_TIMEOUT }, || work.perform()) => result,
         () = work.keep_holding(), if is_holding => return Ok(adoption),
     };
     match result {

@@ -27,12 +27,16 @@ use tonic::Status;
 pub(crate) use self::docker::DockerResponse;
 pub(crate) use self::volumes::{Placement, VolumeOperation, VolumePaths};
 
+/// Orders the states of an adoption's record by its creation and its version. Another cluster counts its versions from
+/// the start.
+pub(crate) type Version = (cluster_types::Timestamp, u64);
+
 /// A request from the daemon that performs an adoption.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Request {
     /// The adoption, and the version of its record that the sender acts on. A host refuses changes that are older
     /// than one it has seen, because they come from a former leader or a step that was given up.
-    pub(crate) adoption: (String, u64),
+    pub(crate) adoption: (String, Version),
     pub(crate) operation: Operation,
 }
 
@@ -63,6 +67,10 @@ pub(crate) enum Operation {
     OpenConnections(Ports),
     /// Ends the hold.
     Release(Ports),
+    /// Returns the names of the cluster's running standalone containers that mount a volume.
+    StandaloneUsers(String),
+    /// Returns how many bytes root can still write to the file system of a directory.
+    FreeBytes(PathBuf),
     /// Returns the [`Placement`] of the directory of a Docker volume.
     InspectVolume(PathBuf),
     /// Changes who has a volume.
@@ -79,7 +87,7 @@ pub struct LocalHost {
     holds: holds::Holds,
     /// The newest version of each adoption. A change holds the lock for reading, so that it ends before one of a
     /// newer version begins.
-    versions: Mutex<BTreeMap<String, Arc<RwLock<u64>>>>,
+    versions: Mutex<BTreeMap<String, Arc<RwLock<Version>>>>,
 }
 
 impl LocalHost {
@@ -128,6 +136,10 @@ impl LocalHost {
             Operation::Hold(ports) => self.holds.extend(&name, version, ports).await.map(|()| Value::Null)?,
             Operation::OpenConnections(ports) => json!(blocking(move || Ok(cluster_network::hold::open_connections(&ports)?)).await?),
             Operation::Release(ports) => self.holds.release(&name, version, ports).await.map(|()| Value::Null)?,
+            Operation::StandaloneUsers(volume) => json!(self.runtime.standalone_users_of(&volume)),
+            Operation::FreeBytes(path) => {
+                json!(blocking(move || Ok(rustix::fs::statvfs(&path).map(|it| it.f_bfree.saturating_mul(it.f_frsize))?)).await?)
+            }
             Operation::InspectVolume(data) => json!(blocking(move || volumes::inspect(&volumes, &data)).await?),
             Operation::Volume(operation, paths) => {
                 blocking(move || volumes::perform(&volumes, operation, &paths)).await.map(|()| Value::Null)?
@@ -135,7 +147,7 @@ impl LocalHost {
         })
     }
 
-    async fn turn(&self, name: &str, version: u64) -> Result<OwnedRwLockReadGuard<u64>> {
+    async fn turn(&self, name: &str, version: Version) -> Result<OwnedRwLockReadGuard<Version>> {
         let newest = Arc::clone(self.versions.lock().unwrap_or_else(PoisonError::into_inner).entry(name.to_owned()).or_default());
         if *newest.read().await < version {
             let mut newest = newest.write().await;

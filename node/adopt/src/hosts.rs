@@ -12,7 +12,7 @@ use cluster_types::NodeId;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::host::{DockerResponse, Operation, Request};
+use crate::host::{DockerResponse, Operation, Request, Version};
 use crate::json::text;
 
 /// The maximum size of a host's response, which can list all services of a swarm.
@@ -35,13 +35,13 @@ impl std::fmt::Display for FailedHost {
 /// The connections of one step of an adoption, or of one survey.
 pub(crate) struct Hosts {
     pub(crate) client: Client,
-    adoption: (String, u64),
+    adoption: (String, Version),
     names: BTreeMap<NodeId, String>,
     daemons: Mutex<BTreeMap<NodeId, LocalClient<Connection>>>,
 }
 
 impl Hosts {
-    pub(crate) fn new(client: &Client, adoption: (String, u64), names: BTreeMap<NodeId, String>) -> Self {
+    pub(crate) fn new(client: &Client, adoption: (String, Version), names: BTreeMap<NodeId, String>) -> Self {
         Self { client: client.clone(), adoption, names, daemons: Mutex::default() }
     }
 

@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use cluster_network::hold::Ports;
-use cluster_types::{FileKind, NetworkSpec, NodeId};
+use cluster_types::{FileKind, NetworkSpec, NodeId, ServiceSpec};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -63,6 +63,9 @@ pub(crate) struct Plan {
     pub(crate) layers: Vec<Layer>,
     /// The Traefik containers whose certificates are imported, each with the paths at which those may be.
     pub(crate) certificates: Vec<(Source, Vec<String>)>,
+    /// The services that the cluster ran when a return began. If that fails, they take the place of the files.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) interrupted: Vec<ServiceSpec>,
 }
 
 /// Where a running container can be found.
@@ -148,6 +151,9 @@ pub(crate) struct Container {
     pub(crate) wave: usize,
     /// Whether another container starts only once this one is healthy.
     pub(crate) is_awaited: bool,
+    /// Whether it has passed its health check.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_healthy: bool,
     pub(crate) goal: Goal,
 }
 
@@ -161,6 +167,14 @@ pub(crate) struct Layer {
 }
 
 impl Container {
+    /// Returns the name of the service that it has become.
+    pub(crate) fn service(&self) -> String {
+        let label = |key: &str| self.creation["Labels"][format!("com.docker.compose.{key}")].as_str();
+        let own = label("project").zip(label("service")).filter(|_| label("oneoff") == Some("False"));
+        let (unit, key) = own.unwrap_or((&self.name, &self.name));
+        cluster_compose::stack::service_name(&crate::units::stack_name(unit), key)
+    }
+
     /// Returns whether it can write to a path of its host, which cannot be taken from Docker as a volume is.
     pub(crate) fn writes_to_host(&self) -> bool {
         crate::json::texts(&self.creation["HostConfig"]["Binds"]).iter().any(|bind| {

@@ -48,7 +48,7 @@ impl Work<'_> {
             Step::TakeVolumes => Box::pin(self.change_volumes(VolumeOperation::Take)).await?,
             Step::Start => Box::pin(self.start_stacks()).await?,
             Step::Release | Step::ReleaseReturn => Box::pin(self.release()).await,
-            Step::PrepareReturn => Box::pin(self.restore_docker()).await?,
+            Step::PrepareReturn => return Box::pin(self.prepare_return()).await.map(Some),
             Step::Stop => Box::pin(self.stop_stacks()).await?,
             Step::ReturnVolumes => Box::pin(self.return_volumes()).await?,
             Step::StartDocker => Box::pin(self.start_docker()).await?,
@@ -74,6 +74,14 @@ impl Work<'_> {
         self.hold().await
     }
 
+    /// Finds what would fail only after the services have stopped.
+    async fn prepare_return(&self) -> Result<Plan> {
+        self.check_volumes_can_return().await?;
+        self.check_free_space().await?;
+        self.restore_docker().await?;
+        self.with_current_services().await
+    }
+
     /// Checks that Docker can take the stacks back, and restores what it has lost.
     async fn restore_docker(&self) -> Result<()> {
         self.restore_images().await?;
@@ -92,6 +100,7 @@ impl Work<'_> {
     }
 
     async fn clean_up(&self) -> Result<()> {
+        self.remove_stacks().await?;
         self.forget_volumes().await?;
         self.change_volumes(VolumeOperation::Unprotect).await?;
         self.remove_renamed_volumes().await;

@@ -3,7 +3,7 @@
 use cluster_api::pb;
 use cluster_api::status::is_unknown_method;
 use cluster_types::adoption::Adoption;
-use cluster_types::{Named, NodeState, Role};
+use cluster_types::{Named, NodeState, Role, Timestamp};
 
 use crate::{Client, Failure, NodeView, call_with_timeout, request_id};
 
@@ -14,6 +14,8 @@ pub struct AdoptionRecord {
     pub name: String,
     /// The version of the record, or 0 if it is not stored yet.
     pub version: u64,
+    /// When the record was first stored.
+    pub created: Timestamp,
     /// Its state.
     pub adoption: Adoption,
 }
@@ -23,7 +25,8 @@ impl TryFrom<pb::Named> for AdoptionRecord {
 
     fn try_from(named: pb::Named) -> Result<Self, Self::Error> {
         let named = Named::try_from(named)?;
-        Ok(Self { version: named.meta.version.0, adoption: named.content.adoption().cloned().unwrap_or_default(), name: named.name })
+        let adoption = named.content.adoption().cloned().unwrap_or_default();
+        Ok(Self { version: named.meta.version.0, created: named.meta.created, adoption, name: named.name })
     }
 }
 

@@ -35,7 +35,7 @@ use crate::{Client, Failure, ServiceView, request_id};
 pub use build::{StackBuildEvent, build_images, use_own_image_names};
 pub(crate) use health::{Changed, now};
 use prune::Leftover;
-pub use remove::{plan_removal, remove_stack, remove_volumes, volumes_to_remove};
+pub use remove::{plan_removal, remove_services, remove_stack, remove_volumes, volumes_to_remove};
 pub(crate) use result::await_release;
 pub use rollback::{StackRollback, plan_rollback};
 pub use select::{retain_services, with_dependencies};

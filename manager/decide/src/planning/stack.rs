@@ -315,6 +315,9 @@ impl<'a> StackDraft<'a> {
         if old.as_ref().is_some_and(|old| !belongs_to(old, self.stack)) {
             return self.problem(name, "a service with this name already exists and does not belong to this stack".to_owned());
         }
+        if let Some(reason) = old.is_none().then(|| validate::namesake(&view, &spec)).flatten() {
+            return self.problem(name, reason);
+        }
         if let (false, ServiceMode::Replicated { replicas }) = (desired.keeps_scale, spec.mode) {
             spec.labels.insert(REQUESTED_REPLICAS_LABEL.to_owned(), replicas.to_string());
         }

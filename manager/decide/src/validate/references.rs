@@ -8,7 +8,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use cluster_state::{AddressHolder, View};
-use cluster_types::{BlockOwner, Network, Protocol, PublishMode, PublishedPort, REGISTRY_PORT, Service, ServiceId, ServiceSpec};
+use cluster_types::{BlockOwner, Network, Protocol, PublishMode, PublishedPort, REGISTRY_PORT, Service, ServiceId, ServiceSpec, stack_of};
 
 use super::{Problem, Problems, routes};
 use crate::queries::parents::sharing_error;
@@ -21,6 +21,9 @@ pub fn service_in_cluster(view: &View, spec: &ServiceSpec, own: Option<ServiceId
     let mut others = view.services().map(|other| &other.spec.name).filter(|name| **name != spec.name);
     if let Some(other) = others.find(|name| name.eq_ignore_ascii_case(&spec.name)) {
         problems.add("name", format!("differs only in case from that of the service {other}, which DNS cannot tell apart: choose another"));
+    }
+    if let Some(reason) = namesake(view, spec).filter(|_| own.is_none()) {
+        problems.add("name", reason);
     }
     for (place, attachment) in spec.task.networks.iter().enumerate() {
         match view.network(attachment.network) {
@@ -58,6 +61,19 @@ pub fn service_in_cluster(view: &View, spec: &ServiceSpec, own: Option<ServiceId
     }
     routes::in_cluster(&mut problems, view, spec, own);
     problems.list
+}
+
+/// Returns why a new service would run a stack's service twice. `docker stack deploy` calls it `shop_db`, and
+/// `cluster deploy` calls it `shop-db`, and both would write to the same volumes.
+#[must_use]
+pub fn namesake(view: &View, spec: &ServiceSpec) -> Option<String> {
+    let stack = stack_of(&spec.labels)?;
+    let is_called = |one: &ServiceSpec, other: &ServiceSpec| one.swarm_name().is_some_and(|name| name.eq_ignore_ascii_case(&other.name));
+    let others = view.services().map(|other| &other.spec).filter(|other| other.name != spec.name);
+    let mut others = others.filter(|other| stack_of(&other.labels).is_some_and(|own| own.eq_ignore_ascii_case(stack)));
+    let other = others.find(|other| is_called(other, spec) || is_called(spec, other))?;
+    let fix = if other.compose().is_some() { "use `cluster deploy`, or add --prune to replace it" } else { "let the deploy prune it" };
+    Some(format!("the stack {stack} already runs this service as {}: {fix}", other.name))
 }
 
 /// Returns why a service cannot have a specific address in a network.

@@ -16,10 +16,12 @@ const MAX_CANDIDATES: usize = 5;
 /// The maximum length of a reference that is repeated in an error, in characters.
 const MAX_REFERENCE_CHARS: usize = 128;
 
-/// Finds a service by id, name or unique id prefix.
+/// Finds a service by id, name, the name that it would have in Swarm, or unique id prefix.
 pub(crate) fn service<'v>(view: &'v View, reference: &str) -> Result<&'v Arc<Service>, ApiError> {
     let reference = Reference { noun: "service", text: reference };
     let whole = reference.text.parse().ok().and_then(|id| view.service(id)).or_else(|| view.service_by_name(reference.text));
+    let is_in_swarm = |service: &&Arc<Service>| service.spec.swarm_name().is_some_and(|name| name == reference.text);
+    let whole = whole.or_else(|| reference.text.contains('_').then(|| view.services().find(is_in_swarm))?);
     let own = scope::of(view);
     let is_own = |service: &&Arc<Service>| own.has_spec(&service.spec);
     match whole.filter(is_own) {

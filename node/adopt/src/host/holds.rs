@@ -9,13 +9,15 @@ use cluster_network::hold::{PortHold, Ports};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
+use super::Version;
+
 /// How long a hold outlasts its last extension. This covers a change of leader and the restart of a daemon.
 const HOLD_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Default)]
 struct Entry {
     /// The newest version of the adoption that has changed the hold.
-    version: u64,
+    version: Version,
     active: Option<(PortHold, Instant)>,
 }
 
@@ -30,7 +32,7 @@ impl Holds {
         Self { tag: tag.to_owned(), entries: Arc::default() }
     }
 
-    pub(super) async fn extend(&self, name: &str, version: u64, ports: Ports) -> Result<()> {
+    pub(super) async fn extend(&self, name: &str, version: Version, ports: Ports) -> Result<()> {
         let mut entries = self.entries.lock().await;
         let entry = current(&mut entries, name, version)?;
         let (hold, end) = entry.active.get_or_insert_with(|| (PortHold::new(&self.tag, name, ports), Instant::now()));
@@ -40,14 +42,14 @@ impl Holds {
     }
 
     /// Also removes the rules of a hold that an earlier daemon has started.
-    pub(super) async fn release(&self, name: &str, version: u64, ports: Ports) -> Result<()> {
+    pub(super) async fn release(&self, name: &str, version: Version, ports: Ports) -> Result<()> {
         let mut entries = self.entries.lock().await;
         let active = current(&mut entries, name, version)?.active.take();
         Ok(active.map_or_else(|| PortHold::new(&self.tag, name, ports), |(hold, _)| hold).release().await?)
     }
 }
 
-fn current<'e>(entries: &'e mut BTreeMap<String, Entry>, name: &str, version: u64) -> Result<&'e mut Entry> {
+fn current<'e>(entries: &'e mut BTreeMap<String, Entry>, name: &str, version: Version) -> Result<&'e mut Entry> {
     let entry = entries.entry(name.to_owned()).or_default();
     ensure!(entry.version <= version, "a later step of the adoption has begun");
     entry.version = version;

@@ -28,7 +28,8 @@ const DOCKER_DATA: &str = "_data";
 const DATA: &str = "data";
 /// The file to which Docker's `_data` leads while the cluster has the volume.
 const NOTICE_FILE: &str = ".adopted.txt";
-const NOTICE: &str = "`cluster adopt` has moved this volume from Docker to the cluster. To return it: cluster adopt NAME --back\n";
+const NOTICE: &str = "`cluster adopt` has moved this volume from Docker to the cluster. To return it: cluster adopt NAME --back\n\
+    If the cluster is gone, stop its containers, and replace the link `_data` with the directory VOLUME/data beside this file.\n";
 
 /// A change of a volume's state.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
@@ -73,6 +74,10 @@ pub(super) fn inspect(own: &Path, docker: &Path) -> Result<Placement> {
     let staged = own.join(format!(".adopted-{}", docker.file_name().unwrap_or_default().display())).join(DATA);
     if staged.canonicalize().is_ok_and(|staged| fs::read_link(docker.join(DOCKER_DATA)).is_ok_and(|target| target == staged)) {
         return Ok(Placement { is_empty, ..Placement::default() });
+    }
+    if fs::read_link(docker.join(DOCKER_DATA)).is_ok_and(|target| target.ends_with(NOTICE_FILE)) {
+        let why = format!("an earlier adoption has moved its only copy to {}; see {NOTICE_FILE} there", own.display());
+        return Ok(Placement { obstacle: Some(why), ..Placement::default() });
     }
     Ok(match choose_directory(own, docker) {
         Ok(external) => Placement { external, is_empty, obstacle: None },

@@ -40,6 +40,9 @@ impl<'s> Planner<'s> {
         subject.spec.task = task;
         self.name_containers(subject, container);
         self.publish(subject);
+        if restart == RestartPolicy::No && running > 0 && subject.goal().listening.is_empty() && subject.spec.ports.is_empty() {
+            self.note(subject, "it is stopped and starts from the beginning; if it is a one-off task, wait until it has ended");
+        }
         self.link(subject, host, container);
         self.attach_container(subject, host, container);
         self.record_containers(subject);
@@ -129,6 +132,7 @@ impl<'s> Planner<'s> {
                 endpoints: entries(&container["NetworkSettings"]["Networks"]).map(|(name, it)| (name.clone(), endpoint(it))).collect(),
                 wave,
                 is_awaited,
+                is_healthy: container["State"]["Health"]["Status"] == "healthy",
                 goal: Goal { running: usize::from(is_up(container)), listening: listening.clone() },
             });
         }

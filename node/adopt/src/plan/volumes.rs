@@ -155,10 +155,11 @@ impl<'s> Planner<'s> {
             let fix = "in the cluster, a name stands for one volume, so keep the service on one host and remove the other volume";
             return self.refuse(subject, format!("there are different volumes {name} on {other} and on {}; {fix}", host.name));
         }
-        if self.survey.volumes.contains(name) || returned != docker && host.volume(name).is_some() {
-            self.refuse(subject, format!("the name of its volume {name} is taken; remove the other one first: cluster volume rm {name}"));
-        }
         let placement = host.placements.get(text(&volume["Name"])).cloned().unwrap_or_default();
+        if placement.obstacle.is_none() && (self.survey.volumes.contains(name) || returned != docker && host.volume(name).is_some()) {
+            let side = if self.survey.volumes.contains(name) { "the cluster" } else { "Docker" };
+            self.refuse(subject, format!("the name of its volume {name} is taken in {side}; save what the other one has, and remove it"));
+        }
         placement.obstacle.iter().for_each(|why| self.refuse(subject, format!("its volume {name} on {} cannot move: {why}", host.name)));
         if let Some(directory) = &placement.external {
             let why = "because the cluster's own directory is on another file system";

@@ -2,37 +2,82 @@
 
 use anyhow::{Context as _, Result, ensure};
 use cluster_api::pb;
-use cluster_client::deploy::{DeployPlan, PlanOptions, remove_stack};
-use cluster_client::{NodeView, ServiceView};
+use cluster_client::deploy::{DeployPlan, PlanOptions, remove_services, remove_stack};
+use cluster_client::{NodeView, ServiceView, call_with_timeout, request_id};
 use cluster_compose::stack::Stack;
-use cluster_types::NodeState;
+use cluster_types::{NodeState, ServiceSpec, TaskState, stack_of};
 use futures::future::try_join_all;
 
 use super::{Work, until};
 use crate::host::Operation;
 use crate::hosts::failed;
-use crate::plan::Goal;
+use crate::plan::{Goal, Plan};
 
 impl Work<'_> {
     pub(super) async fn start_stacks(&self) -> Result<()> {
         self.record_volumes().await?;
-        let mut stacks: Vec<Stack> = self.plan.files.keys().map(|name| self.plan.load(name)).collect::<Result<_>>()?;
-        // Labels for Traefik would become routes, and take its ports, if it were not deployed first.
-        stacks.sort_by_key(|stack| {
-            !stack.services.iter().flat_map(|service| &service.spec.ports).any(|port| [80, 443].contains(&port.published))
-        });
-        for stack in &stacks {
-            let plan =
-                DeployPlan::new(&self.hosts.client, stack, PlanOptions::new(false, pb::Resolve::Never), &|_| {}).await.map_err(failed)?;
-            plan.apply("Adopt from Docker", &|_| {}).await.map_err(failed)?;
+        if self.plan.interrupted.is_empty() {
+            self.deploy_files().await?
+        } else {
+            self.create_interrupted().await?
         }
         until(self.plan.timeout, || self.check_serving())
             .await
             .with_context(|| format!("not serving after {} s", self.plan.timeout.as_secs()))
     }
 
+    async fn deploy_files(&self) -> Result<()> {
+        let mut stacks: Vec<Stack> = self.plan.files.keys().map(|name| self.plan.load(name)).collect::<Result<_>>()?;
+        stacks.sort_by_key(|stack| !stack.services.iter().any(|service| is_proxy(&service.spec)));
+        for stack in &stacks {
+            let plan =
+                DeployPlan::new(&self.hosts.client, stack, PlanOptions::new(false, pb::Resolve::Never), &|_| {}).await.map_err(failed)?;
+            plan.apply("Adopt from Docker", &|_| {}).await.map_err(failed)?;
+        }
+        Ok(())
+    }
+
+    async fn create_interrupted(&self) -> Result<()> {
+        let known = self.services().await?;
+        let mut specs = Vec::from_iter(self.plan.interrupted.iter().filter(|spec| known.iter().all(|view| view.name() != spec.name)));
+        specs.sort_by_key(|spec| (spec.task.parent().is_some(), !is_proxy(spec)));
+        for spec in specs {
+            let (message, resolve) = ("Continue after a failed return to Docker".to_owned(), pb::Resolve::Never.into());
+            let request = pb::CreateServiceRequest { spec: Some(spec.into()), request_id: request_id(), message, resolve };
+            call_with_timeout(self.hosts.client.control().create_service(request)).await.map_err(failed)?;
+        }
+        Ok(())
+    }
+
+    async fn services(&self) -> Result<Vec<ServiceView>> {
+        let mut all = self.hosts.client.all::<ServiceView>().await.map_err(failed)?;
+        all.retain(|view| stack_of(&view.spec().labels).is_some_and(|stack| self.plan.files.contains_key(stack)));
+        Ok(all)
+    }
+
+    /// Returns the plan with what has been deployed since the switch, and without the work that has been completed.
+    pub(super) async fn with_current_services(&self) -> Result<Plan> {
+        let (mut plan, views) = (self.plan.clone(), self.services().await?);
+        let is_needed = |spec: &ServiceSpec| views.iter().any(|view| view.spec().dependencies().any(|name| name == spec.name));
+        plan.interrupted.clear();
+        for view in &views {
+            let (spec, tasks) = (view.spec(), self.hosts.client.tasks_of(view).await.map_err(failed)?);
+            let states = || tasks.iter().map(|view| view.task.status.state);
+            let may_end = spec.may_complete() || spec.mode.is_job() && spec.schedule.is_none();
+            let has_completed = may_end && states().all(TaskState::is_terminal) && states().any(|state| state == TaskState::Complete);
+            plan.interrupted.extend((!has_completed || is_needed(spec)).then(|| ServiceSpec::clone(spec)));
+            plan.containers.iter_mut().filter(|it| has_completed && it.service() == spec.name).for_each(|it| it.goal.running = 0);
+        }
+        for (name, goal) in self.plan.goals.iter().filter(|_| !views.is_empty()) {
+            if self.check_goal(name, goal, &views).await.is_err() {
+                plan.goals.remove(name);
+            }
+        }
+        Ok(plan)
+    }
+
     async fn check_serving(&self) -> Result<()> {
-        let views = self.hosts.client.all::<ServiceView>().await.map_err(failed)?;
+        let views = self.services().await?;
         let services = try_join_all(self.plan.goals.iter().map(|(name, goal)| self.check_goal(name, goal, &views)));
         let (services, ports) = futures::join!(services, self.check_cluster_ports());
         services.and(ports)
@@ -52,14 +97,18 @@ impl Work<'_> {
         Ok(())
     }
 
+    pub(super) async fn remove_stacks(&self) -> Result<()> {
+        try_join_all(self.plan.files.keys().map(|stack| remove_stack(&self.hosts.client, stack, &|_| {}))).await.map(drop).map_err(failed)
+    }
+
+    /// The stacks keep their networks, secrets and configs, in case the return fails.
     pub(super) async fn stop_stacks(&self) -> Result<()> {
         let (client, stacks) = (&self.hosts.client, Vec::from_iter(self.plan.files.keys().cloned()));
-        let services = client.all::<ServiceView>().await.map_err(failed)?;
-        let has_run = services.iter().any(|view| self.plan.goals.contains_key(view.name()));
+        let has_run = !self.services().await?.is_empty();
         if has_run {
             self.kill_duplicates().await?;
         }
-        try_join_all(stacks.iter().map(|stack| remove_stack(client, stack, &|_| {}))).await.map_err(failed)?;
+        try_join_all(stacks.iter().map(|stack| remove_services(client, stack, &|_| {}))).await.map_err(failed)?;
         let check = || async {
             let nodes = client.all::<NodeView>().await.map_err(failed)?;
             for node in nodes
@@ -79,4 +128,9 @@ impl Work<'_> {
         }
         Ok(())
     }
+}
+
+/// Labels for Traefik would become routes, and take its ports, if it were not created first.
+fn is_proxy(spec: &ServiceSpec) -> bool {
+    spec.ports.iter().any(|port| [80, 443].contains(&port.published))
 }

@@ -2,6 +2,7 @@
 //! has removed in between are created again, with their images and networks.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use cluster_types::{ImageRef, NodeId};
@@ -10,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::{Work, until};
 use crate::host::Operation;
-use crate::json::{encode, is_up, text};
+use crate::json::{encode, is_up, text, texts};
 use crate::plan::{Container, ImageCopy};
 
 /// The fields of a network's inspection with which it is created again.
@@ -18,6 +19,10 @@ const NETWORK_FIELDS: [&str; 8] = ["Name", "Driver", "Internal", "Attachable", "
 
 /// A CPU quota in microseconds that is above the kernel's maximum.
 const IMPOSSIBLE_QUOTA: u64 = 1 << 50;
+const START_OBSERVATION: Duration = Duration::from_secs(1);
+/// Docker's default timeout of a health check.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(30);
+const MIN_FREE_BYTES: u64 = 8 << 20;
 
 impl Work<'_> {
     fn waves(&self) -> Vec<Vec<&Container>> {
@@ -51,7 +56,9 @@ impl Work<'_> {
 
     /// With `restart: always`, Docker would start it again after a reboot.
     async fn stop_container(&self, container: &Container) -> Result<()> {
-        if self.inspect(container).await?.is_some() {
+        // One that a failed return has not reached needs no update, which a full disk would prevent.
+        let is_fenced = |current: &Value| !is_up(current) && current["HostConfig"]["PidsLimit"] == 1;
+        if self.inspect(container).await?.is_some_and(|current| !is_fenced(&current)) {
             self.send(container, "update", json!({ "RestartPolicy": { "Name": "no" } })).await?;
             self.hosts.try_docker(container.node, "POST", &format!("/containers/{}/stop", container.name), Value::Null).await?;
             // `docker compose up` must give a bind mount no second writer. The kernel rejects this quota, so the container
@@ -71,7 +78,17 @@ impl Work<'_> {
             try_join_all(wave.into_iter().map(|container| self.start_container(container))).await?;
         }
         let running = || self.plan.containers.iter().filter(|container| container.goal.running > 0);
-        until(self.plan.timeout, || try_join_all(running().map(|container| self.check_container(container)))).await.map(drop)
+        until(self.plan.timeout, || try_join_all(running().map(|container| self.check_lasting(container)))).await.map(drop)
+    }
+
+    /// Without a port or a health check, only time shows that a container has not failed at its start.
+    async fn check_lasting(&self, container: &Container) -> Result<()> {
+        let process = self.check_container(container).await?;
+        if !container.is_healthy && container.goal.listening.is_empty() {
+            tokio::time::sleep(START_OBSERVATION).await;
+            ensure!(self.check_container(container).await? == process, "{} keeps restarting in Docker", container.name);
+        }
+        Ok(())
     }
 
     async fn start_container(&self, container: &Container) -> Result<()> {
@@ -88,7 +105,8 @@ impl Work<'_> {
         Ok(())
     }
 
-    async fn check_container(&self, container: &Container) -> Result<()> {
+    /// Returns the ID of the container's process if it serves.
+    async fn check_container(&self, container: &Container) -> Result<u64> {
         let (name, current) = (&container.name, self.inspect(container).await?.unwrap_or_default());
         let state = &current["State"];
         // It may need a container that has only just started, or Docker has been restarted.
@@ -96,11 +114,37 @@ impl Work<'_> {
             self.send(container, "start", Value::Null).await?;
         }
         ensure!(state["Running"] == true && state["Restarting"] != true, "{name} has exited in Docker with code {}", state["ExitCode"]);
-        ensure!(
-            !container.is_awaited || state["Health"].is_null() || state["Health"]["Status"] == "healthy",
-            "{name} is not healthy in Docker"
-        );
-        self.check_listening(name, (container.node, state["Pid"].as_u64().unwrap_or_default()), &container.goal.listening).await
+        let process = state["Pid"].as_u64().unwrap_or_default();
+        self.check_listening(name, (container.node, process), &container.goal.listening).await?;
+        if (container.is_awaited || container.is_healthy) && !state["Health"].is_null() && state["Health"]["Status"] != "healthy" {
+            self.probe(container, &current["Config"]).await.with_context(|| format!("{name} is not healthy in Docker"))?;
+        }
+        Ok(process)
+    }
+
+    /// Runs the health check now. Docker's first one comes only after an interval, while connections wait.
+    async fn probe(&self, container: &Container, config: &Value) -> Result<()> {
+        let (node, mut command) = (container.node, texts(&config["Healthcheck"]["Test"]));
+        let shell = Some(texts(&config["Shell"])).filter(|shell| !shell.is_empty()).unwrap_or(vec!["/bin/sh".into(), "-c".into()]);
+        let has_shell = command.first().context("it has no health check")? == "CMD-SHELL";
+        command.splice(..1, shell.into_iter().filter(|_| has_shell));
+        let created = self.hosts.post(node, &format!("/containers/{}/exec", container.name), json!({ "Cmd": command })).await?;
+        let path = format!("/exec/{}", text(&created["Id"]));
+        self.hosts.post(node, &format!("{path}/start"), json!({ "Detach": true })).await?;
+        let exit_code = || async { self.hosts.get(node, &format!("{path}/json")).await?["ExitCode"].as_i64().context("its check hangs") };
+        let code = until(PROBE_TIMEOUT, exit_code).await?;
+        ensure!(code == 0, "its health check exits with {code}");
+        Ok(())
+    }
+
+    /// Docker must write to its disk to start a container, and again to stop it if that fails.
+    pub(super) async fn check_free_space(&self) -> Result<()> {
+        for node in self.participants().await? {
+            let root = text(&self.hosts.get(node, "/info").await?["DockerRootDir"]).to_owned();
+            let free: u64 = self.hosts.ask(node, Operation::FreeBytes(root.clone().into())).await?;
+            ensure!(free >= MIN_FREE_BYTES, "the disk of {root} on {} is full", self.hosts.name(node));
+        }
+        Ok(())
     }
 
     pub(super) async fn restore_images(&self) -> Result<()> {

@@ -74,6 +74,9 @@ impl Work<'_> {
     pub(super) async fn check_cluster_ports(&self) -> Result<()> {
         for (node, ports) in self.held_ports().await? {
             let mut closed = ports - &self.hosts.ask::<Ports>(node, Operation::ServedPorts).await?;
+            // A deploy since the switch may have moved or removed a port.
+            let kept = || self.plan.interrupted.iter().flat_map(|spec| &spec.ports).map(|port| (port.published, port.protocol));
+            closed.retain(|port| self.plan.interrupted.is_empty() || self.plan.routed.contains(port) || kept().any(|it| it == *port));
             // The router listens itself, and only on the ports that its routes need.
             if !self.plan.routed.is_disjoint(&self.hosts.ask(node, Operation::BoundPorts(None)).await?) {
                 closed = &closed - &self.plan.routed;

@@ -62,6 +62,15 @@ impl Work<'_> {
         Ok(())
     }
 
+    pub(super) async fn check_volumes_can_return(&self) -> Result<()> {
+        for VolumeMove { node, paths, .. } in &self.plan.volumes {
+            let users: Vec<String> = self.hosts.ask(*node, Operation::StandaloneUsers(paths.name.clone())).await?;
+            let (users, host) = (users.join(", "), self.hosts.name(*node));
+            anyhow::ensure!(users.is_empty(), "the container {users} on {host} mounts the volume {}; stop it first", paths.name);
+        }
+        Ok(())
+    }
+
     pub(super) async fn return_volumes(&self) -> Result<()> {
         for volume in &self.plan.volumes {
             // Docker returns a volume that exists, so this changes nothing for most.
@@ -79,14 +88,15 @@ impl Work<'_> {
     /// Removes the anonymous volumes whose data has returned under a name.
     pub(super) async fn remove_renamed_volumes(&self) {
         for VolumeMove { node, paths, .. } in self.plan.volumes.iter().filter(|volume| volume.paths.docker != volume.paths.returned) {
-            if self.hosts.ask::<Placement>(*node, Operation::InspectVolume(paths.docker.clone())).await.is_ok_and(|found| found.is_empty) {
-                self.remove_empty(*node, &paths.docker).await;
-            }
+            self.remove_empty(*node, &paths.docker).await;
         }
     }
 
     /// A container outside the stacks may still refer to the volume, which then stays.
     async fn remove_empty(&self, node: NodeId, directory: &Path) {
+        if !self.hosts.ask::<Placement>(node, Operation::InspectVolume(directory.to_owned())).await.is_ok_and(|found| found.is_empty) {
+            return;
+        }
         if let Err(error) = self.hosts.delete(node, &format!("/volumes/{}", directory.file_name().unwrap_or_default().display())).await {
             tracing::info!(adoption = self.name, "keeping an empty volume of Docker: {error:#}");
         }

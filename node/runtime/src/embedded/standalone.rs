@@ -142,6 +142,15 @@ impl EmbeddedRuntime {
         configs.filter(|config| cluster_types::stack_of(&config.spec.container.labels) == Some(stack)).map(|it| it.name.clone()).collect()
     }
 
+    /// Returns the names of the running standalone containers that mount a volume.
+    #[must_use]
+    pub fn standalone_users_of(&self, volume: &str) -> Vec<String> {
+        let all = self.shared.map();
+        let running = all.values().filter(|container| container.is_standalone() && container.phase() == ContainerPhase::Running);
+        let configs = running.map(|container| &container.record.config);
+        configs.filter(|config| config.spec.container.volumes().any(|it| it.name == volume)).map(|it| it.name.clone()).collect()
+    }
+
     /// Returns the directory that has one subdirectory per volume.
     #[must_use]
     pub fn volumes_dir(&self) -> &Path {

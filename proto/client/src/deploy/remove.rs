@@ -14,7 +14,7 @@ use crate::{Client, Failure, Resource as _, ServiceView, VolumeView, call_with_t
 
 /// Returns the steps of removing a stack, without changing anything.
 pub async fn plan_removal(client: &Client, name: &str) -> Result<pb::DeployStackResponse, Failure> {
-    deploy_empty_stack(client, name, true).await
+    deploy_empty_stack(client, name, true, Some(pb::StackPrune::default())).await
 }
 
 /// Removes a stack, and waits until its networks, secrets and configs are gone.
@@ -22,17 +22,36 @@ pub async fn remove_stack(client: &Client, name: &str, observer: DeployObserver<
     let stack = Stack { name: name.to_owned(), ..Stack::default() };
     let before = leftovers(client, &stack).await?;
     let client = &client.waiting_for_leader();
+    remove_containers(client, name, Some(pb::StackPrune::default()), observer).await?;
+    prune(client, &stack, &before, observer).await
+}
+
+/// Removes the services of a stack, and keeps its networks, secrets and configs.
+pub async fn remove_services(client: &Client, name: &str, observer: DeployObserver<'_>) -> Result<(), Failure> {
+    remove_containers(&client.waiting_for_leader(), name, None, observer).await
+}
+
+async fn remove_containers(
+    client: &Client,
+    name: &str,
+    prune: Option<pb::StackPrune>,
+    observer: DeployObserver<'_>,
+) -> Result<(), Failure> {
     remove_dependents(client, name).await?;
-    deploy_empty_stack(client, name, false).await?;
+    deploy_empty_stack(client, name, false, prune).await?;
     for view in client.all::<ServiceView>().await?.iter().filter(|view| one_off::stack_of(view) == Some(name)) {
         one_off::remove(client, view.name()).await?;
         observer(DeployEvent::Removed { noun: "one-off container", name: view.name() });
     }
-    prune(client, &stack, &before, observer).await
+    Ok(())
 }
 
-async fn deploy_empty_stack(client: &Client, name: &str, plan_only: bool) -> Result<pb::DeployStackResponse, Failure> {
-    let prune = Some(pb::StackPrune::default());
+async fn deploy_empty_stack(
+    client: &Client,
+    name: &str,
+    plan_only: bool,
+    prune: Option<pb::StackPrune>,
+) -> Result<pb::DeployStackResponse, Failure> {
     let request = pb::DeployStackRequest { name: name.to_owned(), plan_only, prune, request_id: request_id(), ..Default::default() };
     call_with_timeout(client.control().deploy_stack(request)).await
 }

@@ -5,6 +5,7 @@
 mod duplicates;
 mod kills;
 mod refusals;
+mod returns;
 mod shop;
 mod traefik;
 

@@ -46,3 +46,26 @@ configs: {second: {external: true}}";
     let refused = run(&lab, file, "$CLUSTER_BIN plan -p other");
     assert!(refused.code == 3 && refused.err.contains("`first`") && refused.err.contains("`second`"), "{refused:?}");
 }
+
+#[test]
+fn a_service_of_a_stack_has_one_writer_whichever_tool_deploys_it() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    let file = r#"
+version: '3.8'
+services:
+  db:
+    image: web
+    volumes: [data:/data]
+    command: [sh, -c, 'echo start >>/data/log; trap "sleep 3; echo stop >>/data/log; exit" TERM; sleep 999 & wait']
+volumes: {data: {}}"#;
+    let (own, docker) = ("$CLUSTER_BIN deploy -p shop --yes", "docker stack deploy --resolve-image never -c compose.yaml");
+    assert_eq!(run(&lab, file, own).code, 0);
+    assert!(run(&lab, file, &format!("{docker} shop")).err.contains("already runs this service as shop-db"));
+    let updated = run(&lab, file, "docker service update -q --update-monitor 1s --env-add A=1 shop_db");
+    assert_eq!(updated.code, 0, "{updated:?}");
+    assert_eq!(run(&lab, file, &format!("{docker} --prune shop")).code, 0);
+    lab.until_running("m1", "shop_db", 1);
+    assert!(run(&lab, file, &format!("{own} --no-prune")).err.contains("would write to shop_data beside shop_db"));
+    assert_eq!(run(&lab, file, own).code, 0);
+    assert_eq!(lab.run_ok("m1", &["exec", "shop_db", "cat", "/data/log"]).out, format!("{}start\n", "start\nstop\n".repeat(3)));
+}

@@ -53,6 +53,8 @@ fn a_swarm_does_not_start_an_adopted_stack_again() {
     assert_eq!(shop.lab.run_ok("m1", &["adopt"]).out.lines().count(), 2, "the stopped services are not listed by themselves");
     shop.run("m1", "docker stack rm shop || true; docker service scale -d shop_db=1");
     shop.lab.until("no node is found", || shop.run("m1", "docker service ps --no-trunc shop_db").contains("no suitable").then_some(()));
+    let twice = shop.run("m1", &format!("export DOCKER_HOST=unix:///run/cluster/docker.sock; {deploy} 2>&1 || true"));
+    assert!(twice.contains("already runs this service as shop-"), "{twice}");
     shop.adopt(&["--back"]);
     shop.await_orders();
     shop.check_orders();

@@ -1,0 +1,75 @@
+//! Returns that cannot succeed, and returns after the cluster has changed.
+
+use super::shop::Shop;
+
+fn fail_to_return(shop: &Shop, reason: &str) {
+    let failed = shop.lab.try_run("m1", &["adopt", "shop", "--back", "--timeout", "8s"]);
+    assert!(failed.code == 8 && failed.err.contains("the return has failed") && failed.err.contains(reason), "{failed:?}");
+    shop.await_orders();
+}
+
+#[test]
+fn a_return_needs_healthy_containers_and_a_failed_one_keeps_what_was_deployed() {
+    let shop = Shop::project();
+    let others = "services:
+      web: {volumes: [./flags:/flags:ro], healthcheck: {test: '! cat /flags/broken', interval: 10s}}
+      idle: {image: shop-web, restart: always}
+      once: {image: shop-web, volumes: [./flags:/flags:ro], stop_grace_period: 0s, command: [sh, -c, 'until cat /flags/done; do sleep 1; done']}";
+    shop.run("m1", &format!("mkdir flags; cat >compose.override.yaml <<'END'\n{others}\nEND\ndocker compose up -d --wait"));
+    assert!(shop.lab.run_ok("m1", &["adopt", "shop", "--plan"]).out.contains("shop-once: it is stopped and starts from the beginning"));
+    shop.start_client();
+    shop.adopt(&[]);
+    shop.run("m1", "touch flags/done; $CLUSTER_BIN config create later confirmation");
+    shop.lab.run_ok("m1", &["service", "update", "--env-add", "VERSION=2", "--config-add", "later", "shop-idle"]);
+    shop.run(
+        "m1",
+        "$CLUSTER_BIN scale shop-idle=2; rm flags/done; $CLUSTER_BIN service update --no-healthcheck shop-web; touch flags/broken",
+    );
+    fail_to_return(&shop, "shop-web-1 is not healthy in Docker");
+    assert_eq!(shop.lab.run_ok("m1", &["exec", "shop-idle.2", "sh", "-c", "echo $VERSION; cat /later"]).out, "2\nstored\n");
+    shop.run("m1", "rm flags/broken");
+    let returned = shop.lab.run_ok("m1", &["adopt", "shop", "--back"]);
+    assert_eq!(returned.err.matches("of shop-idle did not come from Docker").count(), 1, "{returned:?}");
+    shop.await_orders();
+    shop.check_orders();
+    assert_eq!(
+        shop.run("m1", "docker ps --format '{{.Names}}' | sort"),
+        "shop-db-1\nshop-idle-1\nshop-web-1",
+        "the completed task is not run again"
+    );
+    assert_eq!(shop.lab.list("m1", &["network", "ls"]).iter().filter(|it| it["Name"].to_string().contains("shop")).count(), 0);
+}
+
+#[test]
+fn a_return_that_cannot_succeed_stops_nothing() {
+    let shop = Shop::project();
+    shop.start_client();
+    shop.adopt(&[]);
+    let tasks = || Vec::from_iter(shop.lab.running("m1", "shop-db").iter().map(|task| task["ID"].clone()));
+    let (before, docker) = (tasks(), "docker -H unix:///run/cluster/docker.sock");
+    shop.run("m1", &format!("{docker} run -d --name reader -v shop_data:/data:ro shop-web sleep 999"));
+    fail_to_return(&shop, "the container reader on m1 mounts the volume shop_data");
+    shop.run("m1", &format!("{docker} rm -f reader; mount -t tmpfs -o size=1m full /var/lib/cluster/docker"));
+    fail_to_return(&shop, "is full");
+    assert_eq!(tasks(), before);
+    assert!(shop.check_orders().iter().all(|order| order.is_stored));
+}
+
+#[test]
+fn a_host_that_joins_again_can_return_and_another_cluster_can_adopt_the_stack() {
+    let shop = Shop::swarm();
+    shop.start_client();
+    shop.adopt(&[]);
+    shop.lab.run_ok("w1", &["leave"]);
+    shop.lab.join("m1", "worker", &["w1"]);
+    shop.lab.run_ok("m1", &["node", "update", "--label-add", "disk=large", "w1"]);
+    shop.await_orders();
+    shop.adopt(&["--back"]);
+    shop.await_orders();
+    shop.lab.run_ok("w1", &["leave"]);
+    shop.lab.run_ok("m1", &["leave", "--force"]);
+    shop.lab.form(&["m1"], &["w1"]);
+    shop.adopt(&[]);
+    shop.await_orders();
+    shop.check_orders();
+}
