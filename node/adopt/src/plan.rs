@@ -24,7 +24,7 @@ use cluster_types::{FileKind, NetworkSpec, NodeId, ServiceSpec};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-pub(crate) use self::draft::{Draft, draft};
+pub(crate) use self::draft::{Draft, PROXY_DELAY, draft};
 pub(crate) use self::swarm::{NOWHERE, stopped_spec};
 pub(crate) use self::traefik::certificates_in;
 use crate::host::VolumePaths;
@@ -37,6 +37,9 @@ pub(crate) struct Plan {
     pub(crate) timeout: Duration,
     /// How long a proxy needs to find the services once they run.
     pub(crate) settle: Duration,
+    /// Whether the cluster had served the stacks before a return began.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_switched: bool,
     /// The longest time that a container may take to stop.
     pub(crate) stop_grace: Duration,
     pub(crate) hosts: BTreeMap<NodeId, String>,

@@ -22,7 +22,7 @@ use tokio::time::Instant;
 
 use crate::host::{Operation, VolumeOperation};
 use crate::hosts::{FailedHost, Hosts, failed};
-use crate::plan::Plan;
+use crate::plan::{PROXY_DELAY, Plan};
 
 /// How long a step is tried before it has failed. This covers the restart of a daemon or of Docker.
 pub(crate) const RETRY_TIMEOUT: Duration = Duration::from_secs(20);
@@ -56,8 +56,11 @@ impl Work<'_> {
             Step::Finish => Box::pin(self.finish()).await?,
             Step::Switched | Step::Returned | Step::Finished => {}
         }
-        if matches!(self.step, Step::Start | Step::StartDocker) {
-            tokio::time::sleep(self.plan.settle).await;
+        match self.step {
+            // The Traefik that routes have replaced starts again.
+            Step::StartDocker if !self.plan.routed.is_empty() => tokio::time::sleep(PROXY_DELAY).await,
+            Step::Start | Step::StartDocker => tokio::time::sleep(self.plan.settle).await,
+            _ => {}
         }
         Ok(None)
     }
@@ -79,7 +82,7 @@ impl Work<'_> {
         self.check_volumes_can_return().await?;
         self.check_free_space().await?;
         self.restore_docker().await?;
-        self.with_current_services().await
+        Ok(Plan { has_switched: true, ..self.with_current_services().await? })
     }
 
     /// Checks that Docker can take the stacks back, and restores what it has lost.

@@ -18,7 +18,7 @@ pub struct Adoption {
     pub step: Step,
     /// The stacks that move together.
     pub stacks: BTreeSet<String>,
-    /// The volumes that were Docker's. They are neither deleted nor moved while they may have to return.
+    /// The volumes that were Docker's. They are not deleted while they may have to return.
     pub volumes: BTreeSet<String>,
     /// The failure after which the adoption has turned around by itself, or empty.
     pub reversed_by: String,

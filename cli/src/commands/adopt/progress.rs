@@ -47,7 +47,8 @@ pub(super) async fn follow(client: &Client, name: &str, goal: Step) -> Result<()
         _ = tokio::signal::ctrl_c() => Err(Failure::usage("interrupted").exit(Exit::Interrupted)),
     };
     let adoption = adoption.map_err(|failure| failure.fix("see its state: cluster adopt").note("The leader continues the adoption."))?;
-    let causes = [&adoption.reversed_by, &adoption.error].into_iter().filter(|cause| !cause.is_empty());
+    let causes = [&adoption.reversed_by].into_iter().filter(|cause| **cause != adoption.error).chain([&adoption.error]);
+    let causes = causes.filter(|cause| !cause.is_empty());
     let failure = |code: &str, what: String| causes.fold(Failure::new(code, what), Failure::cause);
     if adoption.step == goal {
         print::status(&format!("{name} {}", describe(goal)));
@@ -64,8 +65,10 @@ pub(super) async fn follow(client: &Client, name: &str, goal: Step) -> Result<()
         let other = if adoption.step.is_return() { String::new() } else { " --back".to_owned() };
         let failure = failure("E0310", format!("the adoption of {name} is stuck while {}", describe(adoption.step))).exit(Exit::Tasks);
         let failure = failure.fix("remove the cause; the leader repeats the step until it succeeds");
-        let failure =
-            if adoption.step.opposite().is_some() { failure.fix(format!("or turn around: cluster adopt {name}{other}")) } else { failure };
+        let failure = match adoption.step.opposite() {
+            Some(_) => failure.fix(format!("or turn around: cluster adopt {name}{other}")),
+            None => failure.fix("if a host is gone for good: cluster node rm --force HOST"),
+        };
         Err(if adoption.step.holds_ports() { failure.note("Its services may be down, and connections no longer wait.") } else { failure })
     }
 }

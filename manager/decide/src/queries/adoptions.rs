@@ -1,7 +1,7 @@
 //! The adoptions of Docker's stacks that are not over.
 
 use cluster_state::View;
-use cluster_types::adoption::Adoption;
+use cluster_types::adoption::{Adoption, Step};
 use cluster_types::{Named, NamedKind};
 
 /// Returns the adoptions that are not over.
@@ -14,4 +14,11 @@ pub fn open(view: &View) -> impl Iterator<Item = (&Named, &Adoption)> {
 #[must_use]
 pub fn needing<'v>(view: &'v View, volume: &str) -> Option<&'v str> {
     open(view).find(|(_, adoption)| adoption.volumes.contains(volume)).map(|(named, _)| named.name.as_str())
+}
+
+/// Returns the name of the adoption whose steps need a volume to stay on its node now.
+#[must_use]
+pub fn passing<'v>(view: &'v View, volume: &str) -> Option<&'v str> {
+    let is_passing = |adoption: &Adoption| adoption.volumes.contains(volume) && !matches!(adoption.step, Step::Switched | Step::Finish);
+    open(view).find(|(_, adoption)| is_passing(adoption)).map(|(named, _)| named.name.as_str())
 }

@@ -38,6 +38,8 @@ pub(crate) enum VolumeOperation {
     Protect,
     /// From protected to taken.
     Take,
+    /// Fails unless the host has the data.
+    Check,
     /// From taken to protected.
     Return,
     /// From protected to Docker's own.
@@ -108,6 +110,7 @@ pub(super) fn perform(own: &Path, operation: VolumeOperation, paths: &VolumePath
     let done = match operation {
         VolumeOperation::Protect => volume.protect(),
         VolumeOperation::Take => volume.take(),
+        VolumeOperation::Check => volume.check_data(),
         VolumeOperation::Return => volume.give_back(),
         VolumeOperation::Unprotect => volume.unprotect(),
         VolumeOperation::Abandon => volume.links().try_for_each(|link| replace_with_directory(&link)),
@@ -164,9 +167,14 @@ impl Volume<'_> {
         Ok(pair.exchange(DOCKER_DATA, DATA)?)
     }
 
+    fn check_data(&self) -> Result<()> {
+        ensure!(self.is_protected() || self.taken.join(DATA).is_dir(), "its data is missing from {}", self.own.display());
+        Ok(())
+    }
+
     fn take(&self) -> Result<()> {
+        self.check_data()?;
         if !self.is_protected() {
-            ensure!(self.taken.join(DATA).is_dir(), "its data is missing from {}", self.own.display());
             return Ok(sync(self.own)?);
         }
         let notice = self.own.join(NOTICE_FILE);
@@ -176,8 +184,8 @@ impl Volume<'_> {
     }
 
     fn give_back(&self) -> Result<()> {
+        self.check_data()?;
         if !self.is_protected() {
-            ensure!(self.taken.join(DATA).is_dir(), "its data is missing from {}", self.own.display());
             self.rename(&self.taken, &self.staged)?;
         }
         let (link, target) = (self.paths.returned.join(DOCKER_DATA), self.link_target()?);

@@ -17,7 +17,7 @@ use crate::units::{self, Member, Unit};
 const STOPPED_PROFILE: &str = "stopped";
 
 /// Traefik applies changes at most every two seconds.
-const PROXY_DELAY: Duration = Duration::from_secs(3);
+pub(crate) const PROXY_DELAY: Duration = Duration::from_secs(3);
 
 /// A plan with its explanation.
 #[derive(Debug, Default)]

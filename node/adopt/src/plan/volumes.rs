@@ -7,9 +7,9 @@ use cluster_types::volume::{ANONYMOUS_LABEL, plugin};
 use cluster_types::{Mount, MountKind, STACK_LABEL, VolumeMount};
 use serde_json::{Value, json};
 
-use super::VolumeMove;
 use super::draft::{Planner, Subject, declare, user_labels};
 use super::render::{self, compact};
+use super::{ADOPTION_LABEL, VolumeMove};
 use crate::host::VolumePaths;
 use crate::json::{container_name, is_up, items, push, text, text_map};
 use crate::survey::{Host, directory_of, is_plain};
@@ -46,7 +46,8 @@ impl<'s> Planner<'s> {
             if let MountKind::Volume(volume) = &mut mount.kind {
                 let is_anonymous = volume.name.is_empty();
                 key = self.add_volume(subject, &mount.target, volume);
-                let named = json!({ "Type": "volume", "Source": volume.name, "Target": mount.target, "ReadOnly": mount.read_only });
+                let named = json!({ "Type": "volume", "Source": volume.name, "Target": mount.target, "ReadOnly": mount.read_only,
+                    "VolumeOptions": { "Labels": { ADOPTION_LABEL: "anonymous" } } });
                 anonymous.extend((is_anonymous && volume.options.is_empty()).then_some(named));
             }
             push(&mut subject.keys["volumes"], render::mount(mount, &key));
@@ -62,6 +63,8 @@ impl<'s> Planner<'s> {
             mount.name = self.anonymous_name(subject, target);
         }
         let found = self.find(subject, target, &mount.name, is_anonymous);
+        // One that a return has named must also survive a deploy of the user's own file.
+        let is_anonymous = is_anonymous || mount.labels.contains_key(ADOPTION_LABEL);
         let sample = found.first().map_or(&Value::Null, |found| found.volume);
         if !sample.is_null() {
             (mount.options, mount.labels) = (text_map(&sample["Options"]), user_labels(&sample["Labels"]));

@@ -2,15 +2,16 @@
 
 use std::path::Path;
 
-use anyhow::Result;
+use anyhow::{Result, bail, ensure};
 use cluster_api::pb;
 use cluster_client::{VolumeView, call_with_timeout, request_id};
+use cluster_types::adoption::Step;
 use cluster_types::{NodeId, stack_of};
 use futures::future::try_join_all;
 use serde_json::json;
 
 use super::Work;
-use crate::host::{Operation, Placement, VolumeOperation};
+use crate::host::{Operation, Placement, VolumeOperation, VolumePaths};
 use crate::hosts::failed;
 use crate::plan::VolumeMove;
 
@@ -25,10 +26,46 @@ impl Work<'_> {
         self.hosts.ask(volume.node, Operation::Volume(operation, volume.paths.clone())).await
     }
 
+    /// Returns the cluster's records of the volumes, once the stacks have run there. Since then, a move or a restore may
+    /// have put the data on another host.
+    async fn records(&self) -> Result<Vec<(&VolumeMove, VolumeView)>> {
+        if !self.plan.has_switched && self.step != Step::PrepareReturn {
+            return Ok(Vec::new());
+        }
+        let known = self.hosts.client.all::<VolumeView>().await.map_err(failed)?;
+        let is_same =
+            |it: &VolumeMove, view: &VolumeView| it.paths.name == view.named.name && (!it.is_per_node || view.volume.node == Some(it.node));
+        Ok(known.into_iter().filter_map(|view| Some((self.plan.volumes.iter().find(|it| is_same(it, &view))?, view))).collect())
+    }
+
+    /// Returns the volumes that the cluster does not have on another host.
+    async fn volumes_in_place(&self) -> Result<Vec<&VolumeMove>> {
+        let records = self.records().await?;
+        let is_elsewhere = |name: &str| records.iter().any(|(it, view)| it.paths.name == name && view.volume.node != Some(it.node));
+        Ok(self.plan.volumes.iter().filter(|volume| !is_elsewhere(&volume.paths.name)).collect())
+    }
+
+    /// Fails unless Docker would get the current data of each volume. Its host may still have an older copy.
+    async fn check_in_place(&self) -> Result<()> {
+        for (VolumeMove { node, paths: VolumePaths { name, .. }, .. }, view) in self.records().await? {
+            let host = self.hosts.name(*node);
+            ensure!(view.volume.moving.is_none() && view.volume.pending.is_none(), "the volume {name} is being moved or restored");
+            if view.volume.node != Some(*node) {
+                bail!("Docker needs the volume {name} on {host}, where it no longer is; first run: cluster volume move --to {host} {name}");
+            }
+            // A node reports it as missing after a part of the return, too.
+            ensure!(!view.volume.is_missing || self.step != Step::PrepareReturn, "the data of the volume {name} is missing on {host}");
+        }
+        Ok(())
+    }
+
     /// Fails if a node is gone, unless this only tidies up. A service must never start without its data.
     pub(super) async fn change_volumes(&self, operation: VolumeOperation) -> Result<()> {
-        let volumes =
-            if matches!(operation, VolumeOperation::Unprotect) { self.volumes().await? } else { self.plan.volumes.iter().collect() };
+        let volumes = match operation {
+            VolumeOperation::Unprotect => self.volumes().await?,
+            VolumeOperation::Take => self.volumes_in_place().await?,
+            _ => self.plan.volumes.iter().collect(),
+        };
         try_join_all(volumes.into_iter().map(|volume| self.change_volume(operation, volume))).await.map(drop)
     }
 
@@ -36,9 +73,9 @@ impl Work<'_> {
     pub(super) async fn record_volumes(&self) -> Result<()> {
         let client = &self.hosts.client;
         let known = client.all::<VolumeView>().await.map_err(failed)?;
-        for VolumeMove { node, paths, labels, .. } in self.plan.volumes.iter().filter(|volume| !volume.is_per_node) {
+        for VolumeMove { node, paths, labels, .. } in self.volumes_in_place().await?.into_iter().filter(|volume| !volume.is_per_node) {
             if let Some(view) = known.iter().find(|view| view.named.name == paths.name) {
-                anyhow::ensure!(view.volume.node == Some(*node), "the cluster has another volume {} by now", paths.name);
+                ensure!(view.volume.node == Some(*node), "the cluster has another volume {} by now", paths.name);
                 continue;
             }
             let (name, labels) = (paths.name.clone(), labels.clone().into_iter().collect());
@@ -63,15 +100,18 @@ impl Work<'_> {
     }
 
     pub(super) async fn check_volumes_can_return(&self) -> Result<()> {
+        self.check_in_place().await?;
+        self.change_volumes(VolumeOperation::Check).await?;
         for VolumeMove { node, paths, .. } in &self.plan.volumes {
             let users: Vec<String> = self.hosts.ask(*node, Operation::StandaloneUsers(paths.name.clone())).await?;
             let (users, host) = (users.join(", "), self.hosts.name(*node));
-            anyhow::ensure!(users.is_empty(), "the container {users} on {host} mounts the volume {}; stop it first", paths.name);
+            ensure!(users.is_empty(), "the container {users} on {host} mounts the volume {}; stop it first", paths.name);
         }
         Ok(())
     }
 
     pub(super) async fn return_volumes(&self) -> Result<()> {
+        self.check_in_place().await?;
         for volume in &self.plan.volumes {
             // Docker returns a volume that exists, so this changes nothing for most.
             let name = volume.paths.returned.file_name().unwrap_or_default().to_string_lossy();

@@ -120,7 +120,10 @@ fn resolve(view: &View, request: &pb::MoveVolumesRequest) -> Result<(Vec<Arc<Nam
     let mut volumes = BTreeMap::new();
     for text in &request.references {
         let named = reference::volume(view, text)?;
-        super::check_not_adopted(view, named)?;
+        if let Some(adoption) = cluster_decide::queries::adoptions::passing(view, &named.name) {
+            let error = ApiError::precondition(format!("the adoption of {adoption} is passing volume `{}` to or from Docker", named.name));
+            return Err(error.hint("wait until it has ended: cluster adopt"));
+        }
         volumes.insert(named.id, Arc::clone(named));
     }
     let to = Arc::clone(reference::node(view, &request.node)?);

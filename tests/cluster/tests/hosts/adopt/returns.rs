@@ -73,3 +73,32 @@ fn a_host_that_joins_again_can_return_and_another_cluster_can_adopt_the_stack() 
     shop.await_orders();
     shop.check_orders();
 }
+
+#[test]
+fn a_volume_that_a_restore_has_put_on_another_host_returns_after_a_move() {
+    let shop = Shop::swarm();
+    let lab = &shop.lab;
+    shop.adopt(&[]);
+    shop.run("m1", "echo 'a long passphrase for the backups' >passphrase");
+    shop.run("m1", "$CLUSTER_BIN backup-target create peers hosts --passphrase-file passphrase --schedule never --verify never");
+    lab.run_ok("m1", &["node", "update", "--label-add", "disk=large", "m1"]);
+    lab.run_ok("m1", &["volume", "backup", "shop_data"]);
+    lab.run_ok("m1", &["volume", "restore", "--yes", "--node", "m1", "shop_data"]);
+    shop.start_client();
+    shop.await_orders();
+    let tasks = || Vec::from_iter(lab.running("m1", "shop-db").iter().map(|task| task["ID"].clone()));
+    let before = tasks();
+    fail_to_return(&shop, "cluster volume move --to w1 shop_data");
+    assert_eq!(tasks(), before);
+    lab.run_ok("m1", &["volume", "move", "--to", "w1", "shop_data"]);
+    shop.adopt(&["--back"]);
+    shop.await_orders();
+    shop.check_orders();
+    // The anonymous volume has returned under a name, which the user's file does not have.
+    shop.adopt(&[]);
+    shop.run("m1", "ENDPOINT_MODE=dnsrr PORT_MODE=host $CLUSTER_BIN stack deploy -c stack.yaml shop");
+    lab.run_ok("m1", &["volume", "move", "--to", "m1", "shop_data"]);
+    shop.run("m1", "$CLUSTER_BIN adopt shop --finish --yes");
+    shop.await_orders();
+    shop.check_orders();
+}

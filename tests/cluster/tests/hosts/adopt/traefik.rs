@@ -64,5 +64,5 @@ fn traefik_stays_or_is_replaced_by_routes_with_its_certificates() {
     let certificate = lab.directory().join("shop/cert.pem");
     assert_eq!(status(&format!("--cacert {} --resolve secure.test:443:{address} https://secure.test", certificate.display())), "200");
     lab.run_ok("m1", &["adopt", "blog", "--back"]);
-    lab.until("Traefik serves in Docker again", || (statuses() == ["200", "404"]).then_some(()));
+    assert_eq!(statuses(), ["200", "404"]);
 }
