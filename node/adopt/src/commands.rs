@@ -12,8 +12,10 @@ use cluster_types::adoption::{Adoption, Step};
 use cluster_types::stack_of;
 use tonic::Status;
 
-use crate::hosts::reasons;
+use crate::driver::read_plan;
+use crate::hosts::{Hosts, reasons};
 use crate::plan::{Draft, Plan, draft};
+use crate::steps::Work;
 use crate::survey::Survey;
 use crate::units::{self, Unit, stack_name};
 
@@ -29,6 +31,9 @@ pub async fn handle(client: Client, request: pb::AdoptRequest) -> Result<pb::Ado
     let is_named = |record: &&AdoptionRecord| request.names.iter().any(|name| record.adoption.stacks.contains(&stack_name(name)));
     let open = Vec::from_iter(all.iter().filter(|record| !record.adoption.step.is_final()));
     let Some(name) = open.iter().copied().find(is_named).map(|record| &record.name) else {
+        if request.action() == AdoptAction::Back {
+            check_not_abandoned(&client, &request.names).await?;
+        }
         let last = all.iter().filter(is_named).max_by_key(|record| record.version);
         return Ok(match (request.action(), last.map(|record| (&record.name, record.adoption.step))) {
             (AdoptAction::List, _) => list(&client, &open).await?,
@@ -142,6 +147,7 @@ async fn steer(client: &Client, request: &pb::AdoptRequest, mut record: Adoption
             record.adoption.reverse()
         }
         (AdoptAction::Files | AdoptAction::Finish, Step::Switched | Step::Finish) => {
+            check_not_outdated(client, &record).await?;
             response.notes = [compare(client, &plan).await?, absent_hosts(client, &plan).await?].concat();
             response.files = plan.files.keys().map(|stack| (stack.clone(), plan.file(stack))).collect();
             if request.action() == AdoptAction::Finish {
@@ -169,6 +175,27 @@ async fn steer(client: &Client, request: &pb::AdoptRequest, mut record: Adoption
         adoptions::write(client, &mut record).await.map_err(to_error)?;
     }
     Ok(response)
+}
+
+/// Fails if an adoption that is not in the cluster's state has stopped one of the units.
+async fn check_not_abandoned(client: &Client, names: &[String]) -> Result<(), ApiError> {
+    let survey = Survey::take(client).await.map_err(|error| ApiError::precondition(format!("{error:#}")))?;
+    let is_named = |unit: &Unit<'_>| names.iter().any(|name| stack_name(name) == unit.stack());
+    let Some(unit) = units::all(&survey).into_iter().find(|unit| is_named(unit) && unit.is_stopped_by_adoption()) else { return Ok(()) };
+    let error = ApiError::precondition(format!("{} was stopped in Docker by an adoption that this cluster has no record of", unit.name));
+    Err(error.hint("recover from a backup that was taken after the switch, or follow \"If the record is lost\" in docs/swarm.md"))
+}
+
+/// Fails if a finish would remove the side that has the data.
+async fn check_not_outdated(client: &Client, AdoptionRecord { name, adoption, .. }: &AdoptionRecord) -> Result<(), ApiError> {
+    let plan = read_plan(client, adoption).await.map_err(|error| ApiError::precondition(format!("{error:#}")))?;
+    let work = Work { name, step: adoption.step, plan: &plan, hosts: Hosts::new(client, Default::default(), plan.hosts.clone()) };
+    if adoption.step == Step::Switched && work.is_outdated().await {
+        let error =
+            ApiError::precondition(format!("Docker has the volumes of {name} again, so the cluster's state is older than its return"));
+        return Err(error.hint(format!("remove it from the cluster, and adopt it again afterwards: cluster adopt {name} --back")));
+    }
+    Ok(())
 }
 
 /// Returns a note for each volume that the stacks have gained since the switch. Fails if other services use an adopted one.

@@ -70,7 +70,7 @@ async fn drive(client: &Client, name: &str) -> Result<()> {
 }
 
 /// A host that has left the cluster and joined again has another ID, which replaces the old one everywhere.
-async fn read_plan(client: &Client, adoption: &Adoption) -> Result<Plan> {
+pub(crate) async fn read_plan(client: &Client, adoption: &Adoption) -> Result<Plan> {
     let mut text = String::from_utf8_lossy(adoption.plan.bytes()).into_owned();
     let plan: Plan = serde_json::from_str(&text).context("cannot read the plan")?;
     let (nodes, hosts) = (client.all::<NodeView>().await.map_err(failed)?, Hosts::new(client, Default::default(), plan.hosts.clone()));
@@ -88,7 +88,7 @@ async fn read_plan(client: &Client, adoption: &Adoption) -> Result<Plan> {
 /// Returns the adoption after its current step. While it rests, that is after Docker has started a duplicate.
 async fn proceed(work: &Work<'_>, mut adoption: Adoption) -> Result<Adoption> {
     if adoption.step == Step::Switched {
-        adoption.warn(work.watch_docker().await);
+        adoption.warn(work.watch_docker(&adoption.error).await);
         return Ok(adoption);
     }
     tracing::info!(adoption = work.name, step = work.step.word(), "performing a step");

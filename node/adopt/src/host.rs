@@ -73,6 +73,8 @@ pub(crate) enum Operation {
     FreeBytes(PathBuf),
     /// Returns the [`Placement`] of the directory of a Docker volume.
     InspectVolume(PathBuf),
+    /// Returns whether Docker can use the data of an adopted volume.
+    IsInDocker(VolumePaths),
     /// Changes who has a volume.
     Volume(VolumeOperation, VolumePaths),
 }
@@ -141,6 +143,7 @@ impl LocalHost {
                 json!(blocking(move || Ok(rustix::fs::statvfs(&path).map(|it| it.f_bfree.saturating_mul(it.f_frsize))?)).await?)
             }
             Operation::InspectVolume(data) => json!(blocking(move || volumes::inspect(&volumes, &data)).await?),
+            Operation::IsInDocker(paths) => json!(blocking(move || volumes::is_in_docker(&volumes, &paths)).await?),
             Operation::Volume(operation, paths) => {
                 blocking(move || volumes::perform(&volumes, operation, &paths)).await.map(|()| Value::Null)?
             }

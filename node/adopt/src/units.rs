@@ -54,6 +54,11 @@ impl<'s> Unit<'s> {
         self.members.values().flat_map(|member| member.containers.iter().copied())
     }
 
+    pub(crate) fn is_stopped_by_adoption(&self) -> bool {
+        let mut services = self.members.values().filter_map(|member| member.service);
+        services.any(|service| service["Spec"]["Labels"].get(ADOPTION_LABEL).is_some()) || self.containers().any(|(_, it)| is_fenced(it))
+    }
+
     pub(crate) fn has_network(&self, survey: &Survey, name: &str) -> bool {
         let attached = self.members.values().filter_map(|member| member.service).flat_map(|service| attachments(&service["Spec"]));
         attached.filter_map(|it| survey.swarm_network(text(&it["Target"]))).any(|network| network["Name"] == name)
@@ -110,6 +115,11 @@ pub(crate) fn attachments(spec: &Value) -> &[Value] {
 
 pub(crate) fn find_container<'h>(host: &'h Host, reference: &str) -> Option<&'h Value> {
     host.containers.iter().find(|container| container["Id"] == reference || container_name(container) == reference.trim_start_matches('/'))
+}
+
+/// Returns whether an adoption has stopped a container and has made it unable to run.
+pub(crate) fn is_fenced(container: &Value) -> bool {
+    !is_up(container) && container["HostConfig"]["PidsLimit"] == 1
 }
 
 /// Returns the slot of a task's container, or the number of a Compose container.

@@ -33,6 +33,7 @@ mod standalone;
 mod start;
 mod stop;
 mod streams;
+mod twins;
 mod uploads;
 mod usage;
 mod volume_plugins;

@@ -29,7 +29,7 @@ const DATA: &str = "data";
 /// The file to which Docker's `_data` leads while the cluster has the volume.
 const NOTICE_FILE: &str = ".adopted.txt";
 const NOTICE: &str = "`cluster adopt` has moved this volume from Docker to the cluster. To return it: cluster adopt NAME --back\n\
-    If the cluster is gone, stop its containers, and replace the link `_data` with the directory VOLUME/data beside this file.\n";
+    If the cluster is gone, see \"If the record is lost\" in its docs/swarm.md. The data is in VOLUME/data beside this file.\n";
 
 /// A change of a volume's state.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
@@ -104,12 +104,18 @@ fn choose_directory(own: &Path, docker: &Path) -> Result<Option<PathBuf>> {
     bail!("{} has a file system of its own; mount it at Docker's root directory instead", docker.parent().unwrap_or(docker).display())
 }
 
+/// Returns whether Docker can use the data of a volume, and the cluster has none.
+pub(super) fn is_in_docker(own: &Path, paths: &VolumePaths) -> Result<bool> {
+    let volume = Volume::new(own, paths)?;
+    Ok(volume.is_protected() || volume.has_returned())
+}
+
 pub(super) fn perform(own: &Path, operation: VolumeOperation, paths: &VolumePaths) -> Result<()> {
-    ensure!(cluster_paths::is_plain(Path::new(&paths.name)) && !paths.name.contains('/'), "invalid volume name {}", paths.name);
-    let volume = Volume { own, paths, staged: own.join(format!(".adopted-{}", paths.name)), taken: own.join(&paths.name) };
+    let volume = Volume::new(own, paths)?;
     let done = match operation {
         VolumeOperation::Protect => volume.protect(),
         VolumeOperation::Take => volume.take(),
+        VolumeOperation::Check | VolumeOperation::Return if volume.has_returned() && !volume.is_protected() => Ok(()),
         VolumeOperation::Check => volume.check_data(),
         VolumeOperation::Return => volume.give_back(),
         VolumeOperation::Unprotect => volume.unprotect(),
@@ -125,7 +131,17 @@ struct Volume<'a> {
     taken: PathBuf,
 }
 
-impl Volume<'_> {
+impl<'a> Volume<'a> {
+    fn new(own: &'a Path, paths: &'a VolumePaths) -> Result<Self> {
+        ensure!(cluster_paths::is_plain(Path::new(&paths.name)) && !paths.name.contains('/'), "invalid volume name {}", paths.name);
+        Ok(Self { own, paths, staged: own.join(format!(".adopted-{}", paths.name)), taken: own.join(&paths.name) })
+    }
+
+    /// Returns whether it is Docker's own again. The record says otherwise if it comes from an older backup.
+    fn has_returned(&self) -> bool {
+        self.links().next().is_none() && self.paths.returned.join(DOCKER_DATA).is_dir() && !self.taken.join(DATA).is_dir()
+    }
+
     /// Returns Docker's `_data` entries that are links, that of the returned volume first.
     fn links(&self) -> impl Iterator<Item = PathBuf> {
         [&self.paths.returned, &self.paths.docker].into_iter().map(|docker| docker.join(DOCKER_DATA)).filter(|link| link.is_symlink())

@@ -104,7 +104,7 @@ impl Work<'_> {
     /// The stacks keep their networks, secrets and configs, in case the return fails.
     pub(super) async fn stop_stacks(&self) -> Result<()> {
         let (client, stacks) = (&self.hosts.client, Vec::from_iter(self.plan.files.keys().cloned()));
-        let has_run = !self.services().await?.is_empty();
+        let has_run = !self.services().await?.is_empty() && !self.is_outdated().await;
         if has_run {
             self.kill_duplicates().await?;
         }

@@ -13,6 +13,7 @@ use super::{Work, until};
 use crate::host::Operation;
 use crate::json::{encode, is_up, text, texts};
 use crate::plan::{Container, ImageCopy};
+use crate::units::is_fenced;
 
 /// The fields of a network's inspection with which it is created again.
 const NETWORK_FIELDS: [&str; 8] = ["Name", "Driver", "Internal", "Attachable", "EnableIPv6", "Options", "Labels", "IPAM"];
@@ -57,7 +58,6 @@ impl Work<'_> {
     /// With `restart: always`, Docker would start it again after a reboot.
     async fn stop_container(&self, container: &Container) -> Result<()> {
         // One that a failed return has not reached needs no update, which a full disk would prevent.
-        let is_fenced = |current: &Value| !is_up(current) && current["HostConfig"]["PidsLimit"] == 1;
         if self.inspect(container).await?.is_some_and(|current| !is_fenced(&current)) {
             self.send(container, "update", json!({ "RestartPolicy": { "Name": "no" } })).await?;
             self.hosts.try_docker(container.node, "POST", &format!("/containers/{}/stop", container.name), Value::Null).await?;

@@ -19,6 +19,13 @@ use crate::units::BUILT_IN_NETWORKS;
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 const SERVICE_NAME_LABEL: &str = "com.docker.swarm.service.name";
 
+/// A running container of Docker that belongs to an adopted stack.
+struct Duplicate<'p> {
+    id: String,
+    name: String,
+    service: Option<&'p SwarmService>,
+}
+
 impl Work<'_> {
     /// Returns the local networks of the containers that write to their host.
     fn networks_to_block(&self) -> BTreeSet<(NodeId, &str)> {
@@ -59,16 +66,18 @@ impl Work<'_> {
     }
 
     pub(super) async fn kill_duplicates(&self) -> Result<()> {
-        try_join_all(self.participants().await?.into_iter().map(|node| self.kill_duplicates_on(node))).await.map(drop)
+        let kill = |node: NodeId| async move { self.kill(node, &self.duplicates_on(node).await?).await };
+        try_join_all(self.participants().await?.into_iter().map(kill)).await.map(drop)
     }
 
-    /// Waits until it has killed a container, and describes that. A host that fails does not delay the others.
-    pub(crate) async fn watch_docker(&self) -> String {
+    /// Waits until Docker runs a container of the stacks, and describes what was done about it, unless that is `known`.
+    /// A host that fails does not delay the others.
+    pub(crate) async fn watch_docker(&self, known: &str) -> String {
         let watch = |node: NodeId| async move {
             loop {
-                match self.kill_duplicates_on(node).await {
-                    Ok(names) if names.is_empty() => {}
-                    Ok(names) => return format!("Docker has started {} on {}, which was killed", names.join(", "), self.hosts.name(node)),
+                match self.react_on(node).await {
+                    Ok(Some(report)) if report != known => return report,
+                    Ok(_) => {}
                     Err(error) => tracing::debug!(adoption = self.name, "cannot look for duplicates: {error:#}"),
                 }
                 tokio::time::sleep(WATCH_INTERVAL).await;
@@ -80,29 +89,46 @@ impl Work<'_> {
         if watches.is_empty() { std::future::pending().await } else { select_all(watches).await.0 }
     }
 
-    /// Returns the names of the containers that were killed. Their view of a shared directory is outdated, so they must
-    /// not write their state in an orderly stop.
-    async fn kill_duplicates_on(&self, node: NodeId) -> Result<Vec<String>> {
-        let mut killed = Vec::new();
+    async fn react_on(&self, node: NodeId) -> Result<Option<String>> {
+        let (duplicates, name) = (self.duplicates_on(node).await?, self.name);
+        if duplicates.is_empty() {
+            return Ok(None);
+        }
+        if self.is_outdated().await {
+            return Ok(Some(format!("Docker has its volumes again, and runs it; remove it from the cluster: cluster adopt {name} --back")));
+        }
+        self.kill(node, &duplicates).await?;
+        let names = Vec::from_iter(duplicates.iter().map(|duplicate| duplicate.name.as_str())).join(", ");
+        Ok(Some(format!("Docker has started {names} on {}, which was killed", self.hosts.name(node))))
+    }
+
+    async fn duplicates_on(&self, node: NodeId) -> Result<Vec<Duplicate<'_>>> {
+        let mut duplicates = Vec::new();
         for running in items(&self.hosts.get(node, "/containers/json").await?) {
             let mut names = items(&running["Names"]).iter().map(|name| text(name).trim_start_matches('/'));
             // The other names are those of links.
             let Some(name) = names.find(|name| !name.contains('/')) else { continue };
             let service = self.servers().find(|service| service.spec["Name"] == running["Labels"][SERVICE_NAME_LABEL]);
-            if service.is_none() && self.plan.containers.iter().all(|it| (it.node, it.name.as_str()) != (node, name)) {
-                continue;
+            if service.is_some() || self.plan.containers.iter().any(|it| (it.node, it.name.as_str()) == (node, name)) {
+                duplicates.push(Duplicate { id: text(&running["Id"]).to_owned(), name: name.to_owned(), service });
             }
+        }
+        Ok(duplicates)
+    }
+
+    /// Their view of a shared directory is outdated, so they must not write their state in an orderly stop.
+    async fn kill(&self, node: NodeId, duplicates: &[Duplicate<'_>]) -> Result<()> {
+        for Duplicate { id, name, service } in duplicates {
             tracing::warn!(adoption = self.name, container = name, "killing a container that Docker runs beside the cluster");
-            let path = format!("/containers/{}", text(&running["Id"]));
+            let path = format!("/containers/{id}");
             self.hosts.try_docker(node, "POST", &format!("{path}/kill"), Value::Null).await?;
-            killed.push(name.to_owned());
             let kept_down = match service {
                 Some(service) => self.place_nowhere(service).await,
                 None => self.hosts.post(node, &format!("{path}/update"), json!({ "RestartPolicy": { "Name": "no" } })).await.map(drop),
             };
             kept_down.unwrap_or_else(|error| tracing::warn!(adoption = self.name, container = name, "it may start again: {error:#}"));
         }
-        Ok(killed)
+        Ok(())
     }
 
     /// The rest of the spec stays, because the networks and secrets of the plan may no longer exist.

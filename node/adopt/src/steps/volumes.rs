@@ -7,11 +7,11 @@ use cluster_api::pb;
 use cluster_client::{VolumeView, call_with_timeout, request_id};
 use cluster_types::adoption::Step;
 use cluster_types::{NodeId, stack_of};
-use futures::future::try_join_all;
+use futures::future::{join_all, try_join_all};
 use serde_json::json;
 
 use super::Work;
-use crate::host::{Operation, Placement, VolumeOperation, VolumePaths};
+use crate::host::{Operation, Placement, VolumeOperation};
 use crate::hosts::failed;
 use crate::plan::VolumeMove;
 
@@ -38,6 +38,13 @@ impl Work<'_> {
         Ok(known.into_iter().filter_map(|view| Some((self.plan.volumes.iter().find(|it| is_same(it, &view))?, view))).collect())
     }
 
+    /// Returns whether Docker has a volume although the record says that the cluster has all. Then the cluster's state was
+    /// recovered from a backup that is older than a return, and Docker has the current data.
+    pub(crate) async fn is_outdated(&self) -> bool {
+        let asked = self.plan.volumes.iter().map(|it| self.hosts.ask(it.node, Operation::IsInDocker(it.paths.clone())));
+        join_all(asked).await.into_iter().any(|is_in_docker| is_in_docker.unwrap_or(false))
+    }
+
     /// Returns the volumes that the cluster does not have on another host.
     async fn volumes_in_place(&self) -> Result<Vec<&VolumeMove>> {
         let records = self.records().await?;
@@ -47,14 +54,16 @@ impl Work<'_> {
 
     /// Fails unless Docker would get the current data of each volume. Its host may still have an older copy.
     async fn check_in_place(&self) -> Result<()> {
-        for (VolumeMove { node, paths: VolumePaths { name, .. }, .. }, view) in self.records().await? {
-            let host = self.hosts.name(*node);
+        for (VolumeMove { node, paths, .. }, view) in self.records().await? {
+            if self.hosts.ask(*node, Operation::IsInDocker(paths.clone())).await? {
+                continue;
+            }
+            let (host, name) = (self.hosts.name(*node), &paths.name);
             ensure!(view.volume.moving.is_none() && view.volume.pending.is_none(), "the volume {name} is being moved or restored");
             if view.volume.node != Some(*node) {
                 bail!("Docker needs the volume {name} on {host}, where it no longer is; first run: cluster volume move --to {host} {name}");
             }
-            // A node reports it as missing after a part of the return, too.
-            ensure!(!view.volume.is_missing || self.step != Step::PrepareReturn, "the data of the volume {name} is missing on {host}");
+            ensure!(!view.volume.is_missing, "the data of the volume {name} is missing on {host}");
         }
         Ok(())
     }

@@ -10,7 +10,7 @@ use rustix::fs::{FlockOperation, flock};
 use tokio::time::timeout;
 
 use super::container::Container;
-use super::{Shared, failed, inherit, release, uploads, volume_plugins, volumes, watch};
+use super::{Shared, failed, inherit, release, twins, uploads, volume_plugins, volumes, watch};
 use crate::RuntimeError;
 use crate::record::{self, ContainerDir, ExitRecord, StartRecord};
 use crate::shim::message::{Reply, Request, ShimOperation};
@@ -64,6 +64,10 @@ pub(super) async fn launch(
     }
     if container.record.config.spec.sidecar_of().is_some() && !container.record.netns.as_deref().is_some_and(namespace::is_alive) {
         let reason = "cannot share the network of another container: that container has exited".to_owned();
+        record_start_failure(shared, container, Cause::Other, &reason).await;
+        return Err(RuntimeError::Failed(reason));
+    }
+    if let Err(reason) = twins::check(shared, &container.record.config) {
         record_start_failure(shared, container, Cause::Other, &reason).await;
         return Err(RuntimeError::Failed(reason));
     }

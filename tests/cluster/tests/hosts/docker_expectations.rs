@@ -69,3 +69,21 @@ volumes: {data: {}}"#;
     assert_eq!(run(&lab, file, own).code, 0);
     assert_eq!(lab.run_ok("m1", &["exec", "shop_db", "cat", "/data/log"]).out, format!("{}start\n", "start\nstop\n".repeat(3)));
 }
+
+#[test]
+fn compose_and_the_cluster_do_not_run_one_service_on_the_same_data() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    let file = "
+name: my_shop
+services:
+  db: {image: web, container_name: main, volumes: [data:/data], command: [sh, -c, 'echo start >>/data/log; sleep 999'], stop_grace_period: 0s}
+volumes: {data: {}}";
+    assert_eq!(run(&lab, file, "$CLUSTER_BIN deploy --yes").code, 0);
+    let twice = run(&lab, file, "docker compose up -d");
+    assert!(twice.code != 0 && twice.err.contains("the cluster already runs my-shop-db, which writes to my_shop_data"), "{twice:?}");
+    assert_eq!(run(&lab, file, "docker compose run --rm -T db cat /data/log </dev/null").out, "start\n");
+    assert_eq!(run(&lab, file, "$CLUSTER_BIN down --yes && docker compose up -d").code, 0);
+    let twice = run(&lab, file, "$CLUSTER_BIN deploy --yes");
+    assert!(twice.code != 0 && twice.err.contains("Docker Compose already runs my-shop-db"), "{twice:?}");
+    assert_eq!(run(&lab, file, "docker exec main cat /data/log").out, "start\nstart\n");
+}

@@ -102,3 +102,48 @@ fn a_volume_that_a_restore_has_put_on_another_host_returns_after_a_move() {
     shop.await_orders();
     shop.check_orders();
 }
+
+/// Recovers the cluster from states that are older than a return and than a switch.
+fn recover_older_states(shop: &Shop, by_hand: &str) {
+    let recover = |backup: &str| shop.run("m1", &format!("$CLUSTER_BIN recover --force --yes --from {backup}"));
+    let refusal = |flag: &str| shop.lab.try_run("m1", &["adopt", "shop", "--yes", flag]).err;
+    let containers = || Vec::from_iter(shop.hosts().iter().map(|host| shop.run(host, "docker ps -q")));
+    shop.start_client();
+    shop.adopt(&[]);
+    shop.run("m1", "$CLUSTER_BIN backup switched; $CLUSTER_BIN adopt shop --back; $CLUSTER_BIN backup returned");
+    let before = containers();
+    recover("switched");
+    shop.lab.until("it is reported", || shop.lab.try_run("m1", &["adopt"]).out.contains("Docker has its volumes again").then_some(()));
+    assert!(refusal("--finish").contains("older than its return"));
+    shop.adopt(&["--back"]);
+    shop.await_orders();
+    assert_eq!(containers(), before);
+    shop.adopt(&[]);
+    recover("returned");
+    shop.lab.until("it is refused", || refusal("--back").contains("has no record of").then_some(()));
+    for host in shop.hosts() {
+        shop.lab.until("the tasks end", || (shop.lab.shell(host, "pgrep 'postgres|httpd'").code == 1).then_some(()));
+    }
+    let put_back = "rm /var/lib/cluster/docker/volumes/shop_data/_data; mv /var/lib/cluster/volumes/shop_data/data /var/lib/cluster/docker/volumes/shop_data/_data";
+    shop.run(shop.hosts()[shop.hosts().len() - 1], put_back);
+    shop.run("m1", by_hand);
+    shop.await_orders();
+    shop.check_orders();
+}
+
+#[test]
+fn a_recovered_cluster_leaves_a_returned_project_running_and_reports_a_lost_adoption() {
+    let by_hand = r#"link=$(docker inspect -f '{{range .Mounts}}{{if .Name}}{{.Source}}{{end}}{{end}}' shop-web-1)
+        rm $link; mv /var/lib/cluster/volumes/shop_web_receipts-1/data $link
+        docker network rm shop_default; docker compose up -d --force-recreate"#;
+    recover_older_states(&Shop::project(), by_hand);
+}
+
+#[test]
+fn a_recovered_cluster_leaves_a_returned_stack_running_and_reports_a_lost_adoption() {
+    let by_hand = "link=/var/lib/cluster/docker/volumes/shop_web_receipts-1/_data
+        rm $link; mv /var/lib/cluster/volumes/shop_web_receipts-1/data $link; docker service rm shop_db shop_web
+        echo '{version: \"3.8\", services: {web: {volumes: [\"kept:/receipts\"]}}, volumes: {kept: {name: shop_web_receipts-1}}}' >named.yaml
+        ENDPOINT_MODE=dnsrr PORT_MODE=host docker stack deploy --resolve-image never -c stack.yaml -c named.yaml shop";
+    recover_older_states(&Shop::swarm(), by_hand);
+}
