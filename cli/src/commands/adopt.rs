@@ -11,6 +11,7 @@ use clap::Args;
 use cluster_api::pb::{self, AdoptAction};
 use cluster_client::{Client, Exit, Failure, adoptions};
 use cluster_types::adoption::Step;
+use cluster_types::compose::dns_label;
 
 use crate::render::sanitize::sanitize;
 use crate::render::table::table;
@@ -69,7 +70,7 @@ impl Adopt {
         let (name, goal) = match self {
             _ if self.names.is_empty() => return self.list(client).await,
             Self { plan: true, .. } => return self.show_plan(client).await.map(drop),
-            Self { back: true, .. } => (warn(self.send(client, AdoptAction::Back).await?).adoption, Step::Returned),
+            Self { back: true, .. } => (self.go_back(client).await?, Step::Returned),
             Self { finish: true, .. } => (self.finish(client).await?, Step::Finished),
             _ => (self.begin(client).await?, Step::Switched),
         };
@@ -138,7 +139,7 @@ impl Adopt {
 
     async fn begin(&self, client: &Client) -> Result<String, Failure> {
         let plan = self.show_plan(client).await?;
-        if !plan.losses.is_empty() && !self.yes && !terminal::stdin_is_terminal() {
+        if plan.adoption.is_empty() && !plan.losses.is_empty() && !self.yes && !terminal::stdin_is_terminal() {
             let failure = Failure::new("E0309", "containers have written files outside their volumes");
             return Err(failure.fix("move those files into a volume, or accept their loss with --yes").note("Nothing was changed."));
         }
@@ -146,6 +147,23 @@ impl Adopt {
             self.confirm(client, "Continue?")?;
         }
         Ok(self.check(self.send(client, AdoptAction::Begin).await?)?.adoption)
+    }
+
+    async fn go_back(&self, client: &Client) -> Result<String, Failure> {
+        let is_named = |stack: &String| self.names.iter().any(|name| dns_label(name) == dns_label(stack));
+        let records = adoptions::list(client, "").await?;
+        // Without a switched adoption, the plan would be that of a new one.
+        let has_switched = records.iter().any(|it| it.adoption.step == Step::Switched && it.adoption.stacks.iter().any(is_named));
+        let plan = if has_switched { self.send(client, AdoptAction::Plan).await? } else { Default::default() };
+        if !plan.adoption.is_empty() && !plan.losses.is_empty() {
+            if !self.yes && !terminal::stdin_is_terminal() {
+                let failure = plan.losses.iter().fold(Failure::new("E0309", "Docker would start on older data"), Failure::cause);
+                return Err(failure.fix("copy the newer data there, or accept this with --yes").note("Nothing was changed."));
+            }
+            print::status(section("Docker would start on older data", &plan.losses).trim());
+            self.confirm(client, "Continue?")?;
+        }
+        Ok(warn(self.send(client, AdoptAction::Back).await?).adoption)
     }
 
     /// The files are written first, because the cluster forgets them with the finish.

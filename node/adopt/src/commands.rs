@@ -1,5 +1,7 @@
 //! Handles the requests of `cluster adopt` on a manager. They only read, or change the direction in a record.
 
+mod changes;
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -14,10 +16,11 @@ use tonic::Status;
 
 use crate::driver::read_plan;
 use crate::hosts::{Hosts, reasons};
+use crate::names::stack_name;
 use crate::plan::{Draft, Plan, draft};
 use crate::steps::Work;
 use crate::survey::Survey;
-use crate::units::{self, Unit, stack_name};
+use crate::units::{self, Unit};
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -140,10 +143,14 @@ async fn steer(client: &Client, request: &pb::AdoptRequest, mut record: Adoption
     let mut plan: Plan =
         serde_json::from_slice(before.plan.bytes()).map_err(|error| ApiError::precondition(format!("cannot read the plan: {error}")))?;
     let is_possible = match (request.action(), before.step) {
+        (AdoptAction::Plan, Step::Switched) => {
+            response.losses = changes::outdated_data(&plan, &client.all().await.map_err(to_error)?);
+            true
+        }
         (AdoptAction::Begin, Step::Switched) => compare(client, &plan).await.map(|_| true)?,
         (AdoptAction::Begin, step) if step.is_return() => record.adoption.reverse(),
         (AdoptAction::Back, step) if !step.is_return() => {
-            response.notes = check_volumes(client, &before).await?;
+            response.notes = [check_volumes(client, &before).await?, changes::warnings(client, &plan).await.map_err(to_error)?].concat();
             record.adoption.reverse()
         }
         (AdoptAction::Files | AdoptAction::Finish, Step::Switched | Step::Finish) => {
@@ -231,7 +238,7 @@ async fn compare(client: &Client, plan: &Plan) -> Result<Vec<String>, ApiError> 
             notes.push(format!("{name} has been changed since the switch, so deploying its file would undo those changes"));
         }
     }
-    Ok(notes)
+    Ok([notes, changes::outdated_data(plan, &services)].concat())
 }
 
 /// Returns a note for each host whose Docker cannot be reached any more.

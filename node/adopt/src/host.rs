@@ -26,6 +26,7 @@ use tonic::Status;
 
 pub(crate) use self::docker::DockerResponse;
 pub(crate) use self::volumes::{Placement, VolumeOperation, VolumePaths};
+use crate::names::{PROJECT_LABEL, stack_name};
 
 /// Orders the states of an adoption's record by its creation and its version. Another cluster counts its versions from
 /// the start.
@@ -69,6 +70,8 @@ pub(crate) enum Operation {
     Release(Ports),
     /// Returns the names of the cluster's running standalone containers that mount a volume.
     StandaloneUsers(String),
+    /// Returns the names of those that Docker Compose runs for some stacks on the cluster's socket.
+    StandaloneMembers(Vec<String>),
     /// Returns how many bytes root can still write to the file system of a directory.
     FreeBytes(PathBuf),
     /// Returns the [`Placement`] of the directory of a Docker volume.
@@ -138,7 +141,8 @@ impl LocalHost {
             Operation::Hold(ports) => self.holds.extend(&name, version, ports).await.map(|()| Value::Null)?,
             Operation::OpenConnections(ports) => json!(blocking(move || Ok(cluster_network::hold::open_connections(&ports)?)).await?),
             Operation::Release(ports) => self.holds.release(&name, version, ports).await.map(|()| Value::Null)?,
-            Operation::StandaloneUsers(volume) => json!(self.runtime.standalone_users_of(&volume)),
+            Operation::StandaloneUsers(volume) => json!(self.runtime.running_standalone(|it| it.volumes().any(|it| it.name == volume))),
+            Operation::StandaloneMembers(stacks) => json!(self.runtime.running_standalone(|it| is_member(it, &stacks))),
             Operation::FreeBytes(path) => {
                 json!(blocking(move || Ok(rustix::fs::statvfs(&path).map(|it| it.f_bfree.saturating_mul(it.f_frsize))?)).await?)
             }
@@ -160,6 +164,10 @@ impl LocalHost {
         ensure!(*turn == version, "a later step of the adoption has begun");
         Ok(turn)
     }
+}
+
+fn is_member(container: &cluster_types::ContainerSpec, stacks: &[String]) -> bool {
+    container.labels.get(PROJECT_LABEL).is_some_and(|project| stacks.contains(&stack_name(project)))
 }
 
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {

@@ -12,6 +12,7 @@ mod driver;
 mod host;
 mod hosts;
 mod json;
+mod names;
 mod plan;
 mod steps;
 mod survey;

@@ -175,7 +175,7 @@ impl Container {
         let label = |key: &str| self.creation["Labels"][format!("com.docker.compose.{key}")].as_str();
         let own = label("project").zip(label("service")).filter(|_| label("oneoff") == Some("False"));
         let (unit, key) = own.unwrap_or((&self.name, &self.name));
-        cluster_compose::stack::service_name(&crate::units::stack_name(unit), key)
+        cluster_compose::stack::service_name(&crate::names::stack_name(unit), key)
     }
 
     /// Returns whether it can write to a path of its host, which cannot be taken from Docker as a volume is.

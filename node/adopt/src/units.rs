@@ -6,10 +6,10 @@ use cluster_types::STACK_LABEL;
 use serde_json::Value;
 
 use crate::json::{container_name, entries, is_up, items, text};
+use crate::names::{PROJECT_LABEL, stack_name};
 use crate::survey::{Host, Survey};
 
 pub(crate) const SERVICE_LABEL: &str = "com.docker.swarm.service.id";
-pub(crate) const PROJECT_LABEL: &str = "com.docker.compose.project";
 /// Marks the objects that an adoption has created, and the services that it has stopped in Docker.
 pub(crate) const ADOPTION_LABEL: &str = "cluster.adoption";
 /// The networks that every container can join, and that tie nothing together.
@@ -101,11 +101,6 @@ impl Survey {
     pub(crate) fn swarm_network(&self, reference: &str) -> Option<&Value> {
         self.swarm.networks.iter().find(|network| network["Id"] == reference || network["Name"] == reference)
     }
-}
-
-/// Converts a name to one that a Compose project can have.
-pub(crate) fn stack_name(name: &str) -> String {
-    name.to_ascii_lowercase().replace(|c: char| !c.is_ascii_alphanumeric() && c != '_', "-").trim_matches(['-', '_']).to_owned()
 }
 
 /// Returns the network attachments of a service's spec. Old clients put them beside the template.

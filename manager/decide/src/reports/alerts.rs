@@ -77,13 +77,18 @@ fn conditions(view: &View, readings: &Readings, now: Timestamp) -> Vec<Condition
     all.extend(services::conditions(view, readings, now));
     all.extend(backups::conditions(view, readings, now));
     all.extend(routing::certificate_conditions(view, now));
-    all.extend(failing_adoptions(view));
+    all.extend(failing_adoptions(view, now));
     all
 }
 
+/// How long a step may keep the services of an adoption down before that is a problem.
+const SLOW_ADOPTION_STEP: std::time::Duration = std::time::Duration::from_secs(60);
+
 /// Describes the adoptions whose services may run on neither side, or have run on both.
-fn failing_adoptions(view: &View) -> impl Iterator<Item = Condition> {
-    crate::queries::adoptions::open(view).filter(|(_, adoption)| !adoption.error.is_empty()).map(|(named, adoption)| {
+fn failing_adoptions(view: &View, now: Timestamp) -> impl Iterator<Item = Condition> {
+    let is_slow = move |named: &Named, step: Step| step.holds_ports() && now.since(named.meta.updated) >= SLOW_ADOPTION_STEP;
+    let open = crate::queries::adoptions::open(view);
+    open.filter(move |(named, adoption)| !adoption.error.is_empty() || is_slow(named, adoption.step)).map(|(named, adoption)| {
         let name = &named.name;
         let condition = |summary: String| Condition::new(Rule::Adoption, ("adoption", name), summary);
         if adoption.step == Step::Switched {
@@ -92,7 +97,8 @@ fn failing_adoptions(view: &View) -> impl Iterator<Item = Condition> {
             return condition.details([adoption.error.clone(), advice.to_owned()]).next(format!("cluster adopt {name}"));
         }
         let condition = condition(format!("the adoption of {name} cannot complete its step {}", adoption.step.word()));
-        let condition = condition.details([adoption.error.clone()]).next("cluster adopt");
+        let cause = if adoption.error.is_empty() { "Connections have been waiting for over a minute." } else { &adoption.error };
+        let condition = condition.details([cause.to_owned()]).next("cluster adopt");
         if adoption.step.holds_ports() { condition.critical() } else { condition }
     })
 }

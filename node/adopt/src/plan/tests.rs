@@ -24,7 +24,7 @@ fn survey() -> Survey {
         host.bound_ports = [(8080, Protocol::Tcp)].into();
         let config = json!({ "Env": ["PATH=/bin"], "Cmd": ["serve"] });
         host.images.insert("sha256:abc".to_owned(), json!({ "Id": "sha256:abc", "RepoTags": ["site:latest"], "Config": config }));
-        host.networks.push(json!({ "Id": "local", "Name": "blog_default", "Driver": "bridge", "Scope": "local", "Labels": { units::PROJECT_LABEL: "blog" } }));
+        host.networks.push(json!({ "Id": "local", "Name": "blog_default", "Driver": "bridge", "Scope": "local", "Labels": { crate::names::PROJECT_LABEL: "blog" } }));
         survey.swarm.nodes.push(json!({ "ID": format!("id-{name}"), "Spec": { "Labels": { "zone": name } } }));
         survey.hosts.push(host);
     }

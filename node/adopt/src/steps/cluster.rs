@@ -101,6 +101,19 @@ impl Work<'_> {
         try_join_all(self.plan.files.keys().map(|stack| remove_stack(&self.hosts.client, stack, &|_| {}))).await.map(drop).map_err(failed)
     }
 
+    /// Such containers would keep the ports, and write to the bind mounts beside Docker's.
+    pub(super) async fn check_no_standalone_members(&self) -> Result<()> {
+        for node in self.participants().await? {
+            let names: Vec<String> = self.hosts.ask(node, Operation::StandaloneMembers(self.plan.files.keys().cloned().collect())).await?;
+            let (names, host) = (names.join(", "), self.hosts.name(node));
+            ensure!(
+                names.is_empty(),
+                "Docker Compose runs {names} on the cluster's socket of {host}; run `docker compose down` there first"
+            );
+        }
+        Ok(())
+    }
+
     /// The stacks keep their networks, secrets and configs, in case the return fails.
     pub(super) async fn stop_stacks(&self) -> Result<()> {
         let (client, stacks) = (&self.hosts.client, Vec::from_iter(self.plan.files.keys().cloned()));

@@ -74,8 +74,7 @@ impl Work<'_> {
             for node in &participants {
                 ensure!(self.containers_of(*node, id).await?.is_empty(), "{name} is still running in Docker on {}", self.hosts.name(*node));
             }
-            let is_active = |task: &Value| task["DesiredState"] == "running" || task["DesiredState"] == "ready";
-            ensure!(!self.tasks_of(id).await?.iter().any(is_active), "Swarm has not stopped {name}");
+            ensure!(!self.tasks_of(id).await?.iter().any(may_run), "Swarm has not stopped {name}");
             Ok(())
         };
         until(self.plan.timeout + self.plan.stop_grace, check).await
@@ -164,6 +163,13 @@ impl Work<'_> {
     }
 }
 
+/// Returns whether a task runs or can still start. Swarm keeps wanting one to run if its own update of that task fails.
+fn may_run(task: &Value) -> bool {
+    let has_ended = ["complete", "shutdown", "failed", "rejected", "orphaned", "remove"].contains(&text(&task["Status"]["State"]));
+    let fits_nowhere = items(&task["Spec"]["Placement"]["Constraints"]).iter().any(|constraint| constraint == NOWHERE);
+    ["running", "ready"].contains(&text(&task["DesiredState"])) && !has_ended && !fits_nowhere
+}
+
 fn is_stopped(current: &Value, stopped: &Value) -> bool {
     ["/Labels", "/Mode", "/TaskTemplate/Placement/Constraints"].iter().all(|path| current["Spec"].pointer(path) == stopped.pointer(path))
 }
@@ -194,4 +200,20 @@ fn with_renamed_volumes(spec: &Value, restored: &Value) -> Value {
         }
     }
     spec
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_task_that_has_ended_or_fits_nowhere_is_not_awaited() {
+        let task = |desired: &str, state: &str, constraint: &str| {
+            may_run(
+                &json!({ "DesiredState": desired, "Status": { "State": state }, "Spec": { "Placement": { "Constraints": [constraint] } } }),
+            )
+        };
+        assert!(task("running", "preparing", "a==b") && task("ready", "pending", "a==b"));
+        assert!(!task("running", "rejected", "a==b") && !task("running", "pending", NOWHERE) && !task("remove", "running", "a==b"));
+    }
 }

@@ -142,13 +142,13 @@ impl EmbeddedRuntime {
         configs.filter(|config| cluster_types::stack_of(&config.spec.container.labels) == Some(stack)).map(|it| it.name.clone()).collect()
     }
 
-    /// Returns the names of the running standalone containers that mount a volume.
+    /// Returns the names of the running standalone containers whose spec is wanted.
     #[must_use]
-    pub fn standalone_users_of(&self, volume: &str) -> Vec<String> {
+    pub fn running_standalone(&self, is_wanted: impl Fn(&cluster_types::ContainerSpec) -> bool) -> Vec<String> {
         let all = self.shared.map();
         let running = all.values().filter(|container| container.is_standalone() && container.phase() == ContainerPhase::Running);
         let configs = running.map(|container| &container.record.config);
-        configs.filter(|config| config.spec.container.volumes().any(|it| it.name == volume)).map(|it| it.name.clone()).collect()
+        configs.filter(|config| is_wanted(&config.spec.container)).map(|it| it.name.clone()).collect()
     }
 
     /// Returns the directory that has one subdirectory per volume.

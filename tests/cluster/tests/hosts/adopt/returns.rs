@@ -91,7 +91,9 @@ fn a_volume_that_a_restore_has_put_on_another_host_returns_after_a_move() {
     fail_to_return(&shop, "cluster volume move --to w1 shop_data");
     assert_eq!(tasks(), before);
     lab.run_ok("m1", &["volume", "move", "--to", "w1", "shop_data"]);
-    shop.adopt(&["--back"]);
+    shop.run("m1", "(cat password; echo) >rotated; $CLUSTER_BIN secret update shop_password rotated");
+    assert!(lab.run_ok("m1", &["adopt", "shop", "--back"]).err.contains("Docker still has the old value"));
+    lab.run_ok("m1", &["secret", "rm", "shop_password"]);
     shop.await_orders();
     shop.check_orders();
     // The anonymous volume has returned under a name, which the user's file does not have.
@@ -146,4 +148,22 @@ fn a_recovered_cluster_leaves_a_returned_stack_running_and_reports_a_lost_adopti
         echo '{version: \"3.8\", services: {web: {volumes: [\"kept:/receipts\"]}}, volumes: {kept: {name: shop_web_receipts-1}}}' >named.yaml
         ENDPOINT_MODE=dnsrr PORT_MODE=host docker stack deploy --resolve-image never -c stack.yaml -c named.yaml shop";
     recover_older_states(&Shop::swarm(), by_hand);
+}
+
+#[test]
+fn a_return_neither_starts_beside_compose_nor_on_older_data_unasked() {
+    let shop = Shop::project();
+    let file =
+        "services: {notes: {image: shop-web, volumes: [./notes:/notes], stop_grace_period: 0s, command: [sleep, '999'], restart: always}}";
+    shop.run("m1", &format!("mkdir notes; touch notes/old; echo \"{file}\" >pad.yaml; docker compose -p pad -f pad.yaml up -d"));
+    shop.run("m1", "$CLUSTER_BIN adopt pad; $CLUSTER_BIN down -p pad -f pad.yaml --yes");
+    let compose = "docker -H unix:///run/cluster/docker.sock compose -p pad -f pad.yaml";
+    let back = |flags: &[&str]| shop.lab.try_run("m1", &[&["adopt", "pad", "--back"], flags].concat());
+    shop.run("m1", &format!("{compose} up -d"));
+    assert!(back(&[]).err.contains("Docker Compose runs pad-notes-1 on the cluster's socket"));
+    shop.run("m1", &format!("{compose} down; $CLUSTER_BIN deploy -p pad -f pad.yaml --yes"));
+    let refused = back(&[]);
+    assert!(refused.code != 0 && refused.err.contains("pad-notes no longer keeps /notes in"), "{refused:?}");
+    assert_eq!(shop.run("m1", "docker ps -qf name=pad"), "");
+    assert_eq!(back(&["--yes"]).code, 0);
 }

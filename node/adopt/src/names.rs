@@ -1,0 +1,8 @@
+//! The names of Compose projects, and of the stacks that they become.
+
+pub(crate) const PROJECT_LABEL: &str = "com.docker.compose.project";
+
+/// Converts a name to one that a Compose project can have.
+pub(crate) fn stack_name(name: &str) -> String {
+    name.to_ascii_lowercase().replace(|c: char| !c.is_ascii_alphanumeric() && c != '_', "-").trim_matches(['-', '_']).to_owned()
+}
