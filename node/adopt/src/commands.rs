@@ -165,6 +165,8 @@ async fn steer(client: &Client, request: &pb::AdoptRequest, mut record: Adoption
         (AdoptAction::Files | AdoptAction::Finish, _) => false,
         _ => true,
     };
+    let unnamed = Vec::from_iter(before.stacks.iter().filter(|it| request.names.iter().all(|name| stack_name(name) != **it)).cloned());
+    response.notes.extend((!unnamed.is_empty()).then(|| format!("the same adoption includes {}", unnamed.join(", "))));
     if !is_possible {
         let error =
             ApiError::precondition(format!("the adoption of {name} is at the step {}, where that is not possible", before.step.word()));

@@ -28,7 +28,7 @@ pub(crate) use self::draft::{Draft, PROXY_DELAY, draft};
 pub(crate) use self::swarm::{NOWHERE, stopped_spec};
 pub(crate) use self::traefik::certificates_in;
 use crate::host::VolumePaths;
-pub(crate) use crate::units::ADOPTION_LABEL;
+pub(crate) use cluster_types::adoption::ADOPTION_LABEL;
 
 #[derive(Debug, Default, Clone, Serialize, Deserialize)]
 #[serde(default)]

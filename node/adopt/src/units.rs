@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_types::STACK_LABEL;
+use cluster_types::adoption::ADOPTION_LABEL;
 use serde_json::Value;
 
 use crate::json::{container_name, entries, is_up, items, text};
@@ -10,8 +11,6 @@ use crate::names::{PROJECT_LABEL, stack_name};
 use crate::survey::{Host, Survey};
 
 pub(crate) const SERVICE_LABEL: &str = "com.docker.swarm.service.id";
-/// Marks the objects that an adoption has created, and the services that it has stopped in Docker.
-pub(crate) const ADOPTION_LABEL: &str = "cluster.adoption";
 /// The networks that every container can join, and that tie nothing together.
 pub(crate) const BUILT_IN_NETWORKS: [&str; 5] = ["bridge", "host", "none", "ingress", "docker_gwbridge"];
 

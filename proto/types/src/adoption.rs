@@ -10,6 +10,9 @@ use serde::{Deserialize, Serialize};
 use crate::Payload;
 use crate::route::words;
 
+/// Marks the objects that an adoption has created, and the services that it has stopped in Docker.
+pub const ADOPTION_LABEL: &str = "cluster.adoption";
+
 /// The state of an adoption.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]

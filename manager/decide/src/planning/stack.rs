@@ -8,6 +8,7 @@
 mod anonymous;
 mod baseline;
 mod compose;
+mod networks;
 mod obsolete;
 mod restore;
 mod retry;

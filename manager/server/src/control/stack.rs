@@ -66,6 +66,7 @@ pub(super) async fn deploy(
     let how = request.resolve.map_or(pb::Resolve::Always, |_| request.resolve());
     warnings.extend(pin_all(core, &view, &mut desired, how, &unbuilt).await?);
     warnings.extend(image_volumes::inspect(core, &mut desired, &unbuilt).await);
+    desired.keep_networks(&view);
     warnings.extend(desired.name_volumes(&view));
     warnings.extend(desired.complete_services(&view).map_err(validation_error)?);
     if options.is_preview() {

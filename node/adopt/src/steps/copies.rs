@@ -5,8 +5,10 @@ use anyhow::{Context as _, Result, bail, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use cluster_api::pb;
-use cluster_client::{Cause, Config, Exit, NetworkView, Secret, VersionedFileResource, VersionedFileView, call_with_timeout, request_id};
-use cluster_types::{FileKind, NetworkSpec, NodeId};
+use cluster_client::{
+    Cause, Config, Exit, NetworkView, Secret, ServiceView, VersionedFileResource, VersionedFileView, call_with_timeout, request_id,
+};
+use cluster_types::{FileKind, ImageRef, NetworkSpec, NodeId};
 use futures::future::try_join_all;
 use serde_json::{Value, json};
 
@@ -51,12 +53,20 @@ impl Work<'_> {
 
     async fn copy_image(&self, image: &mut ImageCopy) -> Result<()> {
         image.digest = self.hosts.ask(image.source, Operation::ImportImage { id: image.id.clone(), name: image.name.clone() }).await?;
+        image.takes_tag = image.takes_tag && !self.is_tag_in_use(image).await?;
         if image.takes_tag {
             cluster_client::build::publish(&self.hosts.client, &image.name.parse()?, &image.digest, "").await.map_err(failed)?;
         }
         // The scheduler may choose any host, and a pull must not happen while connections wait.
         let hosts = self.plan.hosts.keys().filter(|_| !image.users.is_empty());
         try_join_all(hosts.map(|node| self.fetch(*node, image))).await.map(drop)
+    }
+
+    /// Returns whether a service runs another image under this name. Its next deploy would get this one with the tag.
+    async fn is_tag_in_use(&self, image: &ImageCopy) -> Result<bool> {
+        let (name, services): (ImageRef, _) = (image.name.parse()?, self.hosts.client.all::<ServiceView>().await.map_err(failed)?);
+        let mut used = services.iter().filter_map(|view| view.spec().task.container.image.parse::<ImageRef>().ok());
+        Ok(used.any(|it| it.digest.as_ref() != Some(&image.digest) && ImageRef { digest: None, ..it }.familiar() == name.familiar()))
     }
 
     async fn fetch(&self, node: NodeId, image: &ImageCopy) -> Result<()> {

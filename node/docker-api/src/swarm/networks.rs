@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use cluster_api::pb;
 use cluster_client::{NETWORK_DRIVER, NETWORK_SCOPE, NetworkView, NodeView, call_with_timeout, request_id};
+use cluster_types::adoption::ADOPTION_LABEL;
 use cluster_types::{DEFAULT_NETWORK, NetworkSpec};
 use serde_json::{Value, json};
 
@@ -91,6 +92,13 @@ pub(crate) async fn create(engine: &Engine, body: &Value) -> Result<(String, Str
     }
     if go::field(body, "Options").get(ENCRYPTED_OPTION).is_some() {
         cluster_client::overlay::require_encryption(&engine.client).await?;
+    }
+    // An adoption leaves a shared network without its stack's label, so `docker stack deploy` does not find it.
+    if cluster_types::stack_of(&spec.labels).is_some() {
+        let is_adopted = |it: &NetworkSpec| it.name == spec.name && it.labels.contains_key(ADOPTION_LABEL);
+        if let Some(known) = engine.client.all::<NetworkView>().await?.iter().find(|view| is_adopted(&view.network.spec)) {
+            return Ok((known.network.id.to_string(), warning));
+        }
     }
     let request = pb::CreateNetworkRequest { spec: Some((&spec).into()), request_id: request_id() };
     let made = call_with_timeout(engine.client.control().create_network(request)).await;

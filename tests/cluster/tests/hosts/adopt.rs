@@ -4,6 +4,7 @@
 
 mod duplicates;
 mod kills;
+mod neighbors;
 mod refusals;
 mod returns;
 mod shop;

@@ -94,6 +94,7 @@ fn plan_deploy(
     let (mut desired, author) = (DesiredStack { services, ..desired.clone() }, super::author());
     temporary_stack::check_name(view, &desired.name, preview).map_err(reason)?;
     preview.map(|options| desired.make_preview(options)).transpose().map_err(reason)?;
+    desired.keep_networks(view);
     desired.name_volumes(view);
     if preview.is_some() {
         desired.mark_preview_volumes();
