@@ -1,10 +1,10 @@
 //! `cluster volume prune`: removes the volumes that no service refers to. The volumes of a
 //! scaled-down service are kept, because the service reuses them when it scales up again. So
 //! are the data that a restore has replaced and the volumes that a rollback mounts, which only
-//! `volume rm` deletes.
+//! `volume rm` deletes, and those of an adoption that is not over.
 
 use clap::Args;
-use cluster_client::{Client, Failure, VolumeView};
+use cluster_client::{Client, Failure, VolumeView, adoptions};
 use cluster_types::backup::{REPLACED_LABEL, SCRATCH_LABEL};
 
 use super::rm::remove;
@@ -28,6 +28,12 @@ impl Prune {
         if unused.is_empty() {
             print::status("No volumes to prune: each one is in use or belongs to a service.");
             return Ok(());
+        }
+        // The managers refuse the removal in any case, so a user who cannot list the adoptions can go on.
+        for record in adoptions::list(client, "").await.unwrap_or_default() {
+            for view in unused.extract_if(.., |view| record.adoption.volumes.contains(&view.named.name)) {
+                print::status(&format!("Kept {}, which can still return to Docker with {}.", view.reference(), record.name));
+            }
         }
         for view in unused.extract_if(.., |view| !view.former_services.is_empty()) {
             let (name, services) = (view.reference(), view.former_services.join(" or "));

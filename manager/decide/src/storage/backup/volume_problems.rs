@@ -200,6 +200,10 @@ fn set_aside_problem(view: &View, named: &Named) -> Option<BackupProblem> {
         Some(_) if is_unreachable(view, named) => {
             (format!("{host}, where it is missing"), format!("if it is lost: cluster volume rm {name}"))
         }
+        Some(_) if view.volumes_named(origin).next().is_none() => (
+            host.to_string(),
+            format!("check it with `cluster volume export -o FILE {name}`; if it is not needed: cluster volume rm {name}"),
+        ),
         Some(_) => (
             format!("{host}; it may have newer writes than the data in use{writer}"),
             format!(
