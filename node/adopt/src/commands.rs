@@ -15,7 +15,7 @@ use cluster_types::stack_of;
 use tonic::Status;
 
 use crate::driver::read_plan;
-use crate::hosts::{Hosts, reasons};
+use crate::hosts::reasons;
 use crate::names::stack_name;
 use crate::plan::{Draft, Plan, draft};
 use crate::steps::Work;
@@ -120,8 +120,9 @@ fn choose(survey: &Survey, units: &[Unit<'_>], names: &[String]) -> Result<BTree
     Ok((0..units.len()).filter(|position| names.iter().any(|name| is_named(&units[*position], name))).collect())
 }
 
-/// Lets the managers validate the services. The secrets, networks and images do not exist yet, and are left out.
+/// Lets the managers compare the secrets and configs, and validate the services without the objects that do not exist yet.
 async fn ask_managers(client: &Client, draft: &mut Draft) -> Result<(), ApiError> {
+    draft.refusals.extend(Work::reading(client, &draft.plan).value_refusals().await);
     for mut stack in draft.plan.files.keys().filter_map(|name| draft.plan.try_load(name).ok()) {
         stack.networks.clear();
         for service in &mut stack.services {
@@ -155,7 +156,8 @@ async fn steer(client: &Client, request: &pb::AdoptRequest, mut record: Adoption
         }
         (AdoptAction::Files | AdoptAction::Finish, Step::Switched | Step::Finish) => {
             check_not_outdated(client, &record).await?;
-            response.notes = [compare(client, &plan).await?, absent_hosts(client, &plan).await?].concat();
+            let unused = changes::unused_volumes(client, &before).await.map_err(to_error)?;
+            response.notes = [compare(client, &plan).await?, absent_hosts(client, &plan).await?, unused].concat();
             response.files = plan.files.keys().map(|stack| (stack.clone(), plan.file(stack))).collect();
             if request.action() == AdoptAction::Finish {
                 (record.adoption.step, record.adoption.reversed_by) = (Step::Finish, String::new());
@@ -198,8 +200,7 @@ async fn check_not_abandoned(client: &Client, names: &[String]) -> Result<(), Ap
 /// Fails if a finish would remove the side that has the data.
 async fn check_not_outdated(client: &Client, AdoptionRecord { name, adoption, .. }: &AdoptionRecord) -> Result<(), ApiError> {
     let plan = read_plan(client, adoption).await.map_err(|error| ApiError::precondition(format!("{error:#}")))?;
-    let work = Work { name, step: adoption.step, plan: &plan, hosts: Hosts::new(client, Default::default(), plan.hosts.clone()) };
-    if adoption.step == Step::Switched && work.is_outdated().await {
+    if adoption.step == Step::Switched && Work::reading(client, &plan).is_outdated().await {
         let error =
             ApiError::precondition(format!("Docker has the volumes of {name} again, so the cluster's state is older than its return"));
         return Err(error.hint(format!("remove it from the cluster, and adopt it again afterwards: cluster adopt {name} --back")));

@@ -99,6 +99,11 @@ async fn proceed(work: &Work<'_>, mut adoption: Adoption) -> Result<Adoption> {
         result = until(if is_start { RETRY_TIMEOUT.min(work.plan.timeout) } else { RETRY_TIMEOUT }, || work.perform()) => result,
         () = work.keep_holding(), if is_holding => return Ok(adoption),
     };
+    let result = match result {
+        // After a turn, no other side is left to take over.
+        Ok(changed) if is_start && adoption.reversed_by.is_empty() => work.observe().await.map(|()| changed),
+        other => other,
+    };
     match result {
         Ok(changed) => {
             if let Some(plan) = changed {

@@ -5,6 +5,7 @@ mod cluster;
 mod containers;
 mod copies;
 mod duplicates;
+mod observation;
 mod ports;
 mod slots;
 mod swarm;
@@ -14,7 +15,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use cluster_client::NodeView;
+use cluster_client::{Client, NodeView};
 use cluster_network::hold::Ports;
 use cluster_types::adoption::Step;
 use cluster_types::{NodeId, NodeState};
@@ -36,7 +37,12 @@ pub(crate) struct Work<'w> {
     pub(crate) hosts: Hosts,
 }
 
-impl Work<'_> {
+impl<'w> Work<'w> {
+    /// Creates one for checks outside the steps, which change nothing.
+    pub(crate) fn reading(client: &Client, plan: &'w Plan) -> Self {
+        Self { name: "", step: Step::default(), plan, hosts: Hosts::new(client, Default::default(), plan.hosts.clone()) }
+    }
+
     /// Makes one attempt. Returns the plan if the step has added to it.
     pub(crate) async fn perform(&self) -> Result<Option<Plan>> {
         match self.step {

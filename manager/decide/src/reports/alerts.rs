@@ -97,7 +97,7 @@ fn failing_adoptions(view: &View, now: Timestamp) -> impl Iterator<Item = Condit
             return condition.details([adoption.error.clone(), advice.to_owned()]).next(format!("cluster adopt {name}"));
         }
         let condition = condition(format!("the adoption of {name} cannot complete its step {}", adoption.step.word()));
-        let cause = if adoption.error.is_empty() { "Connections have been waiting for over a minute." } else { &adoption.error };
+        let cause = if adoption.error.is_empty() { "It has taken over a minute, and connections may be waiting." } else { &adoption.error };
         let condition = condition.details([cause.to_owned()]).next("cluster adopt");
         if adoption.step.holds_ports() { condition.critical() } else { condition }
     })

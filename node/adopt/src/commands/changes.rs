@@ -2,7 +2,8 @@
 
 use std::path::Path;
 
-use cluster_client::{Client, Config, Failure, Secret, ServiceView, VersionedFileResource, VersionedFileView};
+use cluster_client::{Client, Config, Failure, Secret, ServiceView, VersionedFileResource, VersionedFileView, VolumeView};
+use cluster_types::adoption::Adoption;
 use cluster_types::compose::dns_label;
 use cluster_types::{Mount, MountKind, ServiceSpec, stack_of};
 
@@ -45,6 +46,13 @@ pub(super) async fn warnings(client: &Client, plan: &Plan) -> Result<Vec<String>
         lines.extend(shared.map(|path| format!("{} stays in the cluster, and can write to {path} beside Docker", other.name)));
     }
     Ok(lines)
+}
+
+/// Returns a line for each adopted volume that nothing protects after the finish.
+pub(super) async fn unused_volumes(client: &Client, adoption: &Adoption) -> Result<Vec<String>, Failure> {
+    let all = client.all::<VolumeView>().await?;
+    let unused = all.iter().filter(|view| adoption.volumes.contains(&view.named.name) && view.services.is_empty());
+    Ok(unused.map(|view| format!("no service mounts the volume {}, so `cluster volume prune` can delete it", view.reference())).collect())
 }
 
 async fn updated<K: VersionedFileResource>(client: &Client, plan: &Plan) -> Result<Vec<String>, Failure> {

@@ -3,7 +3,7 @@
 
 use std::io;
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use bytes::Bytes;
@@ -49,7 +49,19 @@ pub(super) async fn call(method: &str, path: &str, body: &Value) -> Result<Docke
     tokio::time::timeout(limit, exchange).await.map_err(|_| anyhow!("Docker did not respond within {} s", limit.as_secs()))?
 }
 
-/// Sends or requests a tar archive. Fails unless Docker reports success.
+/// Returns the attributes of the containers that exit with an error within `period`.
+pub(super) async fn watch_crashes(period: Duration) -> Result<Vec<Value>> {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH)?;
+    let [since, until] = [now, now + period].map(|time| format!("{}.{:09}", time.as_secs(), time.subsec_nanos()));
+    let filters = crate::json::encode(r#"{"type":["container"],"event":["die"]}"#);
+    let path = format!("/events?since={since}&until={until}&filters={filters}");
+    let exchange = async { read(transfer("GET", &path, Body::default()).await?).await };
+    let bytes = tokio::time::timeout(period + READ_TIMEOUT, exchange).await.context("Docker did not end its list of events")??;
+    let events: Vec<Value> = serde_json::Deserializer::from_slice(&bytes).into_iter().collect::<Result<_, _>>()?;
+    Ok(events.into_iter().map(|mut event| event["Actor"]["Attributes"].take()).filter(|it| it["exitCode"] != "0").collect())
+}
+
+/// Sends a tar archive, or requests a stream. Fails unless Docker reports success.
 pub(super) async fn transfer(method: &str, path: &str, body: Body) -> Result<Response<Incoming>> {
     let response = send(method, path, "application/x-tar", body).await?;
     ensure!(response.status().is_success(), "Docker responded: {}", String::from_utf8_lossy(&read(response).await?).trim());

@@ -49,7 +49,7 @@ impl Work<'_> {
         Ok(())
     }
 
-    async fn services(&self) -> Result<Vec<ServiceView>> {
+    pub(super) async fn services(&self) -> Result<Vec<ServiceView>> {
         let mut all = self.hosts.client.all::<ServiceView>().await.map_err(failed)?;
         all.retain(|view| stack_of(&view.spec().labels).is_some_and(|stack| self.plan.files.contains_key(stack)));
         Ok(all)
@@ -76,7 +76,7 @@ impl Work<'_> {
         Ok(plan)
     }
 
-    async fn check_serving(&self) -> Result<()> {
+    pub(super) async fn check_serving(&self) -> Result<()> {
         let views = self.services().await?;
         let services = try_join_all(self.plan.goals.iter().map(|(name, goal)| self.check_goal(name, goal, &views)));
         let (services, ports) = futures::join!(services, self.check_cluster_ports());

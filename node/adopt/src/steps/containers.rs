@@ -20,7 +20,6 @@ const NETWORK_FIELDS: [&str; 8] = ["Name", "Driver", "Internal", "Attachable", "
 
 /// A CPU quota in microseconds that is above the kernel's maximum.
 const IMPOSSIBLE_QUOTA: u64 = 1 << 50;
-const START_OBSERVATION: Duration = Duration::from_secs(1);
 /// Docker's default timeout of a health check.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(30);
 const MIN_FREE_BYTES: u64 = 8 << 20;
@@ -77,18 +76,12 @@ impl Work<'_> {
         for wave in self.waves() {
             try_join_all(wave.into_iter().map(|container| self.start_container(container))).await?;
         }
-        let running = || self.plan.containers.iter().filter(|container| container.goal.running > 0);
-        until(self.plan.timeout, || try_join_all(running().map(|container| self.check_lasting(container)))).await.map(drop)
+        until(self.plan.timeout, || self.check_containers()).await
     }
 
-    /// Without a port or a health check, only time shows that a container has not failed at its start.
-    async fn check_lasting(&self, container: &Container) -> Result<()> {
-        let process = self.check_container(container).await?;
-        if !container.is_healthy && container.goal.listening.is_empty() {
-            tokio::time::sleep(START_OBSERVATION).await;
-            ensure!(self.check_container(container).await? == process, "{} keeps restarting in Docker", container.name);
-        }
-        Ok(())
+    pub(super) async fn check_containers(&self) -> Result<()> {
+        let running = self.plan.containers.iter().filter(|container| container.goal.running > 0);
+        try_join_all(running.map(|container| self.check_container(container))).await.map(drop)
     }
 
     async fn start_container(&self, container: &Container) -> Result<()> {
@@ -105,8 +98,8 @@ impl Work<'_> {
         Ok(())
     }
 
-    /// Returns the ID of the container's process if it serves.
-    async fn check_container(&self, container: &Container) -> Result<u64> {
+    /// Fails unless the container serves.
+    async fn check_container(&self, container: &Container) -> Result<()> {
         let (name, current) = (&container.name, self.inspect(container).await?.unwrap_or_default());
         let state = &current["State"];
         // It may need a container that has only just started, or Docker has been restarted.
@@ -119,7 +112,7 @@ impl Work<'_> {
         if (container.is_awaited || container.is_healthy) && !state["Health"].is_null() && state["Health"]["Status"] != "healthy" {
             self.probe(container, &current["Config"]).await.with_context(|| format!("{name} is not healthy in Docker"))?;
         }
-        Ok(process)
+        Ok(())
     }
 
     /// Runs the health check now. Docker's first one comes only after an interval, while connections wait.

@@ -1,7 +1,7 @@
 //! Copies labels, networks, secrets, configs, certificates and images to the cluster while Docker serves.
 //! The content of a secret only passes through memory.
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, bail};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use cluster_api::pb;
@@ -82,29 +82,60 @@ impl Work<'_> {
     }
 
     async fn copy_value(&self, value: &ValueCopy) -> Result<()> {
-        let (client, noun, kind) = (&self.hosts.client, value.kind.noun(), pb::ValueKind::from(value.kind).into());
+        let (spec, data) = self.read_value(value).await?;
+        let data = match data {
+            Some(data) => data,
+            None => self.read_unmounted(value).await?,
+        };
+        if self.has_value(value, &data).await? {
+            return Ok(());
+        }
+        let (kind, name, labels) =
+            (pb::ValueKind::from(value.kind).into(), value.name.clone(), self.marked(text_map(&spec["Labels"])).collect());
+        let request = pb::CreateValueRequest { kind, name, labels, data, is_template: is_template(&spec), request_id: request_id() };
+        call_with_timeout(self.hosts.client.control().create_value(request)).await.map(drop).map_err(failed)
+    }
+
+    /// Returns why secrets and configs cannot be copied, as far as that shows without a change in Docker.
+    pub(crate) async fn value_refusals(&self) -> Vec<String> {
+        let mut refusals = Vec::new();
+        for value in &self.plan.values {
+            let check = async {
+                let Some(data) = self.read_value(value).await?.1 else { return Ok(false) };
+                self.has_value(value, &data).await
+            };
+            refusals.extend(check.await.err().map(|error| format!("the {} {} cannot be copied: {error:#}", value.kind.noun(), value.name)));
+        }
+        refusals
+    }
+
+    /// Returns its spec in the swarm, and its content unless it is a secret that no container has.
+    async fn read_value(&self, value: &ValueCopy) -> Result<(Value, Option<Vec<u8>>)> {
         let spec = match &value.id[..] {
             "" => Value::Null,
-            id => self.hosts.get(self.swarm_manager().await?, &format!("/{noun}s/{id}")).await?["Spec"].take(),
+            id => self.hosts.get(self.swarm_manager().await?, &format!("/{}s/{id}", value.kind.noun())).await?["Spec"].take(),
         };
-        let is_template = !text(&spec["Templating"]["Name"]).is_empty();
-        ensure!(!is_template || value.kind == FileKind::Config, "it is a template, and Docker reveals only what one task has made of it");
         let data = match (value.kind, &value.mounted) {
-            (FileKind::Config, _) => BASE64.decode(text(&spec["Data"]))?,
-            (_, Some((source, path))) => self.read(source, path).await?.with_context(|| format!("the container does not have {path}"))?,
-            (_, None) => self.read_unmounted(value).await?,
+            (FileKind::Config, _) => Some(BASE64.decode(text(&spec["Data"]))?),
+            _ if is_template(&spec) => bail!("it is a template, and Docker reveals only what one task has made of it"),
+            (_, Some((source, path))) => {
+                Some(self.read(source, path).await?.with_context(|| format!("the container does not have {path}"))?)
+            }
+            (_, None) => None,
         };
-        let request =
-            pb::WriteValueRequest { kind, reference: value.name.clone(), data: data.clone(), plan_only: true, ..Default::default() };
-        match call_with_timeout(client.control().write_value(request)).await {
-            Ok(found) if found.is_new => bail!("the cluster has one with other content; remove it: cluster {noun} rm {}", value.name),
-            Ok(_) => return Ok(()),
-            Err(failure) if failure.exit == Exit::NotFound => {}
-            Err(failure) => return Err(failed(failure)),
+        Ok((spec, data))
+    }
+
+    /// Returns whether the cluster has it already. Fails if that one has other content.
+    async fn has_value(&self, ValueCopy { kind, name, .. }: &ValueCopy, data: &[u8]) -> Result<bool> {
+        let (noun, kind) = (kind.noun(), pb::ValueKind::from(*kind).into());
+        let request = pb::WriteValueRequest { kind, reference: name.clone(), data: data.to_vec(), plan_only: true, ..Default::default() };
+        match call_with_timeout(self.hosts.client.control().write_value(request)).await {
+            Ok(found) if found.is_new => bail!("the cluster has one with other content; remove it: cluster {noun} rm {name}"),
+            Ok(_) => Ok(true),
+            Err(failure) if failure.exit == Exit::NotFound => Ok(false),
+            Err(failure) => Err(failed(failure)),
         }
-        let labels = self.marked(text_map(&spec["Labels"])).collect();
-        let request = pb::CreateValueRequest { kind, name: value.name.clone(), labels, data, is_template, request_id: request_id() };
-        call_with_timeout(client.control().create_value(request)).await.map(drop).map_err(failed)
     }
 
     /// Reads a file of a running container.
@@ -190,4 +221,8 @@ impl Work<'_> {
         }
         Ok(())
     }
+}
+
+fn is_template(spec: &Value) -> bool {
+    !text(&spec["Templating"]["Name"]).is_empty()
 }

@@ -17,7 +17,7 @@ use crate::plan::{ADOPTION_LABEL, NOWHERE, SwarmService};
 use crate::units::BUILT_IN_NETWORKS;
 
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
-const SERVICE_NAME_LABEL: &str = "com.docker.swarm.service.name";
+pub(super) const SERVICE_NAME_LABEL: &str = "com.docker.swarm.service.name";
 
 /// A running container of Docker that belongs to an adopted stack.
 struct Duplicate<'p> {

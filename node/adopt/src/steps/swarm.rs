@@ -103,7 +103,11 @@ impl Work<'_> {
         let placed: Result<()> = placed.await;
         placed.and(self.pause_nodes(None).await)?;
         try_join_all(stopped.iter().map(|service| self.update(service, service.restored.clone()))).await?;
-        until(self.plan.timeout, || try_join_all(self.servers().map(|service| self.check_service(service)))).await.map(drop)
+        until(self.plan.timeout, || self.check_services()).await
+    }
+
+    pub(super) async fn check_services(&self) -> Result<()> {
+        try_join_all(self.servers().map(|service| self.check_service(service))).await.map(drop)
     }
 
     /// Returns the service once it has no containers, unless it was never stopped or a user has deployed it again.

@@ -2,6 +2,7 @@
 
 #![expect(clippy::print_stdout, reason = "the waits are measured, but not asserted")]
 
+mod crashes;
 mod duplicates;
 mod kills;
 mod neighbors;

@@ -18,6 +18,10 @@ fn the_plan_names_every_obstacle_and_a_group_moves_together() {
     shop.lab.until("the agent runs", || {
         (shop.lab.shell("m1", &format!("{agent} 'echo kept >/cache/file; echo lost >/notes'")).code == 0).then_some(())
     });
+    shop.run("m1", "$CLUSTER_BIN secret create shop_password confirmation; $CLUSTER_BIN config create shop_confirmation allow.json");
+    let refused = shop.lab.try_run("m1", &["adopt", "shop", "odd", "--plan"]);
+    assert_eq!(refused.err.matches("the cluster has one with other content").count(), 2, "{refused:?}");
+    shop.run("m1", "$CLUSTER_BIN secret rm shop_password; $CLUSTER_BIN config rm shop_confirmation");
     let refused = shop.lab.try_run("m1", &["adopt", "shop", "odd"]);
     for expected in ["Agent shares the network shop_default with shop", "idle shares", "seccomp", "/notes", "Nothing was changed"] {
         assert!(refused.code == 1 && refused.err.contains(expected), "{expected}: {refused:?}");
@@ -34,4 +38,21 @@ fn the_plan_names_every_obstacle_and_a_group_moves_together() {
     assert_eq!(shop.run("m1", "docker run --rm $(docker images --format '{{.Repository}}:{{.Tag}}' 'cluster-adopt/*') cat /notes"), "lost");
     assert_eq!(shop.lab.list("m1", &["secret", "ls"]).len(), 0);
     assert!(shop.check_orders().iter().all(|order| order.is_stored));
+}
+
+#[test]
+fn a_prune_keeps_adopted_volumes_and_the_finish_names_those_that_it_would_delete() {
+    let shop = Shop::project();
+    let tool = "tool: {image: shop-web, command: 'busybox touch /notes/kept', volumes: ['notes:/notes']}";
+    shop.run(
+        "m1",
+        &format!(
+            "echo \"{{services: {{{tool}}}, volumes: {{notes: }}}}\" >compose.override.yaml; docker compose up -d; docker wait shop-tool-1"
+        ),
+    );
+    shop.adopt(&[]);
+    let pruned = shop.lab.run_ok("m1", &["volume", "prune", "--yes"]);
+    assert!(pruned.err.contains("Kept shop_notes"), "{pruned:?}");
+    let finished = shop.lab.run_ok("m1", &["adopt", "shop", "--finish", "--output", &shop.lab.directory().display().to_string()]);
+    assert!(finished.err.contains("no service mounts the volume shop_notes") && !finished.err.contains("shop_data"), "{finished:?}");
 }
