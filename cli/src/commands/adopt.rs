@@ -50,11 +50,14 @@ pub(crate) struct Adopt {
     /// Write the Compose files and remove the stacks from Docker, which ends the way back
     #[arg(long, group = "action", requires = "names")]
     finish: bool,
+    /// Allow deploys of a stack that has returned to Docker, without the volumes that Docker has
+    #[arg(long, group = "action", requires = "names")]
+    forget: bool,
     /// Directory for the Compose files [default: the current one]
     #[arg(short, long, value_name = "DIRECTORY", requires = "finish")]
     output: Option<PathBuf>,
     /// Let the cluster's routes take the place of Traefik, with its certificates
-    #[arg(long, requires = "names", conflicts_with_all = ["back", "finish"])]
+    #[arg(long, requires = "names", conflicts_with_all = ["back", "finish", "forget"])]
     replace_traefik: bool,
     /// How long the services may take to start before the other side takes over again [default: 2m]
     #[arg(long, value_name = "DURATION", value_parser = cluster_client::spec::value::duration, requires = "names")]
@@ -70,6 +73,7 @@ impl Adopt {
         let (name, goal) = match self {
             _ if self.names.is_empty() => return self.list(client).await,
             Self { plan: true, .. } => return self.show_plan(client).await.map(drop),
+            Self { forget: true, .. } => return self.forget(client).await,
             Self { back: true, .. } => (self.go_back(client).await?, Step::Returned),
             Self { finish: true, .. } => (self.finish(client).await?, Step::Finished),
             _ => (self.begin(client).await?, Step::Switched),
@@ -157,13 +161,24 @@ impl Adopt {
         let plan = if has_switched { self.send(client, AdoptAction::Plan).await? } else { Default::default() };
         if !plan.adoption.is_empty() && !plan.losses.is_empty() {
             if !self.yes && !terminal::stdin_is_terminal() {
-                let failure = plan.losses.iter().fold(Failure::new("E0309", "Docker would start on older data"), Failure::cause);
-                return Err(failure.fix("copy the newer data there, or accept this with --yes").note("Nothing was changed."));
+                let failure = plan.losses.iter().fold(Failure::new("E0309", "the return puts data at risk"), Failure::cause);
+                return Err(failure
+                    .fix("copy newer data to its old place and stop other writers, or accept this with --yes")
+                    .note("Nothing was changed."));
             }
-            print::status(section("Docker would start on older data", &plan.losses).trim());
+            print::status(section("The return puts data at risk", &plan.losses).trim());
             self.confirm(client, "Continue?")?;
         }
         Ok(warn(self.send(client, AdoptAction::Back).await?).adoption)
+    }
+
+    async fn forget(&self, client: &Client) -> Result<(), Failure> {
+        self.send(client, AdoptAction::Forget).await?;
+        print::status(&format!(
+            "{} can be deployed again; make sure that Docker no longer writes to its directories",
+            self.names.join(", ")
+        ));
+        Ok(())
     }
 
     /// The files are written first, because the cluster forgets them with the finish.

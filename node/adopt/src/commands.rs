@@ -10,7 +10,7 @@ use cluster_api::status::{ApiError, ApiErrorKind, code};
 use cluster_client::adoptions::{self, AdoptionRecord};
 use cluster_client::deploy::{DeployPlan, PlanOptions};
 use cluster_client::{Client, Exit, Failure, NodeView, ServiceView, VolumeView};
-use cluster_types::adoption::{Adoption, Step};
+use cluster_types::adoption::{ADOPTION_LABEL, Adoption, Step};
 use cluster_types::stack_of;
 use tonic::Status;
 
@@ -31,6 +31,9 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(120);
 #[cluster_async::compile_once]
 pub async fn handle(client: Client, request: pb::AdoptRequest) -> Result<pb::AdoptResponse, Status> {
     let all = adoptions::list(&client, "").await.map_err(to_error)?;
+    if request.action() == AdoptAction::Forget {
+        return Ok(forget(&client, &request.names, &all).await.map(|()| Default::default())?);
+    }
     let is_named = |record: &&AdoptionRecord| request.names.iter().any(|name| record.adoption.stacks.contains(&stack_name(name)));
     let open = Vec::from_iter(all.iter().filter(|record| !record.adoption.step.is_final()));
     let Some(name) = open.iter().copied().find(is_named).map(|record| &record.name) else {
@@ -58,6 +61,23 @@ pub async fn handle(client: Client, request: pb::AdoptRequest) -> Result<pb::Ado
         );
     }
     Ok(steer(&client, &request, record).await?)
+}
+
+/// Takes the stacks out of the records of their returns.
+async fn forget(client: &Client, names: &[String], records: &[AdoptionRecord]) -> Result<(), ApiError> {
+    let stacks = BTreeSet::from_iter(names.iter().map(|name| stack_name(name)));
+    for stack in &stacks {
+        let last = records.iter().filter(|it| it.name == *stack || it.adoption.stacks.contains(stack)).max_by_key(|it| it.version);
+        let step = last.ok_or_else(|| ApiError::not_found("adoption", stack))?.adoption.step;
+        if step != Step::Returned {
+            return Err(ApiError::precondition(format!("{stack} has not returned to Docker; its adoption is at the step {}", step.word())));
+        }
+    }
+    for mut record in records.iter().filter(|it| stacks.contains(&it.name) && it.adoption.step == Step::Returned).cloned() {
+        record.adoption.stacks.clear();
+        adoptions::write(client, &mut record).await.map_err(to_error)?;
+    }
+    Ok(())
 }
 
 async fn survey(client: &Client) -> Result<Survey, ApiError> {
@@ -127,6 +147,7 @@ async fn ask_managers(client: &Client, draft: &mut Draft) -> Result<(), ApiError
         stack.networks.clear();
         for service in &mut stack.services {
             (service.networks, service.spec.task.container.values, service.build) = (Vec::new(), Vec::new(), Some(Default::default()));
+            service.spec.labels.insert(ADOPTION_LABEL.to_owned(), stack.name.clone());
         }
         match DeployPlan::new(client, &stack, PlanOptions::new(false, pb::Resolve::Never), &|_| {}).await {
             Ok(plan) => draft.notes.extend(plan.response(|_, _| true).warnings.into_iter().filter(|warning| warning.contains("traefik."))),
@@ -145,7 +166,8 @@ async fn steer(client: &Client, request: &pb::AdoptRequest, mut record: Adoption
         serde_json::from_slice(before.plan.bytes()).map_err(|error| ApiError::precondition(format!("cannot read the plan: {error}")))?;
     let is_possible = match (request.action(), before.step) {
         (AdoptAction::Plan, Step::Switched) => {
-            response.losses = changes::outdated_data(&plan, &client.all().await.map_err(to_error)?);
+            let services = client.all().await.map_err(to_error)?;
+            response.losses = [changes::outdated_data(&plan, &services), changes::other_writers(&plan, &services)].concat();
             true
         }
         (AdoptAction::Begin, Step::Switched) => compare(client, &plan).await.map(|_| true)?,

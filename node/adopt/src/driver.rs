@@ -62,9 +62,26 @@ async fn drive(client: &Client, name: &str) -> Result<()> {
             () = changed(client, &record) => anyhow::bail!("another request has changed it"),
         };
         let before = std::mem::replace(&mut record.adoption, after);
+        if record.adoption.step.is_final() {
+            record_for_other_stacks(client, &record).await?;
+            record.adoption.stacks.retain(|stack| stack == name);
+        }
         if record.adoption != before {
             adoptions::write(client, &mut record).await.map_err(failed)?;
         }
+    }
+    Ok(())
+}
+
+/// Stores the result under the name of each stack, where it stays until that stack is adopted again in any group.
+async fn record_for_other_stacks(client: &Client, record: &AdoptionRecord) -> Result<()> {
+    let known = adoptions::list(client, "").await.map_err(failed)?;
+    for stack in record.adoption.stacks.iter().filter(|stack| **stack != record.name) {
+        let version = known.iter().find(|it| it.name == *stack).map_or(0, |it| it.version);
+        let adoption = Adoption { stacks: [stack.clone()].into(), ..record.adoption.clone() };
+        adoptions::write(client, &mut AdoptionRecord { name: stack.clone(), version, adoption, ..Default::default() })
+            .await
+            .map_err(failed)?;
     }
     Ok(())
 }

@@ -51,7 +51,7 @@ impl<'w> Work<'w> {
             Step::Hold => Box::pin(self.hold_if_unchanged()).await?,
             Step::HoldReturn => Box::pin(self.hold()).await?,
             Step::StopDocker => Box::pin(futures::future::try_join(self.stop_services(), self.stop_containers())).await.map(drop)?,
-            Step::TakeVolumes => Box::pin(self.change_volumes(VolumeOperation::Take)).await?,
+            Step::TakeVolumes => Box::pin(self.take_volumes()).await?,
             Step::Start => Box::pin(self.start_stacks()).await?,
             Step::Release | Step::ReleaseReturn => Box::pin(self.release()).await,
             Step::PrepareReturn => return Box::pin(self.prepare_return()).await.map(Some),
@@ -81,6 +81,12 @@ impl<'w> Work<'w> {
         self.check_services_unchanged().await?;
         self.check_containers_unchanged().await?;
         self.hold().await
+    }
+
+    /// Users can deploy from the next step on, so the volumes must be recorded before it.
+    async fn take_volumes(&self) -> Result<()> {
+        self.change_volumes(VolumeOperation::Take).await?;
+        self.record_volumes().await
     }
 
     /// Finds what would fail only after the services have stopped.

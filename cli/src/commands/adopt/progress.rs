@@ -51,7 +51,7 @@ pub(super) async fn follow(client: &Client, name: &str, goal: Step) -> Result<()
     let causes = causes.filter(|cause| !cause.is_empty());
     let failure = |code: &str, what: String| causes.fold(Failure::new(code, what), Failure::cause);
     if adoption.step == goal {
-        print::status(&format!("{name} {}", describe(goal)));
+        adoption.stacks.iter().for_each(|stack| print::status(&format!("{stack} {}", describe(goal))));
         if goal == Step::Switched {
             print::status(&format!("to keep it: cluster adopt {name} --finish     to return: cluster adopt {name} --back"));
         }
@@ -77,7 +77,10 @@ async fn wait(client: &Client, name: &str) -> Result<Adoption, Failure> {
     let (mut shown, mut last_response) = (Adoption { step: Step::Finished, ..Adoption::default() }, Instant::now());
     loop {
         match adoptions::list(client, "").await.map(|all| all.into_iter().find(|record| record.name == name)) {
-            Ok(Some(record)) if record.adoption.step.next().is_none() || !record.adoption.error.is_empty() => return Ok(record.adoption),
+            Ok(Some(record)) if record.adoption.step.next().is_none() || !record.adoption.error.is_empty() => {
+                // The record of an adoption that is over has only its own stack.
+                return Ok(Adoption { stacks: &shown.stacks | &record.adoption.stacks, ..record.adoption });
+            }
             Ok(Some(record)) => {
                 if !record.adoption.reversed_by.is_empty() && shown.reversed_by.is_empty() {
                     print::status(&format!("turning around: {}", record.adoption.reversed_by));

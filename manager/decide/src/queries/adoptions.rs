@@ -22,3 +22,11 @@ pub fn passing<'v>(view: &'v View, volume: &str) -> Option<&'v str> {
     let is_passing = |adoption: &Adoption| adoption.volumes.contains(volume) && !matches!(adoption.step, Step::Switched | Step::Finish);
     open(view).find(|(_, adoption)| is_passing(adoption)).map(|(named, _)| named.name.as_str())
 }
+
+/// Returns the step of the adoption that keeps a stack out of the cluster, because Docker has its data or is about to.
+#[must_use]
+pub fn excluding(view: &View, stack: &str) -> Option<Step> {
+    let ended = view.named_by_name(NamedKind::Adoption, stack).and_then(|named| named.content.adoption());
+    let step = open(view).map(|(_, adoption)| adoption).chain(ended).find(|adoption| adoption.stacks.contains(stack))?.step;
+    (step < Step::Start || step.is_return()).then_some(step)
+}

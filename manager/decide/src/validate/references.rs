@@ -8,10 +8,25 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use cluster_state::{AddressHolder, View};
+use cluster_types::adoption::{ADOPTION_LABEL, Step};
 use cluster_types::{BlockOwner, Network, Protocol, PublishMode, PublishedPort, REGISTRY_PORT, Service, ServiceId, ServiceSpec, stack_of};
 
 use super::{Problem, Problems, routes};
+use crate::queries::adoptions;
 use crate::queries::parents::sharing_error;
+
+/// A deploy beside Docker would start on empty volumes, or as a second writer on a bind mount. The plan of an adoption has
+/// its specs validated with the adoption's label.
+fn adoption_error(view: &View, spec: &ServiceSpec) -> Option<String> {
+    let stack = stack_of(&spec.labels).filter(|_| !spec.labels.contains_key(ADOPTION_LABEL))?;
+    Some(match adoptions::excluding(view, stack)? {
+        Step::Returned => format!(
+            "the stack {stack} has returned to Docker, which has its data: adopt it again with `cluster adopt {stack}`, \
+             or stop it there and allow a start without its volumes with `cluster adopt {stack} --forget`"
+        ),
+        _ => format!("the stack {stack} is moving between Docker and the cluster: wait until `cluster adopt` shows that it runs here"),
+    })
+}
 
 /// Validates a service spec against the cluster. `own` is the service being updated, if any.
 /// Returns an empty list if the spec is valid.
@@ -23,6 +38,9 @@ pub fn service_in_cluster(view: &View, spec: &ServiceSpec, own: Option<ServiceId
         problems.add("name", format!("differs only in case from that of the service {other}, which DNS cannot tell apart: choose another"));
     }
     if let Some(reason) = namesake(view, spec).filter(|_| own.is_none()) {
+        problems.add("name", reason);
+    }
+    if let Some(reason) = adoption_error(view, spec) {
         problems.add("name", reason);
     }
     for (place, attachment) in spec.task.networks.iter().enumerate() {

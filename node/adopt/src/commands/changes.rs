@@ -36,16 +36,20 @@ pub(super) fn outdated_data(plan: &Plan, services: &[ServiceView]) -> Vec<String
     lines
 }
 
-/// Returns a line for each other service that writes to a directory of the stacks, and for each updated secret or config.
-pub(super) async fn warnings(client: &Client, plan: &Plan) -> Result<Vec<String>, Failure> {
-    let (adopted, services) = (Vec::from_iter(adopted_specs(plan)), client.all::<ServiceView>().await?);
+/// Returns a line for each other service that writes to a directory of the stacks.
+pub(super) fn other_writers(plan: &Plan, services: &[ServiceView]) -> Vec<String> {
+    let (adopted, mut lines) = (Vec::from_iter(adopted_specs(plan)), Vec::new());
     let is_adopted = |path: &&str| path.starts_with('/') && adopted.iter().flat_map(written).any(|(_, other)| other == *path);
-    let mut lines = [updated::<Secret>(client, plan).await?, updated::<Config>(client, plan).await?].concat();
     for other in services.iter().map(ServiceView::spec).filter(|it| stack_of(&it.labels).is_none_or(|it| !plan.files.contains_key(it))) {
         let shared = written(other).map(|(_, source)| source).filter(is_adopted);
         lines.extend(shared.map(|path| format!("{} stays in the cluster, and can write to {path} beside Docker", other.name)));
     }
-    Ok(lines)
+    lines
+}
+
+/// Returns a line for each updated secret or config.
+pub(super) async fn warnings(client: &Client, plan: &Plan) -> Result<Vec<String>, Failure> {
+    Ok([updated::<Secret>(client, plan).await?, updated::<Config>(client, plan).await?].concat())
 }
 
 /// Returns a line for each adopted volume that nothing protects after the finish.

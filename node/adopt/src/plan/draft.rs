@@ -146,6 +146,7 @@ impl<'s> Planner<'s> {
             let (spec, keys) = (ServiceSpec::default(), json!({}));
             self.add_member(Subject { unit, key, member, name, spec, keys, is_stopped: false, is_replaced });
         }
+        self.note_unmounted_volumes(unit);
         if self.file.get("services").is_some() {
             self.draft.plan.files.insert(stack, self.file.take());
         }

@@ -13,7 +13,7 @@ use super::{ADOPTION_LABEL, VolumeMove};
 use crate::host::VolumePaths;
 use crate::json::{container_name, is_up, items, push, text, text_map};
 use crate::survey::{Host, directory_of, is_plain};
-use crate::units::owns;
+use crate::units::{Unit, owns};
 
 const SLOT: &str = "{{.Task.Slot}}";
 
@@ -170,6 +170,23 @@ impl<'s> Planner<'s> {
         }
         let paths = VolumePaths { name: name.clone(), docker, returned };
         self.draft.plan.volumes.push(VolumeMove { node: host.node, paths, labels, is_per_node });
+    }
+
+    /// Reports the volumes of a unit that no container or service has, such as those of a profile that is not active.
+    pub(super) fn note_unmounted_volumes(&mut self, unit: &Unit<'_>) {
+        for host in &self.survey.hosts {
+            let mounts = || host.containers.iter().flat_map(|container| items(&container["Mounts"]));
+            for name in host.volumes.iter().filter(|volume| owns(unit, &volume["Labels"])).map(|volume| &volume["Name"]) {
+                if mounts().all(|mount| mount["Name"] != *name) && self.draft.plan.volumes.iter().all(|it| *name != it.paths.name) {
+                    let fix = "to take it along, first create a container of its service there";
+                    self.draft.notes.push(format!(
+                        "nothing mounts the volume {} on {}, so it stays in Docker; {fix}",
+                        text(name),
+                        host.name
+                    ));
+                }
+            }
+        }
     }
 
     /// Reports the containers that reach a moved volume through Docker's directory, as backup tools do.

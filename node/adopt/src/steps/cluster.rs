@@ -15,7 +15,6 @@ use crate::plan::{Goal, Plan};
 
 impl Work<'_> {
     pub(super) async fn start_stacks(&self) -> Result<()> {
-        self.record_volumes().await?;
         if self.plan.interrupted.is_empty() {
             self.deploy_files().await?
         } else {
@@ -121,8 +120,9 @@ impl Work<'_> {
         if has_run {
             self.kill_duplicates().await?;
         }
-        try_join_all(stacks.iter().map(|stack| remove_services(client, stack, &|_| {}))).await.map_err(failed)?;
         let check = || async {
+            // A deploy that was accepted just before this step may arrive after the first removal.
+            try_join_all(stacks.iter().map(|stack| remove_services(client, stack, &|_| {}))).await.map_err(failed)?;
             let nodes = client.all::<NodeView>().await.map_err(failed)?;
             for node in nodes
                 .iter()

@@ -3,7 +3,7 @@
 
 use std::fs;
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::adoptions::plan::Setup;
 use crate::data::PORT;
@@ -49,13 +49,27 @@ impl Docker {
         });
     }
 
-    pub(crate) fn deploy(&mut self, hosts: &mut Hosts) -> bool {
+    fn next_version(&mut self) -> Value {
         self.version += 1;
-        let mut service = json!({
+        json!({
             "image": "web", "init": true, "restart": "always", "command": ["sh", "-c", SERVER.replace('$', "$$")],
             "environment": {"VERSION": self.version.to_string()}, "volumes": [self.setup.mount],
             "ports": [{"target": 80, "published": PORT, "mode": "host"}],
-        });
+        })
+    }
+
+    /// The cluster needs the absolute path of a bind mount, and its host.
+    pub(crate) fn deploy_to_cluster(&mut self, hosts: &mut Hosts) -> bool {
+        let (mut service, directory) = (self.next_version(), hosts.lab.directory().join("app"));
+        service["volumes"] = json!([self.setup.mount.replace("./", &format!("{}/", directory.display()))]);
+        service["deploy"] = json!({"placement": {"constraints": [format!("node.hostname=={}", self.setup.host)]}});
+        let project = json!({"services": {"db": service}, "volumes": {"data": null}});
+        fs::write(directory.join("cluster.yaml"), project.to_string()).expect("the Compose file");
+        hosts.run(hosts.manager(), "cluster deploy --yes --detach -f cluster.yaml -p app")
+    }
+
+    pub(crate) fn deploy(&mut self, hosts: &mut Hosts) -> bool {
+        let mut service = self.next_version();
         // Virtual addresses need IPVS, which the kernel may lack.
         service["deploy"] = if self.setup.is_swarm { json!({"endpoint_mode": "dnsrr"}) } else { json!({}) };
         let project = json!({"version": "3.8", "services": {"db": service}, "volumes": {"data": null}});

@@ -30,6 +30,8 @@ pub(crate) enum Step {
     Settle,
     /// A pipeline deploys a new version to Docker.
     DeployToDocker,
+    /// Another one deploys to the cluster, whichever side has the database.
+    DeployToCluster,
     PruneDocker,
     RestartDocker,
     RestartService,
@@ -59,6 +61,7 @@ fn random_step(rng: &mut SeededRng) -> Step {
         (6, Step::Wait(rng.below(4_000) as u64)),
         (3, Step::Settle),
         (3, Step::DeployToDocker),
+        (3, Step::DeployToCluster),
         (1, Step::PruneDocker),
         (1, Step::RestartDocker),
         (1, Step::RestartService),

@@ -31,6 +31,8 @@ pub(crate) struct Run {
     docker: Docker,
     hosts: Hosts,
     model: Model,
+    /// Whether the cluster has a record of an adoption. Before that, it cannot know that Docker has the database.
+    was_adopted: bool,
     step: usize,
     violations: Vec<(usize, Violation)>,
     tally: Tally,
@@ -48,7 +50,7 @@ impl Scenario for Run {
     fn new(setup: Setup) -> Self {
         let (hosts, client) = (Hosts::new(setup.managers), Client::start());
         let (docker, (terminals, model, violations, tally)) = (Docker::new(setup, &hosts), Default::default());
-        Self { setup, client, terminals, docker, hosts, model, step: 0, violations, tally }
+        Self { setup, client, terminals, docker, hosts, model, was_adopted: false, step: 0, violations, tally }
     }
 
     /// Every violation ends the run, because the later steps would only repeat it.
@@ -93,6 +95,10 @@ impl Run {
                 let result = if self.docker.deploy(&mut self.hosts) { "accepted" } else { "refused" };
                 self.tally.add(format!("deploy to Docker {result}"));
             }
+            Step::DeployToCluster if has_manager && (self.was_adopted || self.state().contains(" adoption ")) => {
+                let result = if self.docker.deploy_to_cluster(&mut self.hosts) { "accepted" } else { "refused" };
+                self.tally.add(format!("deploy to the cluster {result}"));
+            }
             // While Docker has the database, it would delete the volume of a container that is restarting.
             Step::PruneDocker if self.settle() == Some(Side::Cluster) => {
                 self.docker.run(&mut self.hosts, "docker system prune --all --volumes --force");
@@ -131,6 +137,7 @@ impl Run {
 
     fn collect(&mut self) {
         for (label, code) in self.terminals.reap(&mut self.hosts) {
+            self.was_adopted |= [0, 8].contains(&code);
             self.tally.add(format!("{label} exited with {code}"));
         }
         let found = Vec::from_iter(self.client.take_responses().iter().filter_map(|response| self.model.acknowledge(response)));

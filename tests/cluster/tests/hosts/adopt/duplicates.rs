@@ -67,3 +67,33 @@ fn a_swarm_does_not_start_an_adopted_stack_again() {
     await_kill(&shop, "w1");
     shop.await_orders();
 }
+
+#[test]
+fn the_cluster_refuses_deploys_while_docker_has_a_stack_or_is_about_to() {
+    let shop = Shop::project();
+    let file = "services: {slow: {image: shop-web, stop_grace_period: 6s, command: [sh, -c, 'trap : TERM; while :; do sleep 1; done'], restart: always}}";
+    shop.run("m1", &format!("echo \"{file}\" >pad.yaml; docker compose -p pad -f pad.yaml up -d; docker volume create --label com.docker.compose.project=pad pad_spare"));
+    assert!(shop.lab.run_ok("m1", &["adopt", "pad", "--plan"]).out.contains("nothing mounts the volume pad_spare"));
+    let path = |name: &str| shop.lab.directory().join("shop").join(name).display().to_string();
+    let deploy = |name: &str, file: &str| shop.lab.try_run("m1", &["deploy", "--yes", "--detach", "-p", name, "-f", &path(file)]);
+    let refuse = |name: &str, file: &str, reason: &str| {
+        let refused = deploy(name, file);
+        assert!(refused.code != 0 && refused.err.contains(reason), "{refused:?}");
+    };
+    for (flags, state) in [(&[][..], "stopping Docker's containers"), (&["--back"], "stopping the services")] {
+        let mut command = shop.lab.spawn("m1", &[&["adopt", "shop", "pad"], flags].concat());
+        shop.lab.until("one side stops", || shop.lab.try_run("m1", &["adopt", "shop", "--plan"]).err.contains(state).then_some(()));
+        refuse("pad", "pad.yaml", "is moving between Docker and the cluster");
+        assert!(command.wait().is_ok_and(|status| status.success()));
+    }
+    refuse("shop", "compose.yaml", "has returned to Docker");
+    // The other stack stays protected when the first one is adopted without it.
+    shop.adopt(&[]);
+    assert!(shop.lab.try_run("m1", &["adopt", "shop", "--forget"]).err.contains("has not returned"));
+    assert_eq!(deploy("shop", "compose.yaml").code, 0);
+    refuse("pad", "pad.yaml", "cluster adopt pad --forget");
+    for _ in 0..2 {
+        shop.lab.run_ok("m1", &["adopt", "pad", "--forget"]);
+    }
+    assert_eq!(deploy("pad", "pad.yaml").code, 0);
+}

@@ -162,8 +162,10 @@ fn a_return_neither_starts_beside_compose_nor_on_older_data_unasked() {
     shop.run("m1", &format!("{compose} up -d"));
     assert!(back(&[]).err.contains("Docker Compose runs pad-notes-1 on the cluster's socket"));
     shop.run("m1", &format!("{compose} down; $CLUSTER_BIN deploy -p pad -f pad.yaml --yes"));
+    shop.run("m1", "$CLUSTER_BIN service create --name editor --mount type=bind,src=$PWD/notes,dst=/notes shop-web sleep 999");
     let refused = back(&[]);
     assert!(refused.code != 0 && refused.err.contains("pad-notes no longer keeps /notes in"), "{refused:?}");
+    assert!(refused.err.contains("editor stays in the cluster, and can write to"), "{refused:?}");
     assert_eq!(shop.run("m1", "docker ps -qf name=pad"), "");
     assert_eq!(back(&["--yes"]).code, 0);
 }
