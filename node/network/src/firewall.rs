@@ -51,6 +51,20 @@ pub async fn port_commands(ports: &[(u16, Protocol)]) -> Result<Vec<PortCommands
     Ok(Snapshot::read().await?.port_commands(ports))
 }
 
+/// Like [`port_commands`] for one TCP port, but the result is also empty if a rule seems to open that port to any client.
+///
+/// # Errors
+/// Fails if the rules cannot be listed.
+pub async fn commands_if_closed(port: u16) -> Result<Vec<PortCommands>, NetworkError> {
+    let mut snapshot = Snapshot::read().await?;
+    let commands = snapshot.port_commands(&[(port, Protocol::Tcp)]);
+    if snapshot.firewalld.is_some() {
+        snapshot.nftables.push(nftables::ForeignTable::read("inet", "firewalld", false).await?);
+    }
+    let mut tables = snapshot.iptables.iter().map(|(_, table)| table).chain(snapshot.nftables.iter().map(|it| &it.table));
+    Ok(if tables.any(|table| table.may_open(port)) { Vec::new() } else { commands })
+}
+
 /// The rules of all other firewalls on the host.
 struct Snapshot {
     iptables: Vec<(Backend, Table)>,

@@ -5,6 +5,7 @@
 
 use std::fmt::Write as _;
 use std::io::ErrorKind;
+use std::ops::RangeInclusive;
 
 use cluster_types::Protocol;
 
@@ -117,7 +118,7 @@ pub(super) fn parse(listing: &str) -> Option<Table> {
             if let ["-o", bridge, "-j", "DOCKER"] = words[..] {
                 table.docker_bridges.insert(bridge.to_owned());
             }
-            let rule = Rule { effect: effect(&words), text: text.to_owned(), handle: 0 };
+            let rule = Rule { effect: effect(&words), text: text.to_owned(), handle: 0, opened: opened(&words) };
             table.chains.iter_mut().filter(|chain| chain.name == name).for_each(|chain| chain.rules.push(rule.clone()));
         }
     }
@@ -149,4 +150,13 @@ fn effect(words: &[&str]) -> Effect {
         ("ACCEPT", _) | (_, false) => Effect::Other,
         (chain, true) => Effect::JumpAll(chain.to_owned()),
     }
+}
+
+fn opened(words: &[&str]) -> Vec<RangeInclusive<u16>> {
+    let after = |flags: &[&str]| words.windows(2).find(|pair| flags.contains(&pair[0])).map_or("", |pair| pair[1]);
+    if after(&["-p"]) != "tcp" || ["DROP", "REJECT"].contains(&after(&["-j"])) {
+        return Vec::new();
+    }
+    let ranges = after(&["--dport", "--dports"]).split(',').map(|range| range.split_once(':').unwrap_or((range, range)));
+    ranges.filter_map(|(first, last)| Some(first.parse().ok()?..=last.parse().ok()?)).collect()
 }

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
+use std::ops::RangeInclusive;
 
 use cluster_types::Protocol;
 use serde::Deserialize;
@@ -106,8 +107,7 @@ impl Chains {
         let names: BTreeSet<(&str, &str)> = filtering.map(|chain| (chain.family.as_str(), chain.table.as_str())).collect();
         let mut tables = Vec::new();
         for (family, name) in names.into_iter().filter(|(_, name)| is_identifier(name)) {
-            let listing = program::run("nft", &["--json", "--terse", "list", "table", family, name], "").await?;
-            tables.push(ForeignTable::parse(format!("{family} {name}"), &listing, iptables_reads)?);
+            tables.push(ForeignTable::read(family, name, iptables_reads).await?);
         }
         Ok(tables)
     }
@@ -117,10 +117,15 @@ impl Chains {
 pub(super) struct ForeignTable {
     /// Its family and name, such as `inet filter`.
     name: String,
-    table: Table,
+    pub(super) table: Table,
 }
 
 impl ForeignTable {
+    pub(super) async fn read(family: &str, name: &str, iptables_reads: bool) -> Result<Self, NetworkError> {
+        let listing = program::run("nft", &["--json", "--terse", "list", "table", family, name], "").await?;
+        Self::parse(format!("{family} {name}"), &listing, iptables_reads)
+    }
+
     pub(super) fn parse(name: String, listing: &str, iptables_reads: bool) -> Result<Self, NetworkError> {
         let objects = decode(listing)?.nftables;
         let rules = || objects.iter().filter_map(|object| object.rule.as_ref());
@@ -133,7 +138,12 @@ impl ForeignTable {
             policy_drops: listed.policy.as_deref() == Some("drop"),
             rules: rules()
                 .filter(|rule| rule.chain == listed.name)
-                .map(|rule| Rule { effect: effect(&rule.expr), text: rule.comment.clone(), handle: rule.handle })
+                .map(|rule| Rule {
+                    effect: effect(&rule.expr),
+                    text: rule.comment.clone(),
+                    handle: rule.handle,
+                    opened: opened(&rule.expr),
+                })
                 .collect(),
         };
         let chains = objects.iter().filter_map(|object| object.chain.as_ref()).map(chain).collect();
@@ -215,4 +225,24 @@ fn effect(statements: &[Value]) -> Effect {
         _ if significant.iter().all(|statement| has(statement, &["limit"])) => Effect::Log,
         _ => Effect::Other,
     }
+}
+
+fn opened(statements: &[Value]) -> Vec<RangeInclusive<u16>> {
+    if statements.iter().any(|statement| statement.get("drop").or(statement.get("reject")).is_some()) {
+        return Vec::new();
+    }
+    let is_port = |key: &Value| key["payload"]["field"] == "dport" && key["payload"]["protocol"] != "udp";
+    let matched = statements.iter().filter(|it| is_port(&it["match"]["left"])).map(|it| &it["match"]["right"]);
+    let mapped = statements.iter().filter(|it| is_port(&it["vmap"]["key"])).map(|it| &it["vmap"]["data"]);
+    matched.chain(mapped).flat_map(port_ranges).collect()
+}
+
+/// A named set, or an entry of a map, is taken to have all ports.
+fn port_ranges(value: &Value) -> Vec<RangeInclusive<u16>> {
+    let port = |value: &Value| u16::try_from(value.as_u64()?).ok();
+    if let Some(elements) = value["set"].as_array() {
+        return elements.iter().flat_map(port_ranges).collect();
+    }
+    let (first, last) = (port(value).or(port(&value["range"][0])), port(value).or(port(&value["range"][1])));
+    vec![first.unwrap_or(0)..=last.unwrap_or(u16::MAX)]
 }

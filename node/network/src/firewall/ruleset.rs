@@ -2,6 +2,7 @@
 //! rules.
 
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 
 /// The kernel's limit on nested jumps.
 const MAX_DEPTH: usize = 16;
@@ -54,6 +55,8 @@ pub(super) struct Rule {
     pub(super) text: String,
     /// Its handle in nftables.
     pub(super) handle: u64,
+    /// The TCP ports that it names, unless it drops or rejects.
+    pub(super) opened: Vec<RangeInclusive<u16>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -111,6 +114,16 @@ impl Table {
 
     pub(super) fn drops_by_default(&self, chain: &Chain) -> bool {
         chain.policy_drops || chain.rules.iter().any(|rule| self.drops_all(rule, 0))
+    }
+
+    /// Returns whether a rule may open a TCP port of the host to any client. Only its name tells what a chain that is
+    /// no base chain filters.
+    pub(super) fn may_open(&self, port: u16) -> bool {
+        let is_for_input = |chain: &&Chain| match chain.hook {
+            Some(hook) => hook == Hook::Input,
+            None => !["docker", "forward", "fwd", "output"].iter().any(|word| chain.name.to_lowercase().contains(word)),
+        };
+        self.chains.iter().filter(is_for_input).flat_map(|chain| &chain.rules).flat_map(|rule| &rule.opened).any(|it| it.contains(&port))
     }
 
     /// Returns the position for our jump among the other `rules` of a base chain: after the

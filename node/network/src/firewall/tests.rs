@@ -70,3 +70,29 @@ fn port_commands_use_the_program_that_manages_the_firewall() {
     assert_eq!(commands("*filter\n:INPUT DROP [0:0]\n"), ["iptables-legacy -I INPUT -p udp --dport 4789 -j ACCEPT"]);
     assert!(commands(&UFW.replace(":INPUT DROP", ":INPUT ACCEPT")).is_empty());
 }
+
+#[test]
+fn only_a_rule_for_incoming_tcp_connections_opens_a_port() {
+    let open = |table: &Table| Vec::from_iter([22, 53, 80, 81, 443, 8080, 9000].into_iter().filter(|port| table.may_open(*port)));
+    let rules = ":DOCKER - [0:0]\n:ufw-user-forward - [0:0]\n-A DOCKER -p tcp -m tcp --dport 80 -j ACCEPT\n\
+                 -A ufw-user-forward -p tcp -m tcp --dport 80 -j ACCEPT\n-A FORWARD -p tcp -m tcp --dport 80 -j ACCEPT\n\
+                 -A ufw-user-input -p tcp -m tcp --dport 81 -j DROP\n-A ufw-user-input -p udp -m udp --dport 53 -j ACCEPT\n\
+                 -A ufw-user-input -p tcp -m tcp --dport 22 -j ufw-user-limit-accept\n\
+                 -A INPUT -p tcp -m multiport --dports 443,8000:8999 -j ACCEPT\n";
+    assert_eq!(open(&iptables::parse(&UFW.replace("COMMIT\n", rules)).unwrap()), [22, 443, 8080]);
+
+    let table = |rules: &[(&str, serde_json::Value, &str)]| {
+        let chain =
+            serde_json::json!({ "chain": { "family": "inet", "table": "filter", "name": "in", "type": "filter", "hook": "input" } });
+        let rules = rules.iter().map(|(protocol, ports, verdict)| {
+            let matched = serde_json::json!({ "left": { "payload": { "protocol": protocol, "field": "dport" } }, "right": ports });
+            serde_json::json!({ "rule": { "chain": "in", "handle": 1, "expr": [{ "match": matched }, { *verdict: null }] } })
+        });
+        let listing = serde_json::json!({ "nftables": Vec::from_iter(rules.chain([chain])) }).to_string();
+        nftables::ForeignTable::parse("inet filter".to_owned(), &listing, false).unwrap().table
+    };
+    let set = serde_json::json!({ "set": [443, { "range": [8000, 8999] }] });
+    let rules = [("tcp", 22.into(), "accept"), ("udp", 53.into(), "accept"), ("tcp", 81.into(), "drop"), ("tcp", set, "accept")];
+    assert_eq!(open(&table(&rules)), [22, 443, 8080]);
+    assert!(table(&[("tcp", "@web".into(), "accept")]).may_open(80));
+}
