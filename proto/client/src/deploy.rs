@@ -10,7 +10,7 @@ mod build;
 mod deletions;
 mod files;
 mod health;
-mod live_directories;
+mod live_paths;
 mod old_managers;
 mod prune;
 mod remove;
@@ -143,7 +143,7 @@ impl<'a> DeployPlan<'a> {
     pub async fn new(client: &Client, stack: &'a Stack, options: PlanOptions, observer: DeployObserver<'_>) -> Result<Self, Failure> {
         let services = client.all::<ServiceView>().await?.into_iter().filter(|view| stack_of(&view.spec().labels) == Some(&stack.name));
         let deployed = services.map(|view| (view.name().to_owned(), view)).collect();
-        live_directories::check(stack, &deployed)?;
+        live_paths::check(stack, &deployed)?;
         let client = &client.waiting_for_leader();
         for service in &stack.services {
             crate::settings::require_support_for(client, &service.spec).await?;

@@ -8,7 +8,7 @@ use cluster_types::compose::upload::{is_upload_volume, request_overwrite};
 use cluster_types::privileges::DASHBOARD_STACK;
 use cluster_types::release::{Origin, Release, ReleaseState};
 use cluster_types::volume::is_node_local;
-use cluster_types::{Author, FileKind, MountKind, NamedKind, ServiceSpec, Timestamp};
+use cluster_types::{Author, FileKind, Mount, MountKind, NamedKind, ServiceSpec, Timestamp};
 
 use super::jobs::{check_no_job_is_stopped, keep_completed, stopped_runs};
 use super::{NewRelease, PlannedRelease, Refusal, is_database, rescaled_by};
@@ -173,19 +173,23 @@ fn explain(view: &View, wanted: &Restoration<'_>, planned: &mut PlannedRelease) 
     planned.notes.extend(kept.into_iter().map(|what| format!("{what} keeps its current value; to restore the earlier one, add --secrets")));
 }
 
-/// Warns about each path at which a service gets another volume than it has now.
+/// Warns about each path at which a service gets another volume, or another path of its host, than it has now.
 pub(super) fn other_volumes(current: &ServiceSpec, earlier: &ServiceSpec) -> Vec<String> {
-    let by_target =
-        |spec: &ServiceSpec| {
-            let stored = spec.task.container.mounts.iter().filter(|mount| stores_data(mount));
-            BTreeMap::from_iter(stored.filter_map(|it| {
-                if let MountKind::Volume(volume) = &it.kind { Some((it.target.clone(), volume.name.clone())) } else { None }
-            }))
-        };
-    let (name, mounted) = (&earlier.name, by_target(current));
-    let describe = |(target, volume): (String, String)| {
-        let other = mounted.get(&target).filter(|other| **other != volume)?;
-        Some(format!("{name} gets the volume {volume} at {target} again, which lacks what has been written to {other}"))
+    let describe = |mount: &Mount| {
+        let (kind, source) = storage(mount)?;
+        let (_, other) = storage(current.task.container.mounts.iter().find(|it| it.target == mount.target)?)?;
+        let (name, target) = (&earlier.name, &mount.target);
+        (other != source)
+            .then(|| format!("{name} gets the {kind} {source} at {target} again, which lacks what has been written to {other}"))
     };
-    by_target(earlier).into_iter().filter_map(describe).collect()
+    earlier.task.container.mounts.iter().filter_map(describe).collect()
+}
+
+/// Returns the kind and the name of the place that keeps what containers write to a mount.
+fn storage(mount: &Mount) -> Option<(&'static str, &str)> {
+    match &mount.kind {
+        MountKind::Volume(volume) if stores_data(mount) || volume.is_copy() && !mount.read_only => Some(("volume", &volume.name)),
+        MountKind::Bind { source } if stores_data(mount) => Some(("host's path", source)),
+        _ => None,
+    }
 }

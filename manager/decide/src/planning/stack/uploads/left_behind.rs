@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use cluster_state::View;
 use cluster_types::compose::upload::{COPY_LABEL, is_upload_volume, object_name, shared_volume_name};
-use cluster_types::{ContainerSpec, FileKind, Named, NamedKind, ServiceSpec, Upload, stack_of};
+use cluster_types::{ContainerSpec, FileKind, MountKind, Named, NamedKind, ServiceSpec, Upload, stack_of};
 
 use super::{copy_location, location_at, outer_directories};
 use crate::queries::file_copies;
@@ -32,17 +32,17 @@ pub(in crate::planning::stack) fn warnings(view: &View, stack: &str, specs: &[&S
     unused.filter_map(|volume| warning(volume)).collect()
 }
 
-/// Returns a warning for each mount that gets another volume, and leaves its data in one that nothing mounts.
+/// Returns a warning for each mount that gets another volume or a path of the host, and leaves its data in one that nothing mounts.
 pub(in crate::planning::stack) fn exchanged(view: &View, specs: &[&ServiceSpec]) -> Vec<String> {
     let is_mounted = |name: &str| specs.iter().any(|spec| may_use_volume(view, spec, name));
     let with_data = || view.named_of(NamedKind::Volume, "").filter(|it| node_of(it).is_some() && !file_copies::is_unchanged(it));
     let warning = |old: &ServiceSpec, new: &ServiceSpec, target: &String| {
-        let (from, to) = (location_at(&old.task.container, target)?.volume, location_at(&new.task.container, target)?.volume);
-        let hidden = with_data().filter(|it| from != to && may_expand_to(view, old, &from, &it.name) && !is_mounted(&it.name));
+        let (from, to) = (location_at(&old.task.container, target)?.volume, shown_at(&new.task.container, target)?);
+        let hidden = with_data().filter(|it| may_expand_to(view, old, &from, &it.name) && !is_mounted(&it.name));
+        let hidden = hidden.filter(|_| location_at(&new.task.container, target).is_none_or(|it| it.volume != from));
         let names = Vec::from_iter(BTreeSet::from_iter(hidden.map(|it| it.name.as_str()))).join(", ");
-        (!names.is_empty()).then(|| {
-            format!("{target} of service {} will show volume {to}; what containers have written there stays in volume {names}", new.name)
-        })
+        (!names.is_empty())
+            .then(|| format!("{target} of service {} will show {to}; what containers have written there stays in volume {names}", new.name))
     };
     let of_service = |new: &ServiceSpec| {
         let old = view.service_by_name(&new.name).map(|service| &*service.spec);
@@ -50,6 +50,13 @@ pub(in crate::planning::stack) fn exchanged(view: &View, specs: &[&ServiceSpec])
         written.filter_map(|(old, mount)| warning(old, new, &mount.target)).collect::<Vec<_>>()
     };
     specs.iter().flat_map(|spec| of_service(spec)).collect()
+}
+
+fn shown_at(container: &ContainerSpec, target: &str) -> Option<String> {
+    match &container.mounts.iter().find(|mount| mount.target == target)?.kind {
+        MountKind::Bind { source } => Some(format!("{source} of its host")),
+        _ => Some(format!("volume {}", location_at(container, target)?.volume)),
+    }
 }
 
 /// Returns a warning if a new service gets a new volume while the stack has data that nothing mounts. After
