@@ -32,6 +32,8 @@ pub(crate) enum Step {
     DeployToDocker,
     /// Another one deploys to the cluster, whichever side has the database.
     DeployToCluster,
+    /// Asks to forget the return while the cluster has the database, which must not end the protection of its volume.
+    Forget,
     PruneDocker,
     RestartDocker,
     RestartService,
@@ -62,6 +64,7 @@ fn random_step(rng: &mut SeededRng) -> Step {
         (3, Step::Settle),
         (3, Step::DeployToDocker),
         (3, Step::DeployToCluster),
+        (1, Step::Forget),
         (1, Step::PruneDocker),
         (1, Step::RestartDocker),
         (1, Step::RestartService),

@@ -99,6 +99,12 @@ impl Run {
                 let result = if self.docker.deploy_to_cluster(&mut self.hosts) { "accepted" } else { "refused" };
                 self.tally.add(format!("deploy to the cluster {result}"));
             }
+            Step::Forget if self.settle() == Some(Side::Cluster) => {
+                if self.hosts.run(self.hosts.manager(), "cluster adopt app --forget") {
+                    self.report(Invariant::OneSideServes, "an adoption that can still return was forgotten".to_owned());
+                }
+                self.tally.add("forgetting refused");
+            }
             // While Docker has the database, it would delete the volume of a container that is restarting.
             Step::PruneDocker if self.settle() == Some(Side::Cluster) => {
                 self.docker.run(&mut self.hosts, "docker system prune --all --volumes --force");
