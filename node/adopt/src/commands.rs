@@ -178,8 +178,8 @@ async fn steer(client: &Client, request: &pb::AdoptRequest, mut record: Adoption
         }
         (AdoptAction::Files | AdoptAction::Finish, Step::Switched | Step::Finish) => {
             check_not_outdated(client, &record).await?;
-            let unused = changes::unused_volumes(client, &before).await.map_err(to_error)?;
-            response.notes = [compare(client, &plan).await?, absent_hosts(client, &plan).await?, unused].concat();
+            let volumes = changes::volumes_after_finish(client, &before).await.map_err(to_error)?;
+            response.notes = [compare(client, &plan).await?, absent_hosts(client, &plan).await?, volumes].concat();
             response.files = plan.files.keys().map(|stack| (stack.clone(), plan.file(stack))).collect();
             if request.action() == AdoptAction::Finish {
                 (record.adoption.step, record.adoption.reversed_by) = (Step::Finish, String::new());

@@ -4,6 +4,7 @@ mod directories;
 mod docker;
 mod holds;
 mod images;
+mod network;
 mod processes;
 mod volumes;
 
@@ -26,6 +27,7 @@ use tokio::sync::{OwnedRwLockReadGuard, RwLock};
 use tonic::Status;
 
 pub(crate) use self::docker::DockerResponse;
+pub(crate) use self::network::NetworkReport;
 pub(crate) use self::volumes::{Placement, VolumeOperation, VolumePaths};
 use crate::names::{PROJECT_LABEL, stack_name};
 
@@ -53,6 +55,8 @@ pub(crate) enum Operation {
     WatchCrashes(Duration),
     /// Returns the ports that are bound in the network namespace of a process, or else in that of the host.
     BoundPorts(Option<u64>),
+    /// Returns a [`NetworkReport`].
+    ExamineNetwork,
     /// Returns the published ports that the cluster forwards.
     ServedPorts,
     /// Lets the cluster open ports that Docker has closed.
@@ -130,6 +134,7 @@ impl LocalHost {
             Operation::BoundPorts(pid) => {
                 json!(cluster_network::ports_in_use(&pid.map_or("thread-self".to_owned(), |pid| pid.to_string())))
             }
+            Operation::ExamineNetwork => json!(network::examine(&self.network).await?),
             Operation::ServedPorts => json!(self.network.served_ports().await),
             Operation::AcceptPorts(ports) => {
                 self.network.accept_ports(&ports).await;

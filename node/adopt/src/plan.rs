@@ -8,6 +8,7 @@ mod images;
 mod layers;
 mod networks;
 mod placement;
+mod reachability;
 mod render;
 mod summary;
 mod swarm;
@@ -24,7 +25,7 @@ use cluster_types::{FileKind, NetworkSpec, NodeId, ServiceSpec};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-pub(crate) use self::draft::{Draft, PROXY_DELAY, draft};
+pub(crate) use self::draft::{BACKUP_ADVICE, Draft, PROXY_DELAY, draft};
 pub(crate) use self::swarm::{NOWHERE, stopped_spec};
 pub(crate) use self::traefik::certificates_in;
 use crate::host::VolumePaths;

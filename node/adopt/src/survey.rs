@@ -11,7 +11,7 @@ use futures::future::join_all;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::Value;
 
-use crate::host::{Operation, Placement};
+use crate::host::{NetworkReport, Operation, Placement};
 use crate::hosts::{Hosts, failed};
 use crate::json::{is_up, items, text};
 
@@ -40,6 +40,7 @@ pub(crate) struct Host {
     pub(crate) labels: BTreeMap<String, String>,
     pub(crate) info: Value,
     pub(crate) bound_ports: Ports,
+    pub(crate) network: NetworkReport,
     pub(crate) containers: Vec<Value>,
     pub(crate) networks: Vec<Value>,
     pub(crate) volumes: Vec<Value>,
@@ -72,6 +73,7 @@ impl Host {
             labels: BTreeMap::new(),
             info: Value::Null,
             bound_ports: Ports::new(),
+            network: NetworkReport::default(),
             containers: Vec::new(),
             networks: Vec::new(),
             volumes: Vec::new(),
@@ -160,6 +162,7 @@ async fn read_host(hosts: &Hosts, node: &Node) -> Result<Host> {
     }
     host.info = hosts.get(id, "/info").await?;
     host.bound_ports = hosts.ask(id, Operation::BoundPorts(None)).await?;
+    host.network = hosts.ask(id, Operation::ExamineNetwork).await?;
     host.networks = items(&hosts.get(id, "/networks").await?).to_vec();
     host.volumes = items(&hosts.get(id, "/volumes").await?["Volumes"]).to_vec();
     let listed = hosts.get(id, "/containers/json?all=1").await?;
@@ -177,9 +180,9 @@ async fn read_host(hosts: &Hosts, node: &Node) -> Result<Host> {
     Ok(host)
 }
 
-/// Returns whether a volume's data is in a directory that Docker manages.
+/// Returns whether a volume's data is in a directory that Docker manages. Its option `size` only sets a quota.
 pub(crate) fn is_plain(volume: &Value) -> bool {
-    volume["Driver"] == "local" && crate::json::entries(&volume["Options"]).next().is_none()
+    volume["Driver"] == "local" && crate::json::entries(&volume["Options"]).all(|(key, _)| key == "size")
 }
 
 /// Returns the directory that contains a volume's `_data`.

@@ -7,7 +7,7 @@ use cluster_types::adoption::Adoption;
 use cluster_types::compose::dns_label;
 use cluster_types::{Mount, MountKind, ServiceSpec, stack_of};
 
-use crate::plan::Plan;
+use crate::plan::{BACKUP_ADVICE, Plan};
 
 fn adopted_specs(plan: &Plan) -> impl Iterator<Item = ServiceSpec> {
     plan.files.keys().filter_map(|name| plan.try_load(name).ok()).flat_map(|stack| stack.services).map(|service| service.spec)
@@ -47,16 +47,27 @@ pub(super) fn other_writers(plan: &Plan, services: &[ServiceView]) -> Vec<String
     lines
 }
 
-/// Returns a line for each updated secret or config.
+/// Returns a line for each updated secret or config, and for each service that a return may leave stopped.
 pub(super) async fn warnings(client: &Client, plan: &Plan) -> Result<Vec<String>, Failure> {
-    Ok([updated::<Secret>(client, plan).await?, updated::<Config>(client, plan).await?].concat())
+    let unproven = unproven(plan, &client.all().await?);
+    Ok([updated::<Secret>(client, plan).await?, updated::<Config>(client, plan).await?, unproven].concat())
 }
 
-/// Returns a line for each adopted volume that nothing protects after the finish.
-pub(super) async fn unused_volumes(client: &Client, adoption: &Adoption) -> Result<Vec<String>, Failure> {
+/// A return waits only for the replicas that Docker ran at the switch.
+fn unproven(plan: &Plan, services: &[ServiceView]) -> Vec<String> {
+    let own = services.iter().map(ServiceView::spec).filter(|it| stack_of(&it.labels).is_some_and(|it| plan.files.contains_key(it)));
+    let has_run = |spec: &ServiceSpec| plan.goals.iter().any(|(name, goal)| dns_label(name) == dns_label(&spec.name) && goal.running > 0);
+    let serving = own.filter(|spec| !spec.mode.is_job() && spec.mode.tasks() != Some(0) && !has_run(spec));
+    serving.map(|spec| format!("{} did not run in Docker before the switch, so it may not run after the return", spec.name)).collect()
+}
+
+/// Returns what becomes of the adopted volumes with the finish.
+pub(super) async fn volumes_after_finish(client: &Client, adoption: &Adoption) -> Result<Vec<String>, Failure> {
     let all = client.all::<VolumeView>().await?;
     let unused = all.iter().filter(|view| adoption.volumes.contains(&view.named.name) && view.services.is_empty());
-    Ok(unused.map(|view| format!("no service mounts the volume {}, so `cluster volume prune` can delete it", view.reference())).collect())
+    let unused = unused.map(|view| format!("no service mounts the volume {}, so `cluster volume prune` can delete it", view.reference()));
+    let backups = format!("after the finish, a backup job that mounts one of the volumes in Docker gets an empty one; {BACKUP_ADVICE}");
+    Ok(unused.chain((!adoption.volumes.is_empty()).then_some(backups)).collect())
 }
 
 async fn updated<K: VersionedFileResource>(client: &Client, plan: &Plan) -> Result<Vec<String>, Failure> {

@@ -53,5 +53,16 @@ pub(super) fn mounting(data: &Path) -> Result<Option<String>> {
 fn data_target(line: &str) -> Option<String> {
     let mut fields = line.split(' ').skip(3);
     let (source, target) = (fields.next()?, fields.next()?);
-    source.ends_with("/data").then(|| target.replace("\\040", " ").replace("\\011", "\t").replace("\\012", "\n").replace("\\134", "\\"))
+    source.ends_with("/data").then(|| unescape(target))
+}
+
+/// Returns a mount point of this host that is a directory itself, or is below it.
+pub(super) fn mount_within(directory: &Path) -> Result<Option<String>> {
+    let (directory, mounts) = (directory.canonicalize()?, fs::read("/proc/thread-self/mountinfo")?);
+    let mounts = String::from_utf8_lossy(&mounts);
+    Ok(mounts.lines().filter_map(|line| line.split(' ').nth(4)).map(unescape).find(|target| Path::new(target).starts_with(&directory)))
+}
+
+fn unescape(path: &str) -> String {
+    path.replace("\\040", " ").replace("\\011", "\t").replace("\\012", "\n").replace("\\134", "\\")
 }

@@ -5,7 +5,7 @@
 //! |---|---|---|
 //! | Docker's own | The data | |
 //! | Protected | A link to the data | `.adopted-NAME/data`, which the cluster ignores |
-//! | Taken | A link to a file, so a container fails or finds no directory | `NAME/data`, like any volume |
+//! | Taken | A link that leads through a file, so no container can mount it | `NAME/data`, like any volume |
 //!
 //! Docker refuses to remove a volume whose `_data` leads out of its directory, so pruning deletes nothing.
 
@@ -26,7 +26,8 @@ use super::processes;
 /// The names of the directory with the data, for Docker and for the cluster.
 const DOCKER_DATA: &str = "_data";
 const DATA: &str = "data";
-/// The file to which Docker's `_data` leads while the cluster has the volume.
+/// The file through which Docker's `_data` leads while the cluster has the volume. Docker would mount a link that ends
+/// there, and would remove the volume if the link led to nothing.
 const NOTICE_FILE: &str = ".adopted.txt";
 const NOTICE: &str = "`cluster adopt` has moved this volume from Docker to the cluster. To return it: cluster adopt NAME --back\n\
     If the cluster is gone, see \"If the record is lost\" in its docs/swarm.md. The data is in VOLUME/data beside this file.\n";
@@ -77,7 +78,7 @@ pub(super) fn inspect(own: &Path, docker: &Path) -> Result<Placement> {
     if staged.canonicalize().is_ok_and(|staged| fs::read_link(docker.join(DOCKER_DATA)).is_ok_and(|target| target == staged)) {
         return Ok(Placement { is_empty, ..Placement::default() });
     }
-    if fs::read_link(docker.join(DOCKER_DATA)).is_ok_and(|target| target.ends_with(NOTICE_FILE)) {
+    if fs::read_link(docker.join(DOCKER_DATA)).is_ok_and(|target| target.iter().any(|name| name == NOTICE_FILE)) {
         let why = format!("an earlier adoption has moved its only copy to {}; see {NOTICE_FILE} there", own.display());
         return Ok(Placement { obstacle: Some(why), ..Placement::default() });
     }
@@ -90,8 +91,12 @@ pub(super) fn inspect(own: &Path, docker: &Path) -> Result<Placement> {
 /// Returns the directory that must hold the data in place of the cluster's own, if any.
 fn choose_directory(own: &Path, docker: &Path) -> Result<Option<PathBuf>> {
     let data = docker.join(DOCKER_DATA);
-    let is_plain = fs::symlink_metadata(&data).is_ok_and(|it| it.is_dir()) && Pair::open(&data, docker)?.is_some();
-    ensure!(is_plain, "{} is a link or a mount point; use its source as a bind mount instead", data.display());
+    let is_plain = fs::symlink_metadata(&data).is_ok_and(|it| it.is_dir());
+    ensure!(is_plain, "{} is a link; use its target as a bind mount instead", data.display());
+    // The cluster's containers would see the files under such a mount, and a reboot would mount it at the old path.
+    if let Some(target) = processes::mount_within(docker)? {
+        bail!("{target} is a mount point; give the container that file system as a bind mount instead");
+    }
     if Pair::open(docker, own)?.is_some() {
         return Ok(None);
     }
@@ -195,7 +200,7 @@ impl<'a> Volume<'a> {
         }
         let notice = self.own.join(NOTICE_FILE);
         fs::write(&notice, NOTICE).and_then(|()| sync(&notice)).and_then(|()| sync(self.own))?;
-        self.links().try_for_each(|link| set_link(&link, &notice))?;
+        self.links().try_for_each(|link| set_link(&link, &notice.join(DATA)))?;
         self.rename(&self.staged, &self.taken)
     }
 

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use super::{Goal, Plan, Source, render, summary, traefik};
 use crate::json::{container_name, entries, items, text};
+use crate::names::ROUTE_PORTS;
 use crate::survey::{Host, Survey};
 use crate::units::{self, Member, Unit};
 
@@ -18,6 +19,8 @@ const STOPPED_PROFILE: &str = "stopped";
 
 /// Traefik applies changes at most every two seconds.
 pub(crate) const PROXY_DELAY: Duration = Duration::from_secs(3);
+
+pub(crate) const BACKUP_ADVICE: &str = "see \"Backup jobs and scripts\" in docs/swarm.md";
 
 /// A plan with its explanation.
 #[derive(Debug, Default)]
@@ -103,10 +106,14 @@ pub(crate) fn draft(survey: &Survey, units: &[Unit<'_>], chosen: &BTreeSet<usize
     planner.copy_labels();
     planner.check_traefik(replaces_traefik);
     planner.note_outsiders();
+    planner.check_reachability();
     let mut draft = planner.draft;
     draft.plan.settle = if has_observer { PROXY_DELAY } else { Duration::ZERO };
     for stack in draft.plan.files.keys() {
         draft.refusals.extend(draft.plan.try_load(stack).err().unwrap_or_default());
+    }
+    if !draft.plan.volumes.is_empty() {
+        draft.notes.push(format!("backup jobs and scripts that use Docker no longer reach the volumes after the switch; {BACKUP_ADVICE}"));
     }
     if !draft.plan.ports.is_empty() {
         draft.notes.push("unlike in Docker, published ports accept IPv6 only if it is enabled: cluster update --ipv6".to_owned());
@@ -172,6 +179,7 @@ impl<'s> Planner<'s> {
         self.grant_socket(&mut subject);
         self.note_templates(&subject);
         self.note_directories(&subject);
+        self.note_host_access(&subject);
         if subject.is_stopped {
             subject.keys["profiles"] = json!([STOPPED_PROFILE]);
             self.note(&subject, format!("it does not run and is not started; the Compose file has it in the profile `{STOPPED_PROFILE}`"));
@@ -183,7 +191,7 @@ impl<'s> Planner<'s> {
 
     /// Holds the published ports wherever Docker has them open.
     fn add_ports(&mut self, subject: &Subject<'_>) {
-        for port in subject.spec.ports.iter().filter(|port| !subject.is_replaced || traefik::PORTS.contains(&port.published)) {
+        for port in subject.spec.ports.iter().filter(|port| !subject.is_replaced || ROUTE_PORTS.contains(&port.published)) {
             let is_everywhere = subject.member.service.is_some() && port.mode == cluster_types::PublishMode::Ingress;
             let has_port =
                 |host: &&Host| if is_everywhere { !host.swarm_id().is_empty() } else { subject.hosts().contains_key(&*host.name) };

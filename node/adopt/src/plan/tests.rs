@@ -210,3 +210,13 @@ fn the_plans_of_earlier_versions_are_read_whole() {
         assert_eq!(Vec::from_iter(plan.files.keys().map(|stack| plan.load(stack).unwrap().services.len())), [1, 2]);
     }
 }
+
+#[test]
+fn a_volume_with_a_quota_moves_with_its_data() {
+    let mut survey = survey();
+    add_compose(&mut survey, "db", json!({ "HostConfig": { "Binds": ["blog_data:/data"] } }), &[("blog_data", "/data")]);
+    survey.hosts[0].volumes[0]["Options"] = json!({ "size": "10G" });
+    let draft = plan_all(&survey);
+    assert_eq!((draft.refusals, draft.plan.volumes.len()), (Vec::new(), 1));
+    assert!(!draft.plan.file("blog").contains("10G") && draft.notes.iter().any(|note| note.contains("does not limit the size")));
+}

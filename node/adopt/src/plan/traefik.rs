@@ -6,10 +6,9 @@ use serde_json::Value;
 
 use super::draft::{Planner, Subject};
 use crate::json::{entries, items, text};
+use crate::names::ROUTE_PORTS;
 use crate::units::Member;
 
-/// The ports that the routes take over.
-pub(super) const PORTS: [u16; 2] = [80, 443];
 const ENABLE_LABEL: &str = "traefik.enable";
 const STORE_NAME: &str = "acme.json";
 
@@ -64,7 +63,7 @@ impl Planner<'_> {
         paths.sort();
         paths.dedup();
         self.draft.plan.certificates.extend(subject.source().map(|source| (source, paths)));
-        let ports = subject.spec.ports.iter().filter(|port| PORTS.contains(&port.published));
+        let ports = subject.spec.ports.iter().filter(|port| ROUTE_PORTS.contains(&port.published));
         self.draft.plan.routed.extend(ports.map(|port| (port.published, port.protocol)));
         let is_off =
             |(key, value): (&str, &str)| key.to_ascii_lowercase().ends_with("exposedbydefault") && value.eq_ignore_ascii_case("false");
@@ -73,7 +72,7 @@ impl Planner<'_> {
         self.draft
             .notes
             .push(format!("{name}: routes take its place; its own labels, configuration files and other certificates are not converted"));
-        for port in subject.spec.ports.iter().filter(|port| !PORTS.contains(&port.published)) {
+        for port in subject.spec.ports.iter().filter(|port| !ROUTE_PORTS.contains(&port.published)) {
             self.draft.notes.push(format!("{name}: its port {} closes, because routes use only the ports 80 and 443", port.published));
         }
     }

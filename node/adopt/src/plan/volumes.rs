@@ -69,6 +69,9 @@ impl<'s> Planner<'s> {
         if !sample.is_null() {
             (mount.options, mount.labels) = (text_map(&sample["Options"]), user_labels(&sample["Labels"]));
         }
+        if is_plain(sample) && !std::mem::take(&mut mount.options).is_empty() {
+            self.note(subject, format!("the cluster does not limit the size of the volume at {target}"));
+        }
         if let Some(driver) = sample["Driver"].as_str().or(plugin(&mount.options)).filter(|driver| *driver != "local") {
             self.refuse(subject, format!("the volume at {target} belongs to the plugin {driver}, which Docker runs"));
         }

@@ -11,6 +11,7 @@ use futures::future::try_join_all;
 use super::{Work, until};
 use crate::host::Operation;
 use crate::hosts::failed;
+use crate::names::ROUTE_PORTS;
 use crate::plan::{Goal, Plan};
 
 impl Work<'_> {
@@ -145,5 +146,5 @@ impl Work<'_> {
 
 /// Labels for Traefik would become routes, and take its ports, if it were not created first.
 fn is_proxy(spec: &ServiceSpec) -> bool {
-    spec.ports.iter().any(|port| [80, 443].contains(&port.published))
+    spec.ports.iter().any(|port| ROUTE_PORTS.contains(&port.published))
 }

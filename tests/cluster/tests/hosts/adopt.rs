@@ -4,11 +4,13 @@
 
 mod crashes;
 mod duplicates;
+mod firewalls;
 mod kills;
 mod neighbors;
 mod refusals;
 mod returns;
 mod shop;
+mod size;
 mod traefik;
 
 use self::shop::Shop;
@@ -62,12 +64,12 @@ fn a_swarm_is_adopted_returned_and_adopted_again_while_a_client_writes() {
     move_three_times(&shop, || {
         prune(&shop);
         assert!(shop.lab.try_run("m1", &["volume", "rm", "shop_data"]).code != 0);
-        // A pipeline that still deploys to Swarm must not get a second writer.
+        // Neither a second writer nor a backup job may start without the data.
         let reader = shop.lab.shell(
             "w1",
-            &format!("docker load -i {}; docker run --rm -v shop_data:/data --entrypoint ls web /data/", shop.lab.image().display()),
+            &format!("docker load -i {}; docker run --rm -v shop_data:/data --entrypoint ls web /data", shop.lab.image().display()),
         );
-        assert!(reader.code != 0 && !reader.out.contains("PG_VERSION"), "{reader:?}");
+        assert!(reader.code != 0 && reader.err.contains("not a directory"), "{reader:?}");
     });
     for host in shop.hosts() {
         let found = shop.lab.shell(host, "grep -rl 'open sesame' /var/lib/cluster --exclude-dir=docker --exclude-dir=rootfs -D skip");

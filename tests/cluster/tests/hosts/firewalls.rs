@@ -5,7 +5,7 @@ use cluster_lab::Lab;
 
 /// Gives a host its own copy of the firewalls' configuration, because all hosts share the machine's
 /// `/etc`.
-const PRIVATE_CONFIGURATION: &str = "for path in /etc/ufw /etc/default /etc/firewalld; do
+pub(crate) const PRIVATE_CONFIGURATION: &str = "for path in /etc/ufw /etc/default /etc/firewalld; do
     cp -a $path /run/etc-${path##*/}; mount --bind /run/etc-${path##*/} $path
 done; mount -t tmpfs tmpfs /var/log";
 const DOCKER: &str = "dockerd --data-root /var/lib/cluster/docker --exec-root /run/dockerd >/run/dockerd.log 2>&1 </dev/null &";

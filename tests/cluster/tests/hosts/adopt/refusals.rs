@@ -33,7 +33,8 @@ fn the_plan_names_every_obstacle_and_a_group_moves_together() {
     assert_eq!(shop.lab.run_ok("m1", &["exec", "agent-agent", "sh", "-ec", probe]).out, "Agent\nkept\n100\n1\n");
     shop.lab.run_ok("m1", &["service", "scale", "idle-idle=1"]);
     assert_eq!(shop.lab.run_ok("m1", &["exec", "idle-idle", "cat", "/run/secrets/spare"]).out, "spare\n");
-    shop.adopt(&["--back"]);
+    let returned = shop.lab.run_ok("m1", &["adopt", "shop", "--back"]).err;
+    assert!(returned.contains("idle-idle did not run in Docker") && returned.matches("did not run").count() == 1, "{returned}");
     assert_eq!(shop.run("m1", &format!("{agent} '{probe}'")), "Agent\nkept\n100\n1");
     assert_eq!(shop.run("m1", "docker run --rm $(docker images --format '{{.Repository}}:{{.Tag}}' 'cluster-adopt/*') cat /notes"), "lost");
     assert_eq!(shop.lab.list("m1", &["secret", "ls"]).len(), 0);
@@ -55,4 +56,42 @@ fn a_prune_keeps_adopted_volumes_and_the_finish_names_those_that_it_would_delete
     assert!(pruned.err.contains("Kept shop_notes"), "{pruned:?}");
     let finished = shop.lab.run_ok("m1", &["adopt", "shop", "--finish", "--output", &shop.lab.directory().display().to_string()]);
     assert!(finished.err.contains("no service mounts the volume shop_notes") && !finished.err.contains("shop_data"), "{finished:?}");
+    assert!(finished.err.contains("a backup job"), "{finished:?}");
+}
+
+#[test]
+fn a_deploy_does_not_replace_a_written_file_of_the_host_with_a_copy_unless_it_is_told_to() {
+    let shop = Shop::project();
+    let project = "{services: {app: {image: shop-web, stop_grace_period: 0s, volumes: ['./orders.db:/orders.db', './app.ini:/app.ini']}}}";
+    shop.run("m1", &format!("mkdir own; cd own; echo 1 | tee orders.db app.ini; echo \"{project}\" >compose.yaml; docker compose up -d"));
+    shop.lab.run_ok("m1", &["adopt", "own"]);
+    let file = shop.lab.directory().join("shop/own/compose.yaml").display().to_string();
+    let deploy = |flags: &[&str]| shop.lab.try_run("m1", &[&["deploy", "-f", &file], flags].concat());
+    shop.run("m1", "sed -i s#:/app.ini#:/app.ini:ro# own/compose.yaml");
+    let refused = deploy(&[]);
+    assert!(refused.code == 1 && refused.err.contains("would get a copy of") && refused.err.contains("orders.db"), "{refused:?}");
+    let deployed = deploy(&["--overwrite", "orders.db"]);
+    assert_eq!(deployed.code, 0, "{deployed:?}");
+    shop.lab.run_ok("m1", &["exec", "own-app", "sh", "-c", "echo 2 >>/orders.db"]);
+    let is_changed = || shop.lab.run_ok("m1", &["volume", "inspect", "own_orders.db.copy"]).out.contains("\"changed\"");
+    shop.lab.until("the copy has changed", || is_changed().then_some(()));
+    shop.run("m1", "sed \"s#\\./orders#$PWD/own/orders#\" own/compose.yaml >own/absolute.yaml");
+    let planned = shop.lab.try_run("m1", &["plan", "-f", &file.replace("compose.yaml", "absolute.yaml")]);
+    assert!(planned.err.contains("stays in volume own_orders.db.copy"), "{planned:?}");
+    let undone = shop.lab.run_ok("m1", &["rollback", "own", "--yes"]);
+    assert!(undone.err.contains("lacks what has been written to own_orders.db.copy"), "{undone:?}");
+}
+
+#[test]
+fn a_volume_with_a_mount_point_in_it_stays_in_docker() {
+    let shop = Shop::project();
+    let directory = "/var/lib/cluster/docker/volumes/shop_data";
+    for (source, inner) in [("$PWD/web", "/_data/second disk"), ("$PWD/db", "/_data"), (directory, "")] {
+        let target = format!("{directory}{inner}");
+        shop.run("m1", &format!("mkdir -p '{target}'; mount --bind --make-private {source} '{target}'"));
+        let refused = shop.lab.try_run("m1", &["adopt", "shop"]);
+        assert!(refused.code == 1 && refused.err.contains(&format!("{target} is a mount point")), "{refused:?}");
+        shop.run("m1", &format!("umount '{target}'"));
+    }
+    shop.adopt(&["--plan"]);
 }

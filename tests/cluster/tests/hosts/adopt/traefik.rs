@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::shop::Shop;
+use crate::firewalls::PRIVATE_CONFIGURATION;
 
 const PROJECT: &str = r#"
 services:
@@ -59,6 +60,12 @@ fn traefik_stays_or_is_replaced_by_routes_with_its_certificates() {
     lab.until("Traefik serves in the cluster", || (statuses() == ["200", "404"]).then_some(()));
     assert_eq!(lab.list("m1", &["route", "ls"]).len(), 0);
     lab.run_ok("m1", &["adopt", "blog", "--back"]);
+    // Docker's ports pass the firewall without a rule, but those of routes do not.
+    shop.run("m1", &format!("{PRIVATE_CONFIGURATION}; ufw allow from {}; ufw allow 443/tcp; ufw --force enable", lab.ip("w1")));
+    assert_eq!(statuses(), ["200", "404"]);
+    let refused = lab.try_run("m1", &["adopt", "blog", "--replace-traefik"]);
+    assert!(refused.code == 1 && refused.err.contains("ufw allow 80/tcp") && !refused.err.contains("allow 443"), "{refused:?}");
+    shop.run("m1", "ufw allow 80/tcp");
     lab.run_ok("m1", &["adopt", "blog", "--replace-traefik"]);
     assert_eq!(statuses(), ["200", "404"]);
     let certificate = lab.directory().join("shop/cert.pem");
