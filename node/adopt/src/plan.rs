@@ -4,6 +4,7 @@
 mod containers;
 mod draft;
 mod file;
+mod history;
 mod images;
 mod layers;
 mod networks;
@@ -139,6 +140,9 @@ pub(crate) struct SwarmService {
     /// The swarm's node of each replica, if their volumes are on several nodes.
     pub(crate) slots: Vec<String>,
     pub(crate) goal: Goal,
+    /// Whether it has ended like a job, although it has another mode.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_completed: bool,
 }
 
 /// A container that belongs to no swarm service.

@@ -93,6 +93,7 @@ impl<'w> Work<'w> {
     async fn prepare_return(&self) -> Result<Plan> {
         self.check_volumes_can_return().await?;
         self.check_no_standalone_members().await?;
+        self.check_ports_can_return().await?;
         self.check_free_space().await?;
         self.restore_docker().await?;
         Ok(Plan { has_switched: true, ..self.with_current_services().await? })

@@ -34,6 +34,10 @@ impl<'s> Planner<'s> {
         task.container.labels.extend(own.filter_map(|key| Some((key.clone(), container["Config"]["Labels"][&key].as_str()?.to_owned()))));
         task.reservation.memory = standalone.memory_reservation;
         let running = subject.member.running().count();
+        // A return would wait for it in vain.
+        if subject.steady < running {
+            self.refuse(subject, "it keeps failing; repair it, stop it with `docker stop`, or wait until it has run for 10 seconds");
+        }
         (subject.is_stopped, subject.spec.mode) = (running == 0, ServiceMode::Replicated { replicas: running.max(1) as u64 });
         subject.keys = render::standalone_keys(&standalone, &mut task);
         subject.keys["restart"] = restart_key(restart).into();

@@ -8,7 +8,7 @@ use cluster_network::hold::Ports;
 use cluster_types::{DOCKER_ACCESS_LABEL, MountKind, Protocol, ServiceSpec};
 use serde_json::{Value, json};
 
-use super::{Goal, Plan, Source, render, summary, traefik};
+use super::{Goal, Plan, Source, history, render, summary, traefik};
 use crate::json::{container_name, entries, items, text};
 use crate::names::ROUTE_PORTS;
 use crate::survey::{Host, Survey};
@@ -56,6 +56,8 @@ pub(super) struct Subject<'s> {
     pub(super) spec: ServiceSpec,
     /// Further keys of the service, which the spec does not determine.
     pub(super) keys: Value,
+    /// The number of its containers that run and do not keep failing.
+    pub(super) steady: usize,
     /// Whether it is left out of the deploy.
     pub(super) is_stopped: bool,
     /// Whether routes take its place, so that it is only stopped.
@@ -84,7 +86,7 @@ impl Subject<'_> {
             let bound = |port: &(u16, Protocol)| host.insides.get(text(&container["Id"])).is_some_and(|(_, all)| all.contains(port));
             Ports::from_iter(exposed.chain(published).map(|port| (port, Protocol::Tcp)).filter(bound))
         });
-        Goal { running: self.member.running().count(), listening: listening.reduce(|one, other| &one & &other).unwrap_or_default() }
+        Goal { running: self.steady, listening: listening.reduce(|one, other| &one & &other).unwrap_or_default() }
     }
 }
 
@@ -151,7 +153,8 @@ impl<'s> Planner<'s> {
             let name = member.service.map_or_else(|| units::display_name(unit, key), |service| text(&service["Spec"]["Name"]).to_owned());
             let is_replaced = replaces_traefik && traefik::is_traefik(member);
             let (spec, keys) = (ServiceSpec::default(), json!({}));
-            self.add_member(Subject { unit, key, member, name, spec, keys, is_stopped: false, is_replaced });
+            let steady = member.running().count() - history::failing(self.survey, member);
+            self.add_member(Subject { unit, key, member, name, spec, keys, steady, is_stopped: false, is_replaced });
         }
         self.note_unmounted_volumes(unit);
         if self.file.get("services").is_some() {
@@ -198,7 +201,7 @@ impl<'s> Planner<'s> {
             let key = (port.published, port.protocol);
             for host in self.survey.hosts.iter().filter(has_port).filter(|host| host.bound_ports.contains(&key)) {
                 // A port without a running container behind it serves nobody, and never will before the timeout.
-                if subject.member.running().next().is_some() {
+                if subject.steady > 0 {
                     self.draft.plan.ports.entry(host.node).or_default().insert(key);
                 }
             }

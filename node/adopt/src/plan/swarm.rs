@@ -6,7 +6,7 @@ use cluster_types::{FileKind, PublishMode, STACK_LABEL};
 use serde_json::{Value, json};
 
 use super::draft::{Planner, Subject, declare, user_labels};
-use super::{ADOPTION_LABEL, SwarmService, ValueCopy, render};
+use super::{ADOPTION_LABEL, SwarmService, ValueCopy, history, render};
 use crate::json::{entries, items, push, take, text};
 
 /// No node satisfies this constraint, so a service that has it starts no task, whatever its mode and scale.
@@ -32,7 +32,7 @@ impl<'s> Planner<'s> {
         translated.errors.iter().for_each(|error| self.refuse(subject, error));
         translated.warnings.iter().for_each(|warning| self.note(subject, warning));
         subject.spec = translated.spec;
-        subject.is_stopped = subject.spec.mode.is_job();
+        subject.is_stopped = subject.spec.mode.is_job() || history::has_completed(self.survey, subject.member);
         subject.keys["deploy"]["mode"] = subject.spec.mode.as_str().into();
         subject.keys["deploy"]["restart_policy"] = render::restart_policy(&subject.spec.task.restart);
         self.check_state(subject, service);
@@ -72,8 +72,8 @@ impl<'s> Planner<'s> {
         if ["updating", "rollback_started"].contains(&text(&service["UpdateStatus"]["State"])) {
             self.refuse(subject, "Swarm is updating it; wait until that has ended");
         }
-        let (running, wanted) = (subject.member.running().count() as u64, subject.spec.mode.tasks().unwrap_or_default());
-        if subject.is_stopped && running > 0 {
+        let (running, wanted) = (subject.steady as u64, subject.spec.mode.tasks().unwrap_or_default());
+        if subject.is_stopped && subject.member.running().next().is_some() {
             self.refuse(subject, "the job is running; wait until it has completed");
         } else if !subject.is_stopped && running < wanted {
             self.note(subject, format!("only {running} of its {wanted} replicas run, so the switch waits for no more than that"));
@@ -146,7 +146,8 @@ impl<'s> Planner<'s> {
         let (id, spec) = (text(&service["ID"]).to_owned(), service["Spec"].clone());
         let has_data = !subject.spec.mode.is_global() && subject.spec.task.container.volumes().any(|volume| volume.options.is_empty());
         let slots = subject.member.running().filter(|_| has_data && subject.hosts().len() > 1).map(|(host, _)| host.swarm_id().to_owned());
-        self.draft.plan.services.push(SwarmService { id, spec, restored, slots: slots.collect(), goal: subject.goal() });
+        let has_completed = subject.is_stopped && !subject.spec.mode.is_job();
+        self.draft.plan.services.push(SwarmService { id, spec, restored, slots: slots.collect(), goal: subject.goal(), has_completed });
     }
 
     /// Gives the nodes the labels that they and their engines have in the swarm.

@@ -220,3 +220,20 @@ fn a_volume_with_a_quota_moves_with_its_data() {
     assert_eq!((draft.refusals, draft.plan.volumes.len()), (Vec::new(), 1));
     assert!(!draft.plan.file("blog").contains("10G") && draft.notes.iter().any(|note| note.contains("does not limit the size")));
 }
+
+#[test]
+fn a_container_that_runs_between_failures_is_not_awaited_in_a_swarm_and_is_refused_in_a_project() {
+    for (started, states, awaited) in [("59", ["failed", "failed"], 0), ("40", ["failed", "failed"], 1), ("59", ["failed", "shutdown"], 1)]
+    {
+        let mut survey = survey();
+        let ports = json!({ "Ports": [{ "TargetPort": 80, "PublishedPort": 8080 }] });
+        add_service(&mut survey, json!({ "Name": "shop_web", "EndpointSpec": ports }), &[0], &[]);
+        add_compose(&mut survey, "web", json!({ "RestartCount": states.iter().filter(|state| **state == "failed").count() }), &[]);
+        survey.swarm.tasks.extend(states.map(|state| json!({ "ServiceID": "shop_web", "Status": { "State": state } })));
+        survey.hosts[0].info["SystemTime"] = json!("2020-01-01T13:01:00+01:00");
+        survey.hosts[0].containers.iter_mut().for_each(|it| it["State"]["StartedAt"] = json!(format!("2020-01-01T12:00:{started}.5Z")));
+        let draft = plan_all(&survey);
+        assert_eq!((draft.plan.goals["shop-web"].running, draft.plan.ports.len()), (awaited, awaited * 2));
+        assert_eq!(draft.refusals.iter().filter(|it| it.starts_with("blog-web: it keeps failing")).count(), 1 - awaited);
+    }
+}

@@ -1,11 +1,13 @@
 //! Deploys the stacks to the cluster as releases, and removes them again.
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use cluster_api::pb;
 use cluster_client::deploy::{DeployPlan, PlanOptions, remove_services, remove_stack};
 use cluster_client::{NodeView, ServiceView, call_with_timeout, request_id};
 use cluster_compose::stack::Stack;
-use cluster_types::{NodeState, ServiceSpec, TaskState, stack_of};
+use cluster_network::hold::Ports;
+use cluster_types::route::Scheme;
+use cluster_types::{NodeState, Protocol, PublishMode, ServiceSpec, TaskState, stack_of};
 use futures::future::try_join_all;
 
 use super::{Work, until};
@@ -69,7 +71,7 @@ impl Work<'_> {
             plan.containers.iter_mut().filter(|it| has_completed && it.service() == spec.name).for_each(|it| it.goal.running = 0);
         }
         for (name, goal) in self.plan.goals.iter().filter(|_| !views.is_empty()) {
-            if self.check_goal(name, goal, &views).await.is_err() {
+            if plan.interrupted.iter().all(|spec| spec.name != *name) || self.check_goal(name, goal, &views).await.is_err() {
                 plan.goals.remove(name);
             }
         }
@@ -78,7 +80,8 @@ impl Work<'_> {
 
     pub(super) async fn check_serving(&self) -> Result<()> {
         let views = self.services().await?;
-        let services = try_join_all(self.plan.goals.iter().map(|(name, goal)| self.check_goal(name, goal, &views)));
+        let goals = self.plan.goals.iter().filter(|(_, goal)| goal.running > 0);
+        let services = try_join_all(goals.map(|(name, goal)| self.check_goal(name, goal, &views)));
         let (services, ports) = futures::join!(services, self.check_cluster_ports());
         services.and(ports)
     }
@@ -110,6 +113,21 @@ impl Work<'_> {
                 names.is_empty(),
                 "Docker Compose runs {names} on the cluster's socket of {host}; run `docker compose down` there first"
             );
+        }
+        Ok(())
+    }
+
+    /// Docker could not open a port that a service of another stack needs.
+    pub(super) async fn check_ports_can_return(&self) -> Result<()> {
+        let all = self.hosts.client.all::<ServiceView>().await.map_err(failed)?;
+        let wanted = Ports::from_iter(self.plan.ports.values().flatten().copied());
+        for spec in all.iter().map(ServiceView::spec).filter(|it| stack_of(&it.labels).is_none_or(|it| !self.plan.files.contains_key(it))) {
+            let published = spec.ports.iter().filter(|port| port.mode == PublishMode::Ingress).map(|port| (port.published, port.protocol));
+            // The router also redirects from the HTTP port.
+            let routed = spec.routes.iter().flat_map(|route| [Scheme::Http, route.scheme]).map(|scheme| (scheme.port(), Protocol::Tcp));
+            if let Some((port, _)) = published.chain(routed).find(|port| wanted.contains(port)) {
+                bail!("Docker needs port {port}, which the service {} keeps open; remove its routes or that port first", spec.name);
+            }
         }
         Ok(())
     }

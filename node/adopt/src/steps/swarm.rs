@@ -25,7 +25,8 @@ impl Work<'_> {
 
     /// Returns the services that are not jobs. Those have completed, and a change would run them again.
     pub(super) fn servers(&self) -> impl Iterator<Item = &SwarmService> {
-        self.plan.services.iter().filter(|service| ["Replicated", "Global"].iter().any(|mode| service.spec["Mode"].get(mode).is_some()))
+        let is_job = |service: &SwarmService| ["Replicated", "Global"].iter().all(|mode| service.spec["Mode"].get(mode).is_none());
+        self.plan.services.iter().filter(move |service| !service.has_completed && !is_job(service))
     }
 
     pub(super) async fn find_service(&self, service: &SwarmService) -> Result<Option<(NodeId, Value)>> {

@@ -37,3 +37,24 @@ fn a_swarm_worker_that_keeps_failing_turns_either_direction_around() {
         shop-web sh /flags/worker";
     fail_in_both_directions(&Shop::swarm(), start);
 }
+
+#[test]
+fn completed_services_run_on_neither_side_again_and_do_not_hold_up_a_failed_return() {
+    let shop = Shop::swarm();
+    let create = "create() { name=$1; shift; docker service create -qd --no-resolve-image --name shop_$name --stop-grace-period 1s \
+        --label com.docker.stack.namespace=shop --constraint node.role==manager --mount type=bind,src=$PWD/flags,dst=/flags \"$@\"; }";
+    let services = "create migrate --restart-condition none shop-web sh -c 'echo migrate >>/flags/runs'
+        create import --restart-condition none shop-web sh -c 'until [ -e /flags/end ]; do sleep 0.2; done'
+        create worker --restart-delay 1s shop-web sh -c '[ ! -e /flags/broken ] || ! busybox grep -q cluster/docker /proc/self/mountinfo && exec sleep 999'";
+    shop.run("m1", &format!("mkdir flags; {create}\n{services}"));
+    let states = "docker service ps --format '{{.CurrentState}}' shop_migrate shop_import shop_worker | cut -d' ' -f1 | sort";
+    shop.lab.until("the migration has completed", || (shop.run("m1", states) == "Complete\nRunning\nRunning").then_some(()));
+    shop.adopt(&[]);
+    shop.run("m1", "touch flags/end flags/broken");
+    shop.lab.until("the import has completed", || shop.lab.run_ok("m1", &["service", "ls"]).out.contains("completed").then_some(()));
+    let failed = shop.lab.try_run("m1", &["adopt", "shop", "--back", "--timeout", "15s"]);
+    assert!(failed.code == 8 && failed.err.contains("runs in the cluster"), "{failed:?}");
+    shop.run("m1", "rm flags/end flags/broken");
+    shop.adopt(&["--back", "--timeout", "2m"]);
+    assert_eq!(shop.run("m1", "cat flags/runs"), "migrate");
+}

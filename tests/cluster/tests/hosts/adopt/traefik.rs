@@ -70,6 +70,10 @@ fn traefik_stays_or_is_replaced_by_routes_with_its_certificates() {
     assert_eq!(statuses(), ["200", "404"]);
     let certificate = lab.directory().join("shop/cert.pem");
     assert_eq!(status(&format!("--cacert {} --resolve secure.test:443:{address} https://secure.test", certificate.display())), "200");
+    lab.run_ok("m1", &["service", "create", "--detach", "--name", "admin", "--route", "http://admin.test,port=80", "shop-web"]);
+    let refused = lab.try_run("m1", &["adopt", "blog", "--back"]);
+    assert!(refused.code == 8 && refused.err.contains("Docker needs port 80, which the service admin"), "{refused:?}");
+    lab.run_ok("m1", &["service", "rm", "admin"]);
     lab.run_ok("m1", &["adopt", "blog", "--back"]);
     assert_eq!(statuses(), ["200", "404"]);
 }
