@@ -51,8 +51,9 @@ pub(crate) enum Operation {
     HasDocker,
     /// Sends a request to Docker, and returns a [`DockerResponse`].
     Docker { method: String, path: String, body: Value },
-    /// Waits for some time, and returns the attributes of Docker's containers that have exited with an error meanwhile.
-    WatchCrashes(Duration),
+    /// Waits for some time, and returns the attributes of Docker's containers that have exited with an error meanwhile, or up
+    /// to `earlier` before.
+    WatchCrashes { earlier: Duration, period: Duration },
     /// Returns the ports that are bound in the network namespace of a process, or else in that of the host.
     BoundPorts(Option<u64>),
     /// Returns a [`NetworkReport`].
@@ -130,7 +131,7 @@ impl LocalHost {
         Ok(match operation {
             Operation::HasDocker => json!(docker::is_installed()),
             Operation::Docker { method, path, body } => json!(docker::call(&method, &path, &body).await?),
-            Operation::WatchCrashes(period) => json!(docker::watch_crashes(period).await?),
+            Operation::WatchCrashes { earlier, period } => json!(docker::watch_crashes(earlier, period).await?),
             Operation::BoundPorts(pid) => {
                 json!(cluster_network::ports_in_use(&pid.map_or("thread-self".to_owned(), |pid| pid.to_string())))
             }

@@ -70,7 +70,7 @@ impl Hosts {
             Operation::ImportImage { .. } | Operation::ExportImage(_) => IMAGE_TIMEOUT,
             Operation::Docker { method, .. } if method == "GET" => QUICK_TIMEOUT * 4,
             Operation::ExamineNetwork => QUICK_TIMEOUT * 4,
-            Operation::WatchCrashes(period) => QUICK_TIMEOUT + *period,
+            Operation::WatchCrashes { period, .. } => QUICK_TIMEOUT + *period,
             Operation::Docker { .. } | Operation::Volume(..) => DOCKER_TIMEOUT,
             _ => QUICK_TIMEOUT,
         };

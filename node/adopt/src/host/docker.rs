@@ -49,10 +49,10 @@ pub(super) async fn call(method: &str, path: &str, body: &Value) -> Result<Docke
     tokio::time::timeout(limit, exchange).await.map_err(|_| anyhow!("Docker did not respond within {} s", limit.as_secs()))?
 }
 
-/// Returns the attributes of the containers that exit with an error within `period`.
-pub(super) async fn watch_crashes(period: Duration) -> Result<Vec<Value>> {
+/// Returns the attributes of the containers that exit with an error from `earlier` before now until `period` after.
+pub(super) async fn watch_crashes(earlier: Duration, period: Duration) -> Result<Vec<Value>> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH)?;
-    let [since, until] = [now, now + period].map(|time| format!("{}.{:09}", time.as_secs(), time.subsec_nanos()));
+    let [since, until] = [now.saturating_sub(earlier), now + period].map(|time| format!("{}.{:09}", time.as_secs(), time.subsec_nanos()));
     let filters = crate::json::encode(r#"{"type":["container"],"event":["die"]}"#);
     let path = format!("/events?since={since}&until={until}&filters={filters}");
     let exchange = async { read(transfer("GET", &path, Body::default()).await?).await };

@@ -8,6 +8,7 @@ use cluster_types::adoption::Step;
 use cluster_types::{TaskId, TaskState};
 use futures::future::try_join_all;
 use serde_json::Value;
+use tokio::time::Instant;
 
 use super::duplicates::SERVICE_NAME_LABEL;
 use super::{Work, until};
@@ -56,9 +57,11 @@ impl Work<'_> {
     }
 
     async fn observe_docker(&self) -> Result<()> {
-        futures::future::try_join(self.check_services(), self.check_containers()).await?;
+        let (began, check) = (Instant::now(), || futures::future::try_join(self.check_services(), self.check_containers()));
+        check().await?;
+        // On a slow host, a container can fail while the others are still being checked.
         let watch = |node| async move {
-            let crashes: Vec<Value> = self.hosts.ask(node, Operation::WatchCrashes(PERIOD)).await?;
+            let crashes: Vec<Value> = self.hosts.ask(node, Operation::WatchCrashes { earlier: began.elapsed(), period: PERIOD }).await?;
             let services = || self.servers().filter(|it| it.goal.running > 0);
             let containers = || self.plan.containers.iter().filter(|it| it.node == node && it.goal.running > 0);
             let is_own = |crash: &&Value| {
@@ -69,6 +72,7 @@ impl Work<'_> {
                 None => Ok(()),
             }
         };
-        try_join_all(self.participants().await?.into_iter().map(watch)).await.map(drop)
+        try_join_all(self.participants().await?.into_iter().map(watch)).await?;
+        check().await.map(drop)
     }
 }
