@@ -29,6 +29,7 @@ use serde_json::Value;
 pub(crate) use self::draft::{BACKUP_ADVICE, Draft, PROXY_DELAY, draft};
 pub(crate) use self::swarm::{NOWHERE, stopped_spec};
 pub(crate) use self::traefik::certificates_in;
+pub(crate) use self::volumes::path_on_host;
 use crate::host::VolumePaths;
 pub(crate) use cluster_types::adoption::ADOPTION_LABEL;
 
@@ -55,6 +56,9 @@ pub(crate) struct Plan {
     pub(crate) values: Vec<ValueCopy>,
     pub(crate) images: Vec<ImageCopy>,
     pub(crate) volumes: Vec<VolumeMove>,
+    /// Docker's volumes whose options say where the data is, each with its host. Both sides can mount those.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) mounted_volumes: Vec<(NodeId, Value)>,
     /// The published ports that Docker has open on each host.
     pub(crate) ports: BTreeMap<NodeId, Ports>,
     /// Those of them that routes take over from Traefik.
@@ -183,11 +187,14 @@ impl Container {
         cluster_compose::stack::service_name(&crate::names::stack_name(unit), key)
     }
 
-    /// Returns whether it can write to a path of its host, which cannot be taken from Docker as a volume is.
-    pub(crate) fn writes_to_host(&self) -> bool {
+    /// Returns whether it can write to a path of its host, or to one of [`Plan::mounted_volumes`]. Unlike other
+    /// volumes, those cannot be taken from Docker.
+    pub(crate) fn writes_to_host(&self, plan: &Plan) -> bool {
+        let lasting = || plan.mounted_volumes.iter().filter(|(node, it)| *node == self.node && it["Options"]["type"] != "tmpfs");
         crate::json::texts(&self.creation["HostConfig"]["Binds"]).iter().any(|bind| {
             let (source, modes) = (bind.split(':').next().unwrap_or_default(), bind.rsplit(':').next().unwrap_or_default());
-            source.starts_with('/') && modes.starts_with("rw") && !cluster_runtime::is_docker_socket(source)
+            let is_path = source.starts_with('/') && !cluster_runtime::is_docker_socket(source);
+            modes.starts_with("rw") && (is_path || lasting().any(|(_, volume)| volume["Name"] == source))
         })
     }
 }

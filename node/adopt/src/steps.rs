@@ -96,13 +96,14 @@ impl<'w> Work<'w> {
         self.check_ports_can_return().await?;
         self.check_free_space().await?;
         self.restore_docker().await?;
-        Ok(Plan { has_switched: true, ..self.with_current_services().await? })
+        Ok(Plan { has_switched: true, volumes: self.with_backup_settings().await?, ..self.with_current_services().await? })
     }
 
     /// Checks that Docker can take the stacks back, and restores what it has lost.
     async fn restore_docker(&self) -> Result<()> {
         self.restore_images().await?;
         self.check_services_exist().await?;
+        self.restore_mounted_volumes().await?;
         self.restore_networks().await
     }
 

@@ -7,7 +7,7 @@ use cluster_types::adoption::Adoption;
 use cluster_types::compose::dns_label;
 use cluster_types::{Mount, MountKind, ServiceSpec, stack_of};
 
-use crate::plan::{BACKUP_ADVICE, Plan};
+use crate::plan::{BACKUP_ADVICE, Plan, path_on_host};
 
 fn adopted_specs(plan: &Plan) -> impl Iterator<Item = ServiceSpec> {
     plan.files.keys().filter_map(|name| plan.try_load(name).ok()).flat_map(|stack| stack.services).map(|service| service.spec)
@@ -16,9 +16,8 @@ fn adopted_specs(plan: &Plan) -> impl Iterator<Item = ServiceSpec> {
 /// Returns the mounts that a service can write to, each with its volume's name or its path on the host.
 fn written(spec: &ServiceSpec) -> impl Iterator<Item = (&Mount, &str)> {
     spec.task.container.mounts.iter().filter(|mount| !mount.read_only).filter_map(|mount| match &mount.kind {
-        MountKind::Volume(volume) => Some((mount, volume.name.as_str())),
-        MountKind::Bind { source } if !cluster_runtime::is_docker_socket(source) => Some((mount, source.as_str())),
-        MountKind::Bind { .. } | MountKind::Tmpfs { .. } => None,
+        MountKind::Volume(volume) => Some((mount, path_on_host(mount).unwrap_or(&volume.name))),
+        MountKind::Bind { .. } | MountKind::Tmpfs { .. } => Some((mount, path_on_host(mount)?)),
     })
 }
 

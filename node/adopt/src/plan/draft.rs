@@ -218,9 +218,7 @@ impl<'s> Planner<'s> {
             return;
         }
         for mount in subject.spec.task.container.mounts.iter().filter(|mount| !mount.read_only) {
-            if let MountKind::Bind { source } = &mount.kind
-                && !cluster_runtime::is_docker_socket(source)
-            {
+            if let Some(source) = super::path_on_host(mount) {
                 self.note(subject, format!("if it is created again in Docker, both sides write to {source} until it has been killed"));
             }
         }

@@ -1,7 +1,7 @@
 //! Keeps a service on the hosts that have what it needs, in the cluster and after a return to Swarm.
 
 use cluster_types::constraint::ConstraintKey;
-use cluster_types::{Availability, Constraint, MountKind, NetworkMode};
+use cluster_types::{Availability, Constraint, NetworkMode};
 
 use super::draft::{Planner, Subject};
 use crate::json::text;
@@ -77,14 +77,11 @@ impl Planner<'_> {
     }
 }
 
-/// Returns what a service uses of its host, other than volumes. Those bind it to their node by themselves.
+/// Returns what a service uses of its host, other than the volumes that move. Those bind it to their node by themselves.
 fn host_dependency(subject: &Subject<'_>) -> Option<String> {
-    let (task, is_common) =
-        (&subject.spec.task, |path: &str| cluster_runtime::is_docker_socket(path) || ["/etc/localtime", "/etc/timezone"].contains(&path));
-    let bind = task.container.mounts.iter().find_map(|mount| match &mount.kind {
-        MountKind::Bind { source } if !is_common(source) => Some(format!("mounts {source}")),
-        _ => None,
-    });
+    let task = &subject.spec.task;
+    let paths = task.container.mounts.iter().filter_map(super::path_on_host);
+    let bind = paths.filter(|path| !["/etc/localtime", "/etc/timezone"].contains(path)).min().map(|path| format!("mounts {path}"));
     bind.or_else(|| subject.spec.host_ports().next().map(|port| format!("publishes port {} on its host", port.published)))
         .or_else(|| task.container.isolation.devices.first().map(|device| format!("uses the device {}", device.source)))
         .or_else(|| (task.network == NetworkMode::Host).then(|| "uses the host's network".to_owned()))

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use cluster_types::volume::{ANONYMOUS_LABEL, plugin};
+use cluster_types::volume::{ANONYMOUS_LABEL, VolumeOptions, is_node_local, plugin};
 use cluster_types::{Mount, MountKind, STACK_LABEL, VolumeMount};
 use serde_json::{Value, json};
 
@@ -23,6 +23,20 @@ struct Found<'s> {
     volume: &'s Value,
     /// Its name in the cluster.
     name: String,
+}
+
+/// Returns the directory or the device of its host in which a volume with these options has its data.
+fn host_path(options: &VolumeOptions) -> Option<&str> {
+    options.get("device").map(String::as_str).filter(|device| device.starts_with('/') && is_node_local(options))
+}
+
+/// Returns the path of its host at which a mount has data.
+pub(crate) fn path_on_host(mount: &Mount) -> Option<&str> {
+    match &mount.kind {
+        MountKind::Bind { source } => Some(source.as_str()).filter(|source| !cluster_runtime::is_docker_socket(source)),
+        MountKind::Volume(volume) => host_path(&volume.options),
+        MountKind::Tmpfs { .. } => None,
+    }
 }
 
 impl<'s> Planner<'s> {
@@ -85,8 +99,8 @@ impl<'s> Planner<'s> {
         };
         let mut labels = mount.labels.clone();
         labels.extend(is_own.then(|| (STACK_LABEL.to_owned(), subject.unit.stack())));
-        for found in found.iter().filter(|found| is_plain(found.volume)) {
-            self.add_move(subject, found, labels.clone());
+        for found in &found {
+            if is_plain(found.volume) { self.add_move(subject, found, labels.clone()) } else { self.add_mounted(subject, found) }
         }
         declare(&mut self.file["volumes"], subject.unit, compact(entry))
     }
@@ -147,6 +161,22 @@ impl<'s> Planner<'s> {
             self.note(subject, format!("only the volumes {name} of the running replicas move; those of others stay in Docker"));
         }
         found
+    }
+
+    fn add_mounted(&mut self, subject: &Subject<'_>, Found { host, volume, name }: &Found<'_>) {
+        let known = Vec::from_iter(self.draft.plan.mounted_volumes.iter().filter(|(_, it)| it["Name"] == volume["Name"]).map(|it| it.0));
+        if known.contains(&host.node) {
+            return;
+        }
+        if let Some(path) = host_path(&text_map(&volume["Options"])) {
+            self.note(subject, format!("its volume {name} stays at {path} on {}, where Docker can still reach it", host.name));
+            if !known.is_empty() && !subject.spec.mode.is_global() && subject.hosts().contains_key(&*host.name) {
+                let fix = format!("in the cluster, a volume is on one host, so give the service {path} as a bind mount");
+                self.refuse(subject, format!("the volume {name} is in use on several hosts; {fix}"));
+            }
+        }
+        let creation = Value::from_iter(["Name", "Options", "Labels"].map(|key| (key, volume[key].clone())));
+        self.draft.plan.mounted_volumes.push((host.node, creation));
     }
 
     fn add_move(&mut self, subject: &Subject<'_>, Found { host, volume, name }: &Found<'_>, labels: BTreeMap<String, String>) {

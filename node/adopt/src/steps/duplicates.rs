@@ -29,7 +29,7 @@ struct Duplicate<'p> {
 impl Work<'_> {
     /// Returns the local networks of the containers that write to their host.
     fn networks_to_block(&self) -> BTreeSet<(NodeId, &str)> {
-        let writers = self.plan.containers.iter().filter(|container| container.writes_to_host());
+        let writers = self.plan.containers.iter().filter(|container| container.writes_to_host(self.plan));
         let joined = BTreeSet::from_iter(writers.flat_map(|it| it.endpoints.keys().map(|name| (it.node, name.as_str()))));
         let local = self.plan.docker_networks.iter().filter(|(_, network)| network["Scope"] == "local");
         let local = local.map(|(node, network)| (*node, text(&network["Name"])));

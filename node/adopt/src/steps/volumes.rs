@@ -6,6 +6,7 @@ use anyhow::{Result, bail, ensure};
 use cluster_api::pb;
 use cluster_client::{VolumeView, call_with_timeout, request_id};
 use cluster_types::adoption::Step;
+use cluster_types::backup::POLICY_LABEL;
 use cluster_types::{NodeId, stack_of};
 use futures::future::{join_all, try_join_all};
 use serde_json::json;
@@ -13,6 +14,7 @@ use serde_json::json;
 use super::Work;
 use crate::host::{Operation, Placement, VolumeOperation};
 use crate::hosts::failed;
+use crate::json::text;
 use crate::plan::VolumeMove;
 
 impl Work<'_> {
@@ -117,6 +119,28 @@ impl Work<'_> {
             ensure!(users.is_empty(), "the container {users} on {host} mounts the volume {}; stop it first", paths.name);
         }
         Ok(())
+    }
+
+    /// Docker would replace a removed one with an empty volume of its own.
+    pub(super) async fn restore_mounted_volumes(&self) -> Result<()> {
+        let participants = self.participants().await?;
+        for (node, volume) in self.plan.mounted_volumes.iter().filter(|(node, _)| participants.contains(node)) {
+            let body = json!({ "Name": volume["Name"], "DriverOpts": volume["Options"], "Labels": volume["Labels"] });
+            let (current, name) = (self.hosts.post(*node, "/volumes/create", body).await?, text(&volume["Name"]));
+            let (is_same, host) = (current["Options"] == volume["Options"], self.hosts.name(*node));
+            ensure!(is_same, "Docker on {host} has another volume {name} by now; save what it has, and remove it: docker volume rm {name}");
+        }
+        Ok(())
+    }
+
+    /// Returns the volumes with their current backup settings, in case the return fails.
+    pub(super) async fn with_backup_settings(&self) -> Result<Vec<VolumeMove>> {
+        let (records, mut volumes) = (self.records().await?, self.plan.volumes.clone());
+        for volume in &mut volumes {
+            let current = records.iter().find(|(it, _)| it.paths == volume.paths).and_then(|(_, view)| view.named.labels.get(POLICY_LABEL));
+            volume.labels.extend(current.map(|settings| (POLICY_LABEL.to_owned(), settings.clone())));
+        }
+        Ok(volumes)
     }
 
     pub(super) async fn return_volumes(&self) -> Result<()> {

@@ -3,6 +3,7 @@
 #![expect(clippy::print_stdout, reason = "the waits are measured, but not asserted")]
 
 mod crashes;
+mod data_disks;
 mod duplicates;
 mod firewalls;
 mod kills;

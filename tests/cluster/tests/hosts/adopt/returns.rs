@@ -25,7 +25,10 @@ fn a_return_needs_healthy_containers_and_a_failed_one_keeps_what_was_deployed() 
         "m1",
         "$CLUSTER_BIN scale shop-idle=2; rm flags/done; $CLUSTER_BIN service update --no-healthcheck shop-web; touch flags/broken",
     );
+    shop.lab.run_ok("m1", &["volume", "update", "--retention", "last=57", "shop_data"]);
     fail_to_return(&shop, "shop-web-1 is not healthy in Docker");
+    let volume = shop.lab.run_ok("m1", &["volume", "inspect", "shop_data"]).out;
+    assert!(volume.contains(r#"\"last\":57"#), "{volume}");
     assert_eq!(shop.lab.run_ok("m1", &["exec", "shop-idle.2", "sh", "-c", "echo $VERSION; cat /later"]).out, "2\nstored\n");
     shop.run("m1", "rm flags/broken");
     let returned = shop.lab.run_ok("m1", &["adopt", "shop", "--back"]);
