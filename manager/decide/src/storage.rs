@@ -3,3 +3,4 @@
 pub mod backup;
 pub mod images;
 pub mod volume;
+pub(crate) mod writers;

@@ -15,15 +15,10 @@ mod sign_on;
 mod undo;
 pub mod variables;
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-
 use cluster_state::View;
 use cluster_types::release::{Origin, Release, ReleaseState, Traits};
-use cluster_types::{ImageRef, ServiceSpec, stack_of};
 
-use super::stack::{Plan, stores_data};
-use crate::storage::images::tags;
+use super::stack::Plan;
 
 pub use self::compare::compare;
 pub use self::jobs::{check_no_job_is_stopped, check_no_migration_is_stopped};
@@ -94,19 +89,6 @@ fn has_rescaled(view: &View, release: &Release, name: &str) -> bool {
         Some(source) => has_rescaled(view, source, name),
         None => release.services.get(name).is_some_and(|new| before.mode != new.mode),
     }
-}
-
-/// Returns whether a service looks like a database, whose earlier version may be unable to read the data of a later
-/// one. It stores data, and neither has a route nor shares its image with a service that has one. If a deploy has
-/// built its image, another service must also depend on it.
-fn is_database(view: &View, spec: &ServiceSpec, stack: &BTreeMap<String, Arc<ServiceSpec>>) -> bool {
-    let has_data = |spec: &ServiceSpec| spec.task.container.mounts.iter().any(stores_data);
-    let image = |spec: &ServiceSpec| spec.task.container.image.parse::<ImageRef>().ok();
-    let Some(own) = image(spec).filter(|_| has_data(spec) && spec.routes.is_empty() && !spec.mode.is_job()) else { return false };
-    let is_same = |other: ImageRef| other.repository == own.repository || other.digest.is_some() && other.digest == own.digest;
-    let is_site = |other: &Arc<ServiceSpec>| !other.routes.is_empty() && image(other).is_some_and(is_same);
-    let is_built = tags(view, &own.cluster_repository()).any(|tag| stack_of(&tag.labels).is_some());
-    !stack.values().any(is_site) && (!is_built || stack.values().any(|other| other.dependencies().any(|name| name == spec.name)))
 }
 
 #[cfg(test)]

@@ -33,7 +33,6 @@ use crate::planning::preview::{FieldChange, changes};
 use crate::validate::{self, Problem};
 
 pub use self::baseline::Baseline;
-pub(crate) use self::compose::stores_data;
 pub(crate) use self::restore::{Restoration, SecretVersions, restore};
 
 pub use anonymous::ephemeral_paths;

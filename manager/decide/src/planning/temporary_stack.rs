@@ -18,10 +18,11 @@ use cluster_types::{
 
 use super::release::Refusal;
 use super::scope::Scope;
-use super::stack::{Plan, StackSpec, stores_data};
+use super::stack::{Plan, StackSpec};
 use crate::queries::ownership::{stack_of_named, stack_of_spec};
 use crate::queries::releases::preview;
 use crate::queries::users::services_using;
+use crate::storage::writers::stores_data;
 
 /// The most previews that a cluster has at once.
 const MAX_PREVIEWS: usize = 200;

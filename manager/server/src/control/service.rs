@@ -12,7 +12,7 @@ use cluster_decide::planning::release::rollback;
 use cluster_decide::planning::revision;
 use cluster_decide::queries::unproven;
 use cluster_decide::services::{autoscale, counts};
-use cluster_decide::storage::volume::rollbacks::removal_warnings;
+use cluster_decide::storage::volume::warnings::data_warnings;
 use cluster_decide::validate::{self, Problem};
 use cluster_state::View;
 use cluster_types::{
@@ -45,7 +45,7 @@ pub(super) async fn create(
         warnings = prepare_spec(&view, &mut spec, None)?;
         warnings.extend(pin(core, &mut spec, None, request.resolve).await);
         warnings.extend(image_volumes::apply(core, &mut spec, None).await);
-        warnings.extend(removal_warnings(&view, None, &spec));
+        warnings.extend(data_warnings(&view, None, &spec));
     }
     let service = Service::new(id, spec, by.author(request.message)?);
     let view = core.propose(key, vec![Change::Create(Object::Service(Arc::new(service)))]).await?;
@@ -69,7 +69,7 @@ pub(super) async fn update(
     }
     warnings.extend(pin(core, &mut spec, Some(service), request.resolve).await);
     warnings.extend(image_volumes::apply(core, &mut spec, Some(service)).await);
-    warnings.extend(removal_warnings(&view, Some(service), &spec));
+    warnings.extend(data_warnings(&view, Some(service), &spec));
     let expect = if request.expect == 0 { service.meta.version } else { Version(request.expect) };
     let id = service.id;
     let resubmitted =
@@ -99,7 +99,7 @@ pub(super) async fn roll_back(
         check_no_job_blocks(&view, service, to)?;
         let author = by.author(request.message)?;
         let step = ServiceStep::RollBack { from: wake_for(core, &view, service, to).await?, to, author };
-        let warnings = view.spec(id, to).map(|spec| removal_warnings(&view, Some(service), spec)).unwrap_or_default();
+        let warnings = view.spec(id, to).map(|spec| data_warnings(&view, Some(service), spec)).unwrap_or_default();
         let view = core.propose(key, [vec![Change::Service(id, step)], unproven::stop_tasks(&view, service)].concat()).await?;
         return Ok(pb::RollBackServiceResponse { service: Some(current_message(&view, id)?), warnings });
     }

@@ -9,12 +9,13 @@ use cluster_types::image::without_pin;
 use cluster_types::release::{Origin, Release, ReleaseState};
 use cluster_types::{Author, Change, ImageRef, NamedKind, Object, ObjectKey, Service, ServiceSpec, stack_of};
 
-use super::{NewRelease, PlannedRelease, Refusal, check_no_job_is_stopped, is_database};
+use super::{NewRelease, PlannedRelease, Refusal, check_no_job_is_stopped};
 use crate::base::stack_objects::belongs_to;
 use crate::planning::preview::changes;
 use crate::planning::stack::{PlanStep, StackSpec, StepAction};
 use crate::queries::releases;
 use crate::services::autoscale::keep_count;
+use crate::storage::writers::is_database;
 
 /// Returns the release whose images a promotion takes. Number 0 is the one that the stack runs.
 ///

@@ -11,11 +11,12 @@ use cluster_types::volume::is_node_local;
 use cluster_types::{Author, FileKind, Mount, MountKind, NamedKind, ServiceSpec, Timestamp};
 
 use super::jobs::{check_no_job_is_stopped, keep_completed, stopped_runs};
-use super::{NewRelease, PlannedRelease, Refusal, is_database, rescaled_by};
+use super::{NewRelease, PlannedRelease, Refusal, rescaled_by};
 use crate::base::stack_objects::belongs_to;
-use crate::planning::stack::{Restoration, SecretVersions, restore, stores_data};
+use crate::planning::stack::{Restoration, SecretVersions, restore};
 use crate::queries::releases;
 use crate::queries::users::may_expand_to;
+use crate::storage::writers::{is_database, stores_data};
 
 type Specs = BTreeMap<String, Option<Arc<ServiceSpec>>>;
 

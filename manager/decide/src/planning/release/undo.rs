@@ -9,10 +9,11 @@ use cluster_types::{Author, Change, Mount, MountKind, ServiceSpec, TaskState, Vo
 use super::jobs::{has_completed, keep_completed, stopped_runs};
 use super::progress::Progress;
 use super::record::decide;
+use super::rescaled_by;
 use super::rollback::{check_volumes, other_volumes};
-use super::{is_database, rescaled_by};
-use crate::planning::stack::{Restoration, SecretVersions, restore, stores_data};
+use crate::planning::stack::{Restoration, SecretVersions, restore};
 use crate::queries::releases::Stored;
+use crate::storage::writers::{is_database, stores_data};
 
 /// Returns the changes that give every service of a release its earlier spec, and that record `failure`.
 pub(super) fn plan(view: &View, stored: Stored<'_>, all: &[(&str, Progress)], mut failure: ReleaseResult, seed: u128) -> Vec<Change> {

@@ -8,10 +8,8 @@ use cluster_types::{ComposeOptions, FailureAction, FormatVersion, Mount, MountKi
 use super::{REQUESTED_REPLICAS_LABEL, StackService, StackSpec, uploads};
 use crate::base::stack_objects::belongs_to;
 use crate::queries::targets::Targets;
+use crate::storage::writers::stores_data;
 use crate::validate::Problem;
-
-/// The host paths that services often mount without `:ro`, although they store no data there.
-const SYSTEM_PATHS: [&str; 7] = ["/dev", "/etc/localtime", "/etc/timezone", "/proc", "/run/docker.sock", "/sys", "/var/run/docker.sock"];
 
 impl StackSpec {
     /// Completes the services after their routes and volumes are known. Returns warnings for the user.
@@ -37,7 +35,7 @@ impl StackSpec {
                 keep_bind_sources(&old.spec, &mut service.spec);
                 keep_restored_job(old, &mut service.spec);
             }
-            warnings.extend(crate::storage::volume::rollbacks::removal_warnings(view, old.map(|old| &**old), &service.spec));
+            warnings.extend(crate::storage::volume::warnings::data_warnings(view, old.map(|old| &**old), &service.spec));
         }
         let specs = self.specs_with(&kept);
         warnings.extend(uploads::left_behind::warnings(view, &self.name, &specs));
@@ -132,17 +130,6 @@ fn choose_update(StackService { spec, has_default_update, .. }: &mut StackServic
     let ports = Targets::of(spec).tcp_ports().collect();
     if let Some(options) = &mut spec.task.container.compose {
         (options.has_probation, options.traffic_ports) = (true, ports);
-    }
-}
-
-/// Returns whether a container can leave data in a mount that its successor finds.
-pub(crate) fn stores_data(mount: &Mount) -> bool {
-    let is_system = |source: &str| SYSTEM_PATHS.iter().any(|path| std::path::Path::new(source).starts_with(path));
-    match &mount.kind {
-        _ if mount.read_only => false,
-        MountKind::Volume(volume) => !volume.name.is_empty() && !volume.is_copy(),
-        MountKind::Bind { source } => !is_system(source),
-        MountKind::Tmpfs { .. } => false,
     }
 }
 
