@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use clap::Args;
 use cluster_api::pb::{self, AdoptAction};
-use cluster_client::{Client, Exit, Failure, adoptions};
+use cluster_client::{Client, Exit, Failure, ServiceView, adoptions};
 use cluster_types::adoption::Step;
 use cluster_types::compose::dns_label;
 
@@ -91,8 +91,10 @@ impl Adopt {
     async fn list(&self, client: &Client) -> Result<(), Failure> {
         let response = self.send(client, AdoptAction::List).await?;
         let (mut rows, mut details) = (Vec::new(), Vec::new());
+        let services = client.all::<ServiceView>().await?;
         for record in adoptions::list(client, "").await?.iter().filter(|record| !record.adoption.step.is_final()) {
-            let (stacks, state) = (Vec::from_iter(record.adoption.stacks.iter().cloned()), progress::state(&record.adoption));
+            let stacks = Vec::from_iter(record.adoption.stacks.iter().cloned());
+            let state = progress::state(&record.adoption, &services);
             rows.push(vec![record.name.clone(), "adoption".to_owned(), String::new(), stacks.join(","), state]);
         }
         for found in &response.found {
@@ -116,7 +118,7 @@ impl Adopt {
         let plan = self.send(client, AdoptAction::Plan).await?;
         if !plan.adoption.is_empty() {
             let record = adoptions::list(client, "").await?.into_iter().find(|record| record.name == plan.adoption).unwrap_or_default();
-            print::status(&format!("{}: {}", record.name, progress::state(&record.adoption)));
+            print::status(&format!("{}: {}", record.name, progress::state(&record.adoption, &client.all().await?)));
             return Ok(plan);
         }
         let sections = [

@@ -1,13 +1,17 @@
 //! `cluster leave`: removes this host from its cluster. With `--force`, this also works on a locked
 //! manager whose unlock key is lost.
 
+use std::time::Duration;
+
 use clap::Args;
 use cluster_api::pb;
 use cluster_api::status::code;
-use cluster_client::{Client, Failure, call_with_timeout};
+use cluster_client::{Client, Failure, adoptions, call_with_timeout};
 
 use super::unlock::wait_until_started;
 use crate::print;
+
+const LIST_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Arguments of `cluster leave`.
 #[derive(Debug, Args)]
@@ -20,6 +24,7 @@ pub(crate) struct Leave {
 impl Leave {
     /// Leaves the cluster.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
+        let adoptions = open_adoptions(client).await;
         let left = call_with_timeout(client.local()?.leave(pb::LeaveRequest { force: self.force })).await;
         match left {
             Err(failure) if self.force && failure.code.as_deref() == Some(code::LOCKED) => {
@@ -31,9 +36,22 @@ impl Leave {
             }
             left => warn_about_volumes(left?.volumes),
         }
+        if !adoptions.is_empty() {
+            print::status(&format!(
+                "warning: the adoption of {} is not finished, and Docker cannot take it back without the cluster; \
+                 if no manager remains, follow \"If the record is lost\" in docs/swarm.md",
+                adoptions.join(", ")
+            ));
+        }
         print::status("ok  this host has left the cluster, and its service containers were removed");
         Ok(())
     }
+}
+
+/// Returns nothing on a worker or if the managers do not respond, because that must not prevent leaving.
+async fn open_adoptions(client: &Client) -> Vec<String> {
+    let records = tokio::time::timeout(LIST_TIMEOUT, adoptions::list(client, "")).await.ok().and_then(Result::ok).unwrap_or_default();
+    records.into_iter().filter(|record| !record.adoption.step.is_final()).map(|record| record.name).collect()
 }
 
 fn warn_about_volumes(mut names: Vec<String>) {

@@ -2,8 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use cluster_client::{Client, Exit, Failure, adoptions};
+use cluster_client::{Client, Exit, Failure, ServiceView, adoptions};
 use cluster_types::adoption::{Adoption, Step};
+use cluster_types::stack_of;
 
 use crate::print;
 
@@ -32,8 +33,10 @@ fn describe(step: Step) -> &'static str {
     }
 }
 
-pub(super) fn state(adoption: &Adoption) -> String {
+pub(super) fn state(adoption: &Adoption, services: &[ServiceView]) -> String {
+    let is_deployed = services.iter().filter_map(|view| stack_of(&view.spec().labels)).any(|stack| adoption.stacks.contains(stack));
     match adoption.error.as_str() {
+        "" if adoption.step == Step::Switched && !is_deployed => "has no service in the cluster, and can still return to Docker".to_owned(),
         "" => describe(adoption.step).to_owned(),
         error if adoption.step == Step::Switched => format!("{}; {error}", describe(adoption.step)),
         error => format!("stuck while {}: {error}", describe(adoption.step)),

@@ -172,3 +172,17 @@ fn a_return_neither_starts_beside_compose_nor_on_older_data_unasked() {
     assert_eq!(shop.run("m1", "docker ps -qf name=pad"), "");
     assert_eq!(back(&["--yes"]).code, 0);
 }
+
+#[test]
+fn commands_that_endanger_an_adopted_stack_say_so() {
+    let shop = Shop::swarm();
+    let lab = &shop.lab;
+    shop.adopt(&[]);
+    let scaled = lab.run_ok("m1", &["service", "scale", "--detach", "shop-db=2"]);
+    assert!(scaled.err.contains("all replicas of shop-db write to the volume shop_data"), "{}", scaled.err);
+    assert!(lab.run_ok("m1", &["adopt"]).out.contains("runs in the cluster"));
+    lab.run_ok("m1", &["stack", "rm", "shop"]);
+    assert!(lab.run_ok("m1", &["adopt"]).out.contains("has no service in the cluster"));
+    let left = lab.run_ok("m1", &["leave", "--force"]);
+    assert!(left.err.contains("the adoption of shop is not finished"), "{}", left.err);
+}
