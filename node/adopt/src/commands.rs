@@ -167,7 +167,8 @@ async fn steer(client: &Client, request: &pb::AdoptRequest, mut record: Adoption
     let is_possible = match (request.action(), before.step) {
         (AdoptAction::Plan, Step::Switched) => {
             let services = client.all().await.map_err(to_error)?;
-            response.losses = [changes::outdated_data(&plan, &services), changes::other_writers(&plan, &services)].concat();
+            let files = Work::reading(client, &plan).lost_files().await;
+            response.losses = [changes::outdated_data(&plan, &services), changes::other_writers(&plan, &services), files].concat();
             true
         }
         (AdoptAction::Begin, Step::Switched) => compare(client, &plan).await.map(|_| true)?,

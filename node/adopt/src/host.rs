@@ -64,6 +64,8 @@ pub(crate) enum Operation {
     AcceptPorts(Ports),
     /// Returns a file of a running container in base64, or `null` if it does not exist.
     ReadFile { pid: u64, path: String },
+    /// Writes secrets into a container of Docker as Compose does. Each has its path, and its content in base64.
+    WriteSecrets { container: String, files: BTreeMap<String, String> },
     /// Returns the names of the cluster's active containers of some stacks.
     Containers(Vec<String>),
     /// Stores an image of Docker in the cluster, in the repository of `name`, and returns its digest.
@@ -124,8 +126,8 @@ impl LocalHost {
     }
 
     async fn perform(&self, Request { adoption: (name, version), operation }: Request) -> Result<Value> {
-        let is_change =
-            matches!(&operation, Operation::Volume(..)) || matches!(&operation, Operation::Docker { method, .. } if method != "GET");
+        let is_change = matches!(&operation, Operation::Volume(..) | Operation::WriteSecrets { .. })
+            || matches!(&operation, Operation::Docker { method, .. } if method != "GET");
         let _turn = if is_change { Some(self.turn(&name, version).await?) } else { None };
         let volumes = self.runtime.volumes_dir().to_owned();
         Ok(match operation {
@@ -145,6 +147,7 @@ impl LocalHost {
                 let content = blocking(move || processes::read_file(pid, &path)).await?;
                 json!(content.map(|bytes| base64::engine::general_purpose::STANDARD.encode(bytes)))
             }
+            Operation::WriteSecrets { container, files } => docker::write_secrets(&container, &files).await.map(|()| Value::Null)?,
             Operation::Containers(stacks) => stacks.iter().flat_map(|stack| self.runtime.containers_of_stack(stack)).collect(),
             Operation::ImportImage { id, name } => json!(images::import(&self.images, &id, &name).await?),
             Operation::ExportImage(reference) => images::export(&self.client, reference).await.map(|()| Value::Null)?,

@@ -69,7 +69,7 @@ impl Hosts {
         let limit = match &operation {
             Operation::ImportImage { .. } | Operation::ExportImage(_) => IMAGE_TIMEOUT,
             Operation::Docker { method, .. } if method == "GET" => QUICK_TIMEOUT * 4,
-            Operation::ExamineNetwork => QUICK_TIMEOUT * 4,
+            Operation::ExamineNetwork | Operation::WriteSecrets { .. } => QUICK_TIMEOUT * 4,
             Operation::WatchCrashes { period, .. } => QUICK_TIMEOUT + *period,
             Operation::Docker { .. } | Operation::Volume(..) => DOCKER_TIMEOUT,
             _ => QUICK_TIMEOUT,

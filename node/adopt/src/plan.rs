@@ -1,5 +1,5 @@
 //! The plan of an adoption: what was found in Docker, and what becomes of it. It is stored with the adoption's
-//! record, and has everything that the steps need in both directions except the content of secrets.
+//! record, and has everything that the steps need in both directions except the content of Swarm's secrets.
 
 mod containers;
 mod draft;
@@ -29,7 +29,6 @@ use serde_json::Value;
 pub(crate) use self::draft::{BACKUP_ADVICE, Draft, PROXY_DELAY, draft};
 pub(crate) use self::swarm::{NOWHERE, stopped_spec};
 pub(crate) use self::traefik::certificates_in;
-pub(crate) use self::volumes::path_on_host;
 use crate::host::VolumePaths;
 pub(crate) use cluster_types::adoption::ADOPTION_LABEL;
 
@@ -166,6 +165,13 @@ pub(crate) struct Container {
     /// Whether it has passed its health check.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_healthy: bool,
+    /// The secrets that Compose has copied into it, by path. They are read in base64 before the switch, because they
+    /// are lost if the container is removed.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) secrets: BTreeMap<String, String>,
+    /// Whether it has other files outside its volumes, which are not restored.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_files: bool,
     pub(crate) goal: Goal,
 }
 
@@ -176,6 +182,14 @@ pub(crate) struct Layer {
     pub(crate) container: String,
     /// The image in which Docker keeps those files.
     pub(crate) image: String,
+}
+
+impl SwarmService {
+    /// Returns the name of the service that it has become.
+    pub(crate) fn service(&self) -> String {
+        let (stack, key) = crate::units::stack_and_key(&self.spec);
+        cluster_compose::stack::service_name(&crate::names::stack_name(stack.unwrap_or(key)), key)
+    }
 }
 
 impl Container {
@@ -193,7 +207,7 @@ impl Container {
         let lasting = || plan.mounted_volumes.iter().filter(|(node, it)| *node == self.node && it["Options"]["type"] != "tmpfs");
         crate::json::texts(&self.creation["HostConfig"]["Binds"]).iter().any(|bind| {
             let (source, modes) = (bind.split(':').next().unwrap_or_default(), bind.rsplit(':').next().unwrap_or_default());
-            let is_path = source.starts_with('/') && !cluster_runtime::is_docker_socket(source);
+            let is_path = source.starts_with('/') && !cluster_types::host_use::is_docker_socket(source);
             modes.starts_with("rw") && (is_path || lasting().any(|(_, volume)| volume["Name"] == source))
         })
     }

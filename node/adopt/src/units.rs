@@ -130,15 +130,20 @@ fn stack_of_service(spec: &Value) -> Option<&str> {
     owner["Labels"][STACK_LABEL].as_str()
 }
 
+/// Returns the stack of a service's spec if it has one, and its name without that of the stack.
+pub(crate) fn stack_and_key(spec: &Value) -> (Option<&str>, &str) {
+    let (name, stack) = (text(&spec["Name"]), stack_of_service(spec));
+    (stack, stack.and_then(|stack| name.strip_prefix(stack)?.strip_prefix('_')).unwrap_or(name))
+}
+
 /// Returns all units, sorted by name. The projects of different hosts are separate units even if they have one name.
 pub(crate) fn all(survey: &Survey) -> Vec<Unit<'_>> {
     let mut units: BTreeMap<(String, &'static str, &str), BTreeMap<String, Member<'_>>> = BTreeMap::new();
     let containers = || survey.hosts.iter().flat_map(|host| host.containers.iter().map(move |container| (host, container)));
     for service in &survey.swarm.services {
-        let (name, stack) = (text(&service["Spec"]["Name"]), stack_of_service(&service["Spec"]));
-        let key = stack.and_then(|stack| name.strip_prefix(stack)?.strip_prefix('_')).unwrap_or(name);
+        let (stack, key) = stack_and_key(&service["Spec"]);
         let own = containers().filter(|(_, container)| container["Config"]["Labels"][SERVICE_LABEL] == service["ID"]).collect();
-        let unit = stack.map_or((name.to_owned(), "service", ""), |stack| (stack.to_owned(), "stack", ""));
+        let unit = stack.map_or((key.to_owned(), "service", ""), |stack| (stack.to_owned(), "stack", ""));
         units.entry(unit).or_default().insert(key.to_owned(), Member { service: Some(service), containers: own });
     }
     for (host, container) in containers().filter(|(_, container)| container["Config"]["Labels"].get(SERVICE_LABEL).is_none()) {

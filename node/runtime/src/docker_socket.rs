@@ -10,6 +10,7 @@ use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
+use cluster_types::host_use::is_docker_socket;
 use cluster_types::{ContainerSpec, Mount, MountKind};
 
 use cluster_types::DOCKER_ACCESS_LABEL;
@@ -24,15 +25,6 @@ const SOCKET_NAME: &str = "docker.sock";
 const CONTAINER_SOCKET_DIR: &str = "/.docker-api";
 /// The file that is mounted at the socket's target path until it is replaced by the symlink.
 const PLACEHOLDER: &str = "/dev/null";
-
-/// Returns whether a bind mount source refers to the host's Docker socket. The path does not have
-/// to exist.
-#[must_use]
-pub fn is_docker_socket(source: &str) -> bool {
-    let parts: Vec<&str> = source.split('/').filter(|part| !["", "."].contains(part)).collect();
-    source.starts_with('/')
-        && matches!(parts.strip_prefix(&["var"]).unwrap_or(&parts), ["run", SOCKET_NAME] | ["run", "cluster", SOCKET_NAME])
-}
 
 /// The directory of the sockets that the daemon serves to containers. Only root can enter it,
 /// because the sockets are accessible to every user in a container.

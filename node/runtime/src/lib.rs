@@ -33,7 +33,7 @@ pub mod usage;
 
 pub use cgroup::Freezer;
 pub use cluster_image::remove_tree;
-pub use docker_socket::{DockerSockets, is_docker_socket};
+pub use docker_socket::DockerSockets;
 pub use embedded::{
     EmbeddedConfig, EmbeddedRuntime, FrozenContainer, ImageSource, LocalImage, ShimCommand, UPLOAD_RECORD, VolumeDirectories,
     VolumeWriters, export_directory, kill_orphans, mark_upload_record_as_restored, volume_names,

@@ -13,6 +13,13 @@ use crate::route::words;
 /// Marks the objects that an adoption has created, and the services that it has stopped in Docker.
 pub const ADOPTION_LABEL: &str = "cluster.adoption";
 
+/// Marks a service that an adoption has constrained to its hosts. The value is [`PLACED_BY_SOCKET`] or [`PLACED_BY_HOST`].
+pub const PLACEMENT_LABEL: &str = "cluster.adoption.placement";
+/// Another container finds the service through the Docker socket, which lists only the containers of its host.
+pub const PLACED_BY_SOCKET: &str = "socket";
+/// The service uses a path, a port or a device of its host.
+pub const PLACED_BY_HOST: &str = "host";
+
 /// The state of an adoption.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]

@@ -34,6 +34,7 @@ pub mod format;
 pub mod health;
 pub mod heartbeat;
 pub mod host_access;
+pub mod host_use;
 pub mod id;
 pub mod image;
 pub mod job;

@@ -1,11 +1,13 @@
 //! A client for the Docker daemon of this host. Requests name no API version, because no version is
 //! accepted by both old and new daemons.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, anyhow, ensure};
+use base64::Engine as _;
 use bytes::Bytes;
 use http::Response;
 use http_body_util::combinators::UnsyncBoxBody;
@@ -59,6 +61,19 @@ pub(super) async fn watch_crashes(earlier: Duration, period: Duration) -> Result
     let bytes = tokio::time::timeout(period + READ_TIMEOUT, exchange).await.context("Docker did not end its list of events")??;
     let events: Vec<Value> = serde_json::Deserializer::from_slice(&bytes).into_iter().collect::<Result<_, _>>()?;
     Ok(events.into_iter().map(|mut event| event["Actor"]["Attributes"].take()).filter(|it| it["exitCode"] != "0").collect())
+}
+
+pub(super) async fn write_secrets(container: &str, files: &BTreeMap<String, String>) -> Result<()> {
+    let mut archive = tar::Builder::new(Vec::new());
+    for (path, content) in files {
+        let (content, mut header) = (base64::engine::general_purpose::STANDARD.decode(content)?, tar::Header::new_gnu());
+        header.set_size(content.len() as u64);
+        header.set_mode(0o444);
+        archive.append_data(&mut header, path.trim_start_matches('/'), &content[..])?;
+    }
+    let body = Full::new(Bytes::from(archive.into_inner()?)).map_err(io::Error::other).boxed_unsync();
+    let path = format!("/containers/{container}/archive?path=/");
+    tokio::time::timeout(READ_TIMEOUT, transfer("PUT", &path, body)).await.context("Docker did not accept the secrets")?.map(drop)
 }
 
 /// Sends a tar archive, or requests a stream. Fails unless Docker reports success.

@@ -44,8 +44,8 @@ impl<'s> Planner<'s> {
         subject.spec.task = task;
         self.name_containers(subject, container);
         self.publish(subject);
-        if restart == RestartPolicy::No && running > 0 && subject.goal().listening.is_empty() && subject.spec.ports.is_empty() {
-            self.note(subject, "it is stopped and starts from the beginning; if it is a one-off task, wait until it has ended");
+        if restart == RestartPolicy::No {
+            self.note_one_off(subject);
         }
         self.link(subject, host, container);
         self.attach_container(subject, host, container);
@@ -137,6 +137,8 @@ impl<'s> Planner<'s> {
                 wave,
                 is_awaited,
                 is_healthy: container["State"]["Health"]["Status"] == "healthy",
+                secrets: BTreeMap::new(),
+                has_files: false,
                 goal: Goal { running: usize::from(is_up(container)), listening: listening.clone() },
             });
         }

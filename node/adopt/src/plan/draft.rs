@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use cluster_compose::stack::service_name;
 use cluster_network::hold::Ports;
-use cluster_types::{DOCKER_ACCESS_LABEL, MountKind, Protocol, ServiceSpec};
+use cluster_types::host_use::{is_docker_socket, mounts_docker_socket, path_on_host};
+use cluster_types::{DOCKER_ACCESS_LABEL, Protocol, ServiceSpec};
 use serde_json::{Value, json};
 
 use super::{Goal, Plan, Source, history, render, summary, traefik};
@@ -98,7 +99,7 @@ pub(crate) fn draft(survey: &Survey, units: &[Unit<'_>], chosen: &BTreeSet<usize
     let draft = Draft { plan, refusals: survey.gaps.clone(), ..Draft::default() };
     let moving = group.iter().flat_map(|unit| unit.members.values()).filter(|member| !replaces_traefik || !traefik::is_traefik(member));
     let mut mounts = moving.flat_map(|member| &member.containers).flat_map(|(_, container)| items(&container["Mounts"]));
-    let has_observer = mounts.any(|mount| cluster_runtime::is_docker_socket(text(&mount["Source"])));
+    let has_observer = mounts.any(|mount| is_docker_socket(text(&mount["Source"])));
     let mut planner = Planner { survey, group: group.clone(), draft, file: Value::Null, has_observer, requires_enable: false };
     let names = Vec::from_iter(group.iter().map(|unit| unit.name.as_str())).join(" ");
     for tie in companions.values() {
@@ -211,6 +212,13 @@ impl<'s> Planner<'s> {
         }
     }
 
+    /// Warns of a running service without a restart policy that serves nothing, as a migration does.
+    pub(super) fn note_one_off(&mut self, subject: &Subject<'_>) {
+        if subject.steady > 0 && subject.goal().listening.is_empty() && subject.spec.ports.is_empty() {
+            self.note(subject, "it is stopped and starts from the beginning; if it is a one-off task, wait until it has ended");
+        }
+    }
+
     /// Docker can be kept from a directory of the host only through a service's spec or a container's network.
     fn note_directories(&mut self, subject: &Subject<'_>) {
         let networks = subject.member.containers.iter().flat_map(|(_, container)| entries(&container["NetworkSettings"]["Networks"]));
@@ -218,7 +226,7 @@ impl<'s> Planner<'s> {
             return;
         }
         for mount in subject.spec.task.container.mounts.iter().filter(|mount| !mount.read_only) {
-            if let Some(source) = super::path_on_host(mount) {
+            if let Some(source) = path_on_host(mount) {
                 self.note(subject, format!("if it is created again in Docker, both sides write to {source} until it has been killed"));
             }
         }
@@ -247,8 +255,7 @@ impl<'s> Planner<'s> {
     /// A container had full access to Docker through the socket. Traefik needs only the default, which is to read.
     fn grant_socket(&mut self, subject: &mut Subject<'_>) {
         let container = &subject.spec.task.container;
-        let is_socket = |kind: &MountKind| matches!(kind, MountKind::Bind { source } if cluster_runtime::is_docker_socket(source));
-        if container.mounts.iter().any(|mount| is_socket(&mount.kind)) && !container.labels.contains_key(DOCKER_ACCESS_LABEL) {
+        if mounts_docker_socket(&subject.spec) && !container.labels.contains_key(DOCKER_ACCESS_LABEL) {
             let access = if traefik::is_traefik(subject.member) { "read" } else { "full" };
             subject.keys["x-docker-access"] = access.into();
             self.note(subject, format!("its Docker socket leads to the cluster from now on, with {access} access"));

@@ -26,6 +26,9 @@ impl Planner<'_> {
         let name = if is_id { fallback() } else { without_pin(reference).to_owned() };
         let Ok(parsed) = name.parse::<ImageRef>() else { return self.refuse(subject, format!("{name} is not a valid image name")) };
         let has_tag = items(&image["RepoTags"]).iter().any(|tag| text(tag).parse::<ImageRef>().is_ok_and(|tag| tag == parsed));
+        if subject.member.service.is_some() && !has_tag && !is_id && !reference.contains('@') {
+            self.note(subject, format!("the tag {name} now names another image on {}, which Swarm would start after a return", host.name));
+        }
         let (images, name) = (&mut self.draft.plan.images, parsed.familiar());
         let position = images.iter().position(|known| (&*known.id, &known.name) == (id, &name)).unwrap_or_else(|| {
             // The same tag can stand for different images on two hosts.

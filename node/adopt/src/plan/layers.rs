@@ -42,9 +42,13 @@ impl Planner<'_> {
                 self.draft.losses.push(format!("{name} on {}: unknown, because {error}", host.name));
             }
             let paths = written_paths(subject, container, changes);
-            secrets
-                .extend(paths.iter().filter_map(|path| path.strip_prefix(SECRETS_DIRECTORY)).filter(|_| subject.member.service.is_none()));
-            let lasting = Vec::from_iter(paths.into_iter().filter(|path| !is_temporary(Path::new(path))));
+            let lasting = Vec::from_iter(paths.iter().copied().filter(|path| !is_temporary(Path::new(path))));
+            if let Some(recorded) = self.draft.plan.containers.iter_mut().find(|recorded| recorded.id == id) {
+                let files = paths.iter().filter_map(|path| path.strip_prefix(SECRETS_DIRECTORY));
+                secrets.extend(files.clone());
+                recorded.secrets = files.map(|file| (format!("{SECRETS_DIRECTORY}{file}"), String::new())).collect();
+                recorded.has_files = !lasting.is_empty();
+            }
             if lasting.is_empty() {
                 continue;
             }

@@ -1,7 +1,11 @@
 //! Keeps a service on the hosts that have what it needs, in the cluster and after a return to Swarm.
 
+use std::collections::BTreeMap;
+
+use cluster_types::adoption::{PLACED_BY_HOST, PLACED_BY_SOCKET, PLACEMENT_LABEL};
 use cluster_types::constraint::ConstraintKey;
-use cluster_types::{Availability, Constraint, NetworkMode};
+use cluster_types::host_use::host_dependency;
+use cluster_types::{Availability, Constraint};
 
 use super::draft::{Planner, Subject};
 use crate::json::text;
@@ -25,26 +29,29 @@ impl Planner<'_> {
         // The socket lists only the containers of its own host.
         let is_observed = self.has_observer && subject.member.service.is_none();
         let observed = || is_observed.then(|| "must stay with the container that finds it through the Docker socket".to_owned());
-        let Some(reason) = host_dependency(subject).or_else(observed) else { return };
-        let (current, others) = (subject.hosts(), self.other_hosts(subject));
+        let Some(reason) = host_dependency(&subject.spec).or_else(observed) else { return };
+        let (current, others) = (self.homes(subject), self.other_hosts(subject));
         let names = Vec::from_iter(current.keys().copied());
         let constraint = |equal: bool, name: &str| Constraint { key: ConstraintKey::Hostname, equal, value: name.to_owned() };
+        // Nodes that join later do not have what it needs either.
+        let may_spread = names.len() == 1 && !subject.spec.mode.is_global() && subject.spec.task.placement.constraints.is_empty();
         let added = match names[..] {
-            _ if others.is_empty() => return,
+            _ if others.is_empty() && !may_spread => return,
             [] => return,
             [only] => vec![constraint(true, only)],
             _ => others.iter().map(|host| constraint(false, &host.name)).collect(),
         };
         self.note(subject, format!("it is constrained to {}, because it {reason}", names.join(", ")));
         subject.spec.task.placement.constraints.extend(added);
+        subject.spec.labels.insert(PLACEMENT_LABEL.to_owned(), if is_observed { PLACED_BY_SOCKET } else { PLACED_BY_HOST }.to_owned());
     }
 
     /// Returns the constraints without which Swarm could start a service again on a host that lacks its data.
     pub(super) fn return_constraints(&self, subject: &Subject<'_>) -> Vec<String> {
-        let (current, survey) = (subject.hosts(), self.survey);
+        let (current, survey) = (self.homes(subject), self.survey);
         let is_local = |volume: &cluster_types::VolumeMount| volume.options.is_empty();
         let has_data = subject.spec.task.container.volumes().any(is_local);
-        if subject.spec.mode.is_global() || !has_data && host_dependency(subject).is_none() {
+        if subject.spec.mode.is_global() || !has_data && host_dependency(&subject.spec).is_none() {
             return Vec::new();
         }
         let in_cluster = self.other_hosts(subject).into_iter().map(Host::swarm_id).filter(|id| !id.is_empty());
@@ -60,7 +67,21 @@ impl Planner<'_> {
     /// Returns the hosts on which a service could run, but does not.
     fn other_hosts(&self, subject: &Subject<'_>) -> Vec<&Host> {
         let is_eligible = |host: &&Host| subject.spec.task.placement.constraints.iter().all(|it| self.satisfies(host, it));
-        self.survey.hosts.iter().filter(is_eligible).filter(|host| !subject.hosts().contains_key(&*host.name)).collect()
+        let homes = self.homes(subject);
+        self.survey.hosts.iter().filter(is_eligible).filter(|host| !homes.contains_key(&*host.name)).collect()
+    }
+
+    /// Returns the hosts on which a service runs. For one that does not run, returns those of its volumes, or else that
+    /// of its last container.
+    fn homes(&self, subject: &Subject<'_>) -> BTreeMap<&str, &Host> {
+        let (plan, mut nodes) = (&self.draft.plan, Vec::from_iter(subject.member.running().map(|(host, _)| host.node)));
+        if nodes.is_empty() && !subject.spec.mode.is_global() {
+            let is_mounted = |name: &str| subject.spec.task.container.volumes().any(|volume| volume.name == name);
+            nodes.extend(plan.volumes.iter().filter(|volume| is_mounted(&volume.paths.name)).map(|volume| volume.node));
+            nodes.extend(plan.mounted_volumes.iter().filter(|(_, volume)| is_mounted(text(&volume["Name"]))).map(|(node, _)| *node));
+            nodes.extend(subject.member.newest().filter(|_| nodes.is_empty()).map(|(host, _)| host.node));
+        }
+        self.survey.hosts.iter().filter(|host| nodes.contains(&host.node)).map(|host| (host.name.as_str(), host)).collect()
     }
 
     fn satisfies(&self, host: &Host, constraint: &Constraint) -> bool {
@@ -75,14 +96,4 @@ impl Planner<'_> {
         };
         value.eq_ignore_ascii_case(&constraint.value) == constraint.equal
     }
-}
-
-/// Returns what a service uses of its host, other than the volumes that move. Those bind it to their node by themselves.
-fn host_dependency(subject: &Subject<'_>) -> Option<String> {
-    let task = &subject.spec.task;
-    let paths = task.container.mounts.iter().filter_map(super::path_on_host);
-    let bind = paths.filter(|path| !["/etc/localtime", "/etc/timezone"].contains(path)).min().map(|path| format!("mounts {path}"));
-    bind.or_else(|| subject.spec.host_ports().next().map(|port| format!("publishes port {} on its host", port.published)))
-        .or_else(|| task.container.isolation.devices.first().map(|device| format!("uses the device {}", device.source)))
-        .or_else(|| (task.network == NetworkMode::Host).then(|| "uses the host's network".to_owned()))
 }

@@ -36,6 +36,9 @@ impl<'s> Planner<'s> {
         subject.keys["deploy"]["mode"] = subject.spec.mode.as_str().into();
         subject.keys["deploy"]["restart_policy"] = render::restart_policy(&subject.spec.task.restart);
         self.check_state(subject, service);
+        if service["Spec"]["TaskTemplate"]["RestartPolicy"]["Condition"] == "none" {
+            self.note_one_off(subject);
+        }
         self.name_nodes(subject);
         self.attach_service(subject, service);
         if !subject.is_replaced {

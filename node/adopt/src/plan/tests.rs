@@ -237,3 +237,27 @@ fn a_container_that_runs_between_failures_is_not_awaited_in_a_swarm_and_is_refus
         assert_eq!(draft.refusals.iter().filter(|it| it.starts_with("blog-web: it keeps failing")).count(), 1 - awaited);
     }
 }
+
+#[test]
+fn a_service_that_does_not_run_returns_to_the_host_of_its_volume() {
+    for has_container in [true, false] {
+        let mut survey = survey();
+        let template = json!({ "ContainerSpec": { "Mounts": [{ "Type": "volume", "Source": "shop_data", "Target": "/data" }] } });
+        add_service(&mut survey, json!({ "Name": "shop_db", "TaskTemplate": template }), &[1], &[("shop_data", "/data")]);
+        survey.hosts[1].containers[0]["State"]["Running"] = json!(false);
+        survey.hosts[1].containers.retain(|_| has_container);
+        let restored = &plan_all(&survey).plan.services[0].restored;
+        assert_eq!(restored["TaskTemplate"]["Placement"]["Constraints"], json!(["node.id==id-b"]));
+    }
+}
+
+#[test]
+fn a_bind_mount_constrains_a_stopped_service_and_one_in_a_cluster_of_one_node() {
+    for (is_running, hosts) in [(false, 2), (true, 1)] {
+        let mut survey = survey();
+        survey.hosts.truncate(hosts);
+        let mounts = json!([{ "Type": "bind", "Source": "/srv/blog", "Destination": "/data", "RW": true }]);
+        add_compose(&mut survey, "db", json!({ "State": { "Running": is_running }, "Mounts": mounts }), &[]);
+        assert!(plan_all(&survey).plan.file("blog").contains("node.hostname == a"));
+    }
+}

@@ -57,7 +57,7 @@ impl Planner<'_> {
             .filter(|(key, _)| key.to_ascii_lowercase().replace('_', ".").ends_with(".acme.storage"))
             .map(|(_, path)| path);
         // A configuration file may name the store instead, which is then in one of the mounts.
-        let mounts = container.mounts.iter().filter(|mount| !cluster_runtime::is_docker_socket(&mount.target));
+        let mounts = container.mounts.iter().filter(|mount| !cluster_types::host_use::is_docker_socket(&mount.target));
         let mounted = mounts.flat_map(|mount| [mount.target.clone(), format!("{}/{STORE_NAME}", mount.target)]);
         let mut paths = Vec::from_iter(stores.map(str::to_owned).chain(mounted.filter(|path| path.ends_with(STORE_NAME))));
         paths.sort();

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use cluster_types::volume::{ANONYMOUS_LABEL, VolumeOptions, is_node_local, plugin};
+use cluster_types::host_use::host_path;
+use cluster_types::volume::{ANONYMOUS_LABEL, plugin};
 use cluster_types::{Mount, MountKind, STACK_LABEL, VolumeMount};
 use serde_json::{Value, json};
 
@@ -23,20 +24,6 @@ struct Found<'s> {
     volume: &'s Value,
     /// Its name in the cluster.
     name: String,
-}
-
-/// Returns the directory or the device of its host in which a volume with these options has its data.
-fn host_path(options: &VolumeOptions) -> Option<&str> {
-    options.get("device").map(String::as_str).filter(|device| device.starts_with('/') && is_node_local(options))
-}
-
-/// Returns the path of its host at which a mount has data.
-pub(crate) fn path_on_host(mount: &Mount) -> Option<&str> {
-    match &mount.kind {
-        MountKind::Bind { source } => Some(source.as_str()).filter(|source| !cluster_runtime::is_docker_socket(source)),
-        MountKind::Volume(volume) => host_path(&volume.options),
-        MountKind::Tmpfs { .. } => None,
-    }
 }
 
 impl<'s> Planner<'s> {

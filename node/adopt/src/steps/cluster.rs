@@ -69,6 +69,11 @@ impl Work<'_> {
             let has_completed = may_end && states().all(TaskState::is_terminal) && states().any(|state| state == TaskState::Complete);
             plan.interrupted.extend((!has_completed || is_needed(spec)).then(|| ServiceSpec::clone(spec)));
             plan.containers.iter_mut().filter(|it| has_completed && it.service() == spec.name).for_each(|it| it.goal.running = 0);
+            for service in plan.services.iter_mut().filter(|it| has_completed && it.service() == spec.name) {
+                if let Some(replicas) = service.restored.pointer_mut("/Mode/Replicated/Replicas") {
+                    (*replicas, service.goal.running, service.slots) = (0.into(), 0, Vec::new());
+                }
+            }
         }
         for (name, goal) in self.plan.goals.iter().filter(|_| !views.is_empty()) {
             if plan.interrupted.iter().all(|spec| spec.name != *name) || self.check_goal(name, goal, &views).await.is_err() {

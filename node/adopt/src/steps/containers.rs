@@ -196,6 +196,9 @@ impl Work<'_> {
             self.hosts.post(node, &format!("/containers/create?name={name}"), body).await?;
         }
         let current = self.inspect(container).await?.unwrap_or_default();
+        if current["Id"] != container.id && !is_up(&current) && !container.secrets.is_empty() {
+            self.hosts.ask::<()>(node, Operation::WriteSecrets { container: name.clone(), files: container.secrets.clone() }).await?;
+        }
         let has_settings = |(name, _): &(&String, &Value)| !["bridge", "host", "none"].contains(&name.as_str());
         for (network, endpoint) in container.endpoints.iter().filter(has_settings).filter(|_| !is_up(&current)) {
             let Some(found) = self.hosts.find(node, &format!("/networks/{network}")).await? else { continue };
@@ -211,6 +214,18 @@ impl Work<'_> {
                 .await?;
         }
         Ok(())
+    }
+
+    /// Returns a line for each container that a return creates again without the files that it had outside its volumes.
+    pub(crate) async fn lost_files(&self) -> Vec<String> {
+        let mut lines = Vec::new();
+        for container in self.plan.containers.iter().filter(|container| container.has_files) {
+            if self.inspect(container).await.is_ok_and(|current| current.is_none_or(|current| current["Id"] != container.id)) {
+                let fix = "if Compose wrote them, run `docker compose up -d --force-recreate` after the return";
+                lines.push(format!("{} has been removed from Docker with its files outside volumes; {fix}", container.name));
+            }
+        }
+        lines
     }
 
     pub(super) async fn remove_containers(&self) -> Result<()> {

@@ -1,5 +1,5 @@
 //! Copies labels, networks, secrets, configs, certificates and images to the cluster while Docker serves.
-//! The content of a secret only passes through memory.
+//! The content of a secret reaches only the managers' encrypted state.
 
 use anyhow::{Context as _, Result, bail};
 use base64::Engine as _;
@@ -19,7 +19,7 @@ use crate::json::{text, text_map};
 use crate::plan::{ADOPTION_LABEL, ImageCopy, Plan, Source, ValueCopy, certificates_in};
 
 impl Work<'_> {
-    /// Returns the plan with the digests of the images.
+    /// Returns the plan with the digests of the images, and with the secrets that exist only in containers.
     pub(super) async fn copy_objects(&self) -> Result<Plan> {
         let client = &self.hosts.client;
         for (node, labels) in &self.plan.labels {
@@ -42,6 +42,12 @@ impl Work<'_> {
         let mut plan = self.plan.clone();
         for image in &mut plan.images {
             self.copy_image(image).await.with_context(|| format!("cannot copy the image {}", image.name))?;
+        }
+        for container in &mut plan.containers {
+            let source = Source::Container(container.node, container.name.clone());
+            for (path, content) in &mut container.secrets {
+                *content = BASE64.encode(self.read(&source, path).await?.with_context(|| format!("{} lacks {path}", container.name))?);
+            }
         }
         Ok(plan)
     }

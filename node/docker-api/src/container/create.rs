@@ -156,7 +156,7 @@ fn prepare_bind_sources(host: &HostConfig, desired: &StandaloneSpec) -> Result<(
     let made: Vec<&str> = host.binds.iter().filter_map(|bind| bind.split(':').next()).chain(told).collect();
     for mount in &desired.spec.container.mounts {
         let MountKind::Bind { source } = &mount.kind else { continue };
-        match (Path::new(source).exists() || cluster_runtime::is_docker_socket(source), made.contains(&source.as_str())) {
+        match (Path::new(source).exists() || cluster_types::host_use::is_docker_socket(source), made.contains(&source.as_str())) {
             (true, _) => {}
             (false, true) => std::fs::create_dir_all(source)
                 .map_err(|error| ApiError::internal(format!("error while creating mount source path '{source}': {error}")))?,

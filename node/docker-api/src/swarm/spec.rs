@@ -97,7 +97,7 @@ pub(crate) fn read_foreign(body: &Value) -> (ServiceSpec, Vec<String>, Vec<ApiEr
 
 /// Returns whether a service mounts the Docker socket without choosing its access.
 fn has_default_access(spec: &ServiceSpec) -> bool {
-    let is_socket = |mount: &Mount| matches!(&mount.kind, MountKind::Bind { source } if cluster_runtime::is_docker_socket(source));
+    let is_socket = |mount: &Mount| matches!(&mount.kind, MountKind::Bind { source } if cluster_types::host_use::is_docker_socket(source));
     spec.task.container.mounts.iter().any(is_socket) && !spec.task.container.labels.contains_key(DOCKER_ACCESS_LABEL)
 }
 

@@ -39,7 +39,7 @@ fn service_of(config: &ContainerConfig) -> Option<String> {
 fn written(config: &ContainerConfig) -> impl Iterator<Item = &str> {
     config.spec.container.mounts.iter().filter(|mount| !mount.read_only).filter_map(|mount| match &mount.kind {
         MountKind::Volume(volume) if !volume.name.is_empty() => Some(volume.name.as_str()),
-        MountKind::Bind { source } if !crate::is_docker_socket(source) => Some(source.as_str()),
+        MountKind::Bind { source } if !cluster_types::host_use::is_docker_socket(source) => Some(source.as_str()),
         MountKind::Volume(_) | MountKind::Bind { .. } | MountKind::Tmpfs { .. } => None,
     })
 }

@@ -8,6 +8,7 @@ mod duplicates;
 mod firewalls;
 mod kills;
 mod neighbors;
+mod own_file;
 mod refusals;
 mod returns;
 mod shop;

@@ -5,7 +5,7 @@ use cluster_state::View;
 use cluster_types::compose::default_hostname;
 use cluster_types::{ComposeOptions, FailureAction, FormatVersion, Mount, MountKind, Service, ServiceSpec, UpdateOrder};
 
-use super::{REQUESTED_REPLICAS_LABEL, StackService, StackSpec, uploads};
+use super::{REQUESTED_REPLICAS_LABEL, StackService, StackSpec, adopted_hosts, uploads};
 use crate::base::stack_objects::belongs_to;
 use crate::queries::targets::Targets;
 use crate::storage::writers::stores_data;
@@ -30,6 +30,7 @@ impl StackSpec {
                 warnings.extend(completed.map_err(|problem| vec![problem])?);
             }
             choose_update(service);
+            warnings.extend(adopted_hosts::keep(view, &self.name, old.map(|old| &*old.spec), &mut service.spec));
             if let Some(old) = old {
                 keep_hostname(&old.spec, &mut service.spec);
                 keep_bind_sources(&old.spec, &mut service.spec);

@@ -29,13 +29,15 @@ fn the_plan_names_every_obstacle_and_a_group_moves_together() {
     assert_eq!(shop.lab.try_run("m1", &["adopt", "absent"]).code, 3);
     shop.start_client();
     shop.adopt(&["Agent", "idle", "--yes"]);
-    let probe = "echo $ME; cat /cache/file; ulimit -n; busybox grep -c old /etc/hosts; for peer in shop_db:5432 tasks.shop_web:80 Agent:80; do busybox nc ${peer%:*} ${peer#*:} -e busybox true; done";
-    assert_eq!(shop.lab.run_ok("m1", &["exec", "agent-agent", "sh", "-ec", probe]).out, "Agent\nkept\n100\n1\n");
+    let probe = "echo $ME; cat /cache/file; ulimit -Hn; busybox grep -c old /etc/hosts; for peer in shop_db:5432 tasks.shop_web:80 Agent:80; do busybox nc ${peer%:*} ${peer#*:} -e busybox true; done";
+    assert_eq!(shop.lab.run_ok("m1", &["exec", "agent-agent", "sh", "-ec", probe]).out, "Agent\nkept\n200\n1\n");
+    // Docker's runc sometimes raises the soft limit of an `exec` to the hard one.
+    assert_eq!(shop.lab.run_ok("m1", &["exec", "agent-agent", "sh", "-c", "ulimit -n"]).out, "100\n");
     shop.lab.run_ok("m1", &["service", "scale", "idle-idle=1"]);
     assert_eq!(shop.lab.run_ok("m1", &["exec", "idle-idle", "cat", "/run/secrets/spare"]).out, "spare\n");
     let returned = shop.lab.run_ok("m1", &["adopt", "shop", "--back"]).err;
     assert!(returned.contains("idle-idle did not run in Docker") && returned.matches("did not run").count() == 1, "{returned}");
-    assert_eq!(shop.run("m1", &format!("{agent} '{probe}'")), "Agent\nkept\n100\n1");
+    assert_eq!(shop.run("m1", &format!("{agent} '{probe}'")), "Agent\nkept\n200\n1");
     assert_eq!(shop.run("m1", "docker run --rm $(docker images --format '{{.Repository}}:{{.Tag}}' 'cluster-adopt/*') cat /notes"), "lost");
     assert_eq!(shop.lab.list("m1", &["secret", "ls"]).len(), 0);
     assert!(shop.check_orders().iter().all(|order| order.is_stored));
