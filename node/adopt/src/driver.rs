@@ -112,8 +112,18 @@ async fn proceed(work: &Work<'_>, mut adoption: Adoption) -> Result<Adoption> {
     // A step that keeps failing must not leave clients waiting forever.
     let is_holding = work.step.holds_ports() && adoption.error.is_empty();
     let is_start = matches!(work.step, Step::Start | Step::StartDocker);
+    let timeout = if is_start { RETRY_TIMEOUT.min(work.plan.timeout) } else { RETRY_TIMEOUT };
+    let attempts = async {
+        // A single attempt to copy images can outlast the timeout, and nobody waits while it is repeated.
+        if matches!(work.step, Step::Prepare | Step::PrepareReturn)
+            && let Ok(changed) = Box::pin(work.perform()).await
+        {
+            return Ok(changed);
+        }
+        until(timeout, || work.perform()).await
+    };
     let result = tokio::select! {
-        result = until(if is_start { RETRY_TIMEOUT.min(work.plan.timeout) } else { RETRY_TIMEOUT }, || work.perform()) => result,
+        result = attempts => result,
         () = work.keep_holding(), if is_holding => return Ok(adoption),
     };
     let result = match result {
