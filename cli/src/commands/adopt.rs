@@ -50,7 +50,7 @@ pub(crate) struct Adopt {
     /// Write the Compose files and remove the stacks from Docker, which ends the way back
     #[arg(long, group = "action", requires = "names")]
     finish: bool,
-    /// Allow deploys of a stack that has returned to Docker, without the volumes that Docker has
+    /// Let deploys disregard an adoption that is over: the volumes that have returned to Docker, or the hosts of its services
     #[arg(long, group = "action", requires = "names")]
     forget: bool,
     /// Directory for the Compose files [default: the current one]
@@ -177,7 +177,7 @@ impl Adopt {
     async fn forget(&self, client: &Client) -> Result<(), Failure> {
         self.send(client, AdoptAction::Forget).await?;
         print::status(&format!(
-            "{} can be deployed again; make sure that Docker no longer writes to its directories",
+            "{} can be deployed like any other stack; make sure that Docker no longer writes to its directories",
             self.names.join(", ")
         ));
         Ok(())

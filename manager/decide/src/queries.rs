@@ -1,5 +1,6 @@
 //! The questions about the state that several subjects ask. Each has its one answer here.
 
+pub mod adopted_hosts;
 pub mod adoptions;
 pub mod backup_policy;
 pub mod backups;

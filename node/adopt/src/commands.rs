@@ -63,17 +63,17 @@ pub async fn handle(client: Client, request: pb::AdoptRequest) -> Result<pb::Ado
     Ok(steer(&client, &request, record).await?)
 }
 
-/// Takes the stacks out of the records of their returns.
+/// Takes the stacks out of the records of their adoptions, which must be over.
 async fn forget(client: &Client, names: &[String], records: &[AdoptionRecord]) -> Result<(), ApiError> {
     let stacks = BTreeSet::from_iter(names.iter().map(|name| stack_name(name)));
     for stack in &stacks {
         let last = records.iter().filter(|it| it.name == *stack || it.adoption.stacks.contains(stack)).max_by_key(|it| it.version);
         let step = last.ok_or_else(|| ApiError::not_found("adoption", stack))?.adoption.step;
-        if step != Step::Returned {
-            return Err(ApiError::precondition(format!("{stack} has not returned to Docker; its adoption is at the step {}", step.word())));
+        if !step.is_final() {
+            return Err(ApiError::precondition(format!("the adoption of {stack} is not over: it is at the step {}", step.word())));
         }
     }
-    for mut record in records.iter().filter(|it| stacks.contains(&it.name) && it.adoption.step == Step::Returned).cloned() {
+    for mut record in records.iter().filter(|it| stacks.contains(&it.name) && it.adoption.step.is_final()).cloned() {
         record.adoption.stacks.clear();
         adoptions::write(client, &mut record).await.map_err(to_error)?;
     }
@@ -110,13 +110,14 @@ async fn begin(client: &Client, request: &pb::AdoptRequest, records: &[AdoptionR
     let units = units::all(&survey);
     let mut draft = draft(&survey, &units, &choose(&survey, &units, &request.names)?, request.replace_traefik);
     ask_managers(client, &mut draft).await?;
-    let Draft { mut plan, stacks, steps, notes, losses, refusals } = draft;
+    let Draft { mut plan, stacks, homes, steps, notes, losses, refusals } = draft;
     let mut response = pb::AdoptResponse { steps, notes, losses, refusals, ..Default::default() };
     if request.action() == AdoptAction::Begin && response.refusals.is_empty() {
         plan.timeout = Some(Duration::from_millis(request.timeout_ms)).filter(|timeout| !timeout.is_zero()).unwrap_or(DEFAULT_TIMEOUT);
         let (name, volumes) = (stack_name(&request.names[0]), plan.volumes.iter().map(|volume| volume.paths.name.clone()).collect());
         let version = records.iter().find(|record| record.name == name).map_or(0, |record| record.version);
-        let adoption = Adoption { stacks, volumes, plan: serde_json::to_vec(&plan).unwrap_or_default().into(), ..Adoption::default() };
+        let adoption =
+            Adoption { stacks, volumes, homes, plan: serde_json::to_vec(&plan).unwrap_or_default().into(), ..Adoption::default() };
         adoptions::write(client, &mut AdoptionRecord { name: name.clone(), version, adoption, ..Default::default() })
             .await
             .map_err(to_error)?;

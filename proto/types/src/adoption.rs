@@ -3,7 +3,7 @@
 //! Each step is recorded before it acts and can be repeated, so any leader can continue it.
 //! `cluster-adopt` performs the steps. This module decides their order.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -12,13 +12,6 @@ use crate::route::words;
 
 /// Marks the objects that an adoption has created, and the services that it has stopped in Docker.
 pub const ADOPTION_LABEL: &str = "cluster.adoption";
-
-/// Marks a service that an adoption has constrained to its hosts. The value is [`PLACED_BY_SOCKET`] or [`PLACED_BY_HOST`].
-pub const PLACEMENT_LABEL: &str = "cluster.adoption.placement";
-/// Another container finds the service through the Docker socket, which lists only the containers of its host.
-pub const PLACED_BY_SOCKET: &str = "socket";
-/// The service uses a path, a port or a device of its host.
-pub const PLACED_BY_HOST: &str = "host";
 
 /// The state of an adoption.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -36,6 +29,21 @@ pub struct Adoption {
     pub error: String,
     /// What was found in Docker and what becomes of it, as JSON. It may contain passwords.
     pub plan: Payload,
+    /// The services that need their host, by name. Unlike the plan, they are kept after the finish.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub homes: BTreeMap<String, Home>,
+}
+
+/// The host on which Docker ran a service, and what the service had there.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct Home {
+    /// The name of the host.
+    pub host: String,
+    /// The paths that it mounted, each with whether it could write there.
+    pub paths: BTreeMap<String, bool>,
+    /// Whether another container found it through the Docker socket, which lists only the containers of its host.
+    pub is_observed: bool,
 }
 
 /// A step of an adoption. Those of each direction are in order.
@@ -152,6 +160,9 @@ impl Adoption {
         self.error.clear();
         if self.step.is_final() {
             (self.volumes, self.plan) = Default::default();
+        }
+        if self.step == Step::Returned {
+            self.homes.clear();
         }
     }
 

@@ -1,5 +1,6 @@
 //! What a container uses of its host, so that it would not work on another one.
 
+use crate::constraint::ConstraintKey;
 use crate::volume::{VolumeOptions, is_node_local};
 use crate::{Mount, MountKind, NetworkMode, ServiceSpec};
 
@@ -37,6 +38,12 @@ pub fn path_on_host(mount: &Mount) -> Option<&str> {
 /// Returns the paths that a service mounts, except those that every host has.
 pub fn host_paths(spec: &ServiceSpec) -> impl Iterator<Item = &str> {
     spec.task.container.mounts.iter().filter_map(path_on_host).filter(|path| !["/etc/localtime", "/etc/timezone"].contains(path))
+}
+
+/// Returns whether a constraint of the service names hosts.
+#[must_use]
+pub fn names_hosts(spec: &ServiceSpec) -> bool {
+    spec.task.placement.constraints.iter().any(|it| matches!(it.key, ConstraintKey::Hostname | ConstraintKey::Id))
 }
 
 /// Says what a service uses of its host, other than ordinary volumes. Those bind it to their node by themselves.

@@ -5,7 +5,6 @@
 //! Objects in a stack carry its label, as with Docker's tools. Each change is tried on a copy of
 //! the state, so a plan can be applied unless a concurrent change comes first.
 
-mod adopted_hosts;
 mod anonymous;
 mod baseline;
 mod compose;

@@ -1,107 +1,99 @@
-//! Keeps the services of an adopted stack on their hosts when the user deploys the file that Docker ran. That file
-//! lacks the constraints which the adoption has added, and another host would give a bind mount an empty directory.
+//! Relates the services of an adopted stack to what they had on their hosts in Docker. The file that Docker ran does not
+//! name those hosts, and its relative paths would be uploaded, so either would give a service other data.
 
 use std::path::Path;
 
 use cluster_state::View;
-use cluster_types::adoption::{PLACED_BY_SOCKET, PLACEMENT_LABEL};
+use cluster_types::adoption::Home;
+use cluster_types::compose::dns_label;
 use cluster_types::constraint::ConstraintKey;
-use cluster_types::host_use::{host_dependency, host_paths, mounts_docker_socket};
-use cluster_types::{Constraint, ServiceSpec, stack_of};
+use cluster_types::host_use::{host_dependency, host_paths, mounts_docker_socket, names_hosts};
+use cluster_types::stack::ONE_OFF_STACK_LABEL;
+use cluster_types::{Constraint, ONE_OFF_LABEL, ServiceSpec, Upload, UploadStorage, stack_of};
 
-/// Gives a service of `stack` the constraints of an adoption, unless its file chooses the hosts. Returns a warning if it does.
-pub(super) fn keep(view: &View, stack: &str, old: Option<&ServiceSpec>, new: &mut ServiceSpec) -> Option<String> {
-    // A file with the label derives from the adoption's own, so a missing constraint has been removed on purpose.
-    if new.labels.contains_key(PLACEMENT_LABEL) || host_constraints(new).next().is_some() {
+use super::adoptions;
+
+/// Returns the stack of a service, or that from which a one-off container was started.
+#[must_use]
+pub fn stack_or_origin(spec: &ServiceSpec) -> Option<&str> {
+    stack_of(&spec.labels).or(spec.labels.get(ONE_OFF_STACK_LABEL).map(String::as_str))
+}
+
+/// Returns the homes of a stack's services, each with whether it is that of `spec`, which comes first.
+fn homes<'v>(view: &'v View, stack: &str, spec: &ServiceSpec) -> Vec<(bool, &'v Home)> {
+    let Some(adoption) = adoptions::of_stack(view, &dns_label(stack)) else { return Vec::new() };
+    let own = dns_label(spec.labels.get(ONE_OFF_LABEL).unwrap_or(&spec.name));
+    let mut homes = Vec::from_iter(adoption.homes.iter().map(|(name, home)| (dns_label(name) == own, home)));
+    homes.retain(|(_, home)| view.nodes().any(|node| node.description.hostname == home.host));
+    homes.sort_by_key(|(is_own, _)| !is_own);
+    homes
+}
+
+/// Completes a new spec of a service of `stack`. Returns a warning if that has changed it.
+///
+/// # Errors
+/// The service would work on a copy of the stack's data.
+pub fn complete(view: &View, stack: &str, spec: &mut ServiceSpec) -> Result<Option<String>, String> {
+    copy_error(view, stack, spec).map_or_else(|| Ok(keep(view, stack, spec)), Err)
+}
+
+/// Constrains a service to the host that has what it needs, unless it names hosts itself.
+fn keep(view: &View, stack: &str, spec: &mut ServiceSpec) -> Option<String> {
+    if names_hosts(spec) || spec.mode.is_global() {
         return None;
     }
-    let is_observed = |spec: &ServiceSpec| has_mark(spec, PLACED_BY_SOCKET) && view.services().any(|it| is_observer(&it.spec));
-    let source = match old {
-        Some(old) => Some(old).filter(|old| is_placed(old))?,
-        None => {
-            let siblings = view.services().map(|it| &*it.spec).filter(|it| stack_of(&it.labels) == Some(stack) && is_placed(it));
-            siblings.filter(|it| shares_path(it, new) || is_observed(it)).min_by_key(|it| (!shares_path(it, new), &it.name))?
-        }
+    let homes = homes(view, stack, spec);
+    let needed = || Some((homes.iter().find(|(is_own, home)| *is_own || shares_path(home, spec))?.1, host_dependency(spec)?));
+    let observed = || {
+        let (_, home) = homes.iter().find(|(_, home)| home.is_observed && has_observer(view, &home.host))?;
+        Some((*home, "must stay with the container that finds it through the Docker socket".to_owned()))
     };
-    let observed = || is_observed(source).then(|| "must stay with the container that finds it through the Docker socket".to_owned());
-    let reason = host_dependency(new).or_else(observed)?;
-    new.task.placement.constraints.extend(host_constraints(source).cloned());
-    new.labels.insert(PLACEMENT_LABEL.to_owned(), source.labels[PLACEMENT_LABEL].clone());
-    let constraints = Vec::from_iter(host_constraints(source).map(ToString::to_string)).join(", ");
-    Some(format!("{} keeps `{constraints}` from the adoption, because it {reason}; add that or another host's name to the file", new.name))
+    let (Home { host, .. }, reason) = needed().or_else(observed)?;
+    spec.task.placement.constraints.push(Constraint { key: ConstraintKey::Hostname, equal: true, value: host.clone() });
+    let name = spec.labels.get(ONE_OFF_LABEL).unwrap_or(&spec.name);
+    Some(format!(
+        "{name} stays on {host}, where Docker ran it, because it {reason}; to choose its hosts, give it a constraint on node.hostname"
+    ))
 }
 
-fn host_constraints(spec: &ServiceSpec) -> impl Iterator<Item = &Constraint> {
-    spec.task.placement.constraints.iter().filter(|it| matches!(it.key, ConstraintKey::Hostname | ConstraintKey::Id))
+fn shares_path(home: &Home, spec: &ServiceSpec) -> bool {
+    host_paths(spec)
+        .map(Path::new)
+        .any(|path| home.paths.keys().map(Path::new).any(|other| path.starts_with(other) || other.starts_with(path)))
 }
 
-fn is_placed(spec: &ServiceSpec) -> bool {
-    spec.labels.contains_key(PLACEMENT_LABEL) && host_constraints(spec).next().is_some()
+/// Returns whether an adopted service still watches the containers of a host.
+fn has_observer(view: &View, host: &str) -> bool {
+    let mut observers = view.services().map(|service| &*service.spec).filter(|spec| mounts_docker_socket(spec));
+    let is_here = |(is_own, home): &(bool, &Home)| *is_own && home.is_observed && home.host == host;
+    observers.any(|spec| stack_of(&spec.labels).is_some_and(|stack| homes(view, stack, spec).iter().any(is_here)))
 }
 
-fn has_mark(spec: &ServiceSpec, mark: &str) -> bool {
-    spec.labels.get(PLACEMENT_LABEL).is_some_and(|value| value == mark)
-}
-
-fn is_observer(spec: &ServiceSpec) -> bool {
-    mounts_docker_socket(spec) && spec.labels.contains_key(PLACEMENT_LABEL)
-}
-
-fn shares_path(one: &ServiceSpec, other: &ServiceSpec) -> bool {
-    host_paths(one).map(Path::new).any(|one| host_paths(other).map(Path::new).any(|other| one.starts_with(other) || other.starts_with(one)))
+/// Returns the reason if a service would work on an upload of a path that its stack wrote to in Docker. A deploy with
+/// `--overwrite` accepts that for the whole stack.
+fn copy_error(view: &View, stack: &str, spec: &ServiceSpec) -> Option<String> {
+    let (homes, is_one_off) = (homes(view, stack, spec), spec.labels.contains_key(ONE_OFF_LABEL));
+    let siblings = || view.services().filter(|other| stack_of(&other.spec.labels) == Some(stack));
+    let is_accepted = |upload: &Upload| {
+        upload.overwrite_ms > 0 || siblings().any(|other| other.spec.task.container.uploads().any(|(_, it)| it.source == upload.source))
+    };
+    spec.task.container.uploads().map(|(_, upload)| upload).filter(|it| is_one_off || it.storage != UploadStorage::Private).find_map(
+        |upload| {
+            let relative = upload.source.trim_start_matches("./").trim_start_matches("../");
+            let (path, host) = homes.iter().find_map(|(is_own, home)| {
+                let mut written = home.paths.iter().filter(|(_, is_written)| **is_written).map(|(path, _)| path);
+                Some((written.find(|path| *is_own && relative == "." || Path::new(path).ends_with(relative))?, &home.host))
+            })?;
+            (!is_accepted(upload)).then(|| {
+                format!(
+                    "the stack has its data in {path} on {host}, and the service would get a copy of {0} instead: mount {path}, \
+                 or accept the copy with `cluster deploy --overwrite {0}`",
+                    upload.source
+                )
+            })
+        },
+    )
 }
 
 #[cfg(test)]
-mod tests {
-    use cluster_types::adoption::PLACED_BY_HOST;
-    use cluster_types::{Mount, MountKind, STACK_LABEL};
-
-    use super::*;
-    use crate::testbed::{Testbed, spec};
-
-    fn service(name: &str, path: &str, mark: &str, constraint: &str) -> ServiceSpec {
-        let mut spec = spec(name, 1);
-        let kind = MountKind::Bind { source: path.to_owned() };
-        let mount = Mount { kind, target: "/data".to_owned(), read_only: false, sharing: Default::default() };
-        spec.task.container.mounts.extend((!path.is_empty()).then_some(mount));
-        spec.labels.insert(STACK_LABEL.to_owned(), "shop".to_owned());
-        spec.labels.extend((!mark.is_empty()).then(|| (PLACEMENT_LABEL.to_owned(), mark.to_owned())));
-        spec.task.placement.constraints.extend(constraint.parse());
-        spec
-    }
-
-    fn is_kept(running: &[ServiceSpec], mut new: ServiceSpec) -> bool {
-        let mut bed = Testbed::new(2);
-        running.iter().zip(1..).for_each(|(spec, id)| _ = bed.create(id, spec.clone()));
-        let warning = keep(&bed.view(), "shop", running.iter().find(|old| old.name == new.name), &mut new);
-        assert_eq!(warning.is_some(), host_constraints(&new).any(|it| it.value == "a"));
-        warning.is_some()
-    }
-
-    #[test]
-    fn a_service_stays_while_it_uses_its_host_and_its_file_does_not_choose() {
-        let running = [service("db", "/srv/db", PLACED_BY_HOST, "node.hostname==a")];
-        for (new, expected) in [
-            (service("db", "/srv/db", "", ""), true),
-            (service("db", "/srv/db", "", "node.role==worker"), true),
-            (service("migrate", "/srv", "", ""), true),
-            (service("other", "/srv/other", "", ""), false),
-            (service("db", "", "", ""), false),
-            (service("db", "/srv/db", "", "node.hostname==b"), false),
-            (service("db", "/srv/db", PLACED_BY_HOST, ""), false),
-        ] {
-            assert_eq!(is_kept(&running, new.clone()), expected, "{new:?}");
-        }
-        for (mark, constraint) in [("", "node.hostname==a"), (PLACED_BY_HOST, "")] {
-            assert!(!is_kept(&[service("db", "/srv/db", mark, constraint)], service("db", "/srv/db", "", "")));
-        }
-    }
-
-    #[test]
-    fn a_site_stays_for_as_long_as_its_proxy_runs() {
-        let adopted = |name, path| service(name, path, PLACED_BY_SOCKET, "node.hostname==a");
-        let running = [adopted("site", ""), adopted("proxy", "/var/run/docker.sock")];
-        assert!(["site", "new"].iter().all(|name| is_kept(&running, service(name, "", "", ""))));
-        assert!(!is_kept(&running[..1], service("site", "", "", "")));
-    }
-}
+mod tests;

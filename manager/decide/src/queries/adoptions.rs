@@ -26,7 +26,12 @@ pub fn passing<'v>(view: &'v View, volume: &str) -> Option<&'v str> {
 /// Returns the step of the adoption that keeps a stack out of the cluster, because Docker has its data or is about to.
 #[must_use]
 pub fn excluding(view: &View, stack: &str) -> Option<Step> {
-    let ended = view.named_by_name(NamedKind::Adoption, stack).and_then(|named| named.content.adoption());
-    let step = open(view).map(|(_, adoption)| adoption).chain(ended).find(|adoption| adoption.stacks.contains(stack))?.step;
+    let step = of_stack(view, stack)?.step;
     (step < Step::Start || step.is_return()).then_some(step)
+}
+
+/// Returns the last adoption of a stack, unless it has been forgotten.
+pub(crate) fn of_stack<'v>(view: &'v View, stack: &str) -> Option<&'v Adoption> {
+    let ended = view.named_by_name(NamedKind::Adoption, stack).and_then(|named| named.content.adoption());
+    open(view).map(|(_, adoption)| adoption).chain(ended).find(|adoption| adoption.stacks.contains(stack))
 }

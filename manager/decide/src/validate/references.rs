@@ -12,13 +12,13 @@ use cluster_types::adoption::{ADOPTION_LABEL, Step};
 use cluster_types::{BlockOwner, Network, Protocol, PublishMode, PublishedPort, REGISTRY_PORT, Service, ServiceId, ServiceSpec, stack_of};
 
 use super::{Problem, Problems, routes};
-use crate::queries::adoptions;
 use crate::queries::parents::sharing_error;
+use crate::queries::{adopted_hosts, adoptions};
 
 /// A deploy beside Docker would start on empty volumes, or as a second writer on a bind mount. The plan of an adoption has
 /// its specs validated with the adoption's label.
 fn adoption_error(view: &View, spec: &ServiceSpec) -> Option<String> {
-    let stack = stack_of(&spec.labels).filter(|_| !spec.labels.contains_key(ADOPTION_LABEL))?;
+    let stack = adopted_hosts::stack_or_origin(spec).filter(|_| !spec.labels.contains_key(ADOPTION_LABEL))?;
     Some(match adoptions::excluding(view, stack)? {
         Step::Returned => format!(
             "the stack {stack} has returned to Docker, which has its data: adopt it again with `cluster adopt {stack}`, \

@@ -272,9 +272,27 @@ fn adoptions_are_stored_with_format_26() {
     let steps = [Step::Prepare, Step::PrepareReturn, Step::Finish]
         .map(|first| Vec::from_iter(std::iter::successors(Some(first), |step| step.next())));
     let (stacks, volumes) = (["shop".to_owned()].into(), ["shop_data".to_owned()].into());
-    let adoption = Adoption { step: Step::Stop, stacks, volumes, reversed_by: "a".into(), error: "b".into(), plan: b"{}".to_vec().into() };
+    let adoption = Adoption {
+        step: Step::Stop,
+        stacks,
+        volumes,
+        reversed_by: "a".into(),
+        error: "b".into(),
+        plan: b"{}".to_vec().into(),
+        ..Adoption::default()
+    };
     let (stored, mut bytes) = ((NamedContent::Adoption(Box::new(adoption)), steps.concat(), alert::Rule::Adoption), Vec::new());
     codec::write(&mut bytes, &stored).unwrap();
     assert_eq!(bytes, fs::read(cluster_golden::golden_paths("adoption").remove(0)).unwrap());
+    assert_eq!(stored, codec::read(&bytes).unwrap());
+}
+
+#[test]
+fn the_homes_of_adopted_services_are_stored_with_format_26() {
+    use cluster_types::adoption::{Adoption, Home};
+    let home = Home { host: "a".into(), paths: [("/srv".into(), true)].into(), is_observed: true };
+    let (stored, mut bytes) = (Adoption { homes: [("shop-db".into(), home)].into(), ..Adoption::default() }, Vec::new());
+    codec::write(&mut bytes, &stored).unwrap();
+    assert_eq!(bytes, fs::read(cluster_golden::golden_paths("adoption-homes").remove(0)).unwrap());
     assert_eq!(stored, codec::read(&bytes).unwrap());
 }

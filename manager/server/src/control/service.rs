@@ -10,6 +10,7 @@ use cluster_decide::networking::routes::labels;
 use cluster_decide::planning::influence::Target;
 use cluster_decide::planning::release::rollback;
 use cluster_decide::planning::revision;
+use cluster_decide::queries::adopted_hosts;
 use cluster_decide::queries::unproven;
 use cluster_decide::services::{autoscale, counts};
 use cluster_decide::storage::volume::warnings::data_warnings;
@@ -253,6 +254,9 @@ pub(super) fn check_spec(view: &View, spec: &mut ServiceSpec, of: Option<&Servic
     let has_traefik_labels = spec.labels.keys().chain(spec.task.container.labels.keys()).any(|key| key.starts_with("traefik."));
     let mut notes = if has_traefik_labels { blocking::run(|| labels::apply(view, spec)) } else { labels::apply(view, spec) };
     notes.extend(cluster_decide::planning::older_nodes::remove_ignored_options(view, spec));
+    if let Some(stack) = adopted_hosts::stack_or_origin(spec).map(str::to_owned) {
+        notes.extend(adopted_hosts::complete(view, &stack, spec).map_err(ApiError::precondition)?);
+    }
     let check = || of.map_or_else(|| validate::service(spec), |service| validate::update(&service.spec, spec));
     let may_have_patterns = !spec.routes.is_empty() || !spec.alert_policy().log_patterns.is_empty();
     let mut problems = if may_have_patterns { blocking::run(check) } else { check() };

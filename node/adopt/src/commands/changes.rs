@@ -5,13 +5,14 @@ use std::path::Path;
 use cluster_client::{Client, Config, Failure, Secret, ServiceView, VersionedFileResource, VersionedFileView, VolumeView};
 use cluster_types::adoption::Adoption;
 use cluster_types::compose::dns_label;
+use cluster_types::constraint::ConstraintKey;
 use cluster_types::host_use::path_on_host;
 use cluster_types::{Mount, MountKind, ServiceSpec, stack_of};
 
 use crate::plan::{BACKUP_ADVICE, Plan};
 
 fn adopted_specs(plan: &Plan) -> impl Iterator<Item = ServiceSpec> {
-    plan.files.keys().filter_map(|name| plan.try_load(name).ok()).flat_map(|stack| stack.services).map(|service| service.spec)
+    plan.files.keys().filter_map(|name| plan.load_with_stopped(name).ok()).flat_map(|stack| stack.services).map(|service| service.spec)
 }
 
 /// Returns the mounts that a service can write to, each with its volume's name or its path on the host.
@@ -31,7 +32,8 @@ pub(super) fn outdated_data(plan: &Plan, services: &[ServiceView]) -> Vec<String
             for (mount, source) in written(&adopted).filter(|(_, source)| !is_kept(source)) {
                 lines.push(format!("{} no longer keeps {} in {source}, which lacks its later writes", current.name, mount.target));
             }
-            let is_confined = adopted.task.placement.constraints.iter().all(|it| current.task.placement.constraints.contains(it));
+            let mut hosts = adopted.task.placement.constraints.iter().filter(|it| it.key == ConstraintKey::Hostname);
+            let is_confined = hosts.all(|it| current.task.placement.constraints.contains(it));
             for (_, path) in written(&adopted).filter(|(_, source)| source.starts_with('/') && is_kept(source) && !is_confined) {
                 lines.push(format!(
                     "{} has other constraints than at the switch, so it may have written to {path} on another host",

@@ -28,6 +28,7 @@ pub(crate) const BACKUP_ADVICE: &str = "see \"Backup jobs and scripts\" in docs/
 pub(crate) struct Draft {
     pub(crate) plan: Plan,
     pub(crate) stacks: BTreeSet<String>,
+    pub(crate) homes: BTreeMap<String, cluster_types::adoption::Home>,
     pub(crate) steps: Vec<String>,
     pub(crate) notes: Vec<String>,
     pub(crate) losses: Vec<String>,

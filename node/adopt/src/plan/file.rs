@@ -42,8 +42,17 @@ impl Plan {
 
     /// Converts the file of a stack. An error lists each problem with its key.
     pub(crate) fn try_load(&self, stack: &str) -> Result<Stack, Vec<String>> {
+        self.load_profiles(stack, Vec::new())
+    }
+
+    /// Like [`Self::try_load`], but with the services that did not run at the switch.
+    pub(crate) fn load_with_stopped(&self, stack: &str) -> Result<Stack, Vec<String>> {
+        self.load_profiles(stack, vec!["*".to_owned()])
+    }
+
+    fn load_profiles(&self, stack: &str, profiles: Vec<String>) -> Result<Stack, Vec<String>> {
         let directory = Directory(self.file(stack));
-        let request = LoadRequest { directory: "/".to_owned(), files: vec![PATH.to_owned()], ..LoadRequest::default() };
+        let request = LoadRequest { directory: "/".to_owned(), files: vec![PATH.to_owned()], profiles, ..LoadRequest::default() };
         let problems = |found: Diagnostics| Vec::from_iter(found.0.iter().map(|it| format!("{stack}: {}: {}", it.path, it.what)));
         cluster_compose::stack::stack(&cluster_compose::load(&request, &directory).map_err(problems)?, &directory).map_err(problems)
     }

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use cluster_types::adoption::{PLACED_BY_HOST, PLACED_BY_SOCKET, PLACEMENT_LABEL};
+use cluster_types::adoption::Home;
 use cluster_types::constraint::ConstraintKey;
-use cluster_types::host_use::host_dependency;
-use cluster_types::{Availability, Constraint};
+use cluster_types::host_use::{host_dependency, host_paths, path_on_host};
+use cluster_types::{Availability, Constraint, ServiceSpec};
 
 use super::draft::{Planner, Subject};
 use crate::json::text;
@@ -33,17 +33,20 @@ impl Planner<'_> {
         let (current, others) = (self.homes(subject), self.other_hosts(subject));
         let names = Vec::from_iter(current.keys().copied());
         let constraint = |equal: bool, name: &str| Constraint { key: ConstraintKey::Hostname, equal, value: name.to_owned() };
-        // Nodes that join later do not have what it needs either.
-        let may_spread = names.len() == 1 && !subject.spec.mode.is_global() && subject.spec.task.placement.constraints.is_empty();
-        let added = match names[..] {
-            _ if others.is_empty() && !may_spread => return,
+        let (mut added, home) = match names[..] {
             [] => return,
-            [only] => vec![constraint(true, only)],
-            _ => others.iter().map(|host| constraint(false, &host.name)).collect(),
+            // Nodes that join later do not have what it needs either.
+            [only] if !subject.spec.mode.is_global() => (vec![constraint(true, only)], Some(home(only, &subject.spec, is_observed))),
+            _ if others.is_empty() => return,
+            [only] => (vec![constraint(true, only)], None),
+            _ => (others.iter().map(|host| constraint(false, &host.name)).collect(), None),
         };
-        self.note(subject, format!("it is constrained to {}, because it {reason}", names.join(", ")));
+        added.retain(|it| !subject.spec.task.placement.constraints.contains(it));
+        if !added.is_empty() {
+            self.note(subject, format!("it is constrained to {}, because it {reason}", names.join(", ")));
+        }
+        self.draft.homes.extend(home.map(|home| (cluster_compose::stack::service_name(&subject.unit.stack(), subject.key), home)));
         subject.spec.task.placement.constraints.extend(added);
-        subject.spec.labels.insert(PLACEMENT_LABEL.to_owned(), if is_observed { PLACED_BY_SOCKET } else { PLACED_BY_HOST }.to_owned());
     }
 
     /// Returns the constraints without which Swarm could start a service again on a host that lacks its data.
@@ -96,4 +99,9 @@ impl Planner<'_> {
         };
         value.eq_ignore_ascii_case(&constraint.value) == constraint.equal
     }
+}
+
+fn home(host: &str, spec: &ServiceSpec, is_observed: bool) -> Home {
+    let is_written = |path: &str| spec.task.container.mounts.iter().any(|mount| !mount.read_only && path_on_host(mount) == Some(path));
+    Home { host: host.to_owned(), paths: host_paths(spec).map(|path| (path.to_owned(), is_written(path))).collect(), is_observed }
 }

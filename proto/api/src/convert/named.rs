@@ -1,6 +1,6 @@
 //! Conversions for named objects. Secret fields are never included.
 
-use cluster_types::adoption::Adoption;
+use cluster_types::adoption::{Adoption, Home};
 use cluster_types::volume::{VolumeDirectory, VolumeInventory};
 use cluster_types::{AccessLevel, Id, Named, NamedContent, Payload, RegistryCredentials, TokenRecord, Volume};
 
@@ -102,18 +102,22 @@ impl TryFrom<pb::named::Content> for NamedContent {
 
 impl From<&Adoption> for pb::Adoption {
     fn from(adoption: &Adoption) -> Self {
-        let Adoption { step, stacks, volumes, reversed_by, error, plan } = adoption.clone();
+        let Adoption { step, stacks, volumes, reversed_by, error, plan, homes } = adoption.clone();
+        let home = |Home { host, paths, is_observed }| pb::AdoptedHome { host, paths: paths.into_iter().collect(), is_observed };
+        let homes = homes.into_iter().map(|(name, it)| (name, home(it))).collect();
         let (stacks, volumes) = (stacks.into_iter().collect(), volumes.into_iter().collect());
-        Self { step: step.word().to_owned(), stacks, volumes, reversed_by, error, plan: plan.bytes().to_vec() }
+        Self { step: step.word().to_owned(), stacks, volumes, reversed_by, error, plan: plan.bytes().to_vec(), homes }
     }
 }
 
 impl TryFrom<pb::Adoption> for Adoption {
     type Error = FieldError;
 
-    fn try_from(pb::Adoption { step, stacks, volumes, reversed_by, error, plan }: pb::Adoption) -> Result<Self, FieldError> {
+    fn try_from(pb::Adoption { step, stacks, volumes, reversed_by, error, plan, homes }: pb::Adoption) -> Result<Self, FieldError> {
+        let home = |pb::AdoptedHome { host, paths, is_observed }| Home { host, paths: paths.into_iter().collect(), is_observed };
+        let homes = homes.into_iter().map(|(name, it)| (name, home(it))).collect();
         let (stacks, volumes) = (stacks.into_iter().collect(), volumes.into_iter().collect());
-        Ok(Self { step: parsed("step", &step)?, stacks, volumes, reversed_by, error, plan: plan.into() })
+        Ok(Self { step: parsed("step", &step)?, stacks, volumes, reversed_by, error, plan: plan.into(), homes })
     }
 }
 

@@ -5,17 +5,15 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use cluster_compose::stack::Stack;
-use cluster_types::adoption::PLACEMENT_LABEL;
-use cluster_types::{Mount, MountKind, ServiceSpec, Upload, UploadStorage};
+use cluster_types::{Mount, MountKind, Upload, UploadStorage};
 
 use crate::{Failure, ServiceView};
 
 pub(super) fn check(stack: &Stack, deployed: &BTreeMap<String, ServiceView>) -> Result<(), Failure> {
     let specs = || stack.services.iter().map(|service| &service.spec);
-    let is_adopted = |spec: &&ServiceSpec| deployed.get(&spec.name).is_some_and(|view| view.spec().labels.contains_key(PLACEMENT_LABEL));
-    let written = Vec::from_iter(specs().filter(is_adopted).flat_map(|spec| &spec.task.container.mounts).filter(|mount| !mount.read_only));
+    let written = Vec::from_iter(specs().flat_map(|spec| &spec.task.container.mounts).filter(|mount| !mount.read_only));
     for spec in specs() {
-        let old = deployed.get(&spec.name).map(|view| &view.spec().task.container.mounts[..]);
+        let old = deployed.get(&spec.name).map_or(&[][..], |view| &view.spec().task.container.mounts);
         for (target, upload) in spec.task.container.uploads() {
             if let Some(path) = live_path(old, &written, target, upload) {
                 return Err(refusal(&spec.name, path, &upload.source));
@@ -25,21 +23,14 @@ pub(super) fn check(stack: &Stack, deployed: &BTreeMap<String, ServiceView>) -> 
     Ok(())
 }
 
-/// Returns the writable path of which an upload would be a copy. `old` has the mounts of its service unless that is new,
-/// and `written` has the mounts that the adopted services can write to after the deploy.
-fn live_path<'m>(old: Option<&'m [Mount]>, written: &[&'m Mount], target: &str, upload: &Upload) -> Option<&'m str> {
-    let relative = upload.source.trim_start_matches("./").trim_start_matches("../");
-    let is_writable = upload.storage != UploadStorage::Private;
-    let mut written = written.iter().filter_map(|mount| bind_source(mount));
-    let path = match old {
-        Some(old) => {
-            let mount = old.iter().find(|mount| mount.target == target)?;
-            let path = bind_source(mount).filter(|path| relative == "." || Path::new(path).ends_with(relative))?;
-            (is_writable && !mount.read_only || written.any(|other| other == path)).then_some(path)
-        }
-        None => written.find(|path| is_writable && Path::new(path).ends_with(relative)),
-    };
-    path.filter(|_| upload.overwrite_ms == 0)
+/// Returns the writable path of which an upload would be a copy. `old` has the deployed mounts of its service, and `written`
+/// has the mounts that the stack can write to after the deploy.
+fn live_path<'m>(old: &'m [Mount], written: &[&Mount], target: &str, upload: &Upload) -> Option<&'m str> {
+    let (mount, relative) =
+        (old.iter().find(|mount| mount.target == target)?, upload.source.trim_start_matches("./").trim_start_matches("../"));
+    let path = bind_source(mount).filter(|path| relative == "." || Path::new(path).ends_with(relative))?;
+    let is_writable = upload.storage != UploadStorage::Private && !mount.read_only;
+    (upload.overwrite_ms == 0 && (is_writable || written.iter().any(|other| bind_source(other) == Some(path)))).then_some(path)
 }
 
 fn bind_source(mount: &Mount) -> Option<&str> {
@@ -61,15 +52,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reader_or_a_new_service_gets_no_copy_of_what_another_service_writes() {
+    fn a_reader_gets_no_copy_of_what_another_service_writes() {
         let kind = MountKind::Bind { source: "/srv/shop/data".to_owned() };
         let writer = Mount { kind, target: "/data".to_owned(), read_only: false, sharing: Default::default() };
         let reader = [Mount { read_only: true, ..writer.clone() }];
-        for (old, storage) in [(Some(&reader[..]), UploadStorage::Private), (None, UploadStorage::Shared)] {
-            let upload = |source: &str| Upload { source: source.to_owned(), storage: storage.clone(), ..Upload::default() };
-            assert_eq!(live_path(old, &[&writer], "/data", &upload("./data")), Some("/srv/shop/data"));
-            assert_eq!(live_path(old, &[&writer], "/data", &upload("./other")), None);
-            assert_eq!(live_path(old, &[], "/data", &upload("./data")), None);
-        }
+        let upload = |source: &str| Upload { source: source.to_owned(), storage: UploadStorage::Private, ..Upload::default() };
+        assert_eq!(live_path(&reader, &[&writer], "/data", &upload("./data")), Some("/srv/shop/data"));
+        assert_eq!(live_path(&reader, &[&writer], "/data", &upload("./other")), None);
+        assert_eq!(live_path(&reader, &[], "/data", &upload("./data")), None);
     }
 }

@@ -5,8 +5,9 @@ use cluster_state::View;
 use cluster_types::compose::default_hostname;
 use cluster_types::{ComposeOptions, FailureAction, FormatVersion, Mount, MountKind, Service, ServiceSpec, UpdateOrder};
 
-use super::{REQUESTED_REPLICAS_LABEL, StackService, StackSpec, adopted_hosts, uploads};
+use super::{REQUESTED_REPLICAS_LABEL, StackService, StackSpec, uploads};
 use crate::base::stack_objects::belongs_to;
+use crate::queries::adopted_hosts;
 use crate::queries::targets::Targets;
 use crate::storage::writers::stores_data;
 use crate::validate::Problem;
@@ -30,7 +31,8 @@ impl StackSpec {
                 warnings.extend(completed.map_err(|problem| vec![problem])?);
             }
             choose_update(service);
-            warnings.extend(adopted_hosts::keep(view, &self.name, old.map(|old| &*old.spec), &mut service.spec));
+            let completed = adopted_hosts::complete(view, &self.name, &mut service.spec);
+            warnings.extend(completed.map_err(|reason| vec![Problem { field: service.spec.name.clone(), reason }])?);
             if let Some(old) = old {
                 keep_hostname(&old.spec, &mut service.spec);
                 keep_bind_sources(&old.spec, &mut service.spec);

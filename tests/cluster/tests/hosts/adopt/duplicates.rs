@@ -89,7 +89,7 @@ fn the_cluster_refuses_deploys_while_docker_has_a_stack_or_is_about_to() {
     refuse("shop", "compose.yaml", "has returned to Docker");
     // The other stack stays protected when the first one is adopted without it.
     shop.adopt(&[]);
-    assert!(shop.lab.try_run("m1", &["adopt", "shop", "--forget"]).err.contains("has not returned"));
+    assert!(shop.lab.try_run("m1", &["adopt", "shop", "--forget"]).err.contains("is not over"));
     assert_eq!(deploy("shop", "compose.yaml").code, 0);
     refuse("pad", "pad.yaml", "cluster adopt pad --forget");
     for _ in 0..2 {

@@ -5,23 +5,32 @@ use super::shop::Shop;
 const PROJECT: &str = "{services: {
     app: {image: plain, restart: always, stop_grace_period: 0s, command: sleep 999, volumes: ['/var/lib/cluster/disk:/d'],
         secrets: [token], depends_on: {migrate: {condition: service_completed_successfully}}},
-    migrate: {image: plain, restart: 'no', command: [sh, -c, 'echo migration >>/d/rows'], volumes: ['/var/lib/cluster/disk:/d']}},
+    migrate: {image: plain, restart: 'no', command: [sh, -c, 'echo migration >>/d/rows'], volumes: ['/var/lib/cluster/disk:/d']},
+    report: {image: plain, profiles: [tools], command: sleep 0, volumes: ['./reports:/d']}},
     secrets: {token: {environment: TOKEN}}}";
 
 #[test]
 fn its_services_stay_with_their_directory_and_a_removed_container_returns_with_its_secret() {
     let shop = Shop::swarm();
     let image = "mkdir bank; cd bank; printf 'FROM scratch\\nCOPY --from=shop-web / /' | docker build -qt plain -";
-    shop.run("m1", &format!("{image}; echo \"{PROJECT}\" >compose.yaml; echo TOKEN=sesame >.env; docker compose up -d"));
+    shop.run("m1", &format!("{image}; echo \"{PROJECT}\" >compose.yaml; echo TOKEN=sesame >.env; docker compose --profile tools up -d"));
     shop.lab.run_ok("m1", &["adopt", "bank"]);
-    let deployed = shop.run("m1", "cd bank; $CLUSTER_BIN deploy 2>&1");
+    assert_eq!(shop.run("m1", "cd bank; $CLUSTER_BIN run -T --no-deps app cat /d/rows"), "migration");
+    for command in ["run -T report", "deploy --profile tools"] {
+        let refused = shop.run("m1", &format!("cd bank; ! $CLUSTER_BIN {command} 2>&1"));
+        assert!(refused.contains("would get a copy of reports"), "{refused}");
+    }
+    let deployed = shop.run("m1", "cd bank; $CLUSTER_BIN stack rm bank; $CLUSTER_BIN deploy 2>&1");
     for service in ["bank-app", "bank-migrate"] {
-        assert!(deployed.contains(&format!("{service} keeps `node.hostname == m1` from the adoption")), "{deployed}");
+        assert!(deployed.contains(&format!("{service} stays on m1")), "{deployed}");
     }
     shop.lab.run_ok("m1", &["exec", "bank-app", "sh", "-c", "echo cluster >>/d/rows"]);
     assert_eq!(shop.lab.shell("w1", "test -e /var/lib/cluster/disk").code, 1);
 
-    shop.lab.run_ok("m1", &["service", "update", "--detach", "--constraint-rm", "node.hostname==m1", "--replicas", "0", "bank-app"]);
+    shop.run(
+        "m1",
+        "$CLUSTER_BIN service update -d --constraint-rm node.hostname==m1 --constraint-add node.hostname==w1 --replicas 0 bank-app",
+    );
     shop.run("m1", "docker container prune -f");
     let refused = shop.lab.try_run("m1", &["adopt", "bank", "--back"]);
     assert!(refused.code != 0 && refused.err.contains("may have written to /var/lib/cluster/disk on another host"), "{refused:?}");
