@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Error, Result, anyhow, bail};
 use cluster_api::pb;
@@ -21,6 +21,8 @@ const MAX_RESPONSE_BYTES: usize = 64 << 20;
 const QUICK_TIMEOUT: Duration = Duration::from_secs(10);
 const DOCKER_TIMEOUT: Duration = Duration::from_secs(620);
 const IMAGE_TIMEOUT: Duration = Duration::from_secs(3_600);
+/// A connection that fails after this time is attempted once more.
+const SLOW_FAILURE: Duration = Duration::from_secs(1);
 
 /// The context of an error of a host or of its Docker, as opposed to a state that has not been reached yet.
 #[derive(Debug)]
@@ -53,8 +55,13 @@ impl Hosts {
         if let Some(known) = self.daemons.lock().unwrap_or_else(PoisonError::into_inner).get(&node) {
             return Ok(known.clone());
         }
-        let daemon =
-            Box::pin(self.client.daemon_of(&node.to_string())).await.map_err(failed)?.max_decoding_message_size(MAX_RESPONSE_BYTES);
+        let (reference, started) = (node.to_string(), Instant::now());
+        let mut connected = Box::pin(self.client.daemon_of(&reference)).await;
+        // A busy node that loses its session also loses the request to connect. One that is down fails at once.
+        if connected.is_err() && started.elapsed() >= SLOW_FAILURE {
+            connected = Box::pin(self.client.daemon_of(&reference)).await;
+        }
+        let daemon = connected.map_err(failed)?.max_decoding_message_size(MAX_RESPONSE_BYTES);
         self.daemons.lock().unwrap_or_else(PoisonError::into_inner).insert(node, daemon.clone());
         Ok(daemon)
     }
