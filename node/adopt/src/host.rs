@@ -82,6 +82,8 @@ pub(crate) enum Operation {
     StandaloneUsers(String),
     /// Returns the names of those that Docker Compose runs for some stacks on the cluster's socket.
     StandaloneMembers(Vec<String>),
+    /// Returns those of some paths that do not exist.
+    MissingPaths(Vec<String>),
     /// Returns how many bytes root can still write to the file system of a directory.
     FreeBytes(PathBuf),
     /// Returns the [`Placement`] of the directory of a Docker volume.
@@ -156,6 +158,9 @@ impl LocalHost {
             Operation::Release(ports) => self.holds.release(&name, version, ports).await.map(|()| Value::Null)?,
             Operation::StandaloneUsers(volume) => json!(self.runtime.running_standalone(|it| it.volumes().any(|it| it.name == volume))),
             Operation::StandaloneMembers(stacks) => json!(self.runtime.running_standalone(|it| is_member(it, &stacks))),
+            Operation::MissingPaths(paths) => {
+                blocking(move || Ok(paths.into_iter().filter(|path| matches!(std::fs::exists(path), Ok(false))).collect())).await?
+            }
             Operation::FreeBytes(path) => {
                 json!(blocking(move || Ok(rustix::fs::statvfs(&path).map(|it| it.f_bfree.saturating_mul(it.f_frsize))?)).await?)
             }

@@ -50,6 +50,8 @@ pub(crate) struct Host {
     pub(crate) insides: BTreeMap<String, (Value, Ports)>,
     /// Where the volumes would be kept, by name.
     pub(crate) placements: BTreeMap<String, Placement>,
+    /// The paths that services of the swarm mount, and that this host lacks.
+    pub(crate) missing_paths: BTreeSet<String>,
 }
 
 /// The objects of the swarm that some nodes belong to.
@@ -80,6 +82,7 @@ impl Host {
             images: BTreeMap::new(),
             insides: BTreeMap::new(),
             placements: BTreeMap::new(),
+            missing_paths: BTreeSet::new(),
         }
     }
 
@@ -142,7 +145,11 @@ impl Survey {
         self.swarm = Swarm { managers: managers.iter().map(|host| host.node).collect(), nodes, services, tasks, networks };
         let references =
             BTreeSet::from_iter(self.swarm.services.iter().map(|it| text(&it["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"])));
+        let mounts = self.swarm.services.iter().flat_map(|it| items(&it["Spec"]["TaskTemplate"]["ContainerSpec"]["Mounts"]));
+        let paths = Vec::from_iter(mounts.filter(|mount| mount["Type"] == "bind").map(|mount| text(&mount["Source"]).to_owned()));
         for host in self.hosts.iter_mut().filter(|host| !host.swarm_id().is_empty()) {
+            // A network file system that does not respond must not prevent the adoption of other stacks.
+            host.missing_paths = hosts.ask(host.node, Operation::MissingPaths(paths.clone())).await.unwrap_or_default();
             for reference in references.iter().filter(|reference| !reference.is_empty()) {
                 let image = hosts.find(host.node, &format!("/images/{reference}/json")).await?;
                 host.images.extend(image.map(|image| ((*reference).to_owned(), image)));

@@ -44,3 +44,10 @@ fn has_recovered(host: &Host, container: &Value) -> bool {
     let times = time(&host.info["SystemTime"]).zip(time(&container["State"]["StartedAt"]));
     container["State"]["Restarting"] != true && times.is_none_or(|(now, started)| now.duration_since(started) >= RECOVERY_TIME)
 }
+
+/// Returns the host of the last task of a service that has had a container.
+pub(super) fn last_host<'s>(survey: &'s Survey, service: &Value) -> Option<&'s Host> {
+    let own = survey.swarm.tasks.iter().filter(|task| task["ServiceID"] == service["ID"]);
+    let started = own.filter(|task| !text(&task["Status"]["ContainerStatus"]["ContainerID"]).is_empty());
+    survey.host_in_swarm(text(&started.max_by_key(|task| text(&task["CreatedAt"]))?["NodeID"]))
+}

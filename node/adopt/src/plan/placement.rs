@@ -8,6 +8,7 @@ use cluster_types::host_use::{host_dependency, host_paths, path_on_host};
 use cluster_types::{Availability, Constraint, ServiceSpec};
 
 use super::draft::{Planner, Subject};
+use super::history;
 use crate::json::text;
 use crate::survey::Host;
 
@@ -30,6 +31,9 @@ impl Planner<'_> {
         let is_observed = self.has_observer && subject.member.service.is_none();
         let observed = || is_observed.then(|| "must stay with the container that finds it through the Docker socket".to_owned());
         let Some(reason) = host_dependency(&subject.spec).or_else(observed) else { return };
+        if subject.hosts().is_empty() && self.homes(subject).len() != 1 && !subject.spec.mode.is_global() {
+            self.note(subject, format!("it {reason}, but does not run, so its host is unknown; add a constraint before you start it"));
+        }
         let (current, others) = (self.homes(subject), self.other_hosts(subject));
         let names = Vec::from_iter(current.keys().copied());
         let constraint = |equal: bool, name: &str| Constraint { key: ConstraintKey::Hostname, equal, value: name.to_owned() };
@@ -75,7 +79,7 @@ impl Planner<'_> {
     }
 
     /// Returns the hosts on which a service runs. For one that does not run, returns those of its volumes, or else that
-    /// of its last container.
+    /// of its last container or task, or else those that have its paths.
     fn homes(&self, subject: &Subject<'_>) -> BTreeMap<&str, &Host> {
         let (plan, mut nodes) = (&self.draft.plan, Vec::from_iter(subject.member.running().map(|(host, _)| host.node)));
         if nodes.is_empty() && !subject.spec.mode.is_global() {
@@ -83,6 +87,13 @@ impl Planner<'_> {
             nodes.extend(plan.volumes.iter().filter(|volume| is_mounted(&volume.paths.name)).map(|volume| volume.node));
             nodes.extend(plan.mounted_volumes.iter().filter(|(_, volume)| is_mounted(text(&volume["Name"]))).map(|(node, _)| *node));
             nodes.extend(subject.member.newest().filter(|_| nodes.is_empty()).map(|(host, _)| host.node));
+            if let Some(service) = subject.member.service.filter(|_| nodes.is_empty() && host_paths(&subject.spec).next().is_some()) {
+                let has_paths =
+                    |host: &&Host| !host.swarm_id().is_empty() && host_paths(&subject.spec).all(|it| !host.missing_paths.contains(it));
+                let is_eligible = |host: &&Host| subject.spec.task.placement.constraints.iter().all(|it| self.satisfies(host, it));
+                let possible = self.survey.hosts.iter().filter(has_paths).filter(is_eligible);
+                nodes = history::last_host(self.survey, service).map_or_else(|| possible.map(|it| it.node).collect(), |it| vec![it.node]);
+            }
         }
         self.survey.hosts.iter().filter(|host| nodes.contains(&host.node)).map(|host| (host.name.as_str(), host)).collect()
     }

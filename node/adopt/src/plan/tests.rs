@@ -261,3 +261,18 @@ fn a_bind_mount_constrains_a_stopped_service_and_one_in_a_cluster_of_one_node() 
         assert!(plan_all(&survey).plan.file("blog").contains("node.hostname == a"));
     }
 }
+
+#[test]
+fn a_swarm_service_that_does_not_run_stays_with_its_last_task_or_with_its_directory() {
+    for (missing, last, expected) in [(vec![0], "", Some("b")), (vec![], "id-a", Some("a")), (vec![], "", None), (vec![0, 1], "", None)] {
+        let mut survey = survey();
+        let template = json!({ "ContainerSpec": { "Mounts": [{ "Type": "bind", "Source": "/srv", "Target": "/data" }] } });
+        add_service(&mut survey, json!({ "Name": "shop_job", "TaskTemplate": template }), &[], &[]);
+        missing.into_iter().for_each(|host: usize| _ = survey.hosts[host].missing_paths.insert("/srv".to_owned()));
+        let status = json!({ "State": "complete", "ContainerStatus": { "ContainerID": last } });
+        survey.swarm.tasks.push(json!({ "ServiceID": "shop_job", "NodeID": last, "Status": status }));
+        let draft = plan_all(&survey);
+        assert_eq!(draft.homes.get("shop-job").map(|home| home.host.as_str()), expected);
+        assert_eq!(draft.notes.iter().any(|note| note.contains("its host is unknown")), expected.is_none());
+    }
+}

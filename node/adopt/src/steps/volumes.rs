@@ -126,7 +126,10 @@ impl Work<'_> {
         let participants = self.participants().await?;
         for (node, volume) in self.plan.mounted_volumes.iter().filter(|(node, _)| participants.contains(node)) {
             let body = json!({ "Name": volume["Name"], "DriverOpts": volume["Options"], "Labels": volume["Labels"] });
-            let (current, name) = (self.hosts.post(*node, "/volumes/create", body).await?, text(&volume["Name"]));
+            self.hosts.post(*node, "/volumes/create", body).await?;
+            // After a restart of Docker, the response to a creation lacks the options of a volume that exists.
+            let name = text(&volume["Name"]);
+            let current = self.hosts.get(*node, &format!("/volumes/{name}")).await?;
             let (is_same, host) = (current["Options"] == volume["Options"], self.hosts.name(*node));
             ensure!(is_same, "Docker on {host} has another volume {name} by now; save what it has, and remove it: docker volume rm {name}");
         }

@@ -28,3 +28,18 @@ fn it_stays_on_its_host_gets_no_second_writer_and_returns_after_docker_has_remov
     shop.lab.run_ok("m1", &["adopt", "bank", "--back"]);
     assert_eq!(shop.run("m1", "docker exec bank-db-1 cat /d/rows"), "m1\ncluster");
 }
+
+#[test]
+fn services_without_replicas_keep_their_directories_and_return_after_a_restart_of_docker() {
+    let shop = Shop::swarm();
+    let create = "docker service create -qd --no-resolve-image --replicas 0 --label com.docker.stack.namespace=bank";
+    let volume = "--opt type=none --opt o=bind --opt device=/var/lib/cluster/disk";
+    shop.run("w1", &format!("mkdir /var/lib/cluster/disk; docker volume create {volume} bank_data"));
+    shop.run("m1", &format!("{create} --name bank_one --mount src=bank_data,dst=/d shop-web"));
+    shop.run("m1", &format!("{create} --name bank_two --mount type=bind,src=/var/lib/cluster/disk,dst=/d shop-web"));
+    let plan = shop.lab.run_ok("m1", &["adopt", "bank"]).err;
+    assert_eq!(plan.matches("constrained to w1, because it mounts /var/lib/cluster/disk").count(), 2, "{plan}");
+    shop.run("w1", "kill $(cat /run/docker.pid); while [ -e /run/docker.pid ]; do sleep 0.1; done");
+    shop.start_docker("w1");
+    shop.lab.run_ok("m1", &["adopt", "bank", "--back"]);
+}
