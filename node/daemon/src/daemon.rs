@@ -85,7 +85,8 @@ fn init_logging(format: LogFormat) {
     // Show only errors from openraft, because it logs every failed call, several times a second.
     // `cluster-raft` logs each state change once instead.
     let filter = tracing_subscriber::EnvFilter::try_from_env("CLUSTER_LOG").unwrap_or_else(|_| "info,openraft=error".into());
-    let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
+    // A line that cannot be written, as on a full disk, is dropped. Reporting that on the same stream would panic.
+    let log = tracing_subscriber::fmt().log_internal_errors(false).with_env_filter(filter).with_writer(std::io::stderr);
     // A second daemon in the same process, as in tests, uses the first one's subscriber.
     let _ = match format {
         LogFormat::Text => log.with_ansi(std::io::IsTerminal::is_terminal(&std::io::stderr())).try_init(),

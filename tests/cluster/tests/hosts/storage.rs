@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use cluster_lab::{CommandOutput, Lab};
 
 /// Makes a large write, to fill the log quickly.
-fn big_write(lab: &Lab, host: &str, round: usize) -> CommandOutput {
+pub(crate) fn big_write(lab: &Lab, host: &str, round: usize) -> CommandOutput {
     let ballast = ["B", "C", "D", "E"].map(|name| format!("{name}={round}{}", "x".repeat(100_000)));
     let added = ballast.iter().flat_map(|variable| ["--env-add", variable]);
     let words: Vec<&str> = ["service", "update", "--detach"].into_iter().chain(added).chain(["idle"]).collect();
@@ -58,6 +58,16 @@ fn a_manager_with_a_full_disk_rejects_writes_until_space_is_freed() {
     lab.shell("m1", "rm /var/lib/cluster/ballast");
     lab.until("writes are accepted again", || (big_write(&lab, "m1", round).code == 0).then_some(()));
     lab.run_ok("m1", &["service", "scale", "web=2"]);
+}
+
+#[test]
+fn a_daemon_that_cannot_write_its_own_log_keeps_working() {
+    let mut lab = Lab::boot(&["m1"]);
+    lab.start_with("m1", &["2>/dev/full"]);
+    lab.form(&["m1"], &[]);
+    lab.import("m1");
+    lab.run_ok("m1", &["service", "create", "--name", "web", "web"]);
+    assert_eq!(lab.run_ok("m1", &["exec", "web", "echo", "hello"]).out, "hello\n");
 }
 
 /// Writes until `m1`, whose disk is full, is no longer the leader, and returns the new leader.
