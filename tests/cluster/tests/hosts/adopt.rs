@@ -6,6 +6,7 @@ mod crashes;
 mod data_disks;
 mod duplicates;
 mod firewalls;
+mod full_disk;
 mod kills;
 mod neighbors;
 mod own_file;

@@ -3,7 +3,7 @@
 use cluster_api::status::code;
 use cluster_api::{ApiError, ApiErrorKind, pb};
 use cluster_decide::validate;
-use cluster_types::adoption::Adoption;
+use cluster_types::adoption::{Adoption, Step};
 use cluster_types::{NamedContent, NamedKind};
 
 use crate::control::caller::Requester;
@@ -13,7 +13,11 @@ use crate::request::IdempotencyKey;
 
 pub(super) async fn list(core: &Core, request: pb::ListNamedRequest) -> Result<(pb::ListNamedResponse, Freshness), ApiError> {
     if request.reference.is_empty() {
-        return named::list(core, NamedKind::Adoption, request).await;
+        let (mut page, freshness) = named::list(core, NamedKind::Adoption, request).await?;
+        if core.raft.progress().disk_full {
+            page.items.iter_mut().for_each(report_full_disk);
+        }
+        return Ok((page, freshness));
     }
     let (view, freshness) = core.read().await;
     let found = view.named_by_name(NamedKind::Adoption, &request.reference).map(|named| {
@@ -21,6 +25,15 @@ pub(super) async fn list(core: &Core, request: pb::ListNamedRequest) -> Result<(
         pb::Named { content, ..(&**named).into() }
     });
     Ok((pb::ListNamedResponse { items: Vec::from_iter(found), next_page_token: String::new() }, freshness))
+}
+
+/// A leader that cannot record a step cannot record that error either, so commands would wait without a reason.
+fn report_full_disk(named: &mut pb::Named) {
+    if let Some(pb::named::Content::Adoption(adoption)) = &mut named.content
+        && adoption.step.parse::<Step>().is_ok_and(|step| step.next().is_some())
+    {
+        "the leader's disk is full, so it cannot record the next step".clone_into(&mut adoption.error);
+    }
 }
 
 pub(super) async fn write(
