@@ -78,6 +78,9 @@ impl<'s> Planner<'s> {
         let (running, wanted) = (subject.steady as u64, subject.spec.mode.tasks().unwrap_or_default());
         if subject.is_stopped && subject.member.running().next().is_some() {
             self.refuse(subject, "the job is running; wait until it has completed");
+        } else if subject.spec.mode.tasks().is_some() && subject.member.running().count() as u64 > wanted {
+            // A return would wait for them too.
+            self.refuse(subject, "Swarm is still stopping some of its tasks; wait until they have ended");
         } else if !subject.is_stopped && running < wanted {
             self.note(subject, format!("only {running} of its {wanted} replicas run, so the switch waits for no more than that"));
         }

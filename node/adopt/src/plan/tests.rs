@@ -276,3 +276,11 @@ fn a_swarm_service_that_does_not_run_stays_with_its_last_task_or_with_its_direct
         assert_eq!(draft.notes.iter().any(|note| note.contains("its host is unknown")), expected.is_none());
     }
 }
+
+#[test]
+fn a_service_whose_removed_replicas_still_run_is_refused() {
+    let mut survey = survey();
+    add_service(&mut survey, json!({ "Name": "shop_web" }), &[0, 1], &[]);
+    survey.swarm.services[0]["Spec"]["Mode"]["Replicated"]["Replicas"] = json!(1);
+    assert_eq!(plan_all(&survey).refusals, ["shop_web: Swarm is still stopping some of its tasks; wait until they have ended"]);
+}
