@@ -164,7 +164,7 @@ fn a_return_neither_starts_beside_compose_nor_on_older_data_unasked() {
     let back = |flags: &[&str]| shop.lab.try_run("m1", &[&["adopt", "pad", "--back"], flags].concat());
     shop.run("m1", &format!("{compose} up -d"));
     assert!(back(&[]).err.contains("Docker Compose runs pad-notes-1 on the cluster's socket"));
-    shop.run("m1", &format!("{compose} down; $CLUSTER_BIN deploy -p pad -f pad.yaml --yes"));
+    shop.run("m1", &format!("{compose} down; $CLUSTER_BIN deploy -p pad -f pad.yaml --yes --overwrite notes"));
     shop.run("m1", "$CLUSTER_BIN service create --name editor --mount type=bind,src=$PWD/notes,dst=/notes shop-web sleep 999");
     let refused = back(&[]);
     assert!(refused.code != 0 && refused.err.contains("pad-notes no longer keeps /notes in"), "{refused:?}");
