@@ -5,13 +5,15 @@
 
 use std::cell::Cell;
 
-/// Declares the bugs: those for the cluster simulator, for its data scenario, and for the Raft simulator.
+/// Declares the bugs: those for the cluster simulator, for its outage and data scenarios, for the Raft
+/// simulator, and for the standby simulator.
 macro_rules! bugs {
     (
         $($(#[doc = $text:literal])+ $name:ident,)*;
         $($(#[doc = $outage_text:literal])+ $outage_name:ident,)*;
         $($(#[doc = $data_text:literal])+ $data_name:ident,)*;
-        $($(#[doc = $log_text:literal])+ $log_name:ident,)*
+        $($(#[doc = $log_text:literal])+ $log_name:ident,)*;
+        $($(#[doc = $standby_text:literal])+ $standby_name:ident,)*
     ) => {
         /// A planted bug.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -20,6 +22,7 @@ macro_rules! bugs {
             $($(#[doc = $outage_text])+ $outage_name,)*
             $($(#[doc = $data_text])+ $data_name,)*
             $($(#[doc = $log_text])+ $log_name,)*
+            $($(#[doc = $standby_text])+ $standby_name,)*
         }
 
         impl Bug {
@@ -31,6 +34,8 @@ macro_rules! bugs {
             pub const DATA: &[Self] = &[$(Self::$data_name,)*];
             /// The bugs that the Raft simulator can detect.
             pub const LOG: &[Self] = &[$(Self::$log_name,)*];
+            /// The bugs that the standby simulator can detect.
+            pub const STANDBY: &[Self] = &[$(Self::$standby_name,)*];
         }
     };
 }
@@ -175,6 +180,47 @@ bugs! {
     CommittedTooFar,
     /// A received snapshot is saved but not applied to the state.
     SnapshotNotTaken,
+    ;
+    /// A leader grants leases without confirming that it is still the leader.
+    LeadershipUnconfirmed,
+    /// A new leader does not wait for the leases of its predecessor.
+    NewLeaderForgetsGrants,
+    /// The leader does not wait for its own leases.
+    LeaderGrantUncounted,
+    /// The leader grants leases after a revocation.
+    LeaderGrantsWhenRevoked,
+    /// The leader grants leases to a former owner.
+    FormerOwnerLeased,
+    /// A standby that has restarted does not wait for its earlier leases.
+    StandbyForgetsGrants,
+    /// The standby does not wait for its own leases.
+    StandbyGrantUncounted,
+    /// The standby grants leases after a revocation.
+    StandbyGrantsWhenRevoked,
+    /// A new standby does not wait for the lease that the owner had before.
+    FirstSnapshotUncounted,
+    /// The leader acts on a report that the standby made before it knew the current record.
+    OutdatedReportTrusted,
+    /// A lease starts when its grant arrives.
+    LeaseStartsOnArrival,
+    /// Clock readings from before a reboot are compared with later ones.
+    LeaseSurvivesReboot,
+    /// A takeover does not allow for clocks that drift.
+    DriftIgnored,
+    /// A step is applied although the record has changed since it was decided.
+    StepUnconditional,
+    /// A standby offers a copy from an earlier pairing.
+    FormerCopyCounts,
+    /// The final snapshot of a handover is taken while a container runs.
+    FinalSnapshotTooEarly,
+    /// The final snapshot of a canceled handover completes a later one.
+    FormerFinalSnapshot,
+    /// The owner keeps writing when a standby that counts as current falls behind.
+    LagUnlimited,
+    /// A standby counts as current before the owner knows that it must limit the lag.
+    CatchUpUnconfirmed,
+    /// The leader never records that a standby is behind.
+    LagNeverMarked,
 }
 
 thread_local! {

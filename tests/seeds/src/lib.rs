@@ -1,7 +1,7 @@
 //! The framework that the simulators share: a seeded random number generator, traces, reports, the
 //! command line and test helpers.
 //!
-//! Each simulator (`cluster-sim`, `cluster-sim-raft`) defines its own model, faults and invariants.
+//! Each simulator defines its own model, faults and invariants.
 
 mod assertions;
 mod command;

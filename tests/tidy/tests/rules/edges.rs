@@ -19,6 +19,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("cluster-state", &["cluster-types"]),
     ("cluster-task", &["cluster-types"]),
     ("cluster-diagnosis", &["cluster-types"]),
+    ("cluster-fencing", &["cluster-types"]),
     ("cluster-decide", &["cluster-types", "cluster-diagnosis", "cluster-state"]),
     // Replaces a dependency of openraft.
     ("base2histogram", &[]),
@@ -245,14 +246,16 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("cluster-sim", &["cluster-seeds", "cluster-types", "cluster-state", "cluster-decide", "cluster-task"]),
     // This simulator is separate, so that the other one can be built without openraft.
     ("cluster-sim-raft", &["cluster-seeds", "cluster-decide", "cluster-types", "cluster-state", "cluster-raft"]),
+    ("cluster-sim-standby", &["cluster-seeds", "cluster-types", "cluster-fencing"]),
 ];
 
 /// The crates that know nothing about the product, and that any crate may use like a library.
 const LIBRARIES: [&str; 2] = ["cluster-async", "cluster-msgpack"];
 
 /// The crates that must not reach a clock, a disk, the network or a runtime, even through a library.
-const PURE: [&str; 9] = [
+const PURE: [&str; 10] = [
     "cluster-diagnosis",
+    "cluster-fencing",
     "cluster-types",
     "cluster-msgpack",
     "cluster-oci",

@@ -2,8 +2,8 @@
 
 use cluster_tidy::{files, root, sources};
 
-const PURE_DIRECTORIES: [&str; 6] =
-    ["proto/diagnosis/", "proto/types/", "manager/state/", "manager/decide/", "node/task/", "proto/compose/"];
+const PURE_DIRECTORIES: [&str; 7] =
+    ["proto/diagnosis/", "proto/fencing/", "proto/types/", "manager/state/", "manager/decide/", "node/task/", "proto/compose/"];
 const TEXT_EXTENSIONS: &[&str] = &["rs", "md", "toml", "sh", "proto", "service"];
 
 /// What a pure crate must not use, and what to do instead.
