@@ -58,6 +58,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     // The registry reaches the cluster's state through a trait.
     ("cluster-registry", &["cluster-types", "cluster-listener", "cluster-oci"]),
     ("cluster-wireguard", &[]),
+    ("cluster-snapshots", &[]),
     ("cluster-requests", &["cluster-types", "cluster-api", "cluster-router", "cluster-runtime"]),
     ("cluster-network", &["cluster-types", "cluster-wireguard"]),
     // The router receives the network view, and does not need the kernel side of the network.

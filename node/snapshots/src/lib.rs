@@ -1,0 +1,17 @@
+//! Stores volumes in btrfs subvolumes, and sends and receives their snapshots, with the programs of
+//! btrfs-progs. See docs/decisions/0051.
+//!
+//! A host has one [`Pool`]. It has a [`VolumeSet`] for the volumes that must be captured at one instant, whether
+//! the host writes to them or is their standby.
+
+mod error;
+mod pool;
+mod program;
+mod set;
+mod stream;
+mod transfer;
+
+pub use error::SnapshotError;
+pub use pool::Pool;
+pub use set::{SnapshotName, VolumeSet};
+pub use stream::StreamError;
