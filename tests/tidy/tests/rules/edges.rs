@@ -59,6 +59,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("cluster-registry", &["cluster-types", "cluster-listener", "cluster-oci"]),
     ("cluster-wireguard", &[]),
     ("cluster-snapshots", &[]),
+    // The replicator reaches the leader, the other node and the containers through a trait.
+    ("cluster-replicator", &["cluster-types", "cluster-fencing", "cluster-snapshots"]),
     ("cluster-requests", &["cluster-types", "cluster-api", "cluster-router", "cluster-runtime"]),
     ("cluster-network", &["cluster-types", "cluster-wireguard"]),
     // The router receives the network view, and does not need the kernel side of the network.

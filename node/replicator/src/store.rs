@@ -1,0 +1,63 @@
+//! The two files with a replicator's state.
+//!
+//! `record` is synced whenever the record or the pending promotion differs. `leases` is a newer copy that is never
+//! synced. It lets a new process continue without freezing the containers, and is ignored if it is damaged or old.
+
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+
+use cluster_fencing::Replica;
+use serde::{Deserialize, Serialize};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Saved {
+    pub(crate) replica: Replica,
+    /// The pairing whose newest snapshot must still become the live data. The directories cannot tell, because an
+    /// owner that has lost its live data must not silently return to a snapshot.
+    pub(crate) promotion: Option<u64>,
+}
+
+/// The paths of a replicator's files.
+#[derive(Debug, Clone)]
+pub struct Store {
+    /// A file in an existing directory on a disk.
+    pub record: PathBuf,
+    /// A file in an existing directory in memory, so that a slow disk does not delay a lease.
+    pub leases: PathBuf,
+}
+
+impl Store {
+    pub(crate) fn load(&self) -> io::Result<Option<Saved>> {
+        let mut saved: Saved = match fs::read(&self.record) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            text => serde_json::from_slice(&text?)?,
+        };
+        let newer = fs::read(&self.leases).ok().and_then(|text| serde_json::from_slice::<Replica>(&text).ok());
+        saved.replica = newer.filter(|newer| newer.pair() == saved.replica.pair()).unwrap_or(saved.replica);
+        Ok(Some(saved))
+    }
+
+    pub(crate) async fn save(&self, saved: Saved) -> io::Result<()> {
+        let path = self.record.clone();
+        let work = move || replace(&path, &saved, true).and_then(|()| File::open(path.with_file_name("."))?.sync_all());
+        cluster_async::spawn_blocking(work).await?
+    }
+
+    pub(crate) fn save_leases(&self, replica: &Replica) {
+        if let Err(error) = replace(&self.leases, replica, false) {
+            tracing::debug!(%error, "cannot save a volume's lease");
+        }
+    }
+}
+
+fn replace(path: &Path, value: &impl Serialize, is_durable: bool) -> io::Result<()> {
+    let new = path.with_added_extension("new");
+    let mut file = File::create(&new)?;
+    file.write_all(&serde_json::to_vec(value)?)?;
+    if is_durable {
+        file.sync_all()?;
+    }
+    fs::rename(new, path)
+}
