@@ -32,7 +32,7 @@ pub enum SnapshotError {
         /// How much is missing.
         bytes: u64,
     },
-    /// A snapshot would have an empty directory in the place of some data.
+    /// A snapshot would have an empty directory instead of some data.
     #[error("{0} is a btrfs subvolume inside the volume, and a snapshot would omit its files; replace it with a directory")]
     NestedSubvolume(String),
     /// The set already has data that containers may have written.
