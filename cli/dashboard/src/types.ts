@@ -108,6 +108,7 @@ export interface Volume {
   Missing: boolean;
   LastBackup: string | null;
   LastVerifiedBackup: string | null;
+  Standby: { State: string; Node: string; LagSeconds: number | null } | null;
 }
 
 export interface Task {

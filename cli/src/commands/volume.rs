@@ -13,6 +13,7 @@ pub(crate) mod relocate;
 mod restore;
 mod rm;
 mod selector;
+mod takeover;
 mod update;
 mod verify;
 
@@ -45,6 +46,8 @@ pub(crate) enum Volume {
     Import(import::Import),
     /// Move volumes, and the tasks that use them, to another node
     Move(relocate::Move),
+    /// Have the standby of a volume take over, and accept the loss of the writes that it lacks
+    Takeover(takeover::Takeover),
     /// Remove volumes that are not in use, and delete their data
     #[command(visible_alias = "remove")]
     Rm(rm::Rm),
@@ -67,6 +70,7 @@ impl Volume {
             Self::Export(export) => export.run(client).await,
             Self::Import(import) => import.run(client).await,
             Self::Move(relocate) => relocate.run(client).await,
+            Self::Takeover(takeover) => takeover.run(client).await,
             Self::Rm(rm) => rm.run(client).await,
             Self::Prune(prune) => prune.run(client).await,
         }

@@ -12,7 +12,7 @@ use super::table::table;
 const MAX_HOSTS: usize = 8;
 
 pub(crate) fn text(prediction: &pb::WhatIfResponse) -> String {
-    let pb::WhatIfResponse { lost, like, loses_quorum, services, volumes, rebalanced, settles } = prediction;
+    let pb::WhatIfResponse { lost, like, loses_quorum, services, volumes, takeovers, rebalanced, settles } = prediction;
     let mut notes = Vec::from_iter((!lost.is_empty()).then(|| format!("Lost nodes: {}.", lost.join(", "))));
     notes.extend(
         (!like.is_empty())
@@ -29,6 +29,9 @@ pub(crate) fn text(prediction: &pb::WhatIfResponse) -> String {
                 .map(|(reason, count)| format!("{} would have {count} pending: {}", service.name, reason.replace('\n', "; "))),
         );
     }
+    notes.extend(
+        takeovers.iter().map(|(name, host)| format!("The standby on {host} would take over the volume {name}, without its last writes.")),
+    );
     notes.extend(volumes.iter().map(|volume| format!("The volume {} on {} would be unreachable.", volume.name, volume.hostname)));
     notes.extend((!settles).then(|| "The simulation did not reach a stable state, so this prediction is incomplete.".to_owned()));
     notes.push("Nothing was changed.".to_owned());
@@ -62,6 +65,7 @@ pub(crate) fn object(prediction: &pb::WhatIfResponse) -> Value {
         "LosesQuorum": prediction.loses_quorum,
         "Services": prediction.services.iter().map(service).collect::<Vec<_>>(),
         "UnreachableVolumes": prediction.volumes.iter().map(volume).collect::<Vec<_>>(),
+        "Takeovers": prediction.takeovers,
         "Rebalanced": prediction.rebalanced,
         "Settles": prediction.settles,
     })

@@ -13,6 +13,7 @@ pub(crate) mod parents;
 pub mod releases;
 pub(crate) mod replacements;
 pub mod routes;
+pub mod standbys;
 pub(crate) mod targets;
 pub mod unproven;
 pub mod users;

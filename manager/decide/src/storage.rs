@@ -2,5 +2,6 @@
 
 pub mod backup;
 pub mod images;
+pub mod standby;
 pub mod volume;
 pub(crate) mod writers;

@@ -74,6 +74,7 @@ pub fn service(spec: &ServiceSpec) -> Vec<Problem> {
     problems.within("task", |problems| task::check(problems, &spec.task));
     networks::addresses(&mut problems, spec);
     volumes::names(&mut problems, spec);
+    volumes::standbys(&mut problems, spec);
     rollout::check(&mut problems, spec);
     ports::check(&mut problems, spec);
     routes::check(&mut problems, spec);
@@ -97,7 +98,11 @@ pub fn named(object: &Named) -> Vec<Problem> {
 pub fn content(called: &str, content: &NamedContent) -> Vec<Problem> {
     let mut problems = Problems::default();
     match content {
-        NamedContent::BackupRepository(_) | NamedContent::Alert(_) | NamedContent::Silence(_) | NamedContent::Release(_) => {}
+        NamedContent::BackupRepository(_)
+        | NamedContent::Alert(_)
+        | NamedContent::Silence(_)
+        | NamedContent::Release(_)
+        | NamedContent::Standby(_) => {}
         NamedContent::Token(_)
         | NamedContent::Adoption(_)
         | NamedContent::BackupTarget(_)

@@ -241,7 +241,7 @@ impl Control for ControlService {
     }
 
     async fn deploy_stack(&self, request: Request<pb::DeployStackRequest>) -> Result<Response<pb::DeployStackResponse>, Status> {
-        change_by!(self, stack::deploy, request, "DeployStack")
+        audited!(self, request, "DeployStack", key, by, stack::deploy(self, key, &by, request.into_inner()))
     }
 
     async fn create_value(&self, request: Request<pb::CreateValueRequest>) -> Result<Response<pb::CreateValueResponse>, Status> {
@@ -287,6 +287,10 @@ impl Control for ControlService {
         let request = request.into_inner();
         tracing::info!(target: "audit", method = "MoveVolumes", caller = %by, volumes = ?request.references, node = request.node, "control");
         Ok(Response::new(acting_as(by.name(), migration::open(self, &by, request)).await?))
+    }
+
+    async fn take_over_volume(&self, request: Request<pb::TakeOverVolumeRequest>) -> Result<Response<pb::TakeOverVolumeResponse>, Status> {
+        change_by!(self, volume::standby::requests::take_over, request, "TakeOverVolume")
     }
 
     async fn update_volume(&self, request: Request<pb::UpdateVolumeRequest>) -> Result<Response<pb::UpdateVolumeResponse>, Status> {
@@ -410,12 +414,13 @@ impl ControlService {
         Ok(by)
     }
 
-    /// Cleans up after volume moves, and compares the volumes with the nodes' disks, until the future is
+    /// Cleans up after volume moves, manages the standbys, and compares the volumes with the nodes' disks, until the future is
     /// dropped. Runs on the leader.
     pub(crate) async fn clean_up_volumes(&self) {
         tokio::select! {
             () = migration::run_cleanup(self) => {}
             () = volume::inventory::run(self) => {}
+            () = volume::standby::run(self) => {}
         }
     }
 }

@@ -70,6 +70,7 @@ pub(crate) struct Core {
     presented: Mutex<BTreeMap<NodeId, StateVersion>>,
     pub(crate) reports: ReportQueue,
     pub(crate) questions: PendingRequests,
+    pub(crate) standbys: crate::standbys::Standbys,
     pub(crate) authors: RequestAuthors,
     /// The stored usage and events, if this manager has a directory for them.
     pub(crate) history: Option<Arc<History>>,
@@ -123,6 +124,7 @@ impl Core {
             presented: Mutex::default(),
             reports: ReportQueue::default(),
             questions: PendingRequests::default(),
+            standbys: Default::default(),
             authors: RequestAuthors::default(),
             history: config.history_dir.map(|directory| Arc::new(History::new(&directory))),
             successor: recovery_check::RecoveryWatch::default(),

@@ -5,6 +5,7 @@ mod block_leases;
 pub(crate) mod event_routing;
 mod leave;
 mod session;
+mod standbys;
 
 use std::sync::Arc;
 
@@ -110,6 +111,11 @@ impl Dispatcher for DispatcherService {
         let node = Caller::from_request(&request)?.node.ok_or_else(|| Status::unauthenticated("only a node can report container names"))?;
         block_leases::set_names(&self.core, node, request.into_inner()).await?;
         Ok(Response::new(pb::TellNamesResponse {}))
+    }
+
+    async fn sync_standbys(&self, request: Request<pb::StandbyMessage>) -> Result<Response<pb::StandbyMessage>, Status> {
+        let node = Caller::from_request(&request)?.node.ok_or_else(|| Status::unauthenticated("only a node can store a standby"))?;
+        Ok(Response::new(standbys::sync(&self.core, node, request.get_ref()).await?))
     }
 }
 

@@ -17,7 +17,7 @@
 //! 6. `reports` and `view_rounds`: node reports on their way into the log, and the views sent back
 //!    to nodes. `event_history`: recent events.
 //! 7. `sessions`: the connected agents. `pending_requests`: the requests sent to them. `config`:
-//!    the manager's settings.
+//!    the manager's settings. `standbys`: the leases and reports of the volumes with a standby.
 //! 8. `authors`, `clock`, `dial`, `node_description`, `request` and `scope`; `prober` and `tag_resolver`,
 //!    which the daemon implements; `metrics`.
 //!
@@ -49,6 +49,7 @@ mod reports;
 mod request;
 mod scope;
 mod sessions;
+mod standbys;
 mod tag_resolver;
 mod usage;
 mod view_rounds;

@@ -26,6 +26,8 @@ pub struct ClusterMetrics {
     pub backups: Vec<BackupMetrics>,
     /// The number of volumes that have no backup and have not opted out.
     pub unprotected_volumes: u64,
+    /// The volumes with a standby, each with whether that would take over by itself.
+    pub standbys: BTreeMap<String, bool>,
 }
 
 /// The state of the backups in one repository.
@@ -75,6 +77,9 @@ impl ClusterMetrics {
         let coverage = Coverage::of(view);
         tally.backups = coverage.repositories(view).filter_map(backups).collect();
         tally.unprotected_volumes = coverage.unprotected(view).len() as u64;
+        for (_, set) in cluster_decide::queries::standbys::active_sets(view) {
+            tally.standbys.extend(set.volumes.keys().map(|name| (name.clone(), set.is_current())));
+        }
         tally
     }
 }

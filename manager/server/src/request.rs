@@ -89,6 +89,7 @@ keyed!(
     RollBackServiceRequest,
     SteerUpdateRequest,
     RebalanceRequest,
+    TakeOverVolumeRequest,
     CreateNetworkRequest,
     RemoveNetworkRequest,
     UpdateNodeRequest,

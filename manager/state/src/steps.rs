@@ -142,6 +142,7 @@ pub(crate) fn update_named(named: &mut Named, new: &Named) -> Result<(), String>
         | NamedContent::Silence(_)
         | NamedContent::Preview(_)
         | NamedContent::Adoption(_)
+        | NamedContent::Standby(_)
         | NamedContent::BackupTarget(_)
         | NamedContent::BackupRepository(_) => new.content.clone(),
     };

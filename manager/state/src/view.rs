@@ -249,7 +249,18 @@ impl View {
     /// Returns whether one of a task's volumes is being moved to another node.
     #[must_use]
     pub fn has_moving_volume(&self, task: &Task) -> bool {
-        task.volumes.iter().any(|volume| self.state.is_moving(*volume))
+        task.volumes.iter().any(|volume| self.state.is_moving(*volume) || self.state.is_held(*volume))
+    }
+
+    /// Returns the sets of volumes with a standby, including those that have ended.
+    pub fn standby_sets(&self) -> impl Iterator<Item = (&Arc<Named>, &cluster_types::standby::StandbySet)> {
+        self.state.standby_sets()
+    }
+
+    /// Returns whether no task may use a volume, because the directories of its set are being replaced.
+    #[must_use]
+    pub fn is_held(&self, volume: NamedId) -> bool {
+        self.state.is_held(volume)
     }
 
     /// Returns whether the directory `name` on a node still holds data that a restore replaced.

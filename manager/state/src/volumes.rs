@@ -2,7 +2,10 @@
 //! volume on each node. A task must run where its volumes are, and a volume in use cannot be
 //! removed. Called by [`crate::apply`].
 
+use std::sync::Arc;
+
 use cluster_types::compose::upload::{COPY_LABEL, COPY_UNCHANGED};
+use cluster_types::standby::StandbySet;
 use cluster_types::volume::is_node_local;
 use cluster_types::{
     Named, NamedContent, NamedId, NamedKind, NodeId, NodeState, ObjectKey, PendingRename, Rejection, Task, TaskId, Volume, VolumeStep, bug,
@@ -54,7 +57,7 @@ impl State {
         if named != task.volumes.len() {
             return Err(refusal(task.id, format!("it was assigned {} volumes, but its spec needs {named}", task.volumes.len())));
         }
-        if task.volumes.iter().any(|id| self.is_moving(*id)) {
+        if task.volumes.iter().any(|id| self.is_moving(*id) || self.is_held(*id)) {
             return Err(refusal(task.id, "one of its volumes is being moved to another node".to_owned()));
         }
         if task.volumes.iter().any(|id| self.awaits_rename(*id)) {
@@ -66,6 +69,28 @@ impl State {
     /// Returns whether the data of a volume is being moved to another node.
     pub(crate) fn is_moving(&self, id: NamedId) -> bool {
         self.volume(id).is_some_and(|(_, volume)| volume.moving.is_some())
+    }
+
+    /// Returns the sets of volumes with a standby, including those that have ended.
+    pub(crate) fn standby_sets(&self) -> impl Iterator<Item = (&Arc<Named>, &StandbySet)> {
+        let ids = self.named.index().range((NamedKind::Standby, String::new())..=(NamedKind::Standby, "~".to_owned()));
+        ids.filter_map(|id| self.named.get(id)).filter_map(|named| Some((named, named.content.standby()?)))
+    }
+
+    /// Returns whether no task may use a volume, because the directories of its set are being replaced.
+    pub(crate) fn is_held(&self, id: NamedId) -> bool {
+        let is_at_owner = |set: &StandbySet| self.volume(id).is_some_and(|(_, volume)| volume.node == Some(set.pair.owner));
+        self.standby_sets().any(|(_, set)| set.holds_tasks() && set.contains(id) && is_at_owner(set))
+    }
+
+    /// Checks that a volume follows its set, and leaves no task behind that should run.
+    fn check_follow(&self, id: NamedId, node: NodeId) -> Result<(), String> {
+        if !self.standby_sets().any(|(_, set)| set.contains(id) && set.pair.owner == node && !set.has_ended()) {
+            return Err(format!("node {node} is not the owner of its set"));
+        }
+        let is_left =
+            |task: &&Arc<Task>| task.volumes.contains(&id) && task.should_run() && task.holds_resources() && task.node != Some(node);
+        self.tasks.rows().find(is_left).map_or(Ok(()), |task| Err(format!("it is still in use by task {}", task.id.short())))
     }
 
     /// Returns whether the directory with a volume's name does not hold that volume's data yet.
@@ -94,6 +119,7 @@ impl State {
         let moving = self.volume(id).and_then(|(_, volume)| volume.moving.as_ref());
         let to = match step {
             VolumeStep::Leave(next) => Some(next.to),
+            VolumeStep::Follow(node) => return self.check_follow(id, *node).or_else(refuse),
             VolumeStep::Arrive(_) | VolumeStep::Restored(..) => moving.map(|moving| moving.to),
             VolumeStep::Stay(_) | VolumeStep::Clear(_) | VolumeStep::Renamed(_) => None,
             VolumeStep::Identify(_) | VolumeStep::Missing | VolumeStep::Reverted(_) | VolumeStep::Hold(_) | VolumeStep::Release(_) => None,

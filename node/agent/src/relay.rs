@@ -183,6 +183,7 @@ impl RelayHandler {
                 let (output, input) = self.store.connect_builder(limits).await?.into_split();
                 connect::proxy(output, input, heard, caller).await
             }
+            Some(What::WakeStandbys(pb::WakeStandbys {})) => self.store.wake_standbys().await.map(|()| 0),
             Some(What::ShowDisk(pb::ShowDisk {})) => respond(Answer::Disk(self.store.usage().await?), caller).await,
             None => {
                 Err("this node or the managers run an older version of cluster that does not support this request; upgrade them".to_owned())

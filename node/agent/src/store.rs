@@ -54,6 +54,14 @@ pub trait HostStore: Send + Sync {
         Ok(None)
     }
 
+    /// Has the host ask the leader for the orders of its standby volumes.
+    ///
+    /// # Errors
+    /// Describes why the host cannot store such volumes.
+    async fn wake_standbys(&self) -> Result<(), String> {
+        Err("this host does not run real containers, so it cannot store volumes".to_owned())
+    }
+
     /// Returns the host's volume directories, or `None` if it cannot list them. `claims` has the volumes
     /// that the cluster expects here, each with whether it is missing.
     async fn volume_inventory(&self, _claims: BTreeMap<String, bool>) -> Option<VolumeInventory> {

@@ -20,6 +20,9 @@ pub async fn clean_up_host(config: &DaemonConfig) -> Result<(), DaemonError> {
         plain.remove_all().await;
     }
     leave::remove_containers(containers.runtime.as_ref()).await;
+    if let Some(standbys) = &containers.standbys {
+        standbys.close().await;
+    }
     leave::reset_data_path(containers.data_path.as_ref()).await;
     if let Some(network) = &containers.network {
         network.close().await;

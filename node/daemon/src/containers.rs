@@ -12,6 +12,7 @@ use cluster_network::{HostNetwork, NetworkConfig};
 use cluster_router::Routers;
 use cluster_runtime::{EmbeddedConfig, EmbeddedRuntime, LogLimits, Runtime, ShimCommand};
 use cluster_standalone::{StandaloneConfig, StandaloneEngine};
+use cluster_standby::Standbys;
 
 use crate::data_path::HostDataPath;
 use crate::successor::UpgradeLauncher;
@@ -36,6 +37,8 @@ pub(crate) struct Containers {
     pub(crate) images: Option<ImageService>,
     /// The standalone containers. The fake runtime has none.
     pub(crate) plain: Option<Arc<StandaloneEngine>>,
+    /// Replicates the volumes that have a standby. The fake runtime has none.
+    pub(crate) standbys: Option<Standbys>,
     /// Handles remote requests for images and disk usage.
     pub(crate) store: Arc<dyn HostStore>,
     /// The container network. The fake runtime has none.
@@ -71,7 +74,7 @@ pub(crate) async fn open(config: &DaemonConfig) -> Result<Containers, DaemonErro
         RuntimeKind::Fake => {
             let runtime = Arc::new(FakeRuntime::without_history());
             let (store, data_path) = (Arc::new(NoHostStore), Arc::new(NoDataPath));
-            Ok(Containers { runtime, embedded: None, images: None, plain: None, store, network: None, data_path })
+            Ok(Containers { runtime, embedded: None, images: None, plain: None, standbys: None, store, network: None, data_path })
         }
         RuntimeKind::Embedded => embedded(config).await,
     }
@@ -106,6 +109,7 @@ async fn embedded(config: &DaemonConfig) -> Result<Containers, DaemonError> {
         docker: Some(cluster_docker_api::listeners::sockets(config)),
     };
     let runtime = EmbeddedRuntime::open(settings).await.map_err(DaemonError::host("failed to open the container runtime"))?;
+    let standbys = Standbys::open(runtime.clone(), config.socket.with_extension("permits")).await;
     let (dir, host_subnets) = (config.data_dir.join("plain"), pool::subnets_of_host);
     let plain = StandaloneConfig { dir, runtime: runtime.clone(), network: network.clone(), images: images.clone(), host_subnets };
     let engine = StandaloneEngine::open(plain).await.map_err(DaemonError::host("failed to load the standalone containers"))?;
@@ -126,11 +130,21 @@ async fn embedded(config: &DaemonConfig) -> Result<Containers, DaemonError> {
         network: network.clone(),
         socket: config.socket.clone(),
         backups: BackupHost::new(runtime.clone(), Arc::clone(&registry) as _, config.data_dir.join("backups")),
+        standbys: standbys.clone(),
         standalone_volumes: Box::new(move || engine.upgrade().map(|engine| engine.own_volume_names()).unwrap_or_default()),
         claim_volumes: Box::new(move |claims| claimed.upgrade().map_or((), |engine| engine.claim_volumes(claims))),
     });
     let (images, network) = (Some(ImageService { builder, registry }), Some(network));
-    Ok(Containers { embedded: Some(runtime.clone()), runtime: Arc::new(runtime), images, plain, store, network, data_path })
+    Ok(Containers {
+        embedded: Some(runtime.clone()),
+        runtime: Arc::new(runtime),
+        images,
+        plain,
+        standbys: Some(standbys),
+        store,
+        network,
+        data_path,
+    })
 }
 
 /// Periodically removes unused images if the disk is nearly full, even if other data filled it.

@@ -15,6 +15,7 @@ use cluster_host::{DaemonConfig, DaemonError, files, machine, socket};
 use cluster_membership::{Host, Membership, autolock, leases, readdress, renewal};
 use cluster_metrics::Sources;
 use cluster_runtime::{allocator, open_files};
+use cluster_standby::Standbys;
 use cluster_types::UnlockKey;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use tokio::signal::unix::{SignalKind, signal};
@@ -143,9 +144,9 @@ async fn serve(config: DaemonConfig, key: Option<UnlockKey>) -> Result<ExitActio
     renewal_task.abort();
     follower.abort();
     if ending.get() == ExitAction::Stop && machine::is_shutting_down().await {
-        shutdown::shut_down(&membership, containers.runtime.as_ref()).await;
+        shutdown::shut_down(&membership, &containers).await;
     } else {
-        membership.stop().await;
+        shutdown::stop_daemon(&membership, &containers).await;
     }
     let _ = fs::remove_file(&config.socket);
     let key = membership.host.keyring.unlock_key();
@@ -158,24 +159,28 @@ async fn resume(host: Host, containers: &Containers) -> Result<Arc<Membership>, 
     let registry = containers.images.as_ref().map(|images| Arc::clone(&images.registry));
     let publisher = registry.clone();
     let membership = Arc::new(Membership::resume(host, move || publisher.iter().for_each(NodeRegistry::publish_local_images)).await?);
-    if let Some((registry, network)) = registry.zip(containers.network.clone()) {
-        cluster_async::spawn(run_registry(Arc::clone(&membership), registry, network));
+    if let (Some(registry), Some(network), Some(standbys)) = (registry, containers.network.clone(), containers.standbys.clone()) {
+        cluster_async::spawn(run_registry(Arc::clone(&membership), registry, network, standbys));
     }
     Ok(membership)
 }
 
-/// Starts the registry with the node's credentials and addresses, and updates them whenever the membership changes.
-async fn run_registry(membership: Arc<Membership>, registry: Arc<NodeRegistry>, network: cluster_network::HostNetwork) {
+/// Starts the registry and the standbys with the node's credentials and addresses, and updates them whenever the membership changes.
+async fn run_registry(membership: Arc<Membership>, registry: Arc<NodeRegistry>, network: cluster_network::HostNetwork, standbys: Standbys) {
     let mut changes = membership.changes();
-    set_node(&membership, &registry).await;
-    registry.start(network);
+    set_node(&membership, &registry, &standbys).await;
+    registry.start(network, standbys.clone());
     while changes.changed().await.is_ok() {
-        set_node(&membership, &registry).await;
+        set_node(&membership, &registry, &standbys).await;
     }
 }
 
-async fn set_node(membership: &Membership, registry: &NodeRegistry) {
-    registry.set_node(membership.node().await.map(|node| LocalNode {
+async fn set_node(membership: &Membership, registry: &NodeRegistry, standbys: &Standbys) {
+    let node = membership.node().await;
+    let own =
+        node.clone().map(|node| cluster_standby::Membership { credentials: node.credentials, managers: node.managers, agent: node.agent });
+    standbys.set_membership(own);
+    registry.set_node(node.map(|node| LocalNode {
         credentials: node.credentials,
         address: node.advertise.ip(),
         managers: node.managers,
@@ -191,6 +196,7 @@ async fn serve_metrics(membership: &Arc<Membership>, containers: &Containers) ->
         runtime: Arc::clone(&containers.runtime),
         images: containers.images.as_ref().map(|images| images.builder.images.clone()),
         data_path: Arc::clone(&containers.data_path),
+        standbys: containers.standbys.clone(),
     };
     cluster_metrics::open(address, sources).await.map(Some)
 }

@@ -5,18 +5,30 @@ use std::time::Duration;
 
 use sd_notify::NotifyState;
 
+use crate::containers::Containers;
 use crate::shutdown_unit;
 use cluster_membership::Membership;
-use cluster_runtime::Runtime;
 
 /// The extension of the stop timeout that is requested from systemd, in microseconds.
 const EXTENSION_MICROS: u32 = 60_000_000;
 const EXTEND_EVERY: Duration = Duration::from_secs(5);
 
+/// Stops the node for a restart of the daemon. Its containers keep running.
+pub(crate) async fn stop_daemon(membership: &Membership, containers: &Containers) {
+    if let Some(standbys) = &containers.standbys {
+        standbys.suspend().await;
+    }
+    membership.stop().await;
+}
+
 /// Removes the tasks from load balancing, stops all containers, and then stops the node's manager.
-pub(crate) async fn shut_down(membership: &Membership, runtime: &dyn Runtime) {
+pub(crate) async fn shut_down(membership: &Membership, containers: &Containers) {
     let steps = membership.shut_down(async {
-        runtime.stop_for_shutdown().await;
+        let stop = containers.runtime.stop_for_shutdown();
+        match &containers.standbys {
+            Some(standbys) => standbys.shut_down(stop).await,
+            None => stop.await,
+        }
         shutdown_unit::mark_stopped();
     });
     tokio::select! {

@@ -16,11 +16,12 @@ mod publish;
 mod pull_through;
 mod replication;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use cluster_image::{DiskUsage, DiskUsageItem, ImageStore, LayerSink};
 use cluster_registry::{BlobStore, Clock, Digest};
+use cluster_standby::Standbys;
 use cluster_types::Timestamp;
 
 use cluster_host::error::DaemonError;
@@ -33,6 +34,8 @@ pub struct NodeRegistry {
     link: Arc<ManagerConnections>,
     copies: Arc<Replicator>,
     images: ImageStore,
+    /// Serves the owners of standby volumes on the same port.
+    standbys: OnceLock<Standbys>,
 }
 
 impl NodeRegistry {
@@ -48,7 +51,7 @@ impl NodeRegistry {
         let link = Arc::new(ManagerConnections::default());
         images.set_logins(pull_through::login_provider(Arc::clone(&link)));
         let copies = Arc::new(Replicator::new(blob_store, Arc::clone(&link), images.clone()));
-        Ok(Self { link, copies, images })
+        Ok(Self { link, copies, images, standbys: OnceLock::new() })
     }
 
     /// Returns the disk usage of the registry's blobs on this host.
@@ -69,7 +72,8 @@ impl NodeRegistry {
     }
 
     /// Starts the listeners and the garbage collector, which run until the daemon exits. The node must be set first.
-    pub fn start(self: &Arc<Self>, network: cluster_network::HostNetwork) {
+    pub fn start(self: &Arc<Self>, network: cluster_network::HostNetwork, standbys: Standbys) {
+        self.standbys.get_or_init(|| standbys);
         cluster_async::spawn(listeners::serve_overlay(Arc::clone(self), network));
         cluster_async::spawn(listeners::serve_loopback(Arc::clone(self)));
         cluster_async::spawn(listeners::serve_remote(Arc::clone(self)));

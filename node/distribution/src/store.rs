@@ -33,6 +33,8 @@ pub struct HostImageStore {
     pub socket: PathBuf,
     /// Runs the backup processes.
     pub backups: BackupHost,
+    /// Replicates the volumes that have a standby.
+    pub standbys: cluster_standby::Standbys,
     /// Returns the names of the volumes that were created for standalone containers.
     pub standalone_volumes: Box<dyn Fn() -> BTreeSet<String> + Send + Sync>,
     /// Tells the engine of the standalone containers which volumes are the cluster's.
@@ -77,6 +79,10 @@ impl cluster_agent::HostStore for HostImageStore {
         if self.runtime.has_writers(name) { self.backups.export(name, max_pause_ms).await.map(Some) } else { Ok(None) }
     }
 
+    async fn wake_standbys(&self) -> Result<(), String> {
+        self.standbys.wake().await
+    }
+
     async fn volume_inventory(&self, claims: BTreeMap<String, bool>) -> Option<VolumeInventory> {
         (self.claim_volumes)(claims);
         // A volume can be created or removed during the listing.
@@ -86,7 +92,9 @@ impl cluster_agent::HostStore for HostImageStore {
             let spare = cluster_backup_host::spare_bytes(runtime.volumes_dir()).unwrap_or(0) + runtime.volume_directories().partial_bytes();
             Ok((runtime.volume_inventory()?, spare))
         };
+        let entries = self.runtime.lock_volume_entries().await;
         let listed: std::io::Result<_> = cluster_async::spawn_blocking(list).await.ok()?;
+        drop(entries);
         let (mut directories, spare_bytes) = listed.inspect_err(|error| tracing::warn!(%error, "cannot list the volumes")).ok()?;
         for name in before.union(&(self.standalone_volumes)()) {
             directories.get_mut(name).into_iter().for_each(|directory| directory.is_standalone = true);

@@ -47,6 +47,8 @@ pub struct Sources {
     pub images: Option<ImageStore>,
     /// The network and the router.
     pub data_path: Arc<dyn DataPath>,
+    /// The volumes that have a standby. The fake runtime has none.
+    pub standbys: Option<cluster_standby::Standbys>,
 }
 
 /// Renders and caches the responses.
@@ -87,6 +89,9 @@ impl Exporter {
         let (part, mut page) = (self.node().await, Page::default());
         process::write(&mut page);
         agent::write(&mut page, &self.sources, part.as_ref()).await;
+        let lags = if let Some(standbys) = &self.sources.standbys { standbys.lags().await } else { Default::default() };
+        let mut family = page.gauge("cluster_standby_lag_seconds", "Age of the standby's copy of a volume on this node.");
+        lags.iter().for_each(|(volume, lag)| family.sample(&[("volume", volume)], lag.as_secs_f64()));
         let raft = part.as_ref().and_then(|part| part.raft.as_ref());
         manager::write(&mut page, raft);
         routes::write(&mut page, &self.sources.data_path.traffic(Vec::new()).await, raft);

@@ -37,6 +37,10 @@ pub(crate) fn write(page: &mut Page, raft: Option<&Raft>) {
     page.gauge("cluster_manager_networks", "Number of networks in the cluster.").set(tally.networks);
     write_services(page, &tally.services);
     write_backups(page, &tally);
+    let mut standbys = page.gauge("cluster_standby_current", "Whether the standby of a volume is within max-loss.");
+    for (volume, is_current) in &tally.standbys {
+        standbys.sample(&[("volume", volume)], u8::from(*is_current));
+    }
     swarm::manager(page, &tally, raft.leadership().borrow().is_self_and_ready);
 }
 

@@ -4,7 +4,7 @@ use std::io;
 
 use async_trait::async_trait;
 use cluster_fencing::{Grant, LeaseRequest, Moment, Permit, Snapshot, StandbyReport};
-use cluster_snapshots::SnapshotName;
+use cluster_snapshots::{SnapshotName, VolumeSet};
 use cluster_types::NodeId;
 use tokio::io::DuplexStream;
 
@@ -21,6 +21,9 @@ pub trait Environment: Send + Sync {
 
     /// Returns whether a container that can write to the volumes exists or is being started.
     async fn has_writers(&self) -> bool;
+
+    /// Ends the containers of a former owner, and sets its live data aside or deletes it.
+    async fn vacate(&self, set: &mut VolumeSet) -> Result<(), ReplicatorError>;
 
     /// Asks the leader for a lease.
     async fn ask_leader(&self, request: LeaseRequest) -> Option<Grant>;

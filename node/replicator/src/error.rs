@@ -22,6 +22,15 @@ pub enum ReplicatorError {
     /// The node has become the owner, but has no snapshot to start from.
     #[error("this node has taken the volume over, but its copy is missing")]
     CopyMissing,
+    /// The owner has no live data.
+    #[error("the volume's data is missing from the pool")]
+    DataMissing,
+    /// The standby has refused or failed a request.
+    #[error("the standby reports: {0}")]
+    Refused(String),
+    /// The containers or the directories of the volumes cannot be adjusted.
+    #[error("{0}")]
+    Volumes(#[source] io::Error),
     /// The record cannot be read or saved.
     #[error("cannot use the file with the volume's owner and standby: {0}")]
     Store(#[source] io::Error),

@@ -4,6 +4,7 @@ mod leases;
 mod run;
 mod transfers;
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -12,6 +13,7 @@ use cluster_fencing::{Moment, Pair, Permit, Replica, Snapshot};
 use cluster_snapshots::{Pool, SnapshotName, VolumeSet};
 use cluster_types::NodeId;
 use tokio::sync::{Mutex, watch};
+use tokio::time::Instant;
 
 use crate::store::{Saved, Store};
 use crate::{Environment, ReplicatorError};
@@ -31,7 +33,11 @@ pub struct Replicator {
     record: watch::Sender<Pair>,
     /// Signals that a message should be sent before its usual time.
     news: watch::Sender<()>,
+    /// Signals that a snapshot that is being received will not be completed. The value says whether none may follow.
+    abandoned: watch::Sender<bool>,
     needs_full_transfer: AtomicBool,
+    /// For each loop that is failing, since when and why.
+    failures: std::sync::Mutex<BTreeMap<usize, (Instant, String)>>,
 }
 
 struct State {
@@ -72,7 +78,9 @@ impl Replicator {
             state: Mutex::new(State { saved, copy, enforced: None }),
             record: watch::Sender::new(*saved.replica.pair()),
             news: watch::Sender::default(),
+            abandoned: watch::Sender::default(),
             needs_full_transfer: AtomicBool::new(false),
+            failures: Default::default(),
         })
     }
 
@@ -104,6 +112,23 @@ impl Replicator {
         self.update(is_allowed).await.is_ok_and(|is_allowed| is_allowed && self.live.exists())
     }
 
+    /// Returns the record that the node obeys.
+    #[must_use]
+    pub fn pair(&self) -> Pair {
+        *self.record.borrow()
+    }
+
+    /// Returns the age of the newest snapshot that an owner knows its standby to have.
+    pub async fn lag(&self) -> Option<std::time::Duration> {
+        self.state.lock().await.saved.replica.lease_request(self.environment.now())?.lag
+    }
+
+    /// Ends any transfer to this node, and refuses further ones.
+    pub async fn close(&self) {
+        self.abandoned.send_replace(true);
+        drop(self.set.lock().await);
+    }
+
     /// Returns whether the containers on the live data must be stopped.
     pub async fn must_stop(&self) -> bool {
         self.state.lock().await.saved.replica.must_stop()
@@ -118,8 +143,7 @@ impl Replicator {
     async fn assume_role(&self) -> Result<(), ReplicatorError> {
         let saved = self.update(|state, _| state.saved).await?;
         if !saved.replica.is_owner() && self.live.exists() {
-            let directory = self.set.lock().await.set_aside(saved.replica.pair().pairing).await?;
-            tracing::info!(directory = %directory.display(), "another node has taken a volume over, so this node's data was set aside");
+            self.environment.vacate(&mut *self.set.lock().await).await?;
         }
         let Some(pairing) = saved.promotion else { return Ok(()) };
         let mut set = self.set.lock().await;

@@ -61,3 +61,20 @@ fn replace(path: &Path, value: &impl Serialize, is_durable: bool) -> io::Result<
     }
     fs::rename(new, path)
 }
+
+#[cfg(test)]
+mod tests {
+    use cluster_fencing::{Moment, Permit};
+
+    use super::*;
+
+    #[test]
+    fn the_record_and_the_order_of_format_27_are_readable() {
+        let record = cluster_golden::golden_paths("standby-record.json").remove(0);
+        let saved = Store { leases: record.with_extension("absent"), record }.load().unwrap().unwrap();
+        let at = |seconds| Moment { boot: 7, uptime: std::time::Duration::from_secs(seconds) };
+        assert_eq!(saved.replica.permit(at(101)), Permit::Until(at(110).uptime));
+        let order = fs::read(cluster_golden::golden_paths("standby-order.json").remove(0)).unwrap();
+        assert_eq!(&serde_json::from_slice::<cluster_types::standby::Order>(&order).unwrap().set.pair, saved.replica.pair());
+    }
+}

@@ -60,7 +60,7 @@ pub use freeze::FrozenContainer;
 pub use orphans::kill_orphans;
 pub use probe::HealthProbe;
 pub use uploads::{UPLOAD_RECORD, mark_upload_record_as_restored};
-pub use volumes::{EXTERNAL_DIRECTORY, VolumeDirectories, VolumeWriters, export_directory, volume_names};
+pub use volumes::{EXTERNAL_DIRECTORY, VolumeDirectories, VolumeWriters, export_directory, forget_generation, volume_names};
 
 use crate::cgroup::{Layout, scope};
 use crate::log::archive::LogSearch;
@@ -96,6 +96,8 @@ struct Shared {
     is_shutting_down: std::sync::atomic::AtomicBool,
     /// Held for reading by each start that is in progress.
     launches: tokio::sync::RwLock<()>,
+    /// Held while the entries of the directory of volumes are listed, renamed or replaced.
+    volume_entries: tokio::sync::Mutex<()>,
 }
 
 impl EmbeddedRuntime {
@@ -127,6 +129,7 @@ impl EmbeddedRuntime {
             health_probes: broadcast::channel(probe::CHANNEL_CAPACITY).0,
             is_shutting_down: false.into(),
             launches: tokio::sync::RwLock::default(),
+            volume_entries: tokio::sync::Mutex::default(),
         };
         let runtime = Self { shared: Arc::new(shared) };
         adopt::adopt(&runtime.shared).await?;

@@ -15,6 +15,7 @@ pub mod disk;
 mod docker_socket;
 pub mod embedded;
 pub mod exec;
+pub mod fence;
 pub mod log;
 pub mod open_files;
 pub mod overlay;
@@ -36,7 +37,7 @@ pub use cluster_image::remove_tree;
 pub use docker_socket::DockerSockets;
 pub use embedded::{
     EmbeddedConfig, EmbeddedRuntime, FrozenContainer, ImageSource, LocalImage, ShimCommand, UPLOAD_RECORD, VolumeDirectories,
-    VolumeWriters, export_directory, kill_orphans, mark_upload_record_as_restored, volume_names,
+    VolumeWriters, export_directory, forget_generation, kill_orphans, mark_upload_record_as_restored, volume_names,
 };
 pub use exec::{Control, Exec, Execution, TerminalSize};
 pub use log::LogLimits;

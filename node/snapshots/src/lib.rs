@@ -5,6 +5,7 @@
 //! the host writes to them or is their standby.
 
 mod error;
+mod mirror;
 mod pool;
 mod program;
 mod set;
@@ -12,6 +13,7 @@ mod stream;
 mod transfer;
 
 pub use error::SnapshotError;
-pub use pool::Pool;
+pub use mirror::Mirror;
+pub use pool::{Pool, check_support};
 pub use set::{SnapshotName, VolumeSet};
 pub use stream::StreamError;

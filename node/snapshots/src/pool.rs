@@ -16,6 +16,7 @@ use tokio::sync::Mutex;
 
 use crate::error::failed;
 use crate::program::{blocking, run};
+use crate::set::entries;
 use crate::{SnapshotError, VolumeSet};
 use growth::{INITIAL_BYTES, Space};
 
@@ -55,6 +56,38 @@ impl Pool {
     /// It is in use.
     pub async fn close(self) -> Result<(), SnapshotError> {
         run("umount", &[], &[&self.root()]).await.map(drop)
+    }
+
+    /// Returns whether a directory has a pool.
+    #[must_use]
+    pub fn exists_in(directory: &Path) -> bool {
+        ["pool.img", "subvolume"].iter().any(|name| directory.join(name).exists())
+    }
+
+    /// Deletes the subvolumes of former owners whose volumes have all been removed, and then the empty sets other than
+    /// `active`. Returns whether the pool is empty.
+    ///
+    /// # Errors
+    /// The pool cannot be read or changed.
+    pub async fn tidy(&self, active: &[u128]) -> Result<bool, SnapshotError> {
+        let ids = entries(&self.root())?.into_iter().filter_map(|path| u128::from_str_radix(path.file_name()?.to_str()?, 16).ok());
+        for id in Vec::from_iter(ids) {
+            self.set(id).tidy(!active.contains(&id)).await?;
+        }
+        Ok(entries(&self.root())?.is_empty())
+    }
+
+    /// Deletes an empty pool, which returns its space to the host.
+    ///
+    /// # Errors
+    /// It is in use.
+    pub async fn remove(self) -> Result<(), SnapshotError> {
+        let (image, subvolume) = (self.image(), self.directory.join("subvolume"));
+        self.close().await?;
+        if image.exists() {
+            return blocking("delete the pool's file", move || fs::remove_file(image)).await;
+        }
+        run("btrfs", &["subvolume", "delete"], &[&subvolume]).await.map(drop)
     }
 
     /// Returns the set with this ID, which need not exist. Only one operation may run on it at a time.
@@ -138,7 +171,11 @@ impl Pool {
     }
 }
 
-async fn check_support() -> Result<(), SnapshotError> {
+/// Checks that this host can have a pool.
+///
+/// # Errors
+/// The host lacks btrfs or its programs.
+pub async fn check_support() -> Result<(), SnapshotError> {
     let is_listed = || fs::read_to_string("/proc/filesystems").is_ok_and(|list| list.split_whitespace().any(|name| name == "btrfs"));
     if !is_listed() && run("modprobe", &["btrfs"], &[]).await.is_err() {
         return Err(SnapshotError::NoKernelSupport);
@@ -151,7 +188,7 @@ async fn allocate(path: PathBuf, length: u64) -> Result<(), SnapshotError> {
     blocking("reserve space for the pool", work).await
 }
 
-fn free_bytes(path: &Path) -> Result<u64, SnapshotError> {
+pub(crate) fn free_bytes(path: &Path) -> Result<u64, SnapshotError> {
     statvfs(path).map(|disk| disk.f_bavail * disk.f_frsize).map_err(failed("measure the free space"))
 }
 

@@ -1,4 +1,4 @@
-//! Runs the programs of btrfs-progs and util-linux.
+//! Runs the programs of btrfs-progs, coreutils and util-linux.
 
 use std::ffi::OsStr;
 use std::io;
@@ -27,7 +27,7 @@ impl Program {
         command.args(arguments).args(operands.iter().map(|operand| operand.as_ref())).env("LC_ALL", "C").kill_on_drop(true);
         let mut child = match command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn() {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                return Err(SnapshotError::NoProgram(name, if name.contains("btrfs") { "btrfs-progs" } else { "util-linux" }));
+                return Err(SnapshotError::NoProgram(name, package(name)));
             }
             started => started.map_err(failed("start a program"))?,
         };
@@ -46,6 +46,14 @@ impl Program {
         }
         let message = if message.is_empty() { output.status.to_string() } else { message };
         Err(SnapshotError::Program { command: self.command, message })
+    }
+}
+
+fn package(program: &str) -> &'static str {
+    match program {
+        "btrfs" | "mkfs.btrfs" => "btrfs-progs",
+        "cp" => "coreutils",
+        _ => "util-linux",
     }
 }
 

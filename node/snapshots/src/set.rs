@@ -5,10 +5,10 @@
 //! | `live` | The subvolume that containers write to, with a directory for each volume. A standby has none. |
 //! | `snapshots/NAME` | A snapshot that is complete and durable on the standby |
 //! | `snapshots/new-NAME` | A snapshot that is being sent or received |
-//! | `replaced-PAIRING` | The live data of a former owner |
+//! | `replaced-NUMBER` | The live data of a former owner |
 //!
-//! Each change is one rename or one subvolume operation, so a crash leaves the old or the new state. Only
-//! snapshots are ever deleted.
+//! Each change is one rename or one subvolume operation, so a crash leaves the old or the new state. In a subvolume, an
+//! entry whose name starts with a dot is an incomplete copy or is being deleted.
 
 use std::fmt;
 use std::fs::{self, File};
@@ -20,6 +20,8 @@ use rustix::fs::{CWD, RenameFlags, renameat_with, syncfs};
 use crate::error::failed;
 use crate::program::{blocking, run};
 use crate::{Pool, SnapshotError};
+
+const REPLACED_PREFIX: &str = "replaced-";
 
 /// The name of a snapshot on both hosts. Later snapshots have greater names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -107,17 +109,56 @@ impl VolumeSet {
         self.sync().await
     }
 
+    /// Returns the name that [`set_aside`](Self::set_aside) gives to the live data.
+    ///
+    /// # Errors
+    /// The set cannot be read.
+    pub fn next_replaced(&self) -> Result<String, SnapshotError> {
+        let last = entries(&self.directory)?.iter().filter_map(|path| replaced_number(path)).max();
+        Ok(format!("{REPLACED_PREFIX}{}", last.unwrap_or(0).saturating_add(1)))
+    }
+
     /// Keeps the live data of a former owner under another name, and returns its directory. The snapshots stay, so
     /// the host can become the standby with a small transfer.
     ///
     /// # Errors
-    /// The set has no live data and none was set aside for `pairing`, or it has both.
-    pub async fn set_aside(&mut self, pairing: u64) -> Result<PathBuf, SnapshotError> {
-        let replaced = self.directory.join(format!("replaced-{pairing}"));
-        if self.live().exists() || !replaced.exists() {
-            rename(&self.live(), &replaced)?;
-        }
+    /// The set has no live data.
+    pub async fn set_aside(&mut self) -> Result<PathBuf, SnapshotError> {
+        let replaced = self.directory.join(self.next_replaced()?);
+        rename(&self.live(), &replaced)?;
         self.sync().await.map(|()| replaced)
+    }
+
+    /// Deletes the live data of a former owner that has handed all of it over.
+    ///
+    /// # Errors
+    /// The set has no live data.
+    pub async fn delete_live(&mut self) -> Result<(), SnapshotError> {
+        run("btrfs", &["subvolume", "delete"], &[&self.live()]).await?;
+        self.sync().await
+    }
+
+    /// Deletes all snapshots.
+    ///
+    /// # Errors
+    /// They cannot be listed or deleted.
+    pub async fn delete_snapshots(&mut self) -> Result<(), SnapshotError> {
+        self.prune(|_| false).await
+    }
+
+    /// Deletes the replaced subvolumes without a volume, and the set's directory if it `may_go` and has no data.
+    pub(crate) async fn tidy(&self, may_go: bool) -> Result<(), SnapshotError> {
+        let is_hidden = |path: &PathBuf| path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."));
+        for path in entries(&self.directory)? {
+            let is_unused = replaced_number(&path).is_some() || (may_go && path == self.snapshot_directory());
+            if is_unused && entries(&path)?.iter().all(is_hidden) {
+                run("btrfs", &["subvolume", "delete"], &[&path]).await?;
+            }
+        }
+        if may_go && entries(&self.directory)?.is_empty() {
+            fs::remove_dir(&self.directory).map_err(failed("delete an empty set"))?;
+        }
+        Ok(())
     }
 
     /// Takes the snapshot that is sent next. It is what a power failure would have left if all earlier writes had
@@ -173,17 +214,29 @@ impl VolumeSet {
     }
 
     /// Commits all changes of the pool, because `fsync` does not cover those of subvolumes.
-    pub(crate) async fn sync(&self) -> Result<(), SnapshotError> {
+    ///
+    /// # Errors
+    /// The disk fails.
+    pub async fn sync(&self) -> Result<(), SnapshotError> {
         let directory = self.directory.clone();
         blocking("write the pool to the disk", move || Ok(syncfs(File::open(directory)?)?)).await
     }
 
     fn entries(&self) -> Result<Vec<PathBuf>, SnapshotError> {
-        match fs::read_dir(self.snapshot_directory()) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-            entries => entries.and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect()).map_err(failed("list the snapshots")),
-        }
+        entries(&self.snapshot_directory())
     }
+}
+
+/// Returns the paths in a directory, which need not exist.
+pub(crate) fn entries(directory: &Path) -> Result<Vec<PathBuf>, SnapshotError> {
+    match fs::read_dir(directory) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        entries => entries.and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect()).map_err(failed("read the pool")),
+    }
+}
+
+fn replaced_number(path: &Path) -> Option<u64> {
+    path.file_name()?.to_str()?.strip_prefix(REPLACED_PREFIX)?.parse().ok()
 }
 
 fn name_of(path: &Path) -> Option<SnapshotName> {

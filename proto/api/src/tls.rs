@@ -28,7 +28,7 @@ use tonic::transport::{Channel, Endpoint, Uri};
 use crate::flow_control;
 use crate::identity::{Credentials, Identity, InvalidCredentials, MANAGER_NAME};
 
-pub use nodes::{node_client_config, registry_config};
+pub use nodes::{STANDBY_PROTOCOL, node_client_config, registry_config};
 pub(crate) use trust::Trust;
 
 /// The interval of the HTTP/2 pings that detect half-open connections.
@@ -61,16 +61,16 @@ fn provider() -> Arc<CryptoProvider> {
 /// # Errors
 /// Fails if the root certificate is invalid.
 pub fn server_config(credentials: &Credentials) -> Result<Arc<ServerConfig>, InvalidCredentials> {
-    server(credentials, b"h2")
+    server(credentials, &[b"h2"])
 }
 
-fn server(credentials: &Credentials, protocol: &[u8]) -> Result<Arc<ServerConfig>, InvalidCredentials> {
+fn server(credentials: &Credentials, protocols: &[&[u8]]) -> Result<Arc<ServerConfig>, InvalidCredentials> {
     let mut config = ServerConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
         .map_err(|error| InvalidCredentials(error.to_string()))?
         .with_client_cert_verifier(Arc::new(AllowExpired(credentials.clone())))
         .with_cert_resolver(Arc::new(CurrentCredentials(credentials.clone())));
-    config.alpn_protocols = vec![protocol.to_vec()];
+    config.alpn_protocols = protocols.iter().map(|protocol| protocol.to_vec()).collect();
     config.session_storage = Arc::new(rustls::server::NoServerSessionStorage {});
     Ok(Arc::new(config))
 }

@@ -42,6 +42,8 @@ pub struct VolumeView {
     pub last_verified: Option<Timestamp>,
     /// Whether backups do not apply to the volume.
     pub is_not_backed_up: bool,
+    /// The second copy, if the volume is replicated.
+    pub standby: Option<pb::Standby>,
 }
 
 impl TryFrom<pb::Named> for VolumeView {
@@ -53,7 +55,7 @@ impl TryFrom<pb::Named> for VolumeView {
         };
         let named = Named::try_from(named)?;
         let volume = named.content.volume().cloned().unwrap_or_default();
-        let pb::Volume { users, services, former_services, node_hostname, moves_to, is_not_backed_up, .. } = told;
+        let pb::Volume { users, services, former_services, node_hostname, moves_to, is_not_backed_up, standby, .. } = told;
         let (last_backup, last_verified) = (told.last_backup_ms.map(Timestamp), told.last_verified_ms.map(Timestamp));
         Ok(Self {
             named,
@@ -69,6 +71,7 @@ impl TryFrom<pb::Named> for VolumeView {
             last_backup,
             last_verified,
             is_not_backed_up,
+            standby,
         })
     }
 }
@@ -122,6 +125,7 @@ impl VolumeView {
             last_backup: None,
             last_verified: None,
             is_not_backed_up: true,
+            standby: None,
         }
     }
 
@@ -197,6 +201,24 @@ impl VolumeView {
             "UsageData": size,
             "LastBackup": self.last_backup.map(rfc3339),
             "LastVerifiedBackup": self.last_verified.map(rfc3339),
+            "Standby": self.standby_json(),
         })
+    }
+
+    /// Renders the standby, or `null` if the volume has none.
+    #[must_use]
+    pub fn standby_json(&self) -> Value {
+        let seconds = |ms: u64| std::time::Duration::from_millis(ms).as_secs_f64();
+        let render = |standby: &pb::Standby| {
+            json!({
+                "State": standby.state,
+                "Node": standby.node_hostname,
+                "LagSeconds": standby.lag_ms.map(seconds),
+                "MaxLossSeconds": seconds(standby.max_loss_ms),
+                "Volumes": standby.volumes,
+                "Error": standby.error,
+            })
+        };
+        self.standby.as_ref().map_or(Value::Null, render)
     }
 }

@@ -64,6 +64,10 @@ impl Arbiter {
         let has_failed = self.is_standby_lost(now) || report.is_some_and(|report| report.copy.is_none());
         let resume = Some(Step::Enter(Phase::Serving));
         match pair.phase {
+            Phase::Suspended => {
+                let has_owner = recent(self.request, now).is_some_and(|request| request.epoch == pair.epoch);
+                (has_owner && report.is_some()).then_some(Step::Assign(pair.standby))
+            }
             Phase::HandingOver
                 if copy.is_some_and(|copy| copy.final_for.is_some_and(|it| it == pair.epoch || bug!(FormerFinalSnapshot))) =>
             {
@@ -82,7 +86,20 @@ impl Arbiter {
     /// Returns whether the owner is reachable and the standby is not, so that the standby's copy may be given up.
     #[must_use]
     pub fn may_replace_standby(&self, pair: &Pair, now: Moment) -> bool {
-        pair.phase == Phase::Serving && recent(self.request, now).is_some() && self.is_standby_lost(now)
+        pair.is_settled() && recent(self.request, now).is_some() && self.is_standby_lost(now)
+    }
+
+    /// Returns the lag that the owner has last reported for this pairing, and the age of that report.
+    #[must_use]
+    pub fn lag(&self, pair: &Pair, now: Moment) -> Option<(Duration, Duration)> {
+        let (at, request) = self.request.filter(|(_, request)| request.pairing == pair.pairing)?;
+        request.lag.zip(now.since(at))
+    }
+
+    /// Returns whether the standby has a copy that it could take over with, if it has reported recently.
+    #[must_use]
+    pub fn has_copy(&self, pair: &Pair, now: Moment) -> Option<bool> {
+        recent(self.report, now).filter(|report| report.epoch >= pair.pairing).map(|report| report.copy.is_some())
     }
 
     fn is_standby_lost(&self, now: Moment) -> bool {

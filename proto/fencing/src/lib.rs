@@ -7,7 +7,6 @@
 
 mod arbiter;
 mod message;
-mod pair;
 mod replica;
 mod time;
 
@@ -15,7 +14,7 @@ mod time;
 mod tests;
 
 pub use arbiter::Arbiter;
-pub use message::{Grant, LeaseRequest, Snapshot, StandbyReport};
-pub use pair::{DEFAULT_MAX_LOSS, Freshness, MIN_MAX_LOSS, Pair, Phase, Step, StepError};
+pub use cluster_types::standby::{DEFAULT_MAX_LOSS, Freshness, MIN_MAX_LOSS, Pair, Phase, Step, StepError};
+pub use message::{FromLeader, Grant, LeaseRequest, Snapshot, StandbyReport, ToLeader};
 pub use replica::{Permit, Replica};
 pub use time::{LEASE, MAX_DRIFT_PERCENT, MAX_FENCE_DELAY, Moment, RENEWAL_INTERVAL, SNAPSHOT_INTERVAL, TAKEOVER_DELAY};

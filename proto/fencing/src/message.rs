@@ -3,12 +3,14 @@
 
 use std::time::Duration;
 
+use cluster_types::NamedId;
+use cluster_types::standby::{NodeReport, Order};
 use serde::{Deserialize, Serialize};
 
 use crate::Moment;
 
 /// The owner's request for a lease, which it sends to the leader and to the standby.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaseRequest {
     /// The [`Pair::epoch`](crate::Pair::epoch) that the owner obeys.
     pub epoch: u64,
@@ -21,7 +23,7 @@ pub struct LeaseRequest {
 }
 
 /// A granted lease. It starts when its request was sent, so a delay only shortens it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Grant {
     /// The [`LeaseRequest::sent`] of the request.
     pub requested: Moment,
@@ -43,7 +45,7 @@ pub struct Snapshot {
 }
 
 /// What the standby tells the leader.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StandbyReport {
     /// The [`Pair::epoch`](crate::Pair::epoch) that the standby obeys.
     pub epoch: u64,
@@ -51,4 +53,26 @@ pub struct StandbyReport {
     pub has_no_lease: bool,
     /// The newest complete snapshot of the current pairing.
     pub copy: Option<Snapshot>,
+}
+
+/// A node's request to the leader.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ToLeader {
+    /// Reports on all sets of the node, and asks for their orders.
+    Sync(Vec<NodeReport>),
+    /// Asks for a lease on a set.
+    Lease(NamedId, LeaseRequest),
+    /// Reports on the standby's copy of a set.
+    Report(NamedId, StandbyReport),
+    /// Asks to suspend the node's sets, because its daemon is about to stop, and asks for the resulting orders.
+    Suspend,
+}
+
+/// The leader's response to a [`ToLeader`].
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct FromLeader {
+    /// The orders for all sets in which the node has a part, if it has asked for them.
+    pub orders: Vec<Order>,
+    /// The lease, if one was granted.
+    pub grant: Option<Grant>,
 }

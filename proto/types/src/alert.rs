@@ -59,6 +59,7 @@ rules! {
     Cpu = "cpu", "A replica exceeds its service's CPU threshold.";
     Memory = "memory", "A replica exceeds its service's memory threshold.";
     LogPattern = "log-pattern", "A service has logged a line that matches one of its patterns.";
+    Standby = "standby", "A volume's standby is missing or too far behind to take over.";
     BackupFailed = "backup-failed", "A backup, a restore or a restore test failed.";
     BackupOverdue = "backup-overdue", "Two scheduled backups were missed.";
     Certificate = "certificate", "A certificate is missing or about to expire.";

@@ -221,6 +221,8 @@ bugs! {
     CatchUpUnconfirmed,
     /// The leader never records that a standby is behind.
     LagNeverMarked,
+    /// A standby takes over from an owner that needs no lease.
+    SuspendedOwnerReplaced,
 }
 
 thread_local! {

@@ -81,8 +81,10 @@ impl FormatVersion {
     pub const CONFINEMENT: Self = Self(25);
     /// Adoptions of Docker's stacks, and containers that mount the host's `/proc`.
     pub const ADOPTION: Self = Self(26);
+    /// Volumes with a standby.
+    pub const STANDBY: Self = Self(27);
     /// The newest format that this binary supports.
-    pub const NEWEST: Self = Self::ADOPTION;
+    pub const NEWEST: Self = Self::STANDBY;
 
     /// Returns whether this is the format that all binaries support.
     #[must_use]
@@ -152,6 +154,9 @@ impl Named {
             NamedContent::Routing(routing) if !routing.maintenance.is_empty() => FormatVersion::CONFINEMENT,
             NamedContent::Routing(routing) if routing.chains.values().any(Chain::passes_cookies) => FormatVersion::CONFINEMENT,
             NamedContent::Release(release) => release.services.values().map(|spec| spec.format()).fold(FormatVersion::RELEASES, Ord::max),
+            NamedContent::Standby(_) => FormatVersion::STANDBY,
+            NamedContent::Alert(alert) if alert.problem.rule == crate::alert::Rule::Standby => FormatVersion::STANDBY,
+            NamedContent::Silence(silence) if silence.rule == Some(crate::alert::Rule::Standby) => FormatVersion::STANDBY,
             NamedContent::Adoption(_) => FormatVersion::ADOPTION,
             NamedContent::Alert(alert) if alert.problem.rule == crate::alert::Rule::Adoption => FormatVersion::ADOPTION,
             NamedContent::Silence(silence) if silence.rule == Some(crate::alert::Rule::Adoption) => FormatVersion::ADOPTION,

@@ -63,6 +63,7 @@ pub mod service_state;
 pub mod spec;
 pub mod stack;
 pub mod standalone;
+pub mod standby;
 pub mod state_version;
 pub mod subnet;
 pub mod sync;

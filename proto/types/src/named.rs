@@ -11,6 +11,7 @@ use crate::adoption::Adoption;
 use crate::alert::{Alert, Channel, Silence};
 use crate::backup::{BackupTarget, Repository};
 use crate::release::{Preview, Release};
+use crate::standby::StandbySet;
 use crate::{
     Author, Certificate, FileKind, Issuer, Manifest, Meta, NamedId, RegistryCredentials, RoutingConfig, Tag, TokenRecord, VersionedFile,
     Volume,
@@ -71,6 +72,8 @@ pub enum NamedContent {
     Preview(Preview),
     /// The record of an adoption of Docker's stacks.
     Adoption(Box<Adoption>),
+    /// The record of volumes that have a standby. Its name is its ID.
+    Standby(Box<StandbySet>),
 }
 
 /// The kinds of named objects.
@@ -110,6 +113,8 @@ pub enum NamedKind {
     Preview,
     /// Adoptions.
     Adoption,
+    /// The sets of volumes with a standby.
+    Standby,
 }
 
 impl NamedContent {
@@ -134,6 +139,7 @@ impl NamedContent {
             Self::Release(_) => NamedKind::Release,
             Self::Preview(_) => NamedKind::Preview,
             Self::Adoption(_) => NamedKind::Adoption,
+            Self::Standby(_) => NamedKind::Standby,
         }
     }
 }
@@ -171,6 +177,7 @@ only! {
     "Returns the release" release Release(Release);
     "Returns the preview" preview Preview(Preview);
     "Returns the adoption" adoption Adoption(Adoption);
+    "Returns the set of volumes" standby Standby(StandbySet);
 }
 
 impl Named {
@@ -195,7 +202,7 @@ impl NamedKind {
         match self {
             Self::Token => "token",
             Self::File(kind) => kind.noun(),
-            Self::Volume => "volume",
+            Self::Volume | Self::Standby => "volume",
             Self::Manifest => "manifest",
             Self::Tag => "image",
             Self::Credentials => "login",

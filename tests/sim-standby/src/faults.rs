@@ -32,12 +32,13 @@ cluster_seeds::classes! {
     Cancel => "cancel commands",
     Replace => "replaced standbys",
     Limit => "changes of max-loss",
+    Suspend => "suspensions",
 }
 
 /// The longest fault.
 pub(crate) const MAX_DURATION: Tick = 120 * TICKS_PER_SECOND;
 
-const WEIGHTS: [(Class, usize); 21] = [
+const WEIGHTS: [(Class, usize); 22] = [
     (Class::PowerCut, 4),
     (Class::HostPause, 2),
     (Class::DaemonCrash, 1),
@@ -59,6 +60,7 @@ const WEIGHTS: [(Class, usize); 21] = [
     (Class::Cancel, 3),
     (Class::Replace, 3),
     (Class::Limit, 1),
+    (Class::Suspend, 2),
 ];
 
 /// Returns the classes of one run, each as often as its weight. Most runs have only a few, which makes the
@@ -158,6 +160,7 @@ impl World {
             Class::Force => Step::Enter(Phase::Revoked { is_forced: true }),
             Class::Replace if self.rng.percent(20) => Step::Assign(None),
             Class::Replace => Step::Assign(Some(node_id((host + 1) % self.hosts.len()))),
+            Class::Suspend => Step::Enter(Phase::Suspended),
             Class::Limit => Step::Limit(MIN_MAX_LOSS + Duration::from_secs(20 * self.rng.below(3))),
             _ => return false,
         };

@@ -26,7 +26,7 @@ pub(crate) fn check_promotion(before: &Pair, hosts: &[Host], written: Data) -> R
         copy.ok_or_else(|| Violation { invariant: "copy", text: "the standby took over without a copy of this pairing".to_owned() })?;
     let lost = if copy.data == written { 0 } else { written.0 + 1 - copy.taken };
     let allowed = match before.phase {
-        Phase::Serving | Phase::HandingOver => 0,
+        Phase::Serving | Phase::HandingOver | Phase::Suspended => 0,
         Phase::Revoked { is_forced: true } => Tick::MAX,
         Phase::Revoked { is_forced: false } => {
             before.max_loss.as_secs() * TICKS_PER_SECOND * 100 / u64::from(100 - MAX_DRIFT_PERCENT)

@@ -174,7 +174,7 @@ impl World {
                     self.statistics.automatic += 1;
                     self.statistics.largest_loss = self.statistics.largest_loss.max(lost);
                 }
-                Phase::Serving | Phase::HandingOver => self.statistics.handovers += 1,
+                Phase::Serving | Phase::HandingOver | Phase::Suspended => self.statistics.handovers += 1,
             }
         }
         Ok(())

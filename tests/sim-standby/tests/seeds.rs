@@ -45,6 +45,7 @@ fn planted_bugs_are_found() {
         (Bug::LagUnlimited, "loss"),
         (Bug::CatchUpUnconfirmed, "loss"),
         (Bug::LagNeverMarked, "leader lease"),
+        (Bug::SuspendedOwnerReplaced, "writers"),
     ];
     assert_eq!(cases.map(|(bug, _)| bug), Bug::STANDBY);
     SIMULATOR.assert_bugs_violate(&cases, SEEDS_PER_BUG);

@@ -30,6 +30,12 @@ function volumeState({ Node, Missing, Services }: Volume): string {
   return Missing ? "missing" : Services.length > 0 ? "ok" : "unused";
 }
 
+function describeStandby({ Standby }: Volume): string {
+  if (!Standby) return "";
+  const lag = Standby.LagSeconds === null ? "" : `, lag ${Math.ceil(Standby.LagSeconds)} s`;
+  return `${Standby.Node} (${Standby.State}${lag})`.trimStart();
+}
+
 /** Lists the volumes at once, and adds their sizes when the nodes have measured them. */
 function useVolumes(): { data?: Volume[]; failure?: Failure } {
   const { data, failure } = useList<Volume>("volumes");
@@ -61,6 +67,7 @@ export function Volumes({ stack }: { stack?: Stack }): VNode {
           ),
         State: (volume) => <Badge state={volume.Standalone ? "standalone" : volumeState(volume)} />,
         Node: ({ Node }) => Node,
+        ...(data?.some(({ Standby }) => Standby) && { Standby: describeStandby }),
         Size: ({ Size }) => (Size === null ? "–" : bytes(Size)),
         "Used by": ({ Services }) => Services.join(", "),
         "Last backup": ({ LastBackup }) => relative(LastBackup),
@@ -94,6 +101,7 @@ export function VolumePage({ name }: { name: string }): VNode {
   const action = isLost ? !!newest?.length && restore(name) : volume && backUp(name);
   const facts = volume && [
     volume.Node && `On ${volume.Node}`,
+    volume.Standby && `Standby: ${describeStandby(volume)}`,
     volume.Size !== null && bytes(volume.Size),
     volume.Services.length > 0 && `Used by ${volume.Services.join(", ")}`,
   ];
@@ -105,7 +113,10 @@ export function VolumePage({ name }: { name: string }): VNode {
       </PageHeader>
       {state === "host down" && (
         <p class="notice bad">
-          The node {volume?.Node} has the data, and it is down. Bring it back, or restore a backup on another node.
+          The node {volume?.Node} has the data, and it is down.{" "}
+          {volume?.Standby
+            ? "The problems say whether its standby takes over."
+            : "Bring it back, or restore a backup on another node."}
         </p>
       )}
       <Table

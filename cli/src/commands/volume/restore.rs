@@ -77,7 +77,7 @@ impl Restore {
                 Ok(())
             };
             Follower { quiet: false, ..follower }.follow_with(control.restore_volume(preview), remember).await?;
-            confirm(client)?;
+            confirm(client, "restore")?;
         }
         follower.follow(client.control().restore_volume(request)).await
     }
@@ -92,12 +92,13 @@ impl Restore {
     }
 }
 
-fn confirm(client: &Client) -> Result<(), Failure> {
+/// Asks whether to continue with an action, such as a restore.
+pub(super) fn confirm(client: &Client, action: &str) -> Result<(), Failure> {
     if !terminal::stdin_is_terminal() {
         let failure = Failure::usage("cannot prompt for confirmation because standard input is not a terminal");
-        return Err(failure.fix("add --yes to restore without a prompt").note("Nothing was changed."));
+        return Err(failure.fix(format!("add --yes to start the {action} without a prompt")).note("Nothing was changed."));
     }
     terminal::confirm(client, "Continue?")?
         .then_some(())
-        .ok_or_else(|| Failure::new("E0420", "the restore was canceled").note("Nothing was changed."))
+        .ok_or_else(|| Failure::new("E0420", format!("the {action} was canceled")).note("Nothing was changed."))
 }

@@ -1,5 +1,6 @@
 //! Rows of `volume ls`.
 
+use cluster_api::pb;
 use cluster_client::{VolumeView, rfc3339};
 use cluster_types::bytes::format_bytes;
 use serde_json::{Value, json};
@@ -8,8 +9,8 @@ use super::Row;
 use crate::render::age;
 
 impl Row for VolumeView {
-    const HEADINGS: &'static [&'static str] = &["VOLUME NAME", "NODE", "SIZE", "BACKUP", "VERIFIED", "USED BY"];
-    const OPTIONAL: &'static [&'static str] = &["BACKUP", "VERIFIED"];
+    const HEADINGS: &'static [&'static str] = &["VOLUME NAME", "NODE", "SIZE", "STANDBY", "BACKUP", "VERIFIED", "USED BY"];
+    const OPTIONAL: &'static [&'static str] = &["STANDBY", "BACKUP", "VERIFIED"];
     const ELASTIC: &'static str = "USED BY";
 
     /// Returns the name, because Docker identifies volumes by name only.
@@ -33,7 +34,15 @@ impl Row for VolumeView {
         };
         let size = if self.volume.is_missing { Some("missing".to_owned()) } else { size };
         let [backup, verified] = [self.last_backup, self.last_verified].map(|at| at.map(|at| age::ago(at, age::now())).unwrap_or_default());
-        vec![self.named.name.clone(), place, size.unwrap_or_default(), backup, verified, users]
+        vec![
+            self.named.name.clone(),
+            place,
+            size.unwrap_or_default(),
+            self.standby.as_ref().map(standby).unwrap_or_default(),
+            backup,
+            verified,
+            users,
+        ]
     }
 
     /// Returns the labels as one string, to match the Docker client's output.
@@ -54,6 +63,13 @@ impl Row for VolumeView {
             "Missing": self.volume.is_missing,
             "LastBackup": self.last_backup.map(rfc3339),
             "LastVerifiedBackup": self.last_verified.map(rfc3339),
+            "Standby": self.standby_json(),
         })
     }
+}
+
+/// Returns a text such as `worker2 (current, lag 3s)`.
+fn standby(standby: &pb::Standby) -> String {
+    let lag = standby.lag_ms.map(|ms| format!(", lag {}s", ms.div_ceil(1_000))).unwrap_or_default();
+    format!("{} ({}{lag})", standby.node_hostname, standby.state).trim_start().to_owned()
 }

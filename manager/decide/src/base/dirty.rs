@@ -77,6 +77,10 @@ impl Dirty {
             // target holds tasks during a recovery. Other named objects do not affect scheduling.
             Object::Named(named) => {
                 self.all |= named.content.backup_target().is_some();
+                if let Some(set) = named.content.standby() {
+                    self.room = true;
+                    self.nodes.insert(set.pair.owner);
+                }
                 if let NamedContent::Volume(volume) = &named.content {
                     self.room = true;
                     // If the volume is being moved, the tasks that use it must stop, so its current

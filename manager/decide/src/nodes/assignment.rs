@@ -72,7 +72,7 @@ pub fn affected_nodes(view: &View, event: &Event) -> Vec<NodeId> {
             let sent = |task: &Task| (task.node, task.desired, task.status.state >= TaskState::Assigned);
             task.node.filter(|_| before.and_then(Object::task).is_none_or(|before| sent(before) != sent(task))).into_iter().collect()
         }
-        Object::Named(named) => node_of(named).into_iter().collect(),
+        Object::Named(named) => node_of(named).or(named.content.standby().map(|set| set.pair.owner)).into_iter().collect(),
         // While such a node is in the cluster, no task may wait for a generation.
         Object::Node(node) if !node.supports(FormatVersion::GENERATIONS) && event.kind == EventKind::Created => {
             view.named_of(NamedKind::Volume, "").filter_map(|named| node_of(named)).collect()

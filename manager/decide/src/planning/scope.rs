@@ -150,6 +150,7 @@ impl<'v> Scope<'v> {
             }),
             NamedContent::Tag(_) | NamedContent::Manifest(_) => by_label != Some(false) && self.has_name(repository_of(&named.name)),
             NamedContent::BackupRepository(stored) => matches!(&stored.subject, Subject::Volume(key) if self.has_volume(key)),
+            NamedContent::Standby(set) => set.volumes.keys().all(|name| self.has_volume(name)),
             NamedContent::Certificate(_) => self.has_route(&named.name),
             NamedContent::Alert(alert) => self.has_object(&alert.problem.kind, &alert.problem.name),
             NamedContent::Silence(silence) => silence.target.as_deref().is_some_and(|target| self.has_service_or_stack(target)),

@@ -146,6 +146,7 @@ impl StackSpec {
     pub fn mark_preview_volumes(&mut self) {
         for spec in self.services.iter_mut().map(|service| &mut service.spec) {
             spec.labels.remove(POLICY_LABEL);
+            spec.settings.standbys.clear();
             for mount in &mut spec.task.container.mounts {
                 if let MountKind::Volume(volume) = &mut mount.kind
                     && !volume.name.is_empty()

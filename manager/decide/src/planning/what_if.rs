@@ -14,6 +14,7 @@ use cluster_types::{
 use crate::Dirty;
 use crate::planning::scratch::{MAX_ROUNDS, Scratch, TICK, report};
 use crate::services::{autoscale, rebalance};
+use crate::storage::standby::predict_takeover;
 
 const HORIZON: Duration = Duration::from_secs(60 * 60);
 
@@ -46,6 +47,8 @@ pub struct Prediction {
     pub services: BTreeMap<String, [Layout; 2]>,
     /// The volumes on the lost nodes.
     pub volumes: Vec<(String, NodeId)>,
+    /// The volumes whose standby takes over, each with its node.
+    pub takeovers: BTreeMap<String, NodeId>,
     /// The number of tasks that a rebalance would move to the new nodes.
     pub rebalanced: u64,
     /// Whether the simulation reached a stable state.
@@ -81,6 +84,7 @@ pub fn predict(view: &View, now: Timestamp, scenario: &Scenario) -> Result<Predi
     let mut scratch = Scratch::new(view, now, Dirty::all());
     scratch.apply(changes(view, now, scenario)).outcomes.into_iter().collect::<Result<(), _>>()?;
     let loses_quorum = lacks_quorum(&scratch.view());
+    let takeovers = if loses_quorum { BTreeMap::new() } else { take_over(&mut scratch, &scenario.lost) };
     let settles = loses_quorum || settle(&mut scratch);
     let after = scratch.view();
     let layouts = |service: &Arc<Service>| (service.spec.name.clone(), [view, &after].map(|view| Layout::of(view, service)));
@@ -89,10 +93,23 @@ pub fn predict(view: &View, now: Timestamp, scenario: &Scenario) -> Result<Predi
     Ok(Prediction {
         loses_quorum,
         services: view.services().filter(|service| !service.spec.mode.is_job()).map(layouts).collect(),
-        volumes: volumes.filter(|(_, node)| scenario.lost.contains(node)).collect(),
+        volumes: volumes.filter(|(name, node)| scenario.lost.contains(node) && !takeovers.contains_key(name)).collect(),
+        takeovers,
         rebalanced: moves.filter(|step| view.node(step.to).is_none()).count() as u64,
         settles,
     })
+}
+
+/// Has the standbys of the lost nodes take over, and returns the new node of each of their volumes.
+fn take_over(scratch: &mut Scratch, lost: &BTreeSet<NodeId>) -> BTreeMap<String, NodeId> {
+    let (view, mut takeovers) = (scratch.view(), BTreeMap::new());
+    for (named, set) in view.standby_sets().filter(|(_, set)| lost.contains(&set.pair.owner)) {
+        if let Some((changes, node)) = predict_takeover(&scratch.view(), scratch.now, named).zip(set.pair.standby) {
+            scratch.apply(changes);
+            takeovers.extend(set.volumes.keys().map(|name| (name.clone(), node)));
+        }
+    }
+    takeovers
 }
 
 fn changes(view: &View, now: Timestamp, scenario: &Scenario) -> Vec<Change> {

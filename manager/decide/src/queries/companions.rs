@@ -13,7 +13,21 @@ use crate::queries::volumes::node_of;
 /// directly or through other volumes. The result includes `volume`, and is ordered by ID.
 #[must_use]
 pub fn mounted_together(view: &View, volume: &Named) -> Vec<Arc<Named>> {
-    let (sets, mut found) = (mount_sets(view, volume, |_, _| true), BTreeSet::from([volume.id]));
+    closure(view, volume, &mount_sets(view, volume, |_, _| true))
+}
+
+/// Like [`mounted_together`], but only for long-running services, and only with the volumes whose data the cluster
+/// manages and can move.
+pub(crate) fn replicated_together(view: &View, volume: &Named) -> Vec<Arc<Named>> {
+    let mut sets = mount_sets(view, volume, |spec, _| !spec.mode.is_job());
+    let is_movable =
+        |id: &NamedId| view.named(*id).and_then(|it| it.content.volume()).is_some_and(|it| !it.each_node && it.options.is_empty());
+    sets.iter_mut().for_each(|set| set.retain(is_movable));
+    closure(view, volume, &sets)
+}
+
+fn closure(view: &View, volume: &Named, sets: &[BTreeSet<NamedId>]) -> Vec<Arc<Named>> {
+    let mut found = BTreeSet::from([volume.id]);
     while let Some(set) = sets.iter().find(|set| !set.is_disjoint(&found) && !set.is_subset(&found)) {
         found.extend(set);
     }

@@ -17,6 +17,7 @@ mod node;
 mod release;
 mod routing;
 mod service;
+mod standby;
 mod tag;
 mod task;
 mod versioned_file;
@@ -160,6 +161,7 @@ impl UserEvent {
                     let before = before.and_then(Object::object).and_then(|named| named.content.preview());
                     (named.name.clone(), release::describe_preview(it, before, is_gone))
                 }
+                NamedContent::Standby(set) => standby::describe(set, before.and_then(Object::object).filter(|_| !is_gone), names)?,
                 NamedContent::Tag(tag) => (named.name.clone(), tag::describe(tag, before.is_none(), is_gone)),
                 NamedContent::Volume(volume) => {
                     let before = before.and_then(Object::object).and_then(|named| named.content.volume());

@@ -21,7 +21,7 @@ use crate::base::obstacle::Obstacle;
 use crate::base::template::TemplateContext;
 use crate::base::{constraint, stop_timeout};
 use crate::queries::holds::report_empty_start;
-use crate::queries::{backups, file_copies, users};
+use crate::queries::{backups, file_copies, standbys, users};
 
 /// The volumes that this pass has created or placed, by name and ID.
 pub(super) type PlacedVolumes = BTreeMap<(String, NamedId), Volume>;
@@ -161,7 +161,14 @@ impl TaskVolumes<'_> {
 
     /// Returns the reason if the task must wait, although its volumes' node could run it.
     pub(super) fn blocker(&self) -> Option<Obstacle> {
-        self.blocked_by_missing_data().or_else(|| self.blocked_by_writer())
+        self.blocked_by_set().or_else(|| self.blocked_by_missing_data()).or_else(|| self.blocked_by_writer())
+    }
+
+    fn blocked_by_set(&self) -> Option<Obstacle> {
+        let view = self.draft.view;
+        let mut names = self.spec.task.container.volumes().map(|mount| self.name(mount));
+        let name = names.find(|name| view.volumes_named(name).any(|named| view.is_held(named.id)))?;
+        Some(Obstacle::new(Cause::VolumeInUse, format!("waiting for volume {name} to be converted or to change over to its standby")))
     }
 
     fn blocked_by_missing_data(&self) -> Option<Obstacle> {
@@ -273,7 +280,7 @@ impl TaskVolumes<'_> {
     /// the draft, so the decisions of this pass affect it only in the next pass.
     fn may_abandon(&self, id: NamedId, volume: &Volume) -> bool {
         let (view, policy) = (self.draft.view, self.spec.task.on_node_lost);
-        let awaits_data = || volume.pending.is_some() || backups::recovery(view).is_some();
+        let awaits_data = || volume.pending.is_some() || backups::recovery(view).is_some() || standbys::is_protected(view, id);
         let is_allowed = || view.named(id).is_some_and(|named| users::may_start_empty(view, self.spec, &named.name));
         if volume.each_node || !is_allowed() || awaits_data() {
             return false;

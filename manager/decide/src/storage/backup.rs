@@ -15,6 +15,7 @@ mod retention;
 pub mod reverts;
 mod shrink;
 mod signs_of_life;
+mod standby_problems;
 pub mod swap;
 mod test_plan;
 mod trial;

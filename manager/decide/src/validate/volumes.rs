@@ -4,7 +4,8 @@
 use std::collections::BTreeMap;
 
 use cluster_types::backup::POLICY_LABEL;
-use cluster_types::volume::plugin;
+use cluster_types::standby::MIN_MAX_LOSS;
+use cluster_types::volume::{is_node_local, plugin};
 use cluster_types::{MountKind, ServiceSpec, VolumeMount, VolumeOptions};
 
 use super::syntax::{self, Quoted};
@@ -12,6 +13,7 @@ use super::{Problems, labels, mounts};
 use crate::base::template;
 use crate::queries::backup_policy::check_volume_label;
 
+const MAX_MAX_LOSS: std::time::Duration = std::time::Duration::from_secs(24 * 60 * 60);
 /// The supported mount types. `none` binds a directory of the host.
 const MOUNT_TYPES: [&str; 6] = ["none", "tmpfs", "nfs", "nfs4", "cifs", "smb3"];
 
@@ -32,6 +34,23 @@ pub(super) fn mount(problems: &mut Problems, volume: &VolumeMount) {
     labels(problems, &volume.labels);
     backup_policy(problems, &volume.labels);
     options(problems, &volume.options);
+}
+
+/// A setting for a volume that is no longer mounted has no effect, and is allowed so that any client can remove a mount.
+pub(super) fn standbys(problems: &mut Problems, spec: &ServiceSpec) {
+    for mount in spec.task.container.volumes() {
+        let reason = match spec.settings.standbys.get(&mount.name) {
+            None => continue,
+            Some(limit) if !(MIN_MAX_LOSS..=MAX_MAX_LOSS).contains(limit) => "max-loss must be between 20s and 24h",
+            Some(_) if spec.mode.is_global() => "a global service has a separate volume on each node",
+            Some(_) if !mount.options.is_empty() => "it has driver options, so the cluster does not manage its data",
+            Some(_) if spec.task.container.volumes().any(|other| !other.options.is_empty() && is_node_local(&other.options)) => {
+                "the service also mounts a volume with a `device` on its host, which could not follow"
+            }
+            Some(_) => continue,
+        };
+        problems.add("settings.standbys", format!("volume {} cannot have a standby: {reason}", Quoted(&mount.name)));
+    }
 }
 
 pub(super) fn backup_policy(problems: &mut Problems, labels: &BTreeMap<String, String>) {

@@ -185,7 +185,8 @@ fn the_moves_and_held_backups_of_a_volume_keep_their_stored_encoding() {
 #[test]
 fn the_time_limit_of_a_run_and_a_cause_keep_their_stored_encoding() {
     use cluster_types::{Cause, spec::Settings};
-    let (all, mut bytes) = ((Settings { run_timeout: Some(std::time::Duration::from_secs(60)) }, Cause::OutOfMemory), Vec::new());
+    let (all, mut bytes) =
+        ((Settings { run_timeout: Some(std::time::Duration::from_secs(60)), ..Settings::default() }, Cause::OutOfMemory), Vec::new());
     codec::write(&mut bytes, &all).unwrap();
     assert_eq!(bytes, fs::read(cluster_golden::golden_paths("run-timeout-and-cause").remove(0)).unwrap());
     assert_eq!(codec::read::<(Settings, Cause)>(&bytes).unwrap(), all);
@@ -295,4 +296,30 @@ fn the_homes_of_adopted_services_are_stored_with_format_26() {
     codec::write(&mut bytes, &stored).unwrap();
     assert_eq!(bytes, fs::read(cluster_golden::golden_paths("adoption-homes").remove(0)).unwrap());
     assert_eq!(stored, codec::read(&bytes).unwrap());
+}
+
+#[test]
+fn standbys_are_stored_with_format_27() {
+    use std::time::Duration;
+
+    use cluster_types::standby::*;
+    use cluster_types::*;
+    let ([one, two], minute) = ([1, 2].map(NodeId::from_bits), Duration::from_secs(60));
+    let volumes = [("data".to_owned(), Member { id: NamedId::from_bits(3), generation: Generation::from_bits(4) })].into();
+    let set = StandbySet {
+        former: [two].into(),
+        copied: Some(Timestamp(6)),
+        error: Some("a".into()),
+        retry_at: Some(Timestamp(7)),
+        succession: Some(Succession { from: two, pairing: 1, is_handover: false, lag: Some(minute) }),
+        ..StandbySet::new(volumes, Pair { standby: Some(two), ..Pair::new(one) }, Timestamp(5))
+    };
+    let stages = [Stage::Switching(Direction::OutOfPool), Stage::Ready, Stage::Promoting, Stage::Ended { keeps_copies: true }];
+    let phases = [Phase::HandingOver, Phase::Revoked { is_forced: true }, Phase::Suspended];
+    let variants = (stages, phases, [Freshness::CatchingUp, Freshness::Current], VolumeStep::Follow(two), alert::Rule::Standby);
+    let settings = spec::Settings { standbys: [("data".to_owned(), minute)].into(), ..Default::default() };
+    let (stored, mut bytes) = ((NamedContent::Standby(Box::new(set)), variants, settings), Vec::new());
+    codec::write(&mut bytes, &stored).unwrap();
+    assert_eq!(bytes, fs::read(cluster_golden::golden_paths("standby").remove(0)).unwrap());
+    assert_eq!((stored.2.format(), &stored), (FormatVersion::STANDBY, &codec::read(&bytes).unwrap()));
 }

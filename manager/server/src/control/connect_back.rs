@@ -115,7 +115,7 @@ pub(super) async fn request_connect_back(
     if matches!(relay_request.what, Some(What::RemoveVolume(_) | What::RemoveGeneration(_))) {
         return Err(ApiError::precondition("a volume cannot be removed through a relay request").hint("use `cluster volume rm NAME`"));
     }
-    if matches!(relay_request.what, Some(What::BackupProcess(_) | What::RenameVolume(_))) {
+    if matches!(relay_request.what, Some(What::BackupProcess(_) | What::RenameVolume(_) | What::WakeStandbys(_))) {
         return Err(
             ApiError::denied("only the leader may send this relay request").hint("use `cluster volume backup` or `cluster volume restore`")
         );

@@ -21,7 +21,8 @@ use self::options::Options;
 use self::outcome::{Outcome, step_message};
 use super::caller::Requester;
 use super::pin::pin_stack;
-use super::{blocking, image_volumes, named, network, service};
+use super::volume::standby;
+use super::{ControlService, blocking, image_volumes, named, network, service};
 use crate::core::Core;
 use crate::request::IdempotencyKey;
 use crate::scope;
@@ -33,11 +34,12 @@ const MAX_ATTEMPTS: u32 = 4;
 
 /// Deploys a stack, or only returns the plan if the request asks for that.
 pub(super) async fn deploy(
-    core: &Core,
+    control: &ControlService,
     key: IdempotencyKey,
     by: &Requester,
     request: pb::DeployStackRequest,
 ) -> Result<pb::DeployStackResponse, ApiError> {
+    let core = &*control.core;
     if request.name.is_empty() {
         return Err(FieldError::new("name", "is missing").into());
     }
@@ -72,6 +74,7 @@ pub(super) async fn deploy(
     if options.is_preview() {
         desired.mark_preview_volumes();
     }
+    warnings.extend(standby::requests::plan(control, &view, &Vec::from_iter(desired.services.iter().map(|it| &it.spec))).await?);
     let mut outcome =
         if request.plan_only { decide(&view, &desired)? } else { apply(core, key, name, |view| decide(view, &desired)).await? };
     outcome.steps.splice(0..0, written.iter().map(step_message));

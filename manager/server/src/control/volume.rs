@@ -4,6 +4,7 @@
 
 pub(crate) mod inventory;
 pub(crate) mod migration;
+pub(crate) mod standby;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,6 +15,7 @@ use cluster_api::status::{ApiError, ApiErrorKind, code};
 use cluster_decide::planning::influence::Target;
 use cluster_decide::queries::backup_policy::Policies;
 use cluster_decide::queries::backups::targets;
+use cluster_decide::queries::standbys::set_of;
 use cluster_decide::queries::users::services_using;
 use cluster_decide::queries::volumes::{node_of, require_unchanged};
 use cluster_decide::storage::volume::inventory::awaiting_found_data;
@@ -59,7 +61,7 @@ pub(super) async fn create(
     };
     let view = core.propose(key, changes).await?;
     let made = view.named(id).ok_or_else(|| ApiError::not_found("volume", &id.to_string()))?;
-    Ok(pb::CreateVolumeResponse { volume: Some(volume_message(&view, &Policies::of(&view), made)) })
+    Ok(pb::CreateVolumeResponse { volume: Some(volume_message(core, &view, &Policies::of(&view), made)) })
 }
 
 /// Removes an unused volume and its data. With `only_forget`, removes only the record and leaves
@@ -143,6 +145,12 @@ pub(super) async fn resolve_relay_target(core: &Arc<Core>, by: &Requester, relay
         let why = format!("volume `{}` has driver options, so the cluster does not manage its data", named.name);
         return Err(ApiError::precondition(why).hint("copy the data at its source, or through a container with `cluster cp`"));
     }
+    if comes && set_of(&view, named.id).is_some() {
+        let advice = format!("import into a new volume, and then use that: cluster volume restore --from NEW-NAME {}", named.name);
+        return Err(
+            ApiError::precondition(format!("volume `{}` has a standby, so its data cannot be replaced in place", named.name)).hint(advice)
+        );
+    }
     if let Some(task) = view.volume_user(named.id).filter(|_| comes) {
         return Err(in_use_error(&view, named, task));
     }
@@ -198,7 +206,7 @@ async fn check_not_moving(core: &Arc<Core>, view: &View, named: &Named) -> Resul
         let error = ApiError::precondition(format!("a restore of volume `{}` has not finished", named.name));
         return Err(error.hint("wait for it to finish; if the volume's node is gone for good, run `cluster node rm --force HOST` first"));
     }
-    let moves = matches!(&named.content, NamedContent::Volume(volume) if volume.moving.is_some());
+    let moves = view.is_held(named.id) || matches!(&named.content, NamedContent::Volume(volume) if volume.moving.is_some());
     let moving =
         || ApiError::precondition(format!("volume `{}` is being moved to another node", named.name)).hint("wait for the move to finish");
     if moves { Err(moving()) } else { Ok(()) }
@@ -241,7 +249,7 @@ async fn delete_data(control: &ControlService, node: &Node, named: &Named) -> Re
 pub(super) async fn list(core: &Core, request: pb::ListNamedRequest) -> Result<(pb::ListNamedResponse, Freshness), ApiError> {
     let (view, freshness) = core.read().await;
     let policies = Policies::of(&view);
-    let item = |named: &Arc<Named>| (named.key(), volume_message(&view, &policies, named));
+    let item = |named: &Arc<Named>| (named.key(), volume_message(core, &view, &policies, named));
     let page = if request.reference.is_empty() {
         page::first_page(reference::all_named(&view, NamedKind::Volume, &request.page_token).map(item))
     } else {
@@ -250,7 +258,7 @@ pub(super) async fn list(core: &Core, request: pb::ListNamedRequest) -> Result<(
     Ok((pb::ListNamedResponse { items: page.items, next_page_token: page.next }, freshness))
 }
 
-fn volume_message(view: &View, policies: &Policies<'_>, named: &Named) -> pb::Named {
+fn volume_message(core: &Core, view: &View, policies: &Policies<'_>, named: &Named) -> pb::Named {
     let mut message = pb::Named::from(named);
     if let (Some(pb::named::Content::Volume(told)), NamedContent::Volume(volume)) = (&mut message.content, &named.content) {
         let node = volume.node.and_then(|node| view.node(node));
@@ -263,6 +271,7 @@ fn volume_message(view: &View, policies: &Policies<'_>, named: &Named) -> pb::Na
         told.users.sort();
         told.services = services_using(view, &named.name).map(|service| service.spec.name.clone()).collect();
         told.former_services = former_services(view, &named.name).into_iter().map(str::to_owned).collect();
+        told.standby = standby::requests::describe(core, view, named.id);
         backups::list::describe_volume(view, policies, named, told);
     }
     message

@@ -73,7 +73,7 @@ fn template<'v>(view: &'v View, name: &str) -> Result<&'v Arc<Node>, ApiError> {
 }
 
 fn response(view: &View, scenario: &Scenario, prediction: Prediction) -> pb::WhatIfResponse {
-    let Prediction { loses_quorum, services, volumes, rebalanced, settles } = prediction;
+    let Prediction { loses_quorum, services, volumes, takeovers, rebalanced, settles } = prediction;
     let affected = services.into_iter().filter(|(_, [before, after])| before != after || !after.waiting.is_empty());
     let outcome = |(name, [before, after]): (String, [Layout; 2])| {
         let [before, after, waiting] = [before.placed, after.placed, after.waiting].map(|counts| counts.into_iter().collect());
@@ -85,6 +85,7 @@ fn response(view: &View, scenario: &Scenario, prediction: Prediction) -> pb::Wha
         loses_quorum,
         services: affected.map(outcome).collect(),
         volumes: volumes.into_iter().map(|(name, node)| pb::UnreachableVolume { name, hostname: hostname(view, node) }).collect(),
+        takeovers: takeovers.into_iter().map(|(name, node)| (name, hostname(view, node))).collect(),
         rebalanced,
         settles,
     }

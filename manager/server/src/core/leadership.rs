@@ -46,6 +46,11 @@ impl Core {
         self.leading.0.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
+    /// Uses what the leader knows about standbys, with the current state. Returns `None` unless this manager leads.
+    pub(crate) fn with_standbys<T>(&self, work: impl FnOnce(&mut crate::standbys::Knowledge, &View) -> T) -> Option<T> {
+        self.standbys.with(self.term()?.number, || self.raft.view(), work)
+    }
+
     /// Starts a term as the leader. Advances the clock to at least the timestamp of the last entry,
     /// because delays and deadlines rely on time never going backward.
     pub(crate) fn begin_term(&self, number: u64) -> LeaderTerm {

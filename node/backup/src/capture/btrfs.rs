@@ -9,7 +9,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use cluster_backup_host::btrfs::{SNAPSHOT_DIRECTORY, btrfs, delete_snapshot};
+use cluster_backup_host::btrfs::{SNAPSHOT_DIRECTORY, btrfs, delete_snapshot, place_snapshot};
 
 use super::{Capture, Pause};
 use crate::tree::Source;
@@ -31,7 +31,7 @@ pub(crate) fn snapshot(directories: &[PathBuf], work: &Path, writers: &impl Paus
     }
     btrfs(&["filesystem", "sync"], &[subvolume])?;
     let now = SystemTime::now();
-    let pause = take(subvolume, &work.join(SNAPSHOT_DIRECTORY), writers, limit);
+    let pause = take(subvolume, &place_snapshot(subvolume, work)?, writers, limit);
     let scan = |directory: &PathBuf| {
         let source = Source::open(&snapshot_path(directory, work).ok()?).ok()?;
         let capture = Capture::new(source, PathBuf::new(), now).ok()?;

@@ -144,9 +144,16 @@ async fn handshake(greeting: Arc<(Arc<NodeRegistry>, Router, Router)>, stream: T
     let stream = acceptor.accept(stream).await?;
     let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
     let node = shown.map(|der| Identity::from_certificate(der)).transpose().map_err(io::Error::other)?;
+    let node = node.filter(|node| node.expires_at() > now()).map(|node| node.node);
+    // The owner of a standby must get its lease at once, also while the managers are down.
+    if let Some((node, standbys)) =
+        node.zip(registry.standbys.get()).filter(|_| stream.get_ref().1.alpn_protocol() == Some(tls::STANDBY_PROTOCOL))
+    {
+        return Ok((stream, standbys.routes(node)));
+    }
     // A valid certificate is not enough: the managers must still list the node.
-    let is_node = match node.filter(|node| node.expires_at() > now()) {
-        Some(node) => registry.copies.is_node(node.node).await,
+    let is_node = match node {
+        Some(node) => registry.copies.is_node(node).await,
         None => false,
     };
     Ok((stream, if is_node { with_peers.clone() } else { routes.clone() }))

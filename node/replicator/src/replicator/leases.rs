@@ -21,7 +21,7 @@ impl Replicator {
         let messages =
             self.update(|state, now| (state.saved.replica.lease_request(now), state.saved.replica.report(state.copy.as_ref(), now)));
         match messages.await? {
-            (Some(request), _) => self.accept_lease(self.environment.ask_leader(request)).await,
+            (Some(request), _) => self.renew(self.environment.ask_leader(request)).await,
             (None, Some(report)) => timeout(REQUEST_TIMEOUT, self.environment.report(report)).await.or(Ok(())),
             (None, None) => Ok(()),
         }
@@ -33,7 +33,7 @@ impl Replicator {
     /// The permit cannot be enforced.
     pub async fn contact_standby(&self) -> Result<(), ReplicatorError> {
         match self.update(|state, now| state.saved.replica.pair().standby.zip(state.saved.replica.lease_request(now))).await? {
-            Some((standby, request)) => self.accept_lease(self.environment.ask_standby(standby, request)).await,
+            Some((standby, request)) => self.renew(self.environment.ask_standby(standby, request)).await,
             None => Ok(()),
         }
     }
@@ -43,7 +43,11 @@ impl Replicator {
         self.update(|state, now| state.saved.replica.grant_lease(from, request, now)).await.ok()?
     }
 
-    async fn accept_lease(&self, response: impl Future<Output = Option<Grant>>) -> Result<(), ReplicatorError> {
+    /// An owner that has lost its data asks for no lease, so that the standby takes over.
+    async fn renew(&self, response: impl Future<Output = Option<Grant>>) -> Result<(), ReplicatorError> {
+        if !self.live.exists() {
+            return Err(ReplicatorError::DataMissing);
+        }
         match timeout(REQUEST_TIMEOUT, response).await {
             Ok(Some(grant)) => self.update(|state, now| state.saved.replica.accept_lease(grant, now)).await,
             Ok(None) | Err(_) => Ok(()),

@@ -93,6 +93,8 @@ impl Replicator {
         if self.record.borrow().owner != from {
             return Err(ReplicatorError::RoleChanged);
         }
+        // The owner sends one snapshot at a time, so it has given up any earlier one.
+        self.abandoned.send_modify(|_| {});
         Ok(self.set.lock().await.snapshots()?)
     }
 
@@ -130,7 +132,13 @@ impl Replicator {
             })?;
             accept(true).await
         };
-        self.during(snapshot.pairing, transfer).await.map(|()| self.hurry())
+        let mut abandoned = self.abandoned.subscribe();
+        let is_open = !*abandoned.borrow_and_update();
+        tokio::select! {
+            stored = self.during(snapshot.pairing, transfer), if is_open => stored.map(|()| self.hurry()),
+            _ = abandoned.changed(), if is_open => Err(ReplicatorError::RoleChanged),
+            else => Err(ReplicatorError::RoleChanged),
+        }
     }
 }
 

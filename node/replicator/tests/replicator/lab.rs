@@ -79,6 +79,10 @@ impl Environment for Surroundings {
         self.0.lock().unwrap().nodes[self.1].has_writers
     }
 
+    async fn vacate(&self, set: &mut VolumeSet) -> Result<(), ReplicatorError> {
+        Ok(set.set_aside().await.map(drop)?)
+    }
+
     async fn ask_leader(&self, request: LeaseRequest) -> Option<Grant> {
         self.at_leader(|arbiter, pair, now| arbiter.grant_lease(pair, NODES[self.1], &request, now))?
     }

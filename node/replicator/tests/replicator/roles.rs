@@ -23,7 +23,7 @@ async fn the_standby_takes_over_and_the_former_owner_keeps_its_last_writes() {
     lab.apply(Step::Assign(Some(NODES[0])));
     lab.shared().nodes[0].is_isolated = false;
     assert_eq!(lab.run(3).await.last(), Some(&Step::Mark(Freshness::Current)));
-    let replaced = lab.set(0).await.live().with_file_name(format!("replaced-{}", lab.shared().pair.pairing));
+    let replaced = lab.set(0).await.live().with_file_name("replaced-1");
     assert_eq!((lab.read(0).await, fs::read_to_string(replaced.join("file")).unwrap().as_str()), (None, "lost"));
     assert!(lab.shared().nodes[1].bases.iter().all(Option::is_some), "the way back needs no full transfer");
 }

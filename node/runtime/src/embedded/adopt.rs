@@ -88,7 +88,7 @@ async fn recover_container(shared: &Arc<Shared>, task: TaskId) -> Option<Arc<Con
         }
         (Some(started), None) => {
             // Thaw the container in case the previous agent exited while it was frozen.
-            if let Some(Err(error)) = shared.layout.freezer(&container.record.cgroup).map(|freezer| freezer.set_frozen(false)) {
+            if let Some(Err(error)) = container.record.freezer().map(|freezer| freezer.set_frozen(false)) {
                 tracing::debug!(%error, %task, "failed to thaw a possibly frozen container");
             }
             container.set_running(&started);

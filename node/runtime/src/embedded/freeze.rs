@@ -73,7 +73,7 @@ impl EmbeddedRuntime {
         }
         let _awake = container.sleep.keep_awake();
         let no_check = Arc::clone(&container.probing).lock_owned().await;
-        let freezer = self.shared.layout.freezer(&container.record.cgroup);
+        let freezer = container.record.freezer();
         let freezer =
             freezer.ok_or_else(|| RuntimeError::Failed("cannot pause the container: this host has no cgroup freezer".to_owned()))?;
         let frozen = FrozenContainer { written, freezer: Some(freezer.clone()), _no_check: Some(no_check) };

@@ -43,6 +43,9 @@ pub(super) async fn probe(shared: &Shared, task: TaskId, check: CheckKind) -> Re
     if container.phase() != ContainerPhase::Running {
         return Ok(ProbeOutcome::NotRun("the container is not running".to_owned()));
     }
+    if !crate::fence::Fence::of(&container.record).allows_writes() {
+        return Ok(ProbeOutcome::NotRun("the container is frozen, because its node has no lease on a volume".to_owned()));
+    }
     let began_ns = now_ns();
     let request = Request { verb: ShimOperation::Probe(check), dir: container.directory.0.clone() };
     Ok(match shared.spawner.call(&request, &[]).await.map_err(failed("contact the shim"))? {

@@ -31,7 +31,7 @@ pub(super) async fn stop_all(shared: &Arc<Shared>) {
 async fn stop_one(shared: &Arc<Shared>, container: &Container) {
     let config = &container.record.config;
     // A paused container cannot handle its signal.
-    if let Some(Err(error)) = shared.layout.freezer(&container.record.cgroup).map(|freezer| freezer.set_frozen(false)) {
+    if let Some(Err(error)) = container.record.freezer().map(|freezer| freezer.set_frozen(false)) {
         tracing::debug!(%error, name = config.name, "failed to unpause a container");
     }
     let stopped = stop::stop(shared, config.task).is_ok()

@@ -146,6 +146,6 @@ async fn sleep(shared: &Weak<Shared>, container: &Container, arrivals: &Arrivals
         }
     };
     // The shim process may have been killed.
-    container.record.layout.freezer(&container.record.cgroup).map_or(Ok(()), |freezer| freezer.set_frozen(false))?;
+    container.record.freezer().map_or(Ok(()), |freezer| freezer.set_frozen(false))?;
     if let Some(Reply::Failed(reason)) = reply? { Err(io::Error::other(reason)) } else { Ok(()) }
 }

@@ -71,6 +71,10 @@ pub(super) async fn launch(
         record_start_failure(shared, container, Cause::Other, &reason).await;
         return Err(RuntimeError::Failed(reason));
     }
+    if let Err(reason) = volumes::await_permit(&container.record).await {
+        record_start_failure(shared, container, Cause::Other, &reason).await;
+        return Err(RuntimeError::Failed(reason));
+    }
     if crate::cgroup::scope::contains(&container.record.cgroup) {
         shared.spawner.join_scope().await.map_err(failed("start the systemd scope for containers"))?;
     }

@@ -9,6 +9,7 @@ use tokio::time::timeout;
 use super::Shared;
 use super::container::Container;
 use crate::RuntimeError;
+use crate::fence::Fence;
 use crate::record::StartRecord;
 use crate::signal;
 
@@ -70,4 +71,10 @@ pub(super) fn kill(container: &Container, started: &StartRecord) {
     tracing::debug!(task = %container.record.config.task, "killing");
     container.sleep.end();
     started.init.signal(libc::SIGKILL);
+    if !Fence::of(&container.record).is_empty() {
+        // The other processes would otherwise run until the kernel has killed them.
+        container.record.layout.kill(&container.record.cgroup);
+        // This fails if the container has exited.
+        let _ = container.record.freezer().map(|freezer| freezer.release_killed());
+    }
 }

@@ -6,6 +6,7 @@ mod directories;
 mod generation;
 mod inventory;
 mod rename;
+mod replicated;
 mod transfer;
 mod writers;
 
@@ -20,14 +21,17 @@ use cluster_types::volume::Deletion;
 use cluster_types::{ContainerPhase, ContainerSpec};
 
 use super::{Shared, failed};
+use crate::fence::PoolPath;
 use crate::usage::now_ns;
 use crate::{RuntimeError, VolumeSize, disk, spec};
 
 pub use directories::VolumeDirectories;
 pub(super) use generation::check_generation;
+pub use generation::forget_generation;
 pub(super) use inventory::create;
 pub use inventory::volume_names;
 pub(super) use rename::rename;
+pub(super) use replicated::await_permit;
 pub use transfer::export_directory;
 pub(super) use transfer::{export, import};
 pub use writers::VolumeWriters;
@@ -63,7 +67,7 @@ pub(super) async fn sizes(shared: &Arc<Shared>, names: &[String]) -> BTreeMap<St
 /// Imports in progress are discarded too, because they could otherwise recreate a volume that the
 /// managers no longer track.
 pub(super) async fn remove(shared: &Arc<Shared>, name: &str, deletion: Deletion) -> Result<(), RuntimeError> {
-    let dir = &shared.config.volumes_dir;
+    let (dir, _entries) = (&shared.config.volumes_dir, shared.volume_entries.lock().await);
     let own = Some(dir.join(validate_name(name)?)).filter(|own| deletion.covers(generation::of(own)));
     if let Some(user) = own.as_ref().and_then(|_| container_using(shared, name)) {
         return Err(RuntimeError::Failed(format!("the volume is in use by {user}")));
@@ -105,6 +109,15 @@ fn discard(dir: &Path, name: &str, directories: impl IntoIterator<Item = PathBuf
     Ok(())
 }
 
+/// Replaces a link into the pool with its directory there. That gets a hidden name at once, or it would be found as a
+/// volume's data when its set ends.
+fn leave_pool(link: PathBuf) -> PathBuf {
+    let Some((place, (volumes, name))) = PoolPath::of_link(&link).zip(link.parent().zip(link.file_name())) else { return link };
+    let target = volumes.join(place.relative());
+    let hidden = target.with_file_name(name);
+    if fs::rename(target, &hidden).is_ok() && fs::remove_file(&link).is_ok() { hidden } else { link }
+}
+
 /// Validates a volume name, which is used as a directory name.
 fn validate_name(name: &str) -> Result<&str, RuntimeError> {
     if spec::is_volume_name(name) { Ok(name) } else { Err(RuntimeError::Rejected(format!("invalid volume name `{name}`"))) }
@@ -129,6 +142,7 @@ pub(super) fn remove_leftovers(dir: &Path) -> io::Result<()> {
 }
 
 fn delete_in_background(directories: Vec<PathBuf>) {
+    let directories = Vec::from_iter(directories.into_iter().map(leave_pool));
     drop(cluster_async::spawn_blocking(move || {
         for directory in directories {
             let external = fs::read_link(&directory).ok().filter(|path| path.parent().is_some_and(|it| it.ends_with(EXTERNAL_DIRECTORY)));

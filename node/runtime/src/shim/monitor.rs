@@ -3,6 +3,7 @@
 //!
 //! A host can run thousands of monitors, so each allocates little and blocks only on its container.
 
+mod fencing;
 mod one_off;
 
 use std::fs::File;
@@ -178,12 +179,13 @@ struct Monitor<'a> {
     ours: MonitorStdio,
     log: Option<LogWriter>,
     attached: AttachedClients,
+    guard: Option<fencing::Guard>,
 }
 
 impl<'a> Monitor<'a> {
     fn new(directory: &'a ContainerDir, record: &'a Record, mut ours: MonitorStdio, mut attached: AttachedClients) -> Self {
         attached.input = ours.input.take();
-        Self { directory, record, ours, log: None, attached }
+        Self { directory, record, ours, log: None, attached, guard: fencing::Guard::start(record) }
     }
 
     /// Monitors a container that is this process's child until it exits.
@@ -249,6 +251,7 @@ impl<'a> Monitor<'a> {
     /// Cleans up after the container has exited: drains its output, removes its cgroup, and then
     /// records the exit.
     fn finish(mut self, code: i32, error: Option<String>) {
+        self.guard.take().into_iter().for_each(fencing::Guard::stop);
         // Lower the priority. Hundreds of containers may exit at once, and the daemon must stay
         // responsive to its peers.
         let _ = rustix::process::nice(CLEANUP_NICENESS);

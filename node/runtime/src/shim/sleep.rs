@@ -18,7 +18,7 @@ pub(super) fn run(directory: &ContainerDir, alarms: &[OwnedFd], reply: &OwnedFd)
 
 fn sleep(directory: &ContainerDir, alarms: &[OwnedFd]) -> io::Result<()> {
     let Some(TargetContainer { record, process, .. }) = TargetContainer::find(directory)? else { return Ok(()) };
-    let freezer = record.layout.freezer(&record.cgroup).ok_or_else(|| io::Error::other("this host has no cgroup freezer"))?;
+    let freezer = record.freezer().ok_or_else(|| io::Error::other("this host has no cgroup freezer"))?;
     nix::sys::signal::SigSet::all().thread_block()?;
     nix::sys::prctl::set_name(c"cluster-sleep")?;
     let mut watched: Vec<_> = alarms.iter().chain([&process]).map(|fd| PollFd::new(fd.as_fd(), PollFlags::POLLIN)).collect();

@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a helper that fails has failed its test")]
 
 mod hosts;
+mod mirrors;
 mod pools;
 mod streams;
 mod transfers;

@@ -61,8 +61,7 @@ async fn a_former_owner_keeps_its_data_and_becomes_the_standby_with_a_small_tran
         fs::write(owner.live().join(format!("written-{pairing}")), "text").unwrap();
         let refused = replicate(&mut owner, &mut standby, name(pairing + 1, 1)).await;
         assert!(matches!(refused, Err(SnapshotError::Occupied(_))), "{refused:?}");
-        let replaced = standby.set_aside(pairing).await.unwrap();
-        assert_eq!(standby.set_aside(pairing).await.unwrap(), replaced);
+        let replaced = standby.set_aside().await.unwrap();
         assert!(replicate(&mut owner, &mut standby, name(pairing + 1, 1)).await.unwrap() < 64 << 10);
         assert_eq!(describe(&replaced), before);
         assert_eq!(describe(&standby.snapshot(name(pairing + 1, 1)).unwrap()), describe(&owner.live()));

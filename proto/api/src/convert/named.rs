@@ -61,6 +61,7 @@ impl From<&NamedContent> for pb::named::Content {
             NamedContent::Silence(silence) => Self::Silence(silence.into()),
             NamedContent::Release(release) => Self::Release((&**release).into()),
             NamedContent::Preview(preview) => Self::Preview(preview.into()),
+            NamedContent::Standby(set) => Self::Standby((&**set).into()),
             NamedContent::Adoption(adoption) => Self::Adoption(pb::Adoption { plan: Vec::new(), ..(&**adoption).into() }),
         }
     }
@@ -92,10 +93,24 @@ impl TryFrom<pb::named::Content> for NamedContent {
             | pb::named::Content::Alert(_)
             | pb::named::Content::Silence(_)
             | pb::named::Content::Release(_)
+            | pb::named::Content::Standby(_)
             | pb::named::Content::Preview(_) => Err(FieldError::new("content", "is only a description of the stored object")),
             pb::named::Content::BackupTarget(_) | pb::named::Content::BackupRepository(_) => {
                 Err(FieldError::new("content", "is incomplete without its keys, which are never sent"))
             }
+        }
+    }
+}
+
+impl From<&cluster_types::standby::StandbySet> for pb::Standby {
+    fn from(set: &cluster_types::standby::StandbySet) -> Self {
+        Self {
+            volumes: set.volumes.keys().cloned().collect(),
+            state: set.state().to_owned(),
+            node: id_text(set.pair.standby),
+            max_loss_ms: super::millis(set.pair.max_loss),
+            error: set.error.clone().unwrap_or_default(),
+            ..Self::default()
         }
     }
 }
@@ -141,8 +156,8 @@ impl TryFrom<pb::Volume> for Volume {
 
 impl From<VolumeInventory> for pb::VolumeInventory {
     fn from(inventory: VolumeInventory) -> Self {
-        let convert = |(name, VolumeDirectory { generation, is_standalone, containers })| {
-            (name, pb::VolumeDirectory { generation: id_text(generation), is_standalone, containers })
+        let convert = |(name, VolumeDirectory { generation, is_standalone, is_replicated, containers })| {
+            (name, pb::VolumeDirectory { generation: id_text(generation), is_standalone, is_replicated, containers })
         };
         Self { directories: inventory.directories.into_iter().map(convert).collect(), spare_bytes: inventory.spare_bytes }
     }
@@ -150,8 +165,8 @@ impl From<VolumeInventory> for pb::VolumeInventory {
 
 impl From<pb::VolumeInventory> for VolumeInventory {
     fn from(inventory: pb::VolumeInventory) -> Self {
-        let convert = |(name, pb::VolumeDirectory { generation, is_standalone, containers })| {
-            (name, VolumeDirectory { generation: generation.parse().ok(), is_standalone, containers })
+        let convert = |(name, pb::VolumeDirectory { generation, is_standalone, is_replicated, containers })| {
+            (name, VolumeDirectory { generation: generation.parse().ok(), is_standalone, is_replicated, containers })
         };
         Self { directories: inventory.directories.into_iter().map(convert).collect(), spare_bytes: inventory.spare_bytes }
     }

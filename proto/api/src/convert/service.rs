@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use cluster_types::spec::Settings;
 use cluster_types::{Dependency, DependencyCondition, Protocol, PublishMode, PublishedPort, Service, ServiceMode, ServiceSpec, Version};
-use prost::Message as _;
 
 use super::route::{parse_routes, raw_path_positions, route_texts};
 use super::{FieldError, list, optional, parsed, required, same_values, to_map, variant};
@@ -86,22 +85,25 @@ impl TryFrom<pb::service_spec::Mode> for ServiceMode {
 
 impl From<&Settings> for pb::Settings {
     fn from(settings: &Settings) -> Self {
-        Self { run_timeout_ms: Some(settings.run_timeout.map_or(0, super::millis)) }
+        let standbys = settings.standbys.iter().map(|(volume, max_loss)| (volume.clone(), super::millis(*max_loss))).collect();
+        Self { run_timeout_ms: Some(settings.run_timeout.map_or(0, super::millis)), standbys: Some(pb::Standbys { max_loss_ms: standbys }) }
     }
 }
 
 impl From<pb::Settings> for Settings {
     fn from(settings: pb::Settings) -> Self {
-        Self { run_timeout: settings.run_timeout_ms.filter(|ms| *ms > 0).map(Duration::from_millis) }
+        let standbys = settings.standbys.into_iter().flat_map(|standbys| standbys.max_loss_ms);
+        let standbys = standbys.map(|(volume, ms)| (volume, Duration::from_millis(ms))).collect();
+        Self { run_timeout: settings.run_timeout_ms.filter(|ms| *ms > 0).map(Duration::from_millis), standbys }
     }
 }
 
 impl pb::ServiceSpec {
     /// Adds the stored settings that this spec does not mention.
     pub fn keep_settings(&mut self, stored: &Settings) {
-        // Of two values for a field, the decoder keeps the later one.
-        let both = [pb::Settings::from(stored).encode_to_vec(), self.settings.take().unwrap_or_default().encode_to_vec()].concat();
-        self.settings = pb::Settings::decode(both.as_slice()).ok();
+        let (pb::Settings { run_timeout_ms, standbys }, stored) = (self.settings.take().unwrap_or_default(), pb::Settings::from(stored));
+        self.settings =
+            Some(pb::Settings { run_timeout_ms: run_timeout_ms.or(stored.run_timeout_ms), standbys: standbys.or(stored.standbys) });
     }
 }
 

@@ -11,13 +11,16 @@ use super::manager_verifier::ManagerVerifier;
 use super::{CurrentCredentials, provider, server};
 use crate::identity::{Credentials, InvalidCredentials};
 
+/// The protocol name with which the owner of a standby volume connects to a node's registry. It is HTTP/1.1.
+pub const STANDBY_PROTOCOL: &[u8] = b"cluster-standby";
+
 /// Returns the TLS configuration for a node's registry. Other nodes authenticate with a
 /// certificate, which is optional for other clients.
 ///
 /// # Errors
 /// Fails if the root certificate is invalid.
 pub fn registry_config(credentials: &Credentials) -> Result<Arc<ServerConfig>, InvalidCredentials> {
-    server(credentials, b"http/1.1")
+    server(credentials, &[b"http/1.1", STANDBY_PROTOCOL])
 }
 
 /// Returns the TLS configuration for connecting to another node.

@@ -11,6 +11,7 @@ mod near_miss;
 mod readiness;
 mod scaling;
 mod setting;
+mod standby;
 
 use std::time::Duration;
 
@@ -101,13 +102,14 @@ impl Converter<'_> {
             }
         }
         backup::apply(&mut target);
+        standby::apply(&mut target);
         job::report_ignored(&mut target);
     }
 
     /// Reports the values in the whole project that have no effect.
     pub(super) fn report_project(&mut self) {
         self.report_near_misses();
-        self.report_misplaced_backup_keys();
+        self.report_misplaced_volume_keys();
         self.report_ignored();
         let loaded = self.loaded;
         for (kind, key) in &loaded.unused {

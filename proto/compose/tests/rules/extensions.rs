@@ -332,3 +332,16 @@ fn scaling_settings_are_checked_and_reach_the_managers() {
         assert!(error.contains(words), "{value}: {error}");
     }
 }
+
+#[test]
+fn a_standby_is_a_setting_of_each_service_that_mounts_the_volume() {
+    let limit = |keys: &str| web(&shared_volume(keys)).settings.standbys.get("project_data").map(Duration::as_secs);
+    let keys = ["x-standby: true", "x-standby: no", "x-standby: {}", "x-standby: {max_loss: 2m}", "x-standby: {max-loss: 20s}"];
+    assert_eq!(keys.map(limit), [Some(60), None, Some(60), Some(120), Some(20)]);
+    for invalid in ["maybe", "{max_loss: 19s}", "{max_loss: 60}", "{node: a}", "{max_loss: 1m, max-loss: 2m}", "[true]"] {
+        let error = convert(&[&shared_volume(&format!("x-standby: {invalid}"))]).err().unwrap_or_else(|| panic!("{invalid}")).to_string();
+        assert!(error.contains("x-standby"), "{error}");
+    }
+    assert_eq!(notes(&shared_volume("x-stand-by: true"), "x-stand-by has no effect").len(), 1);
+    assert_eq!(notes(&service("x-standby: true"), "x-standby has no effect").len(), 1);
+}

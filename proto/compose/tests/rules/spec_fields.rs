@@ -86,6 +86,9 @@ services:
     deploy: {endpoint_mode: dnsrr}
     x-schedule: '@daily'
     x-run-timeout: 1h
+    volumes: ['reports:/reports']
+volumes:
+  reports: {x-standby: true}
 configs:
   settings: {content: a}
 ";
@@ -111,7 +114,7 @@ fn parts<T>(part: impl Fn(ServiceSpec) -> T) -> Vec<T> {
 #[test]
 fn every_field_of_a_service_has_a_key() {
     assert_set! { specs(), ServiceSpec { name, labels, task, mode, update, rollback, schedule, ports, endpoint, depends_on, routes, settings } }
-    assert_set! { parts(|spec| spec.settings), Settings { run_timeout } }
+    assert_set! { parts(|spec| spec.settings), Settings { run_timeout, standbys } }
     assert_set! { parts(|spec| spec.endpoint), EndpointSpec { mode, affinity } }
     assert_set! {
         parts(|spec| spec.update),

@@ -20,6 +20,8 @@ pub struct VolumeDirectory {
     pub generation: Option<Generation>,
     /// Whether it was created for standalone containers.
     pub is_standalone: bool,
+    /// Whether containers need a lease to use it, because it belongs to a set with a standby.
+    pub is_replicated: bool,
     /// The names of the standalone containers that are running on it.
     pub containers: Vec<String>,
 }

@@ -65,12 +65,16 @@ pub enum VolumeStep {
     Hold(String),
     /// Removes it from them.
     Release(String),
+    /// Records that the directory is on this node, which is the owner of the volume's set. The tasks that were stopped
+    /// for the set may start there, even if the node is being drained.
+    Follow(NodeId),
 }
 
 impl VolumeStep {
     /// Returns the format that a node must support to read this step.
     pub(crate) fn format(&self) -> FormatVersion {
         match self {
+            Self::Follow(_) => FormatVersion::STANDBY,
             Self::Identify(_) | Self::Missing | Self::Reverted(_) | Self::Hold(_) | Self::Release(_) => FormatVersion::GENERATIONS,
             Self::Leave(VolumeMove { is_restore: true, .. }) | Self::Restored(..) | Self::Renamed(_) => FormatVersion::BACKUPS,
             Self::Leave(_) | Self::Arrive(_) | Self::Stay(_) | Self::Clear(_) => FormatVersion::VOLUME_MOVES,
@@ -143,6 +147,10 @@ impl Volume {
             VolumeStep::Release(id) => drop(self.held_backups.remove(id)),
             VolumeStep::Renamed(done) => drop(self.pending.take_if(|pending| pending == done)),
             VolumeStep::Clear(node) => self.clear_copy(*node),
+            VolumeStep::Follow(node) => {
+                self.returned = self.node.replace(*node) == Some(*node);
+                self.is_missing &= self.returned;
+            }
         }
         Ok(())
     }

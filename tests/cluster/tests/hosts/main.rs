@@ -84,6 +84,7 @@ mod shutdown;
 mod stack;
 mod stack_releases;
 mod stack_tokens;
+mod standby;
 mod storage;
 mod storm;
 mod updates;

@@ -115,6 +115,7 @@ fn objects(view: &View) -> BTreeMap<ObjectKey, Object> {
         NamedKind::Release,
         NamedKind::Preview,
         NamedKind::Adoption,
+        NamedKind::Standby,
         NamedKind::Routing,
     ]);
     let named = kinds.flat_map(|kind| view.named_of(kind, "")).cloned().map(Object::Named);

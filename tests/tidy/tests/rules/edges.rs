@@ -46,6 +46,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "cluster-backup-store",
             "cluster-state",
             "cluster-decide",
+            "cluster-fencing",
             "cluster-history",
             "cluster-notify",
             "cluster-raft",
@@ -61,6 +62,10 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("cluster-snapshots", &[]),
     // The replicator reaches the leader, the other node and the containers through a trait.
     ("cluster-replicator", &["cluster-types", "cluster-fencing", "cluster-snapshots"]),
+    (
+        "cluster-standby",
+        &["cluster-types", "cluster-api", "cluster-agent", "cluster-fencing", "cluster-replicator", "cluster-runtime", "cluster-snapshots"],
+    ),
     ("cluster-requests", &["cluster-types", "cluster-api", "cluster-router", "cluster-runtime"]),
     ("cluster-network", &["cluster-types", "cluster-wireguard"]),
     // The router receives the network view, and does not need the kernel side of the network.
@@ -71,6 +76,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "cluster-distribution",
         &[
+            "cluster-standby",
             "cluster-backup-host",
             "cluster-archive",
             "cluster-types",
@@ -105,6 +111,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "cluster-metrics",
         &[
+            "cluster-standby",
             "cluster-types",
             "cluster-listener",
             "cluster-host",
@@ -119,6 +126,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "cluster-daemon",
         &[
+            "cluster-standby",
             "cluster-adopt",
             "cluster-backup-host",
             "cluster-types",

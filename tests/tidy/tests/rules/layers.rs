@@ -20,7 +20,7 @@ const MANAGER_LAYERS: &[&[&str]] = &[
     &["acme", "ca", "forward", "history", "identities", "logs", "membership", "relay", "usage", "watchdog"],
     &["core"],
     &["event_history", "reports", "view_rounds"],
-    &["config", "pending_requests", "sessions"],
+    &["config", "pending_requests", "sessions", "standbys"],
     &["authors", "clock", "dial", "metrics", "node_description", "prober", "request", "scope", "tag_resolver"],
 ];
 

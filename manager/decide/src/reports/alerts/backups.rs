@@ -70,6 +70,7 @@ fn condition(view: &View, BackupProblem { what, fix, concern }: BackupProblem, n
             .after(minutes(2))
             .next("cluster recover --confirm"),
         Concern::MissingData(key) | Concern::Shrunk(key) => Condition::new(rule, ("volume", key), what).topic("data").next(fix),
+        Concern::Standby(key) => Condition::new(rule, ("volume", key), what).topic("standby").after(minutes(1)).next(fix),
         Concern::Overdue(target, subject) => with_retry(view, of_target(name(*target), what), subject, now),
         Concern::Failed(target, subject, failure) => {
             let summary = format!("the {} of {subject} in target {} failed", failure.operation.noun(), name(*target));

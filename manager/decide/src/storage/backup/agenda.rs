@@ -190,8 +190,9 @@ fn add_cluster_jobs(agenda: &mut Agenda, view: &View, target: &Named, settings: 
 fn restore_time(view: &View, named: &Named, policy: &BackupPolicy, recovery: Option<Recovery>) -> Option<Timestamp> {
     let volume = named.content.volume().filter(|volume| volume.moving.is_none() && can_change_node(view, named))?;
     let node = view.node(volume.node?);
-    // Found data may be newer than the backup, so a user must choose.
-    if !is_lost(node) || found_data(view, named).is_some() {
+    // Found data or a standby's copy may be newer than the backup, so a user must choose.
+    let has_standby = crate::queries::standbys::set_of(view, named.id).and_then(|(_, set)| set.pair.standby);
+    if !is_lost(node) || found_data(view, named).is_some() || has_standby.is_some_and(|node| !is_lost(view.node(node))) {
         return None;
     }
     let subject = Subject::Volume(named.key());

@@ -44,6 +44,8 @@ pub enum Concern {
     MissingData(String),
     /// The volume with this key has suddenly shrunk.
     Shrunk(String),
+    /// The standby of the volume with this name could not take over.
+    Standby(String),
     /// An operation on the repository of a subject in a target has failed.
     Failed(NamedId, Subject, FailedOperation),
     /// The backup of a subject in a target is overdue.
@@ -57,6 +59,7 @@ impl Concern {
         match self {
             Self::Recovery(_) | Self::Overdue(..) => (Rule::BackupOverdue, Severity::Critical),
             Self::MissingData(_) => (Rule::VolumeData, Severity::Critical),
+            Self::Standby(_) => (Rule::Standby, Severity::Warning),
             Self::Shrunk(_) => (Rule::VolumeData, Severity::Warning),
             Self::Failed(_, Subject::Volume(_), failure) if matches!(failure.operation, Operation::Verify | Operation::Restore) => {
                 (Rule::BackupFailed, Severity::Critical)
@@ -97,6 +100,7 @@ pub fn problems(view: &View) -> Vec<BackupProblem> {
 pub(crate) fn urgent_problems(view: &View, coverage: &Coverage) -> Vec<BackupProblem> {
     let mut problems = Vec::from_iter(targets(view).filter_map(|(named, target)| Some(recovery_problem(&named.name, target.recovery?))));
     problems.extend(super::volume_problems::volumes(view).filter_map(|named| unreachable_problem(view, named, coverage)));
+    problems.extend(super::standby_problems::problems(view));
     problems.extend(coverage.repositories(view).flat_map(|stored| shrink_problem(view, stored).into_iter().chain(failures(view, stored))));
     problems
 }

@@ -11,6 +11,7 @@ use cluster_types::compose::upload::COPY_LABEL;
 use cluster_types::volume::FOUND_LABEL;
 use cluster_types::{Availability, Named, NamedKind, Node, NodeId, NodeState, ServiceMode, Task, Volume, bug};
 
+use super::standby_problems::takeover_problem;
 use super::swap::blocking_service;
 use super::{
     BackupChoice, BackupProblem, Concern, Coverage, RestoreOptions, is_given_up, is_on_lost_node, plan_restore, reverts, select_backup,
@@ -64,6 +65,9 @@ pub(super) fn reference(view: &View, named: &Named) -> String {
 /// Describes a volume whose data is out of reach.
 pub(super) fn unreachable_problem(view: &View, named: &Named, coverage: &Coverage) -> Option<BackupProblem> {
     let volume = named.content.volume().filter(|volume| volume.options.is_empty() && is_unreachable(view, named))?;
+    if let Some((problem, _)) = takeover_problem(view, named) {
+        return Some(problem);
+    }
     let (node, is_lost) = (view.node(volume.node?), is_on_lost_node(view, named));
     // A global service needs no volume on a lost node, but the changed copy of a file is the only one.
     if named.labels.contains_key(REPLACED_LABEL) || (is_lost && volume.each_node && !file_copies::is_changed(named)) {
@@ -102,6 +106,12 @@ pub(super) fn unreachable_problem(view: &View, named: &Named, coverage: &Coverag
 /// takes several steps or a decision, it refers to [`unreachable_problem`].
 pub(crate) fn remedy(view: &View, named: &Named) -> Option<NextStep> {
     let step = |description: &str, command, stands_alone| NextStep { description: description.to_owned(), command, stands_alone };
+    if let Some((_, command)) = takeover_problem(view, named) {
+        let waiting = || step("see whether its standby is taking over", "cluster status".to_owned(), false);
+        return Some(
+            command.map_or_else(waiting, |command| step("have its standby take over, and lose the latest writes", command, false)),
+        );
+    }
     let is_readable = repositories_of(view, &Subject::Volume(named.key())).any(|stored| !is_given_up(view, stored));
     Some(match (found_data(view, named), restore_command(view, named, &reference(view, named))) {
         (None, None) => return None,

@@ -8,6 +8,7 @@ use cluster_types::volume::{Deletion, VolumeInventory};
 use cluster_types::{ContainerSpec, FormatVersion, Generation, MountKind, Named, NamedKind, Node, NodeId, Task, bug};
 
 use crate::queries::file_copies;
+use crate::queries::standbys::awaits_conversion;
 use crate::queries::users::may_start_empty;
 use crate::queries::volumes::node_of;
 
@@ -29,7 +30,7 @@ pub(crate) fn required_by(view: &View, task: &Task) -> BTreeMap<String, Option<G
     let mounts = spec.task.container.volumes().zip(&task.volumes).filter_map(|(mount, id)| Some((mount, view.named(*id)?)));
     let required = mounts.filter(|(_, named)| !file_copies::is_unchanged(named) && !may_start_empty(view, spec, &named.name)).filter_map(
         |(mount, named)| {
-            let generation = named.content.volume()?.generation;
+            let generation = named.content.volume()?.generation.filter(|_| !awaits_conversion(view, named));
             let is_awaited = || !is_filled_at_launch(&spec.task.container, &mount.name) && will_be_recorded(view, named);
             (generation.is_some() || is_awaited()).then(|| (named.name.clone(), generation))
         },

@@ -32,7 +32,8 @@ const MAX_FOUND: usize = 100;
 /// is valid only if this value was the same before it was requested and after it arrived.
 #[must_use]
 pub fn expectations(view: &View, node: NodeId) -> Vec<(NamedId, Version)> {
-    involving(view, node).map(|(named, _)| (named.id, named.meta.version)).collect()
+    let sets = view.standby_sets().filter(|(_, set)| set.nodes().contains(&node)).map(|(named, _)| named);
+    involving(view, node).map(|(named, _)| named).chain(sets).map(|named| (named.id, named.meta.version)).collect()
 }
 
 /// Returns the names of the volumes whose data a node should have, each with whether it is missing.
@@ -74,7 +75,9 @@ pub fn reconcile(view: &View, now: Timestamp, seed: u128, node: NodeId, inventor
         expected.insert(&named.name);
         expected.extend(volume.pending.iter().map(|(PendingRename::SetAside(name) | PendingRename::Adopt(name))| name));
         let is_settled = volume.node == Some(node) && volume.moving.is_none() && !awaits_rename(view, named);
-        if is_settled && !named.labels.contains_key(SCRATCH_LABEL) {
+        if view.is_held(named.id) {
+            // The node is replacing the directory.
+        } else if is_settled && !named.labels.contains_key(SCRATCH_LABEL) {
             groups.push(survey.compare(named, volume, inventory));
         } else if volume.node == Some(node) && volume.moving.is_none() {
             groups.extend(end_impossible_rename(named, volume, inventory));
@@ -83,7 +86,9 @@ pub fn reconcile(view: &View, now: Timestamp, seed: u128, node: NodeId, inventor
     let mut found = BTreeSet::new();
     for (name, directory) in inventory.directories.iter().filter(|(name, _)| !expected.contains(name)) {
         let namesakes: Vec<&Arc<Named>> = view.volumes_named(name).collect();
-        if let Some(changes) = survey.return_to_volume(&namesakes, directory.generation) {
+        if directory.is_replicated && !namesakes.is_empty() {
+            // The node has yet to learn that its standby has taken over, and then sets the directory aside.
+        } else if let Some(changes) = survey.return_to_volume(&namesakes, directory.generation) {
             groups.push(changes);
         } else if directory.is_standalone || bug!(FoundDataIgnored) {
             // Only `docker volume` manages it.

@@ -41,6 +41,10 @@ pub fn affected_nodes(view: &View, event: &Event) -> Vec<NodeId> {
             let finders = view.nodes().filter(|node| node.found_volumes.contains(&named.name)).map(|node| node.id);
             finders.chain(node_of(named)).chain(former).collect()
         }
+        (Object::Named(named), before) => {
+            let sets = [Some(&**named), before.as_ref().and_then(Object::object)].into_iter().flatten();
+            sets.filter_map(|named| named.content.standby()).flat_map(|set| set.nodes()).collect()
+        }
         _ => Vec::new(),
     }
 }

@@ -36,6 +36,7 @@ use self::precopy::Precopy;
 use super::super::caller::Requester;
 use super::super::{ControlService, connect_back, reference};
 use super::inventory;
+use super::standby::requests::{hand_over, set_to_move};
 use crate::core::{Core, LeaderTerm};
 use crate::relay;
 use crate::request::IdempotencyKey;
@@ -172,6 +173,9 @@ impl MoveJob {
         let (core, ids) = (&self.control.core, Vec::from_iter(self.volumes.iter().map(|named| named.id)));
         inventory::check_no_containers(core, &ids).await?;
         inventory::check_generations(core, &ids).await?;
+        if let Some(set) = set_to_move(&core.raft.view(), &self.volumes)? {
+            return hand_over(&self.control, set, &self.to, |now| drop(self.tell.try_send(Ok(progress(&now, 0, 0))))).await;
+        }
         self.wait_for_stale_copies().await?;
         let size = self.check_capacity().await?;
         let versions = || self.volumes.iter().map(|named| DataVersion::of(&self.control.core.raft.view(), named.id)).collect::<Vec<_>>();

@@ -116,6 +116,10 @@ impl Dispatcher for Service {
         Err(Status::unimplemented("no agent borrows"))
     }
 
+    async fn sync_standbys(&self, _: Request<pb::StandbyMessage>) -> Result<Response<pb::StandbyMessage>, Status> {
+        Err(Status::unimplemented("no agent has a standby"))
+    }
+
     async fn move_manager(&self, _: Request<pb::MoveManagerRequest>) -> Result<Response<pb::MoveManagerResponse>, Status> {
         Err(Status::unimplemented("an agent does not make this request"))
     }

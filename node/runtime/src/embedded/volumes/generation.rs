@@ -45,6 +45,17 @@ pub(super) fn ensure(path: &Path, new: Generation) -> io::Result<Generation> {
     stored.and_then(|()| read(&directory))
 }
 
+/// Removes the generation of a copy that no longer has the volume's data. The next inventory gives it a new one.
+///
+/// # Errors
+/// The file exists and cannot be removed.
+pub fn forget_generation(directory: &Path) -> io::Result<()> {
+    match std::fs::remove_file(directory.join(FILE_NAME)) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        Ok(()) | Err(_) => Ok(()),
+    }
+}
+
 /// Returns the generation of a volume's directory, if it has one.
 pub(super) fn of(path: &Path) -> Option<Generation> {
     File::open(path).and_then(|directory| read(&directory)).ok()

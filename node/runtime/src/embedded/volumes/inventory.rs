@@ -12,6 +12,7 @@ use rustix::fs::{FlockOperation, flock};
 
 use super::super::EmbeddedRuntime;
 use super::generation;
+use crate::fence::PoolPath;
 use crate::record::private_dir;
 use crate::spec;
 
@@ -86,7 +87,8 @@ fn list(volumes: &Path) -> io::Result<BTreeMap<String, VolumeDirectory>> {
     let describe = |name: String| {
         let generation = generation::ensure(&volumes.join(&name), Generation::from_bits(rand::random()));
         let generation = generation.inspect_err(|error| tracing::warn!(%error, volume = name, "cannot identify a volume's directory")).ok();
-        (name, VolumeDirectory { generation, ..VolumeDirectory::default() })
+        let is_replicated = PoolPath::of_link(&volumes.join(&name)).is_some_and(|place| place.is_live());
+        (name, VolumeDirectory { generation, is_replicated, ..VolumeDirectory::default() })
     };
     Ok(names.into_iter().map(describe).collect())
 }

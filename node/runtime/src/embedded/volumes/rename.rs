@@ -15,7 +15,7 @@ use crate::{RuntimeError, UPLOAD_RECORD, mark_upload_record_as_restored};
 /// Gives the directory of volume `from` the name `to`. `is_replaced` says whether it holds the data
 /// that a restore has replaced, or the restored data.
 pub(crate) fn rename(shared: &Shared, from: &str, to: &str, is_replaced: bool) -> Result<(), RuntimeError> {
-    let directory = &shared.config.volumes_dir;
+    let (directory, _entries) = (&shared.config.volumes_dir, shared.volume_entries.blocking_lock());
     let (source, destination) = (directory.join(validate_name(from)?), directory.join(validate_name(to)?));
     let is_done = destination.exists() && (is_replaced || !source.exists());
     if !is_done {

@@ -156,6 +156,10 @@ impl Import<'_> {
         if let Some(user) = container_using(self.shared, self.name) {
             return Err(RuntimeError::Failed(format!("{user} is using volume `{}`", self.name)));
         }
+        if data.parent().and_then(crate::fence::PoolPath::of_link).is_some() {
+            let advice = "import into a new volume, and then use `cluster volume restore --from`";
+            return Err(RuntimeError::Rejected(format!("volume `{}` is stored in the pool for standbys; {advice}", self.name)));
+        }
         if has_entries(data) && !self.replace {
             let text = format!("this node already has data for volume `{}` in {}", self.name, data.display());
             return Err(RuntimeError::Rejected(text));

@@ -57,7 +57,7 @@ impl EmbeddedRuntime {
             let _awake = container.sleep.keep_awake();
             no_checks.push(Arc::clone(&container.probing).lock_owned().await);
         }
-        let freezers = containers.iter().map(|container| self.shared.layout.freezer(&container.record.cgroup)).collect::<Option<_>>();
+        let freezers = containers.iter().map(|container| container.record.freezer()).collect::<Option<_>>();
         let freezers =
             freezers.ok_or_else(|| RuntimeError::Failed("cannot pause the containers: this host has no cgroup freezer".to_owned()))?;
         let tasks = containers.iter().map(|container| container.record.config.task).collect();

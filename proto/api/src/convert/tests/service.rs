@@ -135,11 +135,16 @@ pub(super) fn drain() -> impl Strategy<Value = DrainSpec> {
 
 #[test]
 fn a_setting_is_kept_unless_the_request_mentions_it() {
-    let stored = cluster_types::spec::Settings { run_timeout: Some(std::time::Duration::from_secs(5)) };
+    let standbys = [("data".to_owned(), std::time::Duration::from_secs(60))].into();
+    let stored = cluster_types::spec::Settings { run_timeout: Some(std::time::Duration::from_secs(5)), standbys };
     for (sent, seconds) in [(None, Some(5)), (Some(None), Some(5)), (Some(Some(0)), None), (Some(Some(9_000)), Some(9))] {
-        let settings = sent.map(|run_timeout_ms| crate::pb::Settings { run_timeout_ms });
+        let settings = sent.map(|run_timeout_ms| crate::pb::Settings { run_timeout_ms, standbys: None });
         let mut spec = crate::pb::ServiceSpec { settings, ..(&cluster_types::ServiceSpec::default()).into() };
         spec.keep_settings(&stored);
-        assert_eq!(cluster_types::ServiceSpec::try_from(spec).unwrap().settings.run_timeout.map(|limit| limit.as_secs()), seconds);
+        let settings = cluster_types::ServiceSpec::try_from(spec).unwrap().settings;
+        assert_eq!((settings.run_timeout.map(|limit| limit.as_secs()), &settings.standbys), (seconds, &stored.standbys));
     }
+    let mut spec = crate::pb::ServiceSpec::from(&cluster_types::ServiceSpec::default());
+    spec.keep_settings(&stored);
+    assert!(cluster_types::ServiceSpec::try_from(spec).unwrap().settings.is_empty(), "a client that knows the settings removes them");
 }

@@ -32,12 +32,12 @@ pub(super) fn apply(target: &mut Target<'_, '_>) {
     }
 }
 
-fn mounts(spec: &ServiceSpec, name: &str) -> bool {
+pub(super) fn mounts(spec: &ServiceSpec, name: &str) -> bool {
     spec.task.container.mounts.iter().any(|mount| matches!(&mount.kind, MountKind::Volume(volume) if volume.name == name))
 }
 
 /// Returns the keys of the services that mount a volume.
-fn users<'p>(project: &'p Project, volume: &str) -> Vec<&'p str> {
+pub(super) fn users<'p>(project: &'p Project, volume: &str) -> Vec<&'p str> {
     let users = project.services.iter().filter(|(_, service)| service.volumes.iter().any(|mount| mount.source == volume));
     users.map(|(key, _)| key.as_str()).collect()
 }

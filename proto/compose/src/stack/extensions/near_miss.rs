@@ -43,16 +43,17 @@ struct NearMiss {
 }
 
 impl Converter<'_> {
-    /// Warns of `x-backup` on a service, and of misspellings of it on a volume.
-    pub(super) fn report_misplaced_backup_keys(&mut self) {
+    /// Warns of the keys of volumes on a service, and of their misspellings on a volume.
+    pub(super) fn report_misplaced_volume_keys(&mut self) {
         let project = &self.loaded.project;
         let services = project.services.iter().map(|(key, service)| (format!("services.{key}"), &service.extensions));
         for (parent, extensions) in
             services.chain(project.volumes.iter().map(|(key, volume)| (format!("volumes.{key}"), &volume.extensions)))
         {
-            let is_read = |key: &&String| *key == backup::KEY && parent.starts_with("volumes.");
-            for key in extensions.keys().filter(|key| !is_read(key) && strsim::osa_distance(&normalize(key), "backup") <= 1) {
-                let help = "write x-backup under the volume's entry in the top-level volumes".to_owned();
+            let pairs = extensions.keys().flat_map(|key| [backup::KEY, super::standby::KEY].map(|own| (key, own)));
+            let is_read = |key: &str, own: &str| key == own && parent.starts_with("volumes.");
+            for (key, own) in pairs.filter(|(key, own)| !is_read(key, own) && strsim::osa_distance(&normalize(key), &normalize(own)) <= 1) {
+                let help = format!("write {own} under the volume's entry in the top-level volumes");
                 self.warn_of_mistake(&join(&parent, key), format!("{key} has no effect in {parent}"), help);
             }
         }

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use cluster_types::{NodeId, bug};
 use serde::{Deserialize, Serialize};
+
+use crate::{NodeId, bug};
 
 /// The default of [`Pair::max_loss`].
 pub const DEFAULT_MAX_LOSS: Duration = Duration::from_secs(60);
@@ -42,6 +43,9 @@ pub enum Phase {
         /// Whether a user has asked for the takeover, and accepts any loss.
         is_forced: bool,
     },
+    /// One of the two daemons was stopped on purpose. The owner needs no lease, so nothing can take its place until
+    /// a new pairing has begun.
+    Suspended,
 }
 
 /// What the managers know about the standby's lag. The owner enforces the limit, so it holds even if the
@@ -65,7 +69,7 @@ pub enum Step {
     Mark(Freshness),
     /// Starts or cancels a change of the owner.
     Enter(Phase),
-    /// Makes the standby the owner. Only [`Arbiter::decide`](crate::Arbiter::decide) knows when that is safe.
+    /// Makes the standby the owner. Only the arbiter of `cluster-fencing` knows when that is safe.
     Promote,
     /// Changes [`Pair::max_loss`].
     Limit(Duration),
@@ -86,6 +90,9 @@ pub enum StepError {
     /// The standby cannot be replaced in this phase.
     #[error("the standby is taking the volume over")]
     InProgress,
+    /// The owner cannot be made to stop.
+    #[error("replication is suspended, so the volume's node may write without a lease")]
+    Suspended,
     /// A promotion was not prepared.
     #[error("the volume's node has not been told to stop writing")]
     NotPrepared,
@@ -114,12 +121,14 @@ impl Pair {
             |owner, standby| Self { owner, standby, pairing: next.epoch, phase: Phase::Serving, freshness: Freshness::Behind, ..next };
         match (step, self.standby) {
             (Step::Assign(Some(node)), _) if node == self.owner => Err(StepError::SameNode),
-            (Step::Assign(_), _) if self.phase != Phase::Serving => Err(StepError::InProgress),
+            (Step::Assign(_) | Step::Enter(Phase::Suspended), _) if !self.is_settled() => Err(StepError::InProgress),
             (Step::Assign(standby), _) => Ok(paired(self.owner, standby)),
             (Step::Limit(max_loss), _) if max_loss < MIN_MAX_LOSS => Err(StepError::LimitTooSmall),
             // The owner obeys the former limit until it confirms the new one.
             (Step::Limit(max_loss), _) => Ok(Self { max_loss, freshness: Freshness::Behind, ..next }),
             (_, None) => Err(StepError::NoStandby),
+            (Step::Enter(phase @ Phase::Suspended), _) => Ok(Self { phase, freshness: Freshness::Behind, ..next }),
+            _ if self.phase == Phase::Suspended && !bug!(SuspendedOwnerReplaced) => Err(StepError::Suspended),
             (Step::Mark(freshness), _) => Ok(Self { freshness, ..next }),
             (Step::Enter(phase), _) => Ok(Self { phase, ..next }),
             (Step::Promote, _) if self.phase == Phase::Serving => Err(StepError::NotPrepared),
@@ -127,7 +136,15 @@ impl Pair {
         }
     }
 
-    pub(crate) fn is_revoked(&self) -> bool {
+    /// Returns whether no change of the owner is in progress.
+    #[must_use]
+    pub fn is_settled(&self) -> bool {
+        matches!(self.phase, Phase::Serving | Phase::Suspended)
+    }
+
+    /// Returns whether the owner gets no more leases.
+    #[must_use]
+    pub fn is_revoked(&self) -> bool {
         matches!(self.phase, Phase::Revoked { .. })
     }
 }

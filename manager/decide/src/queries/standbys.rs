@@ -1,0 +1,64 @@
+//! Which volumes should have a standby, and which set a volume belongs to.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster_state::View;
+use cluster_types::standby::{Direction, Stage, StandbySet};
+use cluster_types::{Named, NamedId, Service, ServiceSpec, Task};
+
+use crate::queries::users::{may_expand_to, services_using};
+
+/// Returns the sets that have not ended.
+pub fn active_sets(view: &View) -> impl Iterator<Item = (&Arc<Named>, &StandbySet)> {
+    view.standby_sets().filter(|(_, set)| !set.has_ended())
+}
+
+/// Returns the set of a volume.
+#[must_use]
+pub fn set_of(view: &View, volume: NamedId) -> Option<(&Arc<Named>, &StandbySet)> {
+    active_sets(view).find(|(_, set)| set.contains(volume))
+}
+
+/// Returns whether a volume's standby takes over by itself if the volume's node fails.
+pub(crate) fn is_protected(view: &View, volume: NamedId) -> bool {
+    set_of(view, volume).is_some_and(|(_, set)| set.is_current())
+}
+
+/// Returns the smallest `max-loss` that a service sets for a volume, if any asks for a standby.
+pub(crate) fn wanted_limit(view: &View, named: &Named) -> Option<Duration> {
+    named.content.volume().filter(|volume| !volume.each_node && volume.options.is_empty())?;
+    let settings = view.services().flat_map(|service| service.spec.settings.standbys.iter().map(move |setting| (&service.spec, setting)));
+    let is_mounted = |spec: &ServiceSpec, mount: &str| spec.task.container.volumes().any(|volume| volume.name == mount);
+    settings
+        .filter(|(spec, (mount, _))| is_mounted(spec, mount) && may_expand_to(view, spec, mount, &named.name))
+        .map(|(_, (_, limit))| *limit)
+        .min()
+}
+
+/// Returns the volumes of a set that still exist.
+pub fn members<'v>(view: &'v View, set: &StandbySet) -> Vec<&'v Arc<Named>> {
+    set.volumes.values().filter_map(|member| view.named(member.id)).collect()
+}
+
+/// Returns the services that can mount a volume of a set. One may occur several times.
+pub(crate) fn services_of<'v>(view: &'v View, set: &StandbySet) -> Vec<&'v Arc<Service>> {
+    set.volumes.keys().flat_map(|name| services_using(view, name)).collect()
+}
+
+/// Returns the tasks that should run on the volumes of a set, and have a node.
+pub(crate) fn tasks_of<'v>(view: &'v View, set: &StandbySet) -> Vec<&'v Arc<Task>> {
+    let uses = |task: &&Arc<Task>| task.should_run() && task.volumes.iter().any(|id| set.contains(*id));
+    view.tasks_on_node(set.pair.owner).filter(uses).collect()
+}
+
+/// Returns whether the first start on a volume must wait for its conversion. The stop for a later conversion could
+/// interrupt a database while it creates its files.
+pub(crate) fn awaits_conversion(view: &View, named: &Named) -> bool {
+    let is_pending = match set_of(view, named.id) {
+        Some((_, set)) => matches!(set.stage, Stage::Copying(Direction::IntoPool) | Stage::Switching(_)) && set.error.is_none(),
+        None => wanted_limit(view, named).is_some(),
+    };
+    let node = named.content.volume().and_then(|volume| volume.node).filter(|_| is_pending);
+    node.is_some_and(|node| !view.tasks_on_node(node).any(|task| task.volumes.contains(&named.id) && task.status.container.is_some()))
+}

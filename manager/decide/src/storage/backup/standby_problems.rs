@@ -1,0 +1,101 @@
+//! Finds what a user must know about standbys: those that could not take over, and takeovers that need a decision.
+
+use cluster_state::View;
+use cluster_types::standby::{Direction, Phase, Stage, StandbySet};
+use cluster_types::{Named, NodeState};
+
+use super::{BackupProblem, Concern};
+use crate::base::age::age;
+use crate::base::node_loss::is_lost;
+use crate::queries::standbys::{set_of, wanted_limit};
+use crate::queries::volumes::hostname;
+use crate::storage::standby::takeover_obstacle;
+
+/// Returns the problems of the sets whose owner is up.
+pub(super) fn problems(view: &View) -> impl Iterator<Item = BackupProblem> {
+    view.standby_sets().filter(|(_, set)| !is_lost(view.node(set.pair.owner))).filter_map(|(_, set)| {
+        let name = name(view, set)?;
+        let (what, fix) = describe(view, set, name)?;
+        let reason = set.error.as_ref().map(|error| format!(": {error}")).unwrap_or_default();
+        Some(BackupProblem::new(format!("{what}{reason}"), fix).about(Concern::Standby(name.clone())))
+    })
+}
+
+/// Returns the volume that stands for a set: one for which a service asks for a standby, if there is any.
+fn name<'s>(view: &View, set: &'s StandbySet) -> Option<&'s String> {
+    let is_implied = |id| view.named(id).and_then(|named| wanted_limit(view, named)).is_none();
+    set.volumes.iter().min_by_key(|(_, member)| is_implied(member.id)).map(|(name, _)| name)
+}
+
+fn describe(view: &View, set: &StandbySet, name: &str) -> Option<(String, String)> {
+    let (owner, retry) = (hostname(view, set.pair.owner), "remove the cause; the cluster then continues by itself".to_owned());
+    let wait = || if set.error.is_some() { retry.clone() } else { "wait for the copy; to follow it: cluster volume ls".to_owned() };
+    match set.stage {
+        Stage::Ready => {}
+        Stage::Copying(Direction::IntoPool) => {
+            return Some((format!("volume {name} has no standby until {owner} has converted it"), wait()));
+        }
+        _ if set.error.is_none() => return None,
+        Stage::Copying(_) | Stage::Switching(_) => return Some((format!("volume {name} cannot be converted yet"), retry)),
+        Stage::Promoting | Stage::Ended { .. } => return Some((format!("no task can start on volume {name} yet"), retry)),
+    }
+    let Some(standby) = set.pair.standby.and_then(|node| view.node(node)) else {
+        let fix = "add or activate a second node that satisfies the placement constraints of its services, and has btrfs-progs";
+        return Some((format!("volume {name} has no standby, because no other node can store it"), fix.to_owned()));
+    };
+    let host = &standby.description.hostname;
+    Some(match set.pair.phase {
+        Phase::HandingOver | Phase::Revoked { .. } => return None,
+        Phase::Suspended => (
+            format!("the standby of volume {name} cannot take over, because the daemon on {owner} or {host} was stopped"),
+            "start that daemon: systemctl start cluster".to_owned(),
+        ),
+        Phase::Serving if standby.status.state == NodeState::Down => {
+            (format!("the standby of volume {name} is on {host}, which is down"), "start that host, or add another node".to_owned())
+        }
+        Phase::Serving if set.is_current() => {
+            let what = format!("the standby of volume {name} cannot take over, because {}", takeover_obstacle(view, set, standby)?);
+            (what, "change that, or add another node".to_owned())
+        }
+        Phase::Serving if set.copied.is_none() => (format!("the standby of volume {name} on {host} has no current copy yet"), wait()),
+        Phase::Serving => (
+            format!("the standby of volume {name} on {host} is too far behind to take over by itself"),
+            format!("check the disks and the network of both hosts; if {owner} is broken: cluster volume takeover {name}"),
+        ),
+    })
+}
+
+/// Describes a volume whose data is out of reach, if it has a standby that may take over. The second value is the
+/// command that has it do so, unless it does that by itself.
+pub(super) fn takeover_problem(view: &View, named: &Named) -> Option<(BackupProblem, Option<String>)> {
+    let (_, set) = set_of(view, named.id).filter(|(_, set)| set.stage == Stage::Ready)?;
+    let standby = view.node(set.pair.standby?).filter(|node| node.status.state != NodeState::Down)?;
+    let (name, owner, host) = (&named.name, hostname(view, set.pair.owner), &standby.description.hostname);
+    let is_down = is_lost(view.node(set.pair.owner));
+    let start = if is_down {
+        format!("volume {name} is on {owner}, which is down")
+    } else {
+        format!("the data of volume {name} is missing on {owner}")
+    };
+    let (command, obstacle) = (format!("cluster volume takeover {name}"), takeover_obstacle(view, set, standby));
+    let (what, fix, command) = match (set.pair.phase, obstacle) {
+        (Phase::Suspended, _) => (
+            "a daemon was stopped before, so its containers may be running, and its standby cannot take over".to_owned(),
+            format!(
+                "start the daemon on {owner}; if that host is gone for good, have the standby's copy listed: cluster node rm --force {owner}"
+            ),
+            None,
+        ),
+        (_, Some(obstacle)) => (format!("its standby cannot take over, because {obstacle}"), "change that".to_owned(), None),
+        _ if set.pair.is_revoked() || (set.is_current() && is_down) => {
+            (format!("its standby on {host} is taking over"), "wait for up to 30 seconds".to_owned(), None)
+        }
+        _ => {
+            let end = view.node(set.pair.owner).filter(|_| is_down).map_or(view.time(), |node| node.status.since);
+            let lag = set.copied.map_or_else(|| "may be far behind".to_owned(), |at| format!("is up to {} behind", age(at, end)));
+            (format!("its standby on {host} {lag}"), format!("to accept the loss of those writes: {command}"), Some(command))
+        }
+    };
+    let concern = (!is_down).then(|| Concern::MissingData(named.key()));
+    Some((BackupProblem { what: format!("{start}; {what}"), fix, concern }, command))
+}

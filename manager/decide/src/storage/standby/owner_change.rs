@@ -1,0 +1,179 @@
+//! Takeovers and handovers.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster_state::View;
+use cluster_types::standby::{Phase, Stage, StandbySet, Step, Succession};
+use cluster_types::{Availability, Change, DesiredState, Named, Node, NodeState, Task, TaskStep, Timestamp};
+
+use super::placement::is_allowed;
+use super::{Case, Facts, RETRY_DELAY};
+use crate::base::age::age;
+use crate::queries::adoptions;
+use crate::queries::standbys::{members, services_of, tasks_of};
+use crate::queries::volumes::hostname;
+use crate::schedule::wait_after_stop;
+use crate::storage::volume::moves::find_blocker;
+
+/// How long a handover may take, in addition to the time that its tasks have to stop.
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Returns why the tasks of a set must not be stopped now. `container` is a standalone container on its volumes.
+pub(super) fn stop_obstacle(view: &View, now: Timestamp, set: &StandbySet, container: Option<&str>) -> Option<String> {
+    let of_task = |task: &Arc<Task>| {
+        let service = view.service(task.service)?;
+        let name = task.name(&service.spec.name);
+        if service.spec.mode.is_job() {
+            return Some(format!("waiting for the job {name} to finish"));
+        }
+        if service.update.as_ref().is_some_and(|update| update.state.is_running()) {
+            return Some(format!("waiting for the update of {} to finish", service.spec.name));
+        }
+        wait_after_stop(view, now, task).map(|wait| format!("{name} would not start again after a stop: its replacement {wait}"))
+    };
+    let standalone = container.map(|name| format!("the container {name} on {} uses it; stop that", hostname(view, set.pair.owner)));
+    let mut started = tasks_of(view, set).into_iter().filter(|task| task.holds_resources() && task.status.container.is_some());
+    let adoption = || {
+        set.volumes
+            .keys()
+            .find_map(|name| adoptions::needing(view, name))
+            .map(|name| format!("waiting for `cluster adopt {name} --finish`"))
+    };
+    standalone.or_else(adoption).or_else(|| started.find_map(of_task))
+}
+
+/// Returns why a set cannot be handed over to a node, even if that had a current copy.
+#[must_use]
+pub fn handover_obstacle(view: &View, now: Timestamp, set: &StandbySet, facts: &Facts, to: &Node) -> Option<String> {
+    let volumes = Vec::from_iter(members(view, set).into_iter().cloned());
+    let container = facts.reports.get(&set.pair.owner).and_then(|report| report.container.as_deref());
+    let unfit = facts.unfit.get(&to.id).map(|reason| format!("{}: {reason}", to.description.hostname));
+    let blocker = || find_blocker(view, now, &volumes, to).map(|blocker| blocker.why);
+    unfit.or_else(blocker).or_else(|| takeover_obstacle(view, set, to)).or_else(|| stop_obstacle(view, now, set, container))
+}
+
+/// Returns why the tasks of a set could not run on a node. A takeover would then lose writes for nothing.
+pub(crate) fn takeover_obstacle(view: &View, set: &StandbySet, node: &Node) -> Option<String> {
+    let host = &node.description.hostname;
+    if node.spec.availability != Availability::Active {
+        return Some(format!("the availability of {host} is {}", node.spec.availability.as_str()));
+    }
+    (!is_allowed(view, set, node)).then(|| format!("{host} does not satisfy the placement constraints"))
+}
+
+impl Case<'_> {
+    /// Applies the step that the leases call for, and starts and cancels handovers.
+    pub(super) fn change_owner(&self) -> Option<Vec<Change>> {
+        let (pair, standby) = (self.set.pair, self.view.node(self.set.pair.standby?));
+        let is_obstructed =
+            || self.is_being_replaced() || standby.is_none_or(|node| takeover_obstacle(self.view, self.set, node).is_some());
+        let step = match (self.facts.step, pair.phase) {
+            (Some(Step::Promote), _) if !self.is_being_replaced() && standby.is_some() => return self.promote(),
+            (Some(Step::Promote), _) => Step::Enter(Phase::Serving),
+            (Some(Step::Enter(Phase::Revoked { .. })), Phase::Serving) if is_obstructed() => return None,
+            (Some(step), _) => step,
+            (None, Phase::HandingOver) if self.is_handover_overdue() => Step::Enter(Phase::Serving),
+            (None, Phase::Serving) if self.wants_handover(standby?) => Step::Enter(Phase::HandingOver),
+            (None, Phase::Revoked { .. }) if standby.is_none() => Step::Enter(Phase::Serving),
+            (None, _) => return None,
+        };
+        let mut set = self.after(step)?;
+        set.copied = self.copy_time(&set);
+        if (pair.phase, set.pair.phase) == (Phase::HandingOver, Phase::Serving) {
+            set.retry_at = Some(self.now.plus(RETRY_DELAY));
+        }
+        Some(self.update(set))
+    }
+
+    fn wants_handover(&self, standby: &Node) -> bool {
+        let is_drained = || self.view.is_drained(self.set.pair.owner) && self.may_stop_tasks_again();
+        let is_wanted = self.facts.destination.map_or_else(is_drained, |node| node == standby.id);
+        let are_reachable = [self.set.pair.owner, standby.id].iter().all(|node| self.report(*node).is_some());
+        let is_close = self.facts.lag.is_some_and(|(lag, _)| lag <= self.set.pair.max_loss / 2);
+        is_wanted
+            && are_reachable
+            && is_close
+            && self.set.is_current()
+            && handover_obstacle(self.view, self.now, self.set, self.facts, standby).is_none()
+    }
+
+    fn is_handover_overdue(&self) -> bool {
+        let stop = services_of(self.view, self.set).iter().map(|service| service.spec.task.container.stop_timeout()).max();
+        self.now.since(self.set.since) > HANDOVER_TIMEOUT.saturating_add(stop.unwrap_or_default())
+    }
+
+    /// Makes the standby the owner. The former owner's tasks end in the same entry, so their replacements follow the volumes.
+    fn promote(&self) -> Option<Vec<Change>> {
+        let pair = self.set.pair;
+        let at_standby = pair.standby.and_then(|node| self.report(node)?.lag);
+        let lag = self.facts.lag.map(|(lag, _)| lag).max(at_standby);
+        let succession = Succession { from: pair.owner, pairing: pair.pairing, is_handover: pair.phase == Phase::HandingOver, lag };
+        let set = StandbySet { succession: Some(succession), retry_at: None, ..self.begin(Stage::Promoting, self.after(Step::Promote)?) };
+        let stop = |task: &Arc<Task>| Change::Task(task.id, TaskStep::Desire(DesiredState::Shutdown));
+        Some(tasks_of(self.view, self.set).into_iter().map(stop).chain(self.update(set)).collect())
+    }
+}
+
+/// Returns the changes that let the owner write without a lease, because a daemon of the set is about to stop. The owner
+/// must be reachable, or this would keep the standby from taking over.
+#[must_use]
+pub fn suspend(view: &View, now: Timestamp, named: &Arc<Named>, facts: &Facts) -> Option<Vec<Change>> {
+    let case = Case { view, now, named, set: named.content.standby().filter(|set| set.stage == Stage::Ready)?, facts };
+    facts.reports.get(&case.set.pair.owner)?;
+    let set = case.after(Step::Enter(Phase::Suspended))?;
+    Some(case.update(StandbySet { copied: case.copy_time(&set), ..set }))
+}
+
+/// Returns the changes of a set after its owner has failed, if its standby then takes over by itself.
+#[must_use]
+pub fn predict_takeover(view: &View, now: Timestamp, named: &Arc<Named>) -> Option<Vec<Change>> {
+    let set = named.content.standby().filter(|set| set.is_current())?;
+    view.node(set.pair.standby?).filter(|node| node.status.state == NodeState::Ready && takeover_obstacle(view, set, node).is_none())?;
+    let revoked =
+        StandbySet { pair: set.pair.after(set.pair.epoch, Step::Enter(Phase::Revoked { is_forced: false })).ok()?, ..set.clone() };
+    let case = Case { view, now, named, set: &revoked, facts: &Facts::default() };
+    let stop = |task: &Arc<Task>| Change::Task(task.id, TaskStep::Desire(DesiredState::Shutdown));
+    Some(tasks_of(view, set).into_iter().map(stop).chain(case.update(case.after(Step::Promote)?)).collect())
+}
+
+/// Returns the changes that start a takeover at a user's request, and a description of its effects.
+///
+/// # Errors
+/// Describes why the standby cannot take over, and what to do.
+pub fn force_takeover(view: &View, now: Timestamp, named: &Arc<Named>, facts: &Facts) -> Result<(Vec<Change>, String), (String, String)> {
+    let refuse = |why: &str, fix: &str| (why.to_owned(), fix.to_owned());
+    let waiting = || refuse("it has no standby yet", "see what it is waiting for: cluster status");
+    let set = named.content.standby().filter(|set| set.stage == Stage::Ready).ok_or_else(waiting)?;
+    let (case, standby) = (Case { view, now, named, set, facts }, set.pair.standby.and_then(|node| view.node(node)).ok_or_else(waiting)?);
+    let (from, to, names) = (hostname(view, set.pair.owner), &standby.description.hostname, Vec::from_iter(set.volumes.keys().cloned()));
+    let remove = format!("if {from} is gone for good, run `cluster node rm --force {from}`; `cluster status` then offers any older copy");
+    match facts.has_copy {
+        _ if set.pair.phase == Phase::Suspended => {
+            return Err(refuse(
+                &format!("a daemon was stopped, so {from} may write without a lease"),
+                &format!("start the daemon; {remove}"),
+            ));
+        }
+        _ if case.is_being_replaced() => return Err(refuse("it is being restored", "wait for the restore to finish")),
+        None => return Err(refuse(&format!("its standby on {to} does not respond"), "check the nodes: cluster node ls")),
+        Some(false) => return Err(refuse(&format!("its standby on {to} has no complete copy yet"), &remove)),
+        Some(true) if set.is_current() && facts.reports.get(&set.pair.owner).is_some_and(|report| report.error.is_none()) => {
+            return Err(refuse(
+                &format!("{from} is working"),
+                &format!("move it without a loss: cluster volume move --to {to} {}", names.join(" ")),
+            ));
+        }
+        Some(true) => {}
+    }
+    if let Some(obstacle) = takeover_obstacle(view, set, standby) {
+        return Err(refuse(&obstacle, "change that, and run the command again"));
+    }
+    let copy = case.copy_time(set).map_or_else(|| "its newest copy".to_owned(), |at| format!("a copy that is {} old", age(at, now)));
+    let description = format!(
+        "{to} will take over {} with {copy}. Later writes are lost, but the data on {from} is kept as another volume.",
+        names.join(" and ")
+    );
+    let next = case.after(Step::Enter(Phase::Revoked { is_forced: true })).ok_or_else(waiting)?;
+    Ok((case.update(next), description))
+}

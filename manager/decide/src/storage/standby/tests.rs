@@ -1,0 +1,236 @@
+//! Tests of the decisions about sets, with nodes that complete each stage at once.
+
+use cluster_types::standby::{Direction, Freshness, Phase};
+use cluster_types::*;
+
+use super::*;
+use crate::queries::standbys::active_sets;
+use crate::storage::backup::problems;
+use crate::storage::volume::generations::required_by;
+use crate::testbed::{Testbed, node_id, service_id, with_volume};
+
+struct Leader {
+    bed: Testbed,
+    facts: Facts,
+    /// The errors with which the nodes fail their orders.
+    errors: BTreeMap<NodeId, String>,
+}
+
+impl Leader {
+    /// Returns four nodes, of which the first has the volumes `data` and `logs`, and the service `db` with a standby.
+    fn new() -> Self {
+        let mut bed = Testbed::new(4);
+        let describe = |it: &NodeDescription| NodeDescription { format: FormatVersion::NEWEST, registry: Some(1), ..it.clone() };
+        bed.apply(bed.view().nodes().map(|node| Change::Node(node.id, NodeStep::Describe(describe(&node.description)))).collect());
+        for (number, name) in [(1, "data"), (2, "logs")] {
+            bed.create_volume(number, name, 1);
+            bed.apply(vec![step(NamedId::from_bits(3_000_000 + number), VolumeStep::Identify(Some(Generation::from_bits(number))))]);
+        }
+        let mut spec = with_volume("db", "data");
+        spec.settings.standbys.insert("data".to_owned(), Duration::from_secs(60));
+        bed.create(1, spec);
+        Self { bed, facts: Facts::default(), errors: BTreeMap::new() }
+    }
+
+    /// Also makes node 2 a current standby.
+    fn protected() -> Self {
+        let mut leader = Self::new();
+        leader.run();
+        leader.lease_step(Step::Mark(Freshness::Current));
+        assert_eq!(leader.pair(), (1, Some(2)));
+        leader
+    }
+
+    fn record(&self) -> Arc<Named> {
+        active_sets(&self.bed.view()).next().map(|(named, _)| Arc::clone(named)).unwrap()
+    }
+
+    fn set(&self) -> StandbySet {
+        self.record().content.standby().unwrap().clone()
+    }
+
+    fn pair(&self) -> (u128, Option<u128>) {
+        (self.set().pair.owner.bits(), self.set().pair.standby.map(NodeId::bits))
+    }
+
+    fn facts(&self, named: &Named) -> Facts {
+        let view = self.bed.view();
+        let ready = view.nodes().filter(|node| node.status.state == NodeState::Ready);
+        let report = |order: standby::Order| {
+            let (set, error) = (&order.set, self.errors.get(&order.node).cloned());
+            let is_done = error.is_none() && !order.must_wait;
+            (order.node, NodeReport { id: order.id, pair: set.pair, round: set.round, is_done, error, container: None, lag: None })
+        };
+        let reports = ready.flat_map(|node| orders_for(&view, node.id)).filter(|order| order.id == named.id).map(report).collect();
+        Facts { reports, lag: Some((Duration::from_secs(3), Duration::ZERO)), ..self.facts.clone() }
+    }
+
+    /// Applies one decision, and returns whether there was any.
+    fn decide(&mut self) -> bool {
+        let (view, now) = (self.bed.view(), self.bed.now);
+        let steps = view.standby_sets().map(|(named, _)| next(&view, now, named, &self.facts(named)));
+        let changes = steps.chain(new_sets(&view, now, view.index().0.into())).find(|changes| !changes.is_empty());
+        changes.map(|changes| self.bed.apply(changes)).is_some()
+    }
+
+    fn run(&mut self) {
+        for _ in 0..100 {
+            self.bed.settle();
+            assert_eq!(self.bed.state.check(), [] as [String; 0]);
+            if !self.decide() {
+                return;
+            }
+        }
+        panic!("the sets do not settle");
+    }
+
+    fn lease_step(&mut self, step: Step) {
+        self.facts.step = Some(step);
+        self.decide();
+        self.facts.step = None;
+        self.run();
+    }
+
+    fn node_of_db(&self) -> Vec<u128> {
+        self.bed.running(service_id(1)).into_keys().collect()
+    }
+
+    fn problems(&self) -> String {
+        problems(&self.bed.view()).iter().map(|problem| format!("{}: {}\n", problem.what, problem.fix)).collect()
+    }
+
+    /// Returns whether each set that has ended had its nodes keep their copies.
+    fn endings(&self) -> Vec<bool> {
+        let removed = self.bed.events.iter().filter(|event| event.kind == EventKind::Removed);
+        removed.filter_map(|event| Some(event.object.object()?.content.standby()?.stage == Stage::Ended { keeps_copies: true })).collect()
+    }
+}
+
+#[test]
+fn a_first_task_waits_for_the_conversion_unless_that_fails() {
+    let mut leader = Leader::new();
+    leader.errors.insert(node_id(1), "the disk is full".to_owned());
+    let waits = |leader: &Leader| required_by(&leader.bed.view(), &leader.bed.wanted(service_id(1))[0])["data"].is_none();
+    leader.bed.pass();
+    assert!(waits(&leader));
+    leader.decide();
+    assert!(waits(&leader));
+    leader.decide();
+    assert!(!waits(&leader));
+    assert!(leader.problems().contains("no standby until node-1 has converted it: node-1: the disk is full"), "{}", leader.problems());
+    leader.errors.clear();
+    leader.decide();
+    assert!(leader.set().holds_tasks() && waits(&leader), "the task must not start just before it is told to stop");
+}
+
+#[test]
+fn a_failed_switch_releases_the_tasks_and_is_not_repeated_at_once() {
+    let mut leader = Leader::new();
+    leader.bed.settle();
+    while leader.decide() && leader.set().stage != Stage::Switching(Direction::IntoPool) {}
+    leader.bed.settle();
+    assert_eq!(leader.node_of_db(), []);
+    leader.errors.insert(node_id(1), "cp failed".to_owned());
+    leader.decide();
+    leader.errors.clear();
+    leader.run();
+    assert_eq!((leader.set().state(), leader.node_of_db()), ("converting", vec![1]));
+    assert!(leader.problems().contains("cp failed"));
+    leader.bed.advance(RETRY_DELAY);
+    leader.run();
+    assert_eq!((leader.set().stage, leader.set().error, leader.node_of_db()), (Stage::Ready, None, vec![1]));
+}
+
+#[test]
+fn a_standby_obeys_the_constraints_prefers_another_zone_and_is_replaced_when_its_node_is_gone() {
+    let mut leader = Leader::new();
+    for (node, zone) in [(1, "a"), (2, "a"), (3, "b"), (4, "b")] {
+        leader.bed.update_node(node, |spec| drop(spec.labels.insert("zone".to_owned(), zone.to_owned())));
+    }
+    leader.bed.update(service_id(1), |spec| spec.task.placement.constraints = vec!["node.hostname!=node-3".parse().unwrap()]);
+    leader.run();
+    assert_eq!(leader.pair(), (1, Some(4)));
+    leader.bed.set_node(4, NodeState::Down);
+    leader.facts.is_standby_silent = true;
+    leader.run();
+    assert_eq!(leader.pair(), (1, Some(4)), "the node may be rebooting");
+    leader.bed.advance(Duration::from_secs(30));
+    leader.run();
+    assert_eq!((leader.pair(), leader.set().former), ((1, Some(2)), [node_id(4)].into()));
+}
+
+#[test]
+fn nothing_gives_up_the_standby_while_the_owner_is_away() {
+    let mut leader = Leader::protected();
+    leader.bed.set_node(1, NodeState::Down);
+    leader.bed.update_node(2, |spec| spec.availability = Availability::Drain);
+    leader.bed.update(service_id(1), |spec| spec.settings.standbys.clear());
+    leader.lease_step(Step::Enter(Phase::Revoked { is_forced: false }));
+    assert_eq!((leader.pair(), leader.set().state()), ((1, Some(2)), "current"));
+    assert!(leader.problems().contains("its standby cannot take over, because the availability of node-2 is drain"));
+}
+
+#[test]
+fn a_takeover_moves_all_volumes_of_the_task_and_keeps_their_generations() {
+    let mut leader = Leader::protected();
+    let logs = Mount { target: "/logs".to_owned(), ..with_volume("", "logs").task.container.mounts[0].clone() };
+    leader.bed.update(service_id(1), |spec| spec.task.container.mounts.push(logs));
+    leader.run();
+    assert_eq!((leader.set().volumes.len(), leader.set().state()), (2, "behind"), "the earlier snapshots lack the new volume");
+    leader.lease_step(Step::Mark(Freshness::Current));
+    leader.bed.set_node(1, NodeState::Down);
+    leader.lease_step(Step::Enter(Phase::Revoked { is_forced: false }));
+    assert_eq!(leader.node_of_db(), [1]);
+    leader.lease_step(Step::Promote);
+    assert_eq!((leader.pair(), leader.node_of_db()), ((2, Some(3)), vec![2]));
+    let required = required_by(&leader.bed.view(), &leader.bed.wanted(service_id(1))[0]);
+    assert_eq!(Vec::from_iter(required.values().map(|it| it.map(Generation::bits))), [Some(1), Some(2)]);
+}
+
+#[test]
+fn a_handover_that_hangs_is_canceled_and_the_task_returns_to_the_drained_node() {
+    let mut leader = Leader::protected();
+    leader.bed.update_node(1, |spec| spec.availability = Availability::Drain);
+    leader.run();
+    assert_eq!((leader.set().state(), leader.node_of_db()), ("handing-over", vec![]));
+    leader.bed.advance(Duration::from_secs(200));
+    leader.run();
+    assert_eq!((leader.set().state(), leader.node_of_db()), ("current", vec![1]));
+    leader.bed.advance(RETRY_DELAY);
+    leader.run();
+    leader.lease_step(Step::Promote);
+    assert_eq!((leader.node_of_db(), leader.set().succession.unwrap().is_handover), (vec![2], true));
+}
+
+#[test]
+fn the_copies_are_deleted_only_if_the_owner_is_known_to_have_the_data() {
+    let mut leader = Leader::protected();
+    leader.bed.update(service_id(1), |spec| spec.settings.standbys.clear());
+    leader.run();
+    assert_eq!((leader.endings(), leader.node_of_db()), (vec![false], vec![1]));
+
+    let mut leader = Leader::protected();
+    leader.bed.remove(ObjectKey::Node(node_id(1)));
+    leader.run();
+    assert_eq!(leader.endings(), [] as [bool; 0], "the standby can still take over");
+    leader.facts.has_copy = Some(false);
+    leader.run();
+    assert_eq!(leader.endings(), [true]);
+
+    // After a recovery, a node obeys a later record.
+    let mut leader = Leader::protected();
+    let mut facts = leader.facts(&leader.record());
+    facts.reports.get_mut(&node_id(2)).unwrap().pair.epoch += 1;
+    leader.bed.apply(next(&leader.bed.view(), leader.bed.now, &leader.record(), &facts));
+    leader.run();
+    assert_eq!((leader.endings(), leader.node_of_db()), (vec![true], vec![1]));
+}
+
+#[test]
+fn a_stopping_standby_does_not_suspend_the_takeover_from_an_absent_owner() {
+    let mut leader = Leader::protected();
+    let suspends = |it: &Leader| suspend(&it.bed.view(), it.bed.now, &it.record(), &it.facts(&it.record())).is_some();
+    assert!(suspends(&leader));
+    leader.bed.set_node(1, NodeState::Down);
+    assert!(!suspends(&leader));
+}

@@ -1,0 +1,66 @@
+//! Takeovers and handovers.
+
+use super::{MANAGERS, Shop, assert_nothing_lost};
+
+#[test]
+fn the_standby_takes_over_after_a_power_cut_and_a_drain_loses_nothing() {
+    let Some(mut shop) = Shop::new(&MANAGERS, &[]) else { return };
+    assert!(shop.deploy("true", "node.role==manager").contains("volume shop_data gets a standby"));
+    let [owner, standby] = shop.until_state("current");
+    assert_eq!(shop.until_writing(&owner).len(), 1, "a new volume is converted before its first start");
+    assert_eq!(shop.volume()["Standby"]["Volumes"], serde_json::json!(["shop_data", "shop_extra"]));
+    assert!(shop.run(&format!("what-if lose {owner}")).contains(&format!("The standby on {standby} would take over the volume shop_data")));
+    assert!(shop.refused("volume takeover --yes shop_data").contains("cluster volume move"));
+
+    let written = shop.runs()[0].last;
+    shop.lab.until("the standby has those writes", || {
+        let copies = shop.lab.shell(&standby, "tail -qn 1 /var/lib/cluster/volumes/.standby/pool/*/snapshots/[0-9]*/shop_data/data/log");
+        copies.out.lines().any(|line| line.parse().is_ok_and(|number: u64| number >= written)).then_some(())
+    });
+    shop.avoid(&owner);
+    shop.lab.power_off(&owner);
+    let runs = shop.until_writing(&standby);
+    assert!(runs.len() == 2 && runs[1].first > written, "{runs:?}");
+    assert!(shop.run("events --since 10m --until 0s").contains(&format!("was taken over by {standby}, which lacks up to")));
+
+    shop.lab.power_on(&owner);
+    let kept = shop.lab.shell(&owner, &format!("wc -l </var/lib/cluster/volumes/{}/data/log", shop.replaced())).out;
+    assert!(kept.trim().parse::<u64>().unwrap() >= runs[0].last, "{kept}");
+
+    let [_, next] = shop.until_state("current");
+    shop.run(&format!("node drain {standby}"));
+    assert_nothing_lost(&shop.until_writing(&next));
+    assert_eq!(shop.volumes().len(), 4, "a handover leaves no copy behind");
+
+    shop.run("down --volumes");
+    shop.run(&format!("volume rm {}", shop.run("volume ls -q").replace('\n', " ")));
+    shop.lab.until("the pools are removed", || MANAGERS.iter().all(|host| !shop.has_pool(host)).then_some(()));
+    assert_eq!(shop.volumes(), [] as [serde_json::Value; 0]);
+}
+
+#[test]
+fn a_standby_that_is_too_far_behind_takes_over_only_on_request() {
+    let Some(mut shop) = Shop::new(&["m1"], &["w1", "w2"]) else { return };
+    shop.deploy("{max_loss: 20s}", "node.role==worker");
+    let [owner, standby] = shop.until_state("current");
+    shop.lab.power_off(&standby);
+    shop.until_state("behind");
+    assert_eq!(shop.until_writing(&owner).len(), 1, "a dead standby does not stop the service");
+    shop.until_status(&format!("the standby of volume shop_data is on {standby}, which is down"));
+
+    shop.lab.power_off(&owner);
+    shop.lab.power_on(&standby);
+    shop.until_status("to accept the loss of those writes: cluster volume takeover shop_data");
+    assert!(shop.refused("volume takeover shop_data").contains("--yes"));
+    assert_eq!(shop.runs().len(), 1);
+    assert!(shop.run("volume takeover --yes shop_data").contains("seconds old"));
+    shop.until_writing(&standby);
+
+    // The user prefers the data with the lost writes.
+    let last = shop.runs()[0].last;
+    shop.lab.power_on(&owner);
+    shop.run(&format!("volume restore --yes --from {} shop_data", shop.replaced()));
+    assert_eq!(shop.until_state("current"), [owner.clone(), standby]);
+    let runs = shop.until_writing(&owner);
+    assert!(runs[2].first > last, "{runs:?}");
+}
