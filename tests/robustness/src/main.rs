@@ -12,6 +12,7 @@ mod invariant;
 mod outages;
 mod scenario;
 mod shrink;
+mod standbys;
 mod tally;
 mod terminals;
 
@@ -34,6 +35,8 @@ enum ScenarioName {
     Outages,
     /// Check that a database that moves between Docker and the cluster has one writer and loses no data
     Adoptions,
+    /// Check that a database with a standby has one writer, and loses no more than it may
+    Standbys,
 }
 
 /// Runs random commands and faults against real daemons, and checks invariants
@@ -48,7 +51,7 @@ struct Options {
     /// Number of consecutive seeds
     #[arg(long, default_value_t = 8)]
     seeds: u64,
-    /// Number of steps for each seed [default: 30 for data, 10 for outages, 25 for adoptions]
+    /// Number of steps for each seed [default: 30 for data, 10 for outages, 25 for the others]
     #[arg(long)]
     steps: Option<usize>,
     /// Perform only the steps with these numbers
@@ -118,6 +121,7 @@ fn main() -> ExitCode {
         ScenarioName::Data => test_seed::<data::Run>,
         ScenarioName::Outages => test_seed::<outages::Run>,
         ScenarioName::Adoptions => test_seed::<adoptions::Run>,
+        ScenarioName::Standbys => test_seed::<standbys::Run>,
     };
     let (results, tallies): (Vec<bool>, Vec<Tally>) = std::thread::scope(|scope| {
         let job = || Vec::from_iter(std::iter::from_fn(next).map(|seed| test(seed, &options)));
