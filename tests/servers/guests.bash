@@ -89,6 +89,18 @@ COMMANDS
 # start_guest N 12|13 [amd64|arm64]: boots a guest from a fresh disk and waits for ssh. It uses AppArmor,
 # or enforces SELinux if `security` is `selinux`.
 start_guest() {
+  local image
+  image=$("$servers/image" "${@:2}")
+  ln -s "$image/key" "$run/key-10.0.0.$1"
+  qemu-img create -q -f qcow2 -F raw -b "$image/disk.raw" "$run/vm$1.qcow2"
+  ip -n "$namespace" tuntap add "tap$1" mode tap
+  ip -n "$namespace" link set "tap$1" master switch up
+  boot_guest "$@"
+}
+
+# boot_guest N 12|13 [amd64|arm64]: boots a guest from the disk that it has, and waits for ssh. A scenario that
+# cuts the power must set `disk_cache` to `writeback`, or the emulator loses flushed data too.
+boot_guest() {
   local image qemu=(qemu-system-x86_64) console=ttyS0
   image=$("$servers/image" "${@:2}")
   if [ "${3:-}" = arm64 ]; then
@@ -96,15 +108,11 @@ start_guest() {
     # This is the CPU of Graviton 2 and Ampere Altra. It also runs 32-bit programs.
     qemu=(qemu-system-aarch64 -machine virt -cpu neoverse-n1) console=ttyAMA0
   fi
-  ln -s "$image/key" "$run/key-10.0.0.$1"
-  qemu-img create -q -f qcow2 -F raw -b "$image/disk.raw" "$run/vm$1.qcow2"
-  ip -n "$namespace" tuntap add "tap$1" mode tap
-  ip -n "$namespace" link set "tap$1" master switch up
   on_client "${qemu[@]}" -name "vm$1" -accel tcg,tb-size=512 -m 2048 -nodefaults -display none \
     -kernel "$image/vmlinuz" -initrd "$image/initrd" \
     -append "root=/dev/vda rw console=$console net.ifnames=0 mitigations=off cryptomgr.notests no_timer_check systemd.hostname=vm$1 \
 systemd.default_device_timeout_sec=600 ${security:+security=$security enforcing=1}" \
-    -drive "file=$run/vm$1.qcow2,if=virtio,cache=unsafe" -device virtio-rng-pci \
+    -drive "file=$run/vm$1.qcow2,if=virtio,cache=${disk_cache:-unsafe}" -device virtio-rng-pci \
     -netdev "tap,id=net,ifname=tap$1,script=no,downscript=no" -device "virtio-net-pci,netdev=net,romfile=,mac=52:54:00:00:00:0$1" \
     -serial "file:$run/vm$1.console" -pidfile "$run/vm$1.pid" -daemonize
   timeout=60 within 900 on "$1" true
