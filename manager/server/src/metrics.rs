@@ -78,7 +78,9 @@ impl ClusterMetrics {
         tally.backups = coverage.repositories(view).filter_map(backups).collect();
         tally.unprotected_volumes = coverage.unprotected(view).len() as u64;
         for (_, set) in cluster_decide::queries::standbys::active_sets(view) {
-            tally.standbys.extend(set.volumes.keys().map(|name| (name.clone(), set.is_current())));
+            tally
+                .standbys
+                .extend(set.volumes.keys().map(|name| (name.clone(), cluster_decide::storage::standby::can_take_over(view, set))));
         }
         tally
     }

@@ -70,7 +70,8 @@ impl VolumeSet {
         self.prepare_vacant().await?;
         base.map(|base| self.snapshot(base)).transpose()?;
         let known = self.snapshots()?;
-        self.prune(|_| true).await?;
+        // The base of the last transfer may hold files that have been deleted to make room.
+        self.prune(|other| Some(other) == base || Some(&other) == known.last()).await?;
         let received = self.apply(Checker::new(name.in_transit(), base.is_some()), input).await;
         let completed = async {
             let length = received?;
@@ -100,6 +101,14 @@ impl VolumeSet {
         }
     }
 
+    /// The first part of a stream may use most of the reserve, because a full standby needs a transfer to learn of deletions.
+    async fn make_room(&self, is_first_part: bool) -> Result<(), SnapshotError> {
+        match self.pool.reserve(LIVE_RESERVE_BYTES + SPACE_CHECK_BYTES).await {
+            Err(SnapshotError::NoSpace { bytes, .. }) if is_first_part && bytes < LIVE_RESERVE_BYTES - SPACE_CHECK_BYTES => Ok(()),
+            reserved => reserved,
+        }
+    }
+
     /// Copies the valid commands. Returns the length of the stream, or `None` if the receiver has exited.
     async fn forward(
         &self,
@@ -113,7 +122,7 @@ impl VolumeSet {
         let (mut length, mut next_check) = (0, 0);
         loop {
             if length >= next_check {
-                self.pool.reserve(LIVE_RESERVE_BYTES + SPACE_CHECK_BYTES).await?;
+                self.make_room(length == 0).await?;
                 next_check = length + SPACE_CHECK_BYTES;
             }
             length += part.len() as u64;

@@ -54,8 +54,8 @@ impl Conversion {
         // The daemon may have restarted since the first pass.
         self.copy(host, pool, order, direction).await?;
         while let Some((name, mirror)) = self.mirrors.pop_first() {
-            let check_unused = || match host.runtime.volume_users(std::slice::from_ref(&name)).pop() {
-                Some((container, _)) => bail!("the container {container} uses volume {name}"),
+            let check_unused = || match host.runtime.remaining_volume_user(&name) {
+                Some(container) => bail!("the container {container} uses volume {name}"),
                 None => Ok(()),
             };
             check_unused()?;

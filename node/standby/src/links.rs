@@ -54,7 +54,7 @@ pub(crate) async fn publish<'n>(host: &Host, id: NamedId, names: impl Iterator<I
             continue;
         }
         if link.symlink_metadata().is_ok() {
-            if let Some((container, _)) = host.runtime.volume_users(std::slice::from_ref(name)).pop() {
+            if let Some(container) = host.runtime.remaining_volume_user(name) {
                 return Err(io::Error::other(format!("the container {container} uses another volume with the name {name}; stop it")));
             }
             fs::rename(&link, unused_name(host.volumes(), name))?;

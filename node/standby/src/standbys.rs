@@ -193,18 +193,21 @@ impl Standbys {
             if self.node().is_none() && !is_idle {
                 sleep(LEAVE_DELAY).await;
             }
+            let ended = self.workers().into_iter().filter(|worker| worker.order.borrow().set.has_ended() && worker.report().is_done);
+            let finished = Vec::from_iter(ended.map(|worker| worker.order.borrow().id));
             let reports = self.workers().iter().map(|worker| worker.report()).collect();
             let orders =
                 if self.node().is_some() { host.leader.ask(&ToLeader::Sync(reports)).await.map(|it| it.orders) } else { Some(Vec::new()) };
-            orders.into_iter().for_each(|orders| self.distribute(orders));
+            orders.into_iter().for_each(|orders| self.distribute(orders, &finished));
         }
     }
 
-    /// Gives the workers their orders. A set that the leader does not know has ended.
-    fn distribute(&self, orders: Vec<Order>) {
+    /// Gives the workers their orders. A set that the leader does not know has ended, and its worker stays until the
+    /// leader has been told that it is `finished`.
+    fn distribute(&self, orders: Vec<Order>, finished: &[NamedId]) {
         for worker in self.workers().into_iter().filter(|worker| orders.iter().all(|order| order.id != worker.order.borrow().id)) {
             let order = worker.order.borrow().clone();
-            if order.set.has_ended() && worker.report().is_done && self.0.host.remove_order(order.id).is_ok() {
+            if finished.contains(&order.id) && self.0.host.remove_order(order.id).is_ok() {
                 lock(&self.0.workers).remove(&order.id);
             } else {
                 self.assign(ended(order));

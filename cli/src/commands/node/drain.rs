@@ -6,8 +6,8 @@ use std::time::Duration;
 use clap::Args;
 use cluster_api::pb;
 use cluster_client::spec::value;
-use cluster_client::{Client, Exit, Failure, NodeView, ServiceView, TaskView};
-use cluster_types::ServiceId;
+use cluster_client::{Client, Exit, Failure, NodeView, ServiceView, TaskView, VolumeView};
+use cluster_types::{NodeState, ServiceId};
 use tokio::time::Instant;
 
 use super::update::send_update;
@@ -93,12 +93,16 @@ impl DrainNode {
         let mut end = (!timeout.is_zero()).then(|| started + timeout);
         let (mut drain, mut services) = (DrainProgress::new(node.node.id, hostname, self.move_volumes), BTreeSet::new());
         let mut changes = ChangeWatcher::new(client.clone(), String::new());
+        let mut handovers = Vec::new();
         loop {
-            match affected_tasks(client, node, &mut services).await {
-                Ok((tasks, stuck)) => {
+            match tokio::try_join!(affected_tasks(client, node, &mut services), due_handovers(client, node)) {
+                Ok(((tasks, stuck), due)) => {
+                    handovers = due;
                     let step = drain.observe(&tasks, &stuck, started.elapsed());
                     report.step(&step);
-                    if let WaitOutcome::Finished(end, next) = &step.verdict {
+                    if let WaitOutcome::Finished(end, next) = &step.verdict
+                        && handovers.is_empty()
+                    {
                         if self.move_volumes {
                             move_idle_volumes(client, node.node.id, screen).await.inspect_err(|_| report.close())?;
                         }
@@ -108,7 +112,7 @@ impl DrainNode {
                         warn_about_problems(client, &services).await;
                         return Ok(());
                     }
-                    if let Some(task) = drain.pinned_task() {
+                    if let Some(task) = drain.pinned_task().filter(|_| handovers.is_empty()) {
                         move_elsewhere(client, task, screen).await.inspect_err(|_| report.close())?;
                         end = end.map(|_| Instant::now() + timeout);
                         continue;
@@ -120,15 +124,28 @@ impl DrainNode {
                     return Err(failure);
                 }
             }
-            let is_hopeless = self.deadline.is_none() && drain.is_blocked(started.elapsed());
+            let is_hopeless = self.deadline.is_none() && handovers.is_empty() && drain.is_blocked(started.elapsed());
             if end.is_some_and(|end| is_hopeless || Instant::now() >= end) {
                 report.close();
-                return Err(drain.timeout_failure(started.elapsed()));
+                return Err(handovers.into_iter().fold(drain.timeout_failure(started.elapsed()), Failure::cause));
             }
             let next = Instant::now() + POLL_INTERVAL;
             changes.next(end.map_or(next, |end| end.min(next))).await;
         }
     }
+}
+
+/// Describes the node's volumes that the cluster will hand over to their standbys by itself.
+async fn due_handovers(client: &Client, node: &NodeView) -> Result<Vec<String>, Failure> {
+    if node.node.status.state == NodeState::Down {
+        return Ok(Vec::new());
+    }
+    let describe = |view: VolumeView| {
+        let standby = view.standby.filter(|_| view.volume.node == Some(node.node.id))?;
+        let is_due = matches!(&*standby.state, "current" | "handing-over" | "taking-over" | "behind") && standby.error.is_empty();
+        is_due.then(|| format!("volume {} has not been handed over to its standby, which is {}", view.named.name, standby.state))
+    };
+    Ok(client.all::<VolumeView>().await?.into_iter().filter_map(describe).collect())
 }
 
 /// Prints the problems of the services that had tasks on the node. An empty node does not show that they run elsewhere.

@@ -48,10 +48,14 @@ pub fn preview<'v>(view: &'v View, stack: &str) -> Option<(&'v Arc<Named>, &'v P
     view.named_by_name(NamedKind::Preview, stack).and_then(|named| Some((named, named.content.preview()?)))
 }
 
+/// Returns a stack's release in progress, if a failure would undo it.
+pub(crate) fn undoable<'v>(view: &'v View, stack: &str) -> Option<Stored<'v>> {
+    latest(view, stack).filter(|(_, release)| release.result.state == ReleaseState::InProgress && release.may_undo)
+}
+
 /// Returns whether the undoing of a stack's release in progress would need a network, secret or config.
 pub(crate) fn is_needed_for_undo(view: &View, stack: &str, key: ObjectKey) -> bool {
-    let open = latest(view, stack).filter(|(_, release)| release.result.state == ReleaseState::InProgress && release.may_undo);
-    open.is_some_and(|(_, release)| release.specs().any(|spec| uses(spec, key)))
+    undoable(view, stack).is_some_and(|(_, release)| release.specs().any(|spec| uses(spec, key)))
 }
 
 /// Returns the changes that copy a config into the releases that refer to it. They must precede its removal.

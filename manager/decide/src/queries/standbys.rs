@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use cluster_state::View;
 use cluster_types::standby::{Direction, Stage, StandbySet};
-use cluster_types::{Named, NamedId, Service, ServiceSpec, Task};
+use cluster_types::{Named, NamedId, NodeId, Service, ServiceSpec, Task};
 
 use crate::queries::users::{may_expand_to, services_using};
 
@@ -23,6 +23,15 @@ pub fn set_of(view: &View, volume: NamedId) -> Option<(&Arc<Named>, &StandbySet)
 /// Returns whether a volume's standby takes over by itself if the volume's node fails.
 pub(crate) fn is_protected(view: &View, volume: NamedId) -> bool {
     set_of(view, volume).is_some_and(|(_, set)| set.is_current())
+}
+
+/// Returns whether a node may have a volume's data in its pool only, until it has given up a set that has ended. A
+/// rename would find no directory before that.
+pub(crate) fn awaits_release(view: &View, name: &str, node: NodeId) -> bool {
+    view.standby_sets().any(|(_, set)| {
+        let is_due = set.pair.owner == node && set.former.contains(&node) && set.error.is_none();
+        set.stage == Stage::Ended { keeps_copies: true } && is_due && set.volumes.contains_key(name)
+    })
 }
 
 /// Returns the smallest `max-loss` that a service sets for a volume, if any asks for a standby.

@@ -23,6 +23,10 @@ pub(super) async fn sync(core: &Core, node: NodeId, request: &pb::StandbyMessage
     if request == ToLeader::Suspend {
         suspend_sets(core, node).await;
     }
+    if matches!(&request, ToLeader::Sync(reports) if reports.iter().any(|it| it.is_done && core.raft.view().named(it.id).is_none())) {
+        // The node has given up a set that the state does not have, so it may have directories that nobody has listed.
+        let _ = core.arrivals.send(node);
+    }
     // Only a leader that a majority has confirmed since the request arrived may grant a lease.
     let deposed = || ApiError::unavailable("this manager is no longer the leader");
     let term = core.term().ok_or_else(deposed)?.number;

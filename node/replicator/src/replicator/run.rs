@@ -4,6 +4,7 @@ use std::sync::PoisonError;
 use std::time::Duration;
 
 use cluster_fencing::{RENEWAL_INTERVAL, SNAPSHOT_INTERVAL};
+use cluster_snapshots::SnapshotError;
 use tokio::time::{Instant, timeout_at};
 
 use super::Replicator;
@@ -14,6 +15,9 @@ const LASTING_FAILURE: Duration = Duration::from_secs(5);
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(2);
 /// The free space of an owner's pool, which is more than its containers write in that interval.
 const HEADROOM_BYTES: u64 = 2 << 30;
+/// A pool with less free space that cannot grow counts as full.
+const SCARCE_BYTES: u64 = 256 << 20;
+const TRANSFER_LOOP: usize = 2;
 
 impl Replicator {
     /// Renews the leases, sends the snapshots and grows the pool, until the future is dropped.
@@ -21,7 +25,7 @@ impl Replicator {
         tokio::join!(
             self.repeat(0, RENEWAL_INTERVAL, || self.contact_leader()),
             self.repeat(1, RENEWAL_INTERVAL, || self.contact_standby()),
-            self.repeat(2, SNAPSHOT_INTERVAL, || self.replicate()),
+            self.repeat(TRANSFER_LOOP, SNAPSHOT_INTERVAL, || self.replicate()),
             self.repeat(3, MAINTENANCE_INTERVAL, || self.maintain()),
         );
     }
@@ -30,17 +34,34 @@ impl Replicator {
     async fn maintain(&self) -> Result<(), ReplicatorError> {
         let pair = *self.record.borrow();
         self.follow(pair).await?;
-        if self.live.exists() {
-            self.pool.reserve(HEADROOM_BYTES).await?;
+        if !self.live.exists() {
+            return Ok(());
         }
-        Ok(())
+        let reserved = self.pool.reserve(HEADROOM_BYTES).await;
+        let is_full = matches!(reserved, Err(SnapshotError::NoSpace { bytes, .. }) if bytes > HEADROOM_BYTES - SCARCE_BYTES);
+        // Without transfers, the snapshots would keep deleted files forever. The live data matters more than a small transfer.
+        let is_stalled = pair.standby.is_none() || self.failure_of(|number| number == TRANSFER_LOOP).is_some();
+        if is_full
+            && is_stalled
+            && let Ok(mut set) = self.set.try_lock()
+        {
+            set.delete_snapshots().await?;
+        }
+        Ok(reserved?)
     }
 
     /// Returns why the replication has been failing for a while. Short failures are normal after a change of the record.
     #[must_use]
     pub fn failure(&self) -> Option<String> {
+        self.failure_of(|_| true)
+    }
+
+    fn failure_of(&self, counts: impl Fn(usize) -> bool) -> Option<String> {
         let failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
-        failures.values().find(|(since, _)| since.elapsed() >= LASTING_FAILURE).map(|(_, error)| error.clone())
+        failures
+            .iter()
+            .find(|(number, (since, _))| counts(**number) && since.elapsed() >= LASTING_FAILURE)
+            .map(|(_, (_, error))| error.clone())
     }
 
     async fn repeat<F: Future<Output = Result<(), ReplicatorError>>>(&self, number: usize, interval: Duration, step: impl Fn() -> F) {

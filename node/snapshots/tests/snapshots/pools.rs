@@ -60,12 +60,16 @@ async fn a_standby_without_space_keeps_its_snapshot_and_continues_when_there_is_
     replicate(&mut owner, &mut standby, name(1, 1)).await.unwrap();
     shell(&scratch.path("standby/pool"), "fallocate -l 600M neighbor");
     fill(&scratch, GIB / 2);
+    shell(&owner.live(), "head -c 100M /dev/zero | tr '\\0' x >large");
     let refused = replicate(&mut owner, &mut standby, name(1, 2)).await;
     assert!(matches!(refused, Err(SnapshotError::NoSpace { .. })), "{refused:?}");
     assert!(matches!(Pool::open(&scratch.path("third")).await, Err(SnapshotError::NoSpace { .. })));
     assert_eq!(standby.snapshots().unwrap(), [name(1, 1)]);
+    fs::remove_file(owner.live().join("large")).unwrap();
+    replicate(&mut owner, &mut standby, name(1, 3)).await.expect("a small transfer may use the reserve");
     fs::remove_file(scratch.path("ballast")).unwrap();
-    replicate(&mut owner, &mut standby, name(1, 3)).await.unwrap();
+    shell(&owner.live(), "head -c 100M /dev/zero | tr '\\0' x >large");
+    replicate(&mut owner, &mut standby, name(1, 4)).await.unwrap();
     Pool::open(&scratch.path("third")).await.unwrap();
 }
 

@@ -18,6 +18,7 @@ use cluster_types::{
 use super::reverts::{NewData, replace_data};
 use crate::base::node_loss::is_lost;
 use crate::queries::backups::repositories_of;
+use crate::queries::standbys::awaits_release;
 use crate::queries::volumes::{node_of, step};
 use crate::storage::volume::marks;
 use crate::storage::volume::renames::{new_volume, set_aside};
@@ -202,7 +203,7 @@ pub fn next_renames(view: &View) -> Vec<(&Arc<Named>, NodeId, &PendingRename)> {
     for named in view.named_of(NamedKind::Volume, "") {
         let Some((node, pending)) = named.content.volume().and_then(|volume| volume.node.zip(volume.pending.as_ref())) else { continue };
         let is_next = match pending {
-            PendingRename::SetAside(from) => claimed.insert((node, from)),
+            PendingRename::SetAside(from) => claimed.insert((node, from)) && !awaits_release(view, from, node),
             PendingRename::Adopt(_) => !view.has_replaced_data(&named.name, node),
         };
         if is_next && view.node(node).is_some_and(|node| node.status.state == NodeState::Ready) {

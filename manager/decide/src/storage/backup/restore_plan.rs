@@ -12,12 +12,14 @@ use super::instants::{backup_at, common_backup};
 use super::placement::{Placement, SpareBytes};
 use super::restore::{BackupChoice, choose_backup, counterparts_of_failed, keeping_node};
 use super::shrink::shrunk_from;
+use super::volume_problems::is_unreachable;
 use crate::base::age::age;
 use crate::base::node_loss::is_lost;
 use crate::queries::backup_policy::Policies;
 use crate::queries::backups::{per_node_subjects, repositories, repositories_of, repository};
 use crate::queries::companions::{mounted_together, written_together};
 use crate::queries::file_copies::{can_change_node, is_only_changed_copy, without_node};
+use crate::queries::standbys::set_of;
 use crate::queries::users::{may_write_volume, services_using};
 use crate::queries::volumes::hostname;
 use crate::storage::volume::marks::predates_import;
@@ -352,6 +354,13 @@ pub(crate) fn describe_effects(view: &View, replaced: &[NamedId], emptied: &[Nam
             "Make sure that {} is off. If only its daemon or its network has failed, its containers keep running and accept \
              writes that the restored volume will lack; then start the daemon or repair the network instead.",
             node.description.hostname
+        )
+    }));
+    let standby = |named: &Arc<Named>| Some((named.name.clone(), hostname(view, set_of(view, named.id)?.1.pair.standby?)));
+    lines.extend(replaced.iter().filter(|named| is_unreachable(view, named)).find_map(standby).map(|(name, host)| {
+        format!(
+            "The standby on {host} probably has newer data. To use that instead: cluster volume takeover {name}. After a restore, \
+             it is listed as found data."
         )
     }));
     let is_kept = replaced.iter().any(|named| keeping_node(view, named).is_some());

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_state::View;
+use cluster_types::stack::stack_of;
 use cluster_types::standby::{Direction, Member, NodeReport, Pair, Phase, Stage, StandbySet, Step};
 use cluster_types::{
     Author, Change, IdStream, Meta, Named, NamedContent, NamedId, NamedKind, NodeId, NodeState, Object, ObjectKey, Timestamp,
@@ -12,6 +13,7 @@ use cluster_types::{
 
 use super::Case;
 use crate::queries::companions::replicated_together;
+use crate::queries::releases;
 use crate::queries::standbys::{members, services_of, set_of, wanted_limit};
 use crate::queries::volumes::{node_of, require_unchanged};
 use crate::storage::volume::renames::awaits_rename;
@@ -69,7 +71,9 @@ impl Case<'_> {
         volumes.retain(|_, member| view.named(member.id).is_some());
         if volumes.is_empty() || !volumes.values().all(is_intact) {
             let is_ready = view.node(set.pair.owner).is_some_and(|node| node.status.state == NodeState::Ready);
-            return Some(self.end(!is_ready || set.error.is_some() || set.stage == Stage::Promoting));
+            // The copy of a removed volume would become the data of the next volume with its name.
+            let is_in_doubt = !volumes.is_empty() && (set.error.is_some() || set.stage == Stage::Promoting);
+            return Some(self.end(!is_ready || is_in_doubt));
         }
         (volumes != set.volumes).then(|| self.update(StandbySet { volumes, ..set.clone() }))
     }
@@ -110,6 +114,12 @@ impl Case<'_> {
         all.filter(|named| !self.set.contains(named.id)).collect()
     }
 
+    /// Returns whether a release is in progress that can bring the request for a standby back if it fails.
+    fn may_be_undone(&self) -> bool {
+        let mut stacks = services_of(self.view, self.set).into_iter().filter_map(|service| stack_of(&service.spec.labels));
+        stacks.any(|stack| releases::undoable(self.view, stack).is_some())
+    }
+
     /// Starts the conversion that the services' settings and mounts call for.
     pub(super) fn follow_services(&self) -> Option<Vec<Change>> {
         let is_leaving = self.set.stage == Stage::Copying(Direction::OutOfPool);
@@ -119,7 +129,7 @@ impl Case<'_> {
             Some(self.update(self.begin(Stage::Copying(direction), set)))
         };
         let Some(limit) = self.wanted_limit() else {
-            return if is_leaving { None } else { convert(Direction::OutOfPool, self.set.volumes.clone()) };
+            return if is_leaving || self.may_be_undone() { None } else { convert(Direction::OutOfPool, self.set.volumes.clone()) };
         };
         let free = self.companions().into_iter().filter(|named| set_of(self.view, named.id).is_none());
         let joining = BTreeMap::from_iter(free.filter_map(|named| as_member(self.view, &named)));

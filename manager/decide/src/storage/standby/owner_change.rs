@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use cluster_state::View;
 use cluster_types::standby::{Phase, Stage, StandbySet, Step, Succession};
-use cluster_types::{Availability, Change, DesiredState, Named, Node, NodeState, Task, TaskStep, Timestamp};
+use cluster_types::{Availability, Change, DesiredState, Named, Node, NodeState, Service, Task, TaskStep, Timestamp};
 
 use super::placement::is_allowed;
 use super::{Case, Facts, RETRY_DELAY};
 use crate::base::age::age;
-use crate::queries::adoptions;
 use crate::queries::standbys::{members, services_of, tasks_of};
-use crate::queries::volumes::hostname;
+use crate::queries::volumes::{hostname, node_of};
+use crate::queries::{adoptions, file_copies};
 use crate::schedule::wait_after_stop;
 use crate::storage::volume::moves::find_blocker;
 
@@ -59,7 +59,33 @@ pub(crate) fn takeover_obstacle(view: &View, set: &StandbySet, node: &Node) -> O
     if node.spec.availability != Availability::Active {
         return Some(format!("the availability of {host} is {}", node.spec.availability.as_str()));
     }
-    (!is_allowed(view, set, node)).then(|| format!("{host} does not satisfy the placement constraints"))
+    if !is_allowed(view, set, node) {
+        return Some(format!("{host} does not satisfy the placement constraints"));
+    }
+    let needs_outsider = |service: &Arc<Service>| {
+        let mut mounted = service.spec.task.container.volumes().flat_map(|mount| view.volumes_named(&mount.name));
+        let named = mounted.find(|named| !set.contains(named.id) && node_of(named) == Some(set.pair.owner) && has_unique_data(named))?;
+        let kind = if file_copies::is_changed(named) { "the changed file in volume" } else { "volume" };
+        Some(format!("{} also needs {kind} {}, which is only on {}", service.spec.name, named.name, hostname(view, set.pair.owner)))
+    };
+    services_of(view, set).into_iter().filter(|service| !service.spec.mode.is_job()).find_map(needs_outsider)
+}
+
+fn has_unique_data(named: &Named) -> bool {
+    file_copies::is_changed(named) || named.content.volume().is_some_and(|volume| !volume.each_node)
+}
+
+/// Returns whether the standby would take over by itself if the owner failed now.
+#[must_use]
+pub fn can_take_over(view: &View, set: &StandbySet) -> bool {
+    let standby = set.pair.standby.and_then(|node| view.node(node)).filter(|node| node.status.state != NodeState::Down);
+    set.is_current() && standby.is_some_and(|node| takeover_obstacle(view, set, node).is_none())
+}
+
+/// Returns the word for the state of a set that users see.
+#[must_use]
+pub fn state(view: &View, set: &StandbySet) -> &'static str {
+    if set.state() == "current" && !can_take_over(view, set) { "blocked" } else { set.state() }
 }
 
 impl Case<'_> {
@@ -128,8 +154,7 @@ pub fn suspend(view: &View, now: Timestamp, named: &Arc<Named>, facts: &Facts) -
 /// Returns the changes of a set after its owner has failed, if its standby then takes over by itself.
 #[must_use]
 pub fn predict_takeover(view: &View, now: Timestamp, named: &Arc<Named>) -> Option<Vec<Change>> {
-    let set = named.content.standby().filter(|set| set.is_current())?;
-    view.node(set.pair.standby?).filter(|node| node.status.state == NodeState::Ready && takeover_obstacle(view, set, node).is_none())?;
+    let set = named.content.standby().filter(|set| can_take_over(view, set))?;
     let revoked =
         StandbySet { pair: set.pair.after(set.pair.epoch, Step::Enter(Phase::Revoked { is_forced: false })).ok()?, ..set.clone() };
     let case = Case { view, now, named, set: &revoked, facts: &Facts::default() };

@@ -7,6 +7,7 @@ use cluster_types::bytes::format_bytes;
 use cluster_types::{NodeId, NodeState, ServiceSpec};
 
 use crate::base::constraint::is_eligible;
+use crate::queries::file_copies;
 use crate::queries::standbys::set_of;
 use crate::queries::volumes::{hostname, node_of};
 
@@ -91,6 +92,14 @@ fn describe_risks(view: &View, spec: &ServiceSpec, name: &str) -> Vec<String> {
     let alone =
         (candidates(view, spec).count() < 2).then(|| format!("volume {name} has no standby until a second node can run {}", spec.name));
     let managers = view.nodes().filter(|node| node.is_manager()).count();
-    let leaderless = (managers < 3).then(|| format!("the standby of volume {name} cannot take over from a host that is a manager, because a takeover needs a leader; use three managers"));
-    alone.or(leaderless).into_iter().collect()
+    let may_use_manager = candidates(view, spec).any(|node| view.node(node).is_some_and(|node| node.is_manager()));
+    let leaderless = (managers < 3 && may_use_manager).then(|| format!("the standby of volume {name} cannot take over from a host that is a manager, because a takeover needs a leader; use three managers"));
+    let file = file_copies::writable(spec).next().map(|_| {
+        format!(
+            "the standby of volume {name} cannot take over once {} changes a single file that it mounts; mount such files \
+             read-only, or put them in a volume",
+            spec.name
+        )
+    });
+    alone.or(leaderless).into_iter().chain(file).collect()
 }

@@ -234,3 +234,51 @@ fn a_stopping_standby_does_not_suspend_the_takeover_from_an_absent_owner() {
     leader.bed.set_node(1, NodeState::Down);
     assert!(!suspends(&leader));
 }
+
+#[test]
+fn a_changed_file_that_is_only_on_the_owner_blocks_the_takeover() {
+    let mut leader = Leader::protected();
+    let labels = [(compose::upload::COPY_LABEL.to_owned(), compose::upload::COPY_UNCHANGED.to_owned())].into();
+    let kind = MountKind::Volume(VolumeMount { name: "app.copy".to_owned(), labels, ..VolumeMount::default() });
+    let mount = Mount { kind, target: "/app.ini".to_owned(), read_only: false, sharing: Default::default() };
+    leader.bed.update(service_id(1), |spec| spec.task.container.mounts.push(mount));
+    leader.run();
+    assert_eq!(state(&leader.bed.view(), &leader.set()), "current");
+    let copy = Arc::clone(leader.bed.view().volumes_named("app.copy").next().unwrap());
+    let object = Object::Named(Arc::new(crate::queries::file_copies::with_data(&copy)));
+    leader.bed.apply(vec![Change::Update { object, expect: copy.meta.version }]);
+    assert_eq!(state(&leader.bed.view(), &leader.set()), "blocked");
+    assert!(leader.problems().contains("db also needs the changed file in volume app.copy, which is only on node-1"));
+    leader.bed.set_node(1, NodeState::Down);
+    leader.lease_step(Step::Enter(Phase::Revoked { is_forced: false }));
+    assert_eq!(leader.set().pair.phase, Phase::Serving);
+}
+
+#[test]
+fn no_copy_of_a_removed_volume_is_kept_although_its_replication_was_failing() {
+    let mut leader = Leader::new();
+    leader.errors.insert(node_id(2), "the disk is full".to_owned());
+    leader.run();
+    assert!(leader.set().error.is_some());
+    leader.bed.remove(ObjectKey::Service(service_id(1)));
+    leader.bed.settle();
+    leader.bed.remove(ObjectKey::Named(NamedId::from_bits(3_000_001)));
+    leader.errors.clear();
+    leader.run();
+    assert_eq!(leader.endings(), [false]);
+}
+
+#[test]
+fn a_rename_waits_until_a_returning_owner_has_given_up_its_set() {
+    let mut leader = Leader::protected();
+    let waits = |it: &Leader| [1, 2].map(|node| crate::queries::standbys::awaits_release(&it.bed.view(), "data", node_id(node)));
+    assert_eq!(waits(&leader), [false; 2]);
+    leader.bed.set_node(1, NodeState::Down);
+    let data = NamedId::from_bits(3_000_001);
+    leader.bed.apply([None, Some(Generation::from_bits(9))].map(|it| step(data, VolumeStep::Identify(it))).into());
+    leader.run();
+    assert_eq!(waits(&leader), [true, false]);
+    leader.bed.set_node(1, NodeState::Ready);
+    leader.run();
+    assert_eq!(waits(&leader), [false; 2]);
+}

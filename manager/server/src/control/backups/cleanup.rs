@@ -50,7 +50,7 @@ async fn repeat<F: Future<Output = bool>>(control: &ControlService, pass: impl F
 
 fn is_watched(object: &Object) -> bool {
     match object {
-        Object::Named(named) => named.content.volume().is_some(),
+        Object::Named(named) => named.content.volume().is_some() || named.content.standby().is_some(),
         Object::Service(service) => service.spec.labels.contains_key(SCRATCH_LABEL),
         _ => false,
     }

@@ -40,6 +40,14 @@ impl EmbeddedRuntime {
         self.users(volumes).iter().map(|container| (container.record.config.name.clone(), container.is_standalone())).collect()
     }
 
+    /// Returns a container that keeps a volume whose tasks have all ended from getting another directory. Such a task can
+    /// leave a prepared container behind, which never starts.
+    #[must_use]
+    pub fn remaining_volume_user(&self, volume: &str) -> Option<String> {
+        let user = self.users(&[volume.to_owned()]).into_iter().find(|it| it.is_standalone() || it.phase() == ContainerPhase::Running);
+        user.map(|container| container.record.config.name.clone())
+    }
+
     fn users(&self, volumes: &[String]) -> Vec<Arc<Container>> {
         let uses = |container: &&Arc<Container>| {
             matches!(container.phase(), ContainerPhase::Prepared | ContainerPhase::Running)

@@ -28,7 +28,7 @@ fn the_standby_takes_over_after_a_power_cut_and_a_drain_loses_nothing() {
     assert!(kept.trim().parse::<u64>().unwrap() >= runs[0].last, "{kept}");
 
     let [_, next] = shop.until_state("current");
-    shop.run(&format!("node drain {standby}"));
+    assert!(!shop.run(&format!("node drain {standby}")).contains("remain on"), "the command waits for the handover");
     assert_nothing_lost(&shop.until_writing(&next));
     assert_eq!(shop.volumes().len(), 4, "a handover leaves no copy behind");
 

@@ -50,7 +50,8 @@ pub(crate) fn describe(core: &Core, view: &View, volume: NamedId) -> Option<pb::
     let lag = core.with_standbys(|known, _| known.facts(named.id, set).lag).flatten().map(|(lag, silence)| lag + silence);
     let lag = lag.or_else(|| set.copied.map(|at| core.clock.now().since(at)));
     let node_hostname = set.pair.standby.map(|node| hostname(view, node)).unwrap_or_default();
-    Some(pb::Standby { node_hostname, lag_ms: lag.and_then(|lag| lag.as_millis().try_into().ok()), ..set.into() })
+    let state = cluster_decide::storage::standby::state(view, set).to_owned();
+    Some(pb::Standby { state, node_hostname, lag_ms: lag.and_then(|lag| lag.as_millis().try_into().ok()), ..set.into() })
 }
 
 /// Starts a takeover, or only describes it.
