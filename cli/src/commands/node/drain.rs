@@ -143,7 +143,12 @@ async fn due_handovers(client: &Client, node: &NodeView) -> Result<Vec<String>, 
     let describe = |view: VolumeView| {
         let standby = view.standby.filter(|_| view.volume.node == Some(node.node.id))?;
         let is_due = matches!(&*standby.state, "current" | "handing-over" | "taking-over" | "behind") && standby.error.is_empty();
-        is_due.then(|| format!("volume {} has not been handed over to its standby, which is {}", view.named.name, standby.state))
+        is_due.then(|| {
+            format!(
+                "volume {} has not been handed over to its standby, which is {}; `cluster status` says why",
+                view.named.name, standby.state
+            )
+        })
     };
     Ok(client.all::<VolumeView>().await?.into_iter().filter_map(describe).collect())
 }

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cluster_state::View;
-use cluster_types::{Named, NamedId, Service, ServiceSpec, Task, VolumeMount};
+use cluster_types::backup::SCRATCH_LABEL;
+use cluster_types::{Named, NamedId, ONE_OFF_LABEL, Service, ServiceSpec, Task, VolumeMount};
 
 use crate::queries::file_copies;
 use crate::queries::volumes::node_of;
@@ -16,10 +17,16 @@ pub fn mounted_together(view: &View, volume: &Named) -> Vec<Arc<Named>> {
     closure(view, volume, &mount_sets(view, volume, |_, _| true))
 }
 
-/// Like [`mounted_together`], but only for long-running services, and only with the volumes whose data the cluster
-/// manages and can move.
+/// Like [`mounted_together`], but with the jobs that will run again instead of the one-off containers, and only with the
+/// volumes whose data the cluster manages and can move.
 pub(crate) fn replicated_together(view: &View, volume: &Named) -> Vec<Arc<Named>> {
-    let mut sets = mount_sets(view, volume, |spec, _| !spec.mode.is_job());
+    let is_lasting = |spec: &ServiceSpec| !spec.labels.contains_key(ONE_OFF_LABEL) && !spec.labels.contains_key(SCRATCH_LABEL);
+    let mut sets = mount_sets(view, volume, |spec, _| is_lasting(spec));
+    let jobs = view.services().filter(|service| service.spec.mode.is_job() && is_lasting(&service.spec));
+    sets.extend(jobs.map(|job| {
+        let mounted = job.spec.task.container.volumes().flat_map(|mount| view.volumes_named(&mount.name));
+        mounted.filter(|named| node_of(named).is_some() && node_of(named) == node_of(volume)).map(|named| named.id).collect()
+    }));
     let is_movable =
         |id: &NamedId| view.named(*id).and_then(|it| it.content.volume()).is_some_and(|it| !it.each_node && it.options.is_empty());
     sets.iter_mut().for_each(|set| set.retain(is_movable));

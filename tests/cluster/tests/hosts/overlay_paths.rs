@@ -18,7 +18,7 @@ fn until_workers_connect(lab: &Lab) {
 }
 
 /// Moves a host into a private network behind a gateway that gives every flow a random port.
-fn put_behind_strict_nat(lab: &Lab, host: &str, gateway: &str, network: &str) {
+pub(crate) fn put_behind_strict_nat(lab: &Lab, host: &str, gateway: &str, network: &str) {
     sh(lab, host, &format!("ip addr flush dev eth0; ip addr add {network}.2/24 dev eth0; ip route add default via {network}.1"));
     let chain = format!("chain post {{ type nat hook postrouting priority srcnat; ip saddr {network}.2 masquerade fully-random; }}");
     sh(lab, gateway, "sysctl -qw net.ipv4.ip_forward=1 net.ipv4.conf.all.send_redirects=0 net.ipv4.conf.eth0.send_redirects=0");

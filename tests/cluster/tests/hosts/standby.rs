@@ -43,17 +43,20 @@ struct Run {
 
 impl Shop {
     /// Returns a cluster without the stack, or `None` if the kernel cannot run the test.
-    #[expect(clippy::print_stderr, reason = "`tests/run` reports the test as skipped")]
     fn new(managers: &[&str], workers: &[&str]) -> Option<Self> {
-        let lab = Lab::cluster(managers, workers);
-        if lab.shell(managers[0], "grep -qw btrfs /proc/filesystems && test -e /dev/loop-control").code != 0 {
+        Self::on(Lab::cluster(managers, workers), managers[0])
+    }
+
+    #[expect(clippy::print_stderr, reason = "`tests/run` reports the test as skipped")]
+    fn on(lab: Lab, manager: &str) -> Option<Self> {
+        if lab.shell(manager, "grep -qw btrfs /proc/filesystems && test -e /dev/loop-control").code != 0 {
             eprintln!("skipped: the kernel has no btrfs or no loop devices");
             return None;
         }
         let project = Project::new(&lab, "shop");
         project.write("ledger/log", "");
         project.write("ledger/writer", WRITER);
-        Some(Self { lab, project, via: managers[0].to_owned() })
+        Some(Self { lab, project, via: manager.to_owned() })
     }
 
     fn write_file(&self, standby: &str, constraint: &str) {

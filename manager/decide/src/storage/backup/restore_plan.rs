@@ -12,6 +12,7 @@ use super::instants::{backup_at, common_backup};
 use super::placement::{Placement, SpareBytes};
 use super::restore::{BackupChoice, choose_backup, counterparts_of_failed, keeping_node};
 use super::shrink::shrunk_from;
+use super::standby_problems::{has_known_copy, takeover_problem};
 use super::volume_problems::is_unreachable;
 use crate::base::age::age;
 use crate::base::node_loss::is_lost;
@@ -356,8 +357,11 @@ pub(crate) fn describe_effects(view: &View, replaced: &[NamedId], emptied: &[Nam
             node.description.hostname
         )
     }));
+    let has_newer_copy = |named: &Named| {
+        is_unreachable(view, named) && has_known_copy(view, named) && takeover_problem(view, named).is_some_and(|(_, it)| it.is_some())
+    };
     let standby = |named: &Arc<Named>| Some((named.name.clone(), hostname(view, set_of(view, named.id)?.1.pair.standby?)));
-    lines.extend(replaced.iter().filter(|named| is_unreachable(view, named)).find_map(standby).map(|(name, host)| {
+    lines.extend(replaced.iter().filter(|named| has_newer_copy(named)).find_map(standby).map(|(name, host)| {
         format!(
             "The standby on {host} probably has newer data. To use that instead: cluster volume takeover {name}. After a restore, \
              it is listed as found data."

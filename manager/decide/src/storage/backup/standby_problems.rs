@@ -9,7 +9,7 @@ use crate::base::age::age;
 use crate::base::node_loss::is_lost;
 use crate::queries::standbys::{set_of, wanted_limit};
 use crate::queries::volumes::hostname;
-use crate::storage::standby::takeover_obstacle;
+use crate::storage::standby::{Facts, can_take_over, handover_obstacle, takeover_obstacle};
 
 /// Returns the problems of the sets whose owner is up.
 pub(super) fn problems(view: &View) -> impl Iterator<Item = BackupProblem> {
@@ -53,9 +53,13 @@ fn describe(view: &View, set: &StandbySet, name: &str) -> Option<(String, String
         Phase::Serving if standby.status.state == NodeState::Down => {
             (format!("the standby of volume {name} is on {host}, which is down"), "start that host, or add another node".to_owned())
         }
+        Phase::Serving if can_take_over(view, set) && view.is_drained(set.pair.owner) => {
+            let obstacle = handover_obstacle(view, view.time(), set, &Facts::default(), standby)?;
+            (format!("volume {name} cannot be handed over to its standby on {host} yet: {obstacle}"), retry)
+        }
         Phase::Serving if set.is_current() => {
             let what = format!("the standby of volume {name} cannot take over, because {}", takeover_obstacle(view, set, standby)?);
-            (what, "change that, or add another node".to_owned())
+            (what, "change that".to_owned())
         }
         Phase::Serving if set.copied.is_none() => (format!("the standby of volume {name} on {host} has no current copy yet"), wait()),
         Phase::Serving => (
@@ -63,6 +67,11 @@ fn describe(view: &View, set: &StandbySet, name: &str) -> Option<(String, String
             format!("check the disks and the network of both hosts; if {owner} is broken: cluster volume takeover {name}"),
         ),
     })
+}
+
+/// Returns whether the state knows that the standby of a volume has a complete copy.
+pub(super) fn has_known_copy(view: &View, named: &Named) -> bool {
+    set_of(view, named.id).is_some_and(|(_, set)| set.is_current() || set.copied.is_some())
 }
 
 /// Describes a volume whose data is out of reach, if it has a standby that may take over. The second value is the
@@ -92,7 +101,7 @@ pub(super) fn takeover_problem(view: &View, named: &Named) -> Option<(BackupProb
         }
         _ => {
             let end = view.node(set.pair.owner).filter(|_| is_down).map_or(view.time(), |node| node.status.since);
-            let lag = set.copied.map_or_else(|| "may be far behind".to_owned(), |at| format!("is up to {} behind", age(at, end)));
+            let lag = set.copied.map_or_else(|| "may have no complete copy".to_owned(), |at| format!("is up to {} behind", age(at, end)));
             (format!("its standby on {host} {lag}"), format!("to accept the loss of those writes: {command}"), Some(command))
         }
     };

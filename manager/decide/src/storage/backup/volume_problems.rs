@@ -11,7 +11,7 @@ use cluster_types::compose::upload::COPY_LABEL;
 use cluster_types::volume::FOUND_LABEL;
 use cluster_types::{Availability, Named, NamedKind, Node, NodeId, NodeState, ServiceMode, Task, Volume, bug};
 
-use super::standby_problems::takeover_problem;
+use super::standby_problems::{has_known_copy, takeover_problem};
 use super::swap::blocking_service;
 use super::{
     BackupChoice, BackupProblem, Concern, Coverage, RestoreOptions, is_given_up, is_on_lost_node, plan_restore, reverts, select_backup,
@@ -65,9 +65,18 @@ pub(super) fn reference(view: &View, named: &Named) -> String {
 /// Describes a volume whose data is out of reach.
 pub(super) fn unreachable_problem(view: &View, named: &Named, coverage: &Coverage) -> Option<BackupProblem> {
     let volume = named.content.volume().filter(|volume| volume.options.is_empty() && is_unreachable(view, named))?;
-    if let Some((problem, _)) = takeover_problem(view, named) {
-        return Some(problem);
+    match takeover_problem(view, named) {
+        Some((problem, Some(_))) if !has_known_copy(view, named) => {
+            let other = loss_problem(view, named, volume, coverage).map(|it| format!("; if it has no copy: {}", it.fix));
+            Some(BackupProblem { fix: format!("{}{}", problem.fix, other.unwrap_or_default()), ..problem })
+        }
+        Some((problem, _)) => Some(problem),
+        None => loss_problem(view, named, volume, coverage),
     }
+}
+
+/// Describes how to continue without the data of a volume, and without a standby.
+fn loss_problem(view: &View, named: &Named, volume: &Volume, coverage: &Coverage) -> Option<BackupProblem> {
     let (node, is_lost) = (view.node(volume.node?), is_on_lost_node(view, named));
     // A global service needs no volume on a lost node, but the changed copy of a file is the only one.
     if named.labels.contains_key(REPLACED_LABEL) || (is_lost && volume.each_node && !file_copies::is_changed(named)) {

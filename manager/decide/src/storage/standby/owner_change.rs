@@ -65,8 +65,11 @@ pub(crate) fn takeover_obstacle(view: &View, set: &StandbySet, node: &Node) -> O
     let needs_outsider = |service: &Arc<Service>| {
         let mut mounted = service.spec.task.container.volumes().flat_map(|mount| view.volumes_named(&mount.name));
         let named = mounted.find(|named| !set.contains(named.id) && node_of(named) == Some(set.pair.owner) && has_unique_data(named))?;
-        let kind = if file_copies::is_changed(named) { "the changed file in volume" } else { "volume" };
-        Some(format!("{} also needs {kind} {}, which is only on {}", service.spec.name, named.name, hostname(view, set.pair.owner)))
+        let (kind, remedy) = match file_copies::is_changed(named) {
+            true => ("the changed file in volume", " (to do without that change, mount the file read-only, and deploy)"),
+            false => ("volume", ""),
+        };
+        Some(format!("{} also needs {kind} {}, which is only on {}{remedy}", service.spec.name, named.name, hostname(view, set.pair.owner)))
     };
     services_of(view, set).into_iter().filter(|service| !service.spec.mode.is_job()).find_map(needs_outsider)
 }

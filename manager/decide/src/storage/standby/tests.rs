@@ -188,6 +188,30 @@ fn a_takeover_moves_all_volumes_of_the_task_and_keeps_their_generations() {
 }
 
 #[test]
+fn the_other_volumes_of_a_job_are_replicated_unless_it_is_a_one_off_container() {
+    for (labels, count) in [([].into(), 2), ([(ONE_OFF_LABEL.to_owned(), "db".to_owned())].into(), 1)] {
+        let mut leader = Leader::protected();
+        let mode = ServiceMode::ReplicatedJob { max_concurrent: 1, total: 1 };
+        let mut job = ServiceSpec { labels, mode, ..with_volume("dump", "data") };
+        job.task.container.mounts.push(Mount { target: "/out".to_owned(), ..with_volume("", "logs").task.container.mounts[0].clone() });
+        leader.bed.create(2, job);
+        leader.decide();
+        assert_eq!(leader.set().volumes.len(), count);
+    }
+}
+
+#[test]
+fn the_advice_goes_beyond_a_takeover_if_the_standby_may_have_no_copy() {
+    let mut leader = Leader::new();
+    leader.run();
+    let set = StandbySet { copied: None, ..leader.set() };
+    let (view, record) = (leader.bed.view(), leader.record());
+    leader.bed.apply(Case { view: &view, now: leader.bed.now, named: &record, set: &leader.set(), facts: &leader.facts }.update(set));
+    leader.bed.set_node(1, NodeState::Down);
+    assert!(leader.problems().contains("cluster volume takeover data; if it has no copy: "), "{}", leader.problems());
+}
+
+#[test]
 fn a_handover_that_hangs_is_canceled_and_the_task_returns_to_the_drained_node() {
     let mut leader = Leader::protected();
     leader.bed.update_node(1, |spec| spec.availability = Availability::Drain);

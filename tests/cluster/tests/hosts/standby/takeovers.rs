@@ -1,6 +1,9 @@
 //! Takeovers and handovers.
 
+use cluster_lab::Lab;
+
 use super::{MANAGERS, Shop, assert_nothing_lost};
+use crate::overlay_paths::put_behind_strict_nat;
 
 #[test]
 fn the_standby_takes_over_after_a_power_cut_and_a_drain_loses_nothing() {
@@ -63,4 +66,21 @@ fn a_standby_that_is_too_far_behind_takes_over_only_on_request() {
     assert_eq!(shop.until_state("current"), [owner.clone(), standby]);
     let runs = shop.until_writing(&owner);
     assert!(runs[2].first > last, "{runs:?}");
+}
+
+#[test]
+fn workers_behind_strict_nats_replicate_and_hand_over_through_a_manager() {
+    let mut lab = Lab::boot(&["m1", "w1", "w2", "nat1", "nat2"]);
+    put_behind_strict_nat(&lab, "w1", "nat1", "192.168.1");
+    put_behind_strict_nat(&lab, "w2", "nat2", "192.168.2");
+    ["m1", "w1", "w2"].into_iter().for_each(|host| lab.start(host));
+    lab.form(&["m1"], &["w1", "w2"]);
+    lab.import("m1");
+    let Some(shop) = Shop::on(lab, "m1") else { return };
+    shop.deploy("true", "node.role==worker");
+    let [owner, standby] = shop.until_state("current");
+    shop.until_writing(&owner);
+    shop.run(&format!("volume move --to {standby} shop_data shop_extra"));
+    assert_nothing_lost(&shop.until_writing(&standby));
+    assert_eq!(shop.until_state("current"), [standby, owner]);
 }

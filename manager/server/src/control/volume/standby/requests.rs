@@ -117,12 +117,15 @@ pub(crate) async fn hand_over(control: &ControlService, id: NamedId, to: &Node, 
             );
         }
         was_stopping |= set.pair.phase == Phase::HandingOver && set.pair.standby == Some(to.id);
-        match stall(&view, set, to).or_else(|| handover_obstacle(&view, core.clock.now(), set, &facts, to).filter(|_| !set.holds_tasks())) {
+        let obstacle =
+            stall(&view, set, to).or_else(|| handover_obstacle(&view, core.clock.now(), set, &facts, to).filter(|_| !set.holds_tasks()));
+        match obstacle.clone() {
             Some(why) if progressed.elapsed() > STALL_TIMEOUT => return Err(ApiError::precondition(why).hint("see: cluster status")),
             Some(_) => {}
             None => progressed = Instant::now(),
         }
         let activity = if set.holds_tasks() { "sending the last changes".to_owned() } else { format!("copying to the standby on {host}") };
+        let activity = obstacle.unwrap_or(activity);
         if std::mem::replace(&mut last, activity.clone()) != activity {
             report(activity);
         }
