@@ -1,4 +1,4 @@
-//! What the leader has heard about the volumes with a standby. It exists only in memory, and each term starts anew.
+//! What the leader has heard about the volumes with a standby. It exists only in memory, and each term starts without it.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};

@@ -36,7 +36,11 @@ impl Arbiter {
         if from != pair.owner && !bug!(FormerOwnerLeased) {
             return None;
         }
-        self.request = Some((now, *request));
+        // The lag in a request that others have overtaken is outdated.
+        let is_overtaken = |known: LeaseRequest| known.pairing == request.pairing && known.sent.since(request.sent) > Some(Duration::ZERO);
+        if !recent(self.request, now).is_some_and(is_overtaken) {
+            self.request = Some((now, *request));
+        }
         if pair.is_revoked() && !bug!(LeaderGrantsWhenRevoked) {
             return None;
         }

@@ -148,3 +148,16 @@ fn invalid_steps_are_refused() {
     assert_eq!(refusal(paired, Step::Limit(MIN_MAX_LOSS / 2)), StepError::LimitTooSmall);
     assert_eq!(refusal(handing_over, Step::Assign(None)), StepError::InProgress);
 }
+
+#[test]
+fn a_delayed_request_does_not_make_a_standby_current() {
+    let pair = Pair::new(OWNER).after(1, Step::Assign(Some(STANDBY))).unwrap();
+    let request =
+        |sent, lag| LeaseRequest { epoch: pair.epoch, pairing: pair.pairing, sent: at(sent), lag: Some(Duration::from_secs(lag)) };
+    let mut arbiter = Arbiter::new(at(0));
+    arbiter.grant_lease(&pair, OWNER, &request(80, 75), at(80));
+    arbiter.grant_lease(&pair, OWNER, &request(10, 5), at(80));
+    assert_eq!(arbiter.decide(&pair, at(80)), None);
+    arbiter.grant_lease(&pair, OWNER, &request(81, 5), at(81));
+    assert_eq!(arbiter.decide(&pair, at(81)), Some(Step::Mark(Freshness::CatchingUp)));
+}
