@@ -46,6 +46,16 @@ pub(crate) struct Lab {
     shared: Arc<Mutex<Shared>>,
 }
 
+/// Waits until a condition holds, and fails the test if it never does.
+pub(crate) async fn until(what: &str, holds: impl AsyncFn() -> bool) {
+    let wait = async {
+        while !holds().await {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    assert!(tokio::time::timeout(Duration::from_secs(120), wait).await.is_ok(), "timed out while waiting for {what}");
+}
+
 fn moment(boot: u128, second: u64) -> Moment {
     Moment { boot, uptime: Duration::from_secs(second) }
 }
@@ -160,6 +170,16 @@ impl Lab {
         fs::write(self.set(node).await.live().join("file"), text).unwrap();
     }
 
+    /// Fills an owner's pool with the file `filler`, and makes its host seem full.
+    pub(crate) async fn fill_pool(&self, node: usize) {
+        let script = r#"mkdir "$1.small"; mount -t tmpfs -o size=4m small "$1.small"; cd "$1.small"
+            cp "$1/record" .; touch pool.img; mkdir pool; mount --bind "$1/pool.img" pool.img; mount --bind "$1/pool" pool
+            mount --rbind . "$1"; umount --lazy .
+            fallocate -l $(($(df --output=avail -m "$2" | tail -1) - 100))M "$2/filler""#;
+        let paths = [self.directory.path().join(node.to_string()), self.set(node).await.live()];
+        assert!(Command::new("sh").args(["-ec", script, "sh"]).args(paths).status().unwrap().success());
+    }
+
     pub(crate) async fn read(&self, node: usize) -> Option<String> {
         fs::read_to_string(self.set(node).await.live().join("file")).ok()
     }
@@ -219,6 +239,9 @@ impl Lab {
 
 impl Drop for Lab {
     fn drop(&mut self) {
-        let _ = Command::new("umount").arg("--lazy").args([0, 1].map(|node| self.path(node, "pool"))).status();
+        let _ = Command::new("umount")
+            .args(["--lazy", "--quiet"])
+            .args(["pool", "", "pool"].into_iter().flat_map(|name| [0, 1].map(|node| self.path(node, name))))
+            .status();
     }
 }

@@ -1,12 +1,11 @@
 //! Takeovers, handovers and restarts.
 
 use std::fs;
-use std::time::Duration;
 
 use cluster_fencing::{Freshness, Permit, Phase, Step};
 use cluster_replicator::ReplicatorError;
 
-use crate::lab::{Lab, NODES};
+use crate::lab::{Lab, NODES, until};
 
 const TAKEOVER: [Step; 2] = [Step::Enter(Phase::Revoked { is_forced: false }), Step::Promote];
 
@@ -113,9 +112,7 @@ async fn a_stalled_transfer_does_not_delay_a_takeover() {
     let (owner, sent) = (lab.replicator(0), lab.shared().nodes[0].bases.len());
     lab.shared().nodes[0].stalls = true;
     let takeover = async {
-        while lab.shared().nodes[0].bases.len() == sent {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+        until("a transfer", async || lab.shared().nodes[0].bases.len() > sent).await;
         lab.shared().nodes[0].is_isolated = true;
         lab.run(17).await
     };
@@ -145,12 +142,33 @@ async fn running_replicators_pair_up_and_hand_over_by_themselves() {
         [(Step::Assign(Some(NODES[1])), Step::Mark(Freshness::Current)), (Step::Enter(Phase::HandingOver), Step::Promote)]
     {
         lab.apply(command);
-        while lab.decide() != Some(outcome) {
+        until(&format!("{outcome:?}"), async || {
             lab.deliver_record().await;
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+            lab.decide() == Some(outcome)
+        })
+        .await;
     }
     lab.deliver_record().await;
     assert_eq!((lab.may_start().await, lab.read(1).await.as_deref()), ([false, true], Some("first")));
     running.iter().for_each(tokio::task::JoinHandle::abort);
+}
+
+#[tokio::test]
+async fn a_full_owner_that_cannot_send_deletes_its_snapshots_and_later_sends_a_full_copy() {
+    let Some(lab) = Lab::with_standby().await else { return };
+    lab.fill_pool(0).await;
+    let (owner, set) = (lab.replicator(0), lab.set(0).await);
+    lab.shared().nodes[1].is_isolated = true;
+    let running = tokio::spawn(async move { owner.run().await });
+    until("the deletion", async || set.snapshots().unwrap().is_empty()).await;
+    running.abort();
+    assert_eq!(lab.read(0).await.as_deref(), Some("first"));
+
+    fs::remove_file(set.live().join("filler")).unwrap();
+    lab.shared().nodes[0].bases.clear();
+    lab.shared().nodes[1].is_isolated = false;
+    // btrfs frees the space in the background.
+    until("a transfer", async || set.sync().await.is_ok() && lab.replicator(0).replicate().await.is_ok()).await;
+    lab.replicator(0).replicate().await.unwrap();
+    assert_eq!(Vec::from_iter(lab.shared().nodes[0].bases.iter().map(Option::is_some)), [false, true]);
 }
