@@ -93,11 +93,12 @@ impl DrainNode {
         let mut end = (!timeout.is_zero()).then(|| started + timeout);
         let (mut drain, mut services) = (DrainProgress::new(node.node.id, hostname, self.move_volumes), BTreeSet::new());
         let mut changes = ChangeWatcher::new(client.clone(), String::new());
-        let mut handovers = Vec::new();
+        let mut handovers = BTreeMap::new();
         loop {
             match tokio::try_join!(affected_tasks(client, node, &mut services), due_handovers(client, node)) {
                 Ok(((tasks, stuck), due)) => {
                     handovers = due;
+                    drain.expect_handovers(handovers.keys().cloned().collect());
                     let step = drain.observe(&tasks, &stuck, started.elapsed());
                     report.step(&step);
                     if let WaitOutcome::Finished(end, next) = &step.verdict
@@ -127,7 +128,7 @@ impl DrainNode {
             let is_hopeless = self.deadline.is_none() && handovers.is_empty() && drain.is_blocked(started.elapsed());
             if end.is_some_and(|end| is_hopeless || Instant::now() >= end) {
                 report.close();
-                return Err(handovers.into_iter().fold(drain.timeout_failure(started.elapsed()), Failure::cause));
+                return Err(handovers.into_values().fold(drain.timeout_failure(started.elapsed()), Failure::cause));
             }
             let next = Instant::now() + POLL_INTERVAL;
             changes.next(end.map_or(next, |end| end.min(next))).await;
@@ -135,20 +136,17 @@ impl DrainNode {
     }
 }
 
-/// Describes the node's volumes that the cluster will hand over to their standbys by itself.
-async fn due_handovers(client: &Client, node: &NodeView) -> Result<Vec<String>, Failure> {
+/// Describes, by name, the node's volumes that the cluster will hand over to their standbys by itself.
+async fn due_handovers(client: &Client, node: &NodeView) -> Result<BTreeMap<String, String>, Failure> {
     if node.node.status.state == NodeState::Down {
-        return Ok(Vec::new());
+        return Ok(BTreeMap::new());
     }
     let describe = |view: VolumeView| {
         let standby = view.standby.filter(|_| view.volume.node == Some(node.node.id))?;
         let is_due = matches!(&*standby.state, "current" | "handing-over" | "taking-over" | "behind") && standby.error.is_empty();
-        is_due.then(|| {
-            format!(
-                "volume {} has not been handed over to its standby, which is {}; `cluster status` says why",
-                view.named.name, standby.state
-            )
-        })
+        let (name, state) = (&view.named.name, standby.state);
+        let text = format!("volume {name} has not been handed over to its standby, which is {state}; `cluster status` says why");
+        is_due.then(|| (name.clone(), text))
     };
     Ok(client.all::<VolumeView>().await?.into_iter().filter_map(describe).collect())
 }

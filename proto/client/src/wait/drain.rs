@@ -26,6 +26,8 @@ pub struct DrainProgress {
     waiting: Option<String>,
     /// Whether the caller moves the volumes of such tasks.
     moves_volumes: bool,
+    /// The volumes that the cluster will hand over to their standbys.
+    handovers: Vec<String>,
 }
 
 impl DrainProgress {
@@ -39,7 +41,13 @@ impl DrainProgress {
             pinned: None,
             waiting: None,
             moves_volumes,
+            handovers: Vec::new(),
         }
+    }
+
+    /// Sets the volumes that the cluster will hand over to their standbys, so that their tasks can move.
+    pub fn expect_handovers(&mut self, volumes: Vec<String>) {
+        self.handovers = volumes;
     }
 
     /// Records a poll of the tasks of the affected services. `stuck` maps task names to the reason
@@ -129,8 +137,10 @@ impl DrainProgress {
     fn move_status(&self, view: &TaskView, tasks: &[TaskView], stuck: &BTreeMap<String, String>) -> String {
         let other = |other: &&TaskView| other.task.should_run() && other.task.node != Some(self.node) && same_slot(other, view);
         let successor = tasks.iter().filter(other).max_by_key(|other| other.task.id);
-        if self.moves_volumes && matches!(obstacle(view, tasks), Some(Cause::Volume(_))) {
-            return "waiting for its volumes to move".to_owned();
+        match obstacle(view, tasks) {
+            Some(Cause::Volume(name)) if self.handovers.contains(&name) => return format!("waiting for the handover of volume {name}"),
+            Some(Cause::Volume(_)) if self.moves_volumes => return "waiting for its volumes to move".to_owned(),
+            _ => {}
         }
         if let Some(reason) = stuck.get(&view.name()) {
             return format!("cannot move: {}", reason.lines().collect::<Vec<_>>().join("; "));
