@@ -45,7 +45,8 @@ impl Down {
         }
         let project = self.files.in_cluster(client).await?.load()?.project;
         let volumes = if self.volumes { volumes_to_remove(client, &project).await? } else { Vec::new() };
-        remove(client, &project.name, &volumes, self.yes).await?;
+        let removal = remove(client, &project.name, &volumes, self.yes).await;
+        removal.map_err(|failure| if volumes.is_empty() { failure } else { failure.cause("the volumes have not been removed") })?;
         remove_volumes(client, &project.name, &volumes, &show).await
     }
 }
