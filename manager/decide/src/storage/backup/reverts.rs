@@ -135,7 +135,9 @@ pub fn problems(view: &View, named: &Named) -> Vec<BackupProblem> {
 fn problem(view: &View, named: &Named, since: Option<Timestamp>, other: Option<&BackupRecord>) -> BackupProblem {
     let (name, restored) = (reference(view, named), last_restore(view, &Subject::Volume(named.key())));
     // An earlier restore is not the cause.
-    let restored = restored.filter(|(_, at)| *at >= since.unwrap_or(recovery_time(view))).map(|(backup, _)| backup);
+    let recovered = Some(recovery_time(view)).filter(|at| *at > Timestamp::default());
+    let earliest = since.or(recovered).or(other.map(|backup| backup.at)).unwrap_or_default();
+    let restored = restored.filter(|(_, at)| *at >= earliest).map(|(backup, _)| backup);
     let what = match other {
         _ if since.is_some() && restored.is_none() && is_dispensable(view, &named.name) => {
             format!("volume {name} lacks its previous data, which was out of reach; its policy lets it start empty")
