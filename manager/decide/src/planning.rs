@@ -6,6 +6,7 @@ pub mod preview;
 pub mod release;
 pub mod resubmission;
 pub mod revision;
+pub mod rollout_report;
 pub mod scope;
 pub(crate) mod scratch;
 pub mod stack;

@@ -21,7 +21,7 @@ use crate::queries::volumes::{require_unchanged, step};
 
 pub use membership::new_sets;
 pub use orders::orders_for;
-pub(crate) use owner_change::takeover_obstacle;
+pub(crate) use owner_change::{awaits_change_over, takeover_obstacle};
 pub use owner_change::{can_take_over, force_takeover, handover_obstacle, predict_takeover, state, suspend};
 pub use plan::{describe_plan, hosts_to_check};
 

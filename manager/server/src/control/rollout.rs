@@ -1,10 +1,9 @@
 //! The control method that reports the outcome of a change to a service.
 
-use std::sync::Arc;
-
 use cluster_api::pb;
 use cluster_api::status::ApiError;
-use cluster_types::{RolloutReport, RolloutScope, Task};
+use cluster_decide::planning::rollout_report;
+use cluster_types::RolloutScope;
 
 use super::reference;
 use super::service::current_message;
@@ -17,8 +16,6 @@ pub(super) async fn get(core: &Core, request: pb::GetRolloutRequest) -> Result<(
     let service = reference::service(&view, &request.reference)?;
     let scope = scope.unwrap_or_else(|| RolloutScope::latest(service, core.clock.now()));
     let message = current_message(&view, service.id)?;
-    let explained: Vec<Arc<Task>> = view.tasks_of_service(service.id).map(|task| view.with_pending_reason(task)).collect();
-    let tasks: Vec<&Task> = explained.iter().map(Arc::as_ref).collect();
-    let report = RolloutReport::of(service, cluster_decide::services::counts::of(&view, service), &tasks, &scope);
+    let (report, _) = rollout_report::of(&view, service, &scope);
     Ok((pb::GetRolloutResponse { service: Some(message), report: Some((&report).into()) }, freshness))
 }

@@ -8,12 +8,13 @@ use cluster_state::View;
 use cluster_types::outcome::RECONCILE_GRACE_PERIOD;
 use cluster_types::release::{ChangedService, Release, ReleaseState};
 use cluster_types::{
-    Cause, FailureAction, NodeFilter, Revision, RolloutOutcome, RolloutReport, RolloutScope, Service, ServiceMode, ServiceSpec, Task,
-    TaskState, Timestamp, UpdateCause, UpdateOrder,
+    Cause, FailureAction, NodeFilter, Revision, RolloutOutcome, RolloutScope, Service, ServiceMode, ServiceSpec, Task, TaskState,
+    Timestamp, UpdateCause, UpdateOrder,
 };
 
 use super::jobs::is_at_work;
 use crate::base::stale::needs_restart;
+use crate::planning::rollout_report;
 use crate::queries::releases::Stored;
 use crate::services::counts;
 
@@ -129,10 +130,8 @@ impl Check<'_> {
     }
 
     fn of(&self, service: &Service, scope: &RolloutScope) -> Progress {
-        let explained = Vec::from_iter(self.view.tasks_of_service(service.id).map(|task| self.view.with_pending_reason(task)));
-        let tasks = Vec::from_iter(explained.iter().map(Arc::as_ref));
-        let report = RolloutReport::of(service, counts::of(self.view, service), &tasks, scope);
-        let wanted = Vec::from_iter(tasks.into_iter().filter(|task| task.should_run()));
+        let (report, tasks) = rollout_report::of(self.view, service, scope);
+        let wanted = Vec::from_iter(tasks.iter().map(Arc::as_ref).filter(|task| task.should_run()));
         let name = &service.spec.name;
         match report.outcome {
             RolloutOutcome::JobCompleted | RolloutOutcome::JobScheduled => Progress::Done,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use cluster_types::{JobStatus, Node, Service, Task, TaskState};
+use cluster_types::{JobStatus, Node, ONE_OFF_LABEL, Service, Task, TaskState};
 
 use crate::base::draft::Draft;
 use crate::base::slots::{Slot, SlotKey};
@@ -68,7 +68,17 @@ impl JobSlotStates {
         if let Some(newest) = slot.0.iter().rfind(of_run) {
             self.failures.insert(place, newest.failures);
         }
-        let Some(last) = slot.wanted().rfind(of_run).filter(|_| !status.settled.contains(place.slot)) else { return };
+        if status.settled.contains(place.slot) {
+            return;
+        }
+        let Some(last) = slot.wanted().rfind(of_run) else {
+            // A one-off command runs at most once, whatever has stopped it.
+            let may_have_run = |task: &Arc<Task>| task.life.ran.is_some() || task.status.state == TaskState::Starting;
+            if service.spec.labels.contains_key(ONE_OFF_LABEL) && slot.0.iter().filter(of_run).any(may_have_run) {
+                self.failed.insert(place);
+            }
+            return;
+        };
         if slot.wanted().filter(of_run).any(|task| task.status.state == TaskState::Complete) {
             self.completed.insert(place);
         } else if !last.status.state.is_terminal() || restart::waits_until(service, last, draft.now).is_some() {

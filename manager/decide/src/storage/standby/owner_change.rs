@@ -10,7 +10,7 @@ use cluster_types::{Availability, Change, DesiredState, Named, Node, NodeState, 
 use super::placement::is_allowed;
 use super::{Case, Facts, RETRY_DELAY};
 use crate::base::age::age;
-use crate::queries::standbys::{members, services_of, tasks_of};
+use crate::queries::standbys::{active_sets, members, services_of, tasks_of};
 use crate::queries::volumes::{hostname, node_of};
 use crate::queries::{adoptions, file_copies};
 use crate::schedule::wait_after_stop;
@@ -83,6 +83,17 @@ fn has_unique_data(named: &Named) -> bool {
 pub fn can_take_over(view: &View, set: &StandbySet) -> bool {
     let standby = set.pair.standby.and_then(|node| view.node(node)).filter(|node| node.status.state != NodeState::Down);
     set.is_current() && standby.is_some_and(|node| takeover_obstacle(view, set, node).is_none())
+}
+
+/// Returns whether the tasks of a service may lack a node only until the cluster has converted their volumes, or has made
+/// the standby their owner.
+pub(crate) fn awaits_change_over(view: &View, service: &Service) -> bool {
+    let is_due = |set: &StandbySet| {
+        let is_owner_down = view.node(set.pair.owner).is_none_or(|node| node.status.state == NodeState::Down);
+        let is_revoked = matches!(set.pair.phase, Phase::Revoked { .. });
+        (is_owner_down && can_take_over(view, set)) || (set.error.is_none() && (is_revoked || set.holds_tasks()))
+    };
+    active_sets(view).any(|(_, set)| is_due(set) && services_of(view, set).iter().any(|user| user.id == service.id))
 }
 
 /// Returns the word for the state of a set that users see.

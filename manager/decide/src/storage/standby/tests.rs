@@ -306,3 +306,37 @@ fn a_rename_waits_until_a_returning_owner_has_given_up_its_set() {
     leader.run();
     assert_eq!(waits(&leader), [false; 2]);
 }
+
+#[test]
+fn a_change_is_in_progress_while_a_takeover_is_due() {
+    let outcome = |leader: &Leader| {
+        let view = leader.bed.view();
+        let service = view.service(service_id(1)).unwrap();
+        crate::planning::rollout_report::of(&view, service, &RolloutScope::latest(service, leader.bed.now)).0.outcome
+    };
+    let mut leader = Leader::protected();
+    leader.bed.set_node(1, NodeState::Down);
+    leader.bed.update(service_id(1), |spec| spec.task.force_update += 1);
+    for _ in 0..4 {
+        leader.bed.pass();
+    }
+    assert_eq!(outcome(&leader), RolloutOutcome::InProgress);
+    leader.bed.set_node(2, NodeState::Down);
+    assert_eq!(outcome(&leader), RolloutOutcome::Unschedulable);
+}
+
+#[test]
+fn a_takeover_repeats_a_job_but_not_a_one_off_command() {
+    for (labels, count) in [([].into(), 1), ([(ONE_OFF_LABEL.to_owned(), "db".to_owned())].into(), 0)] {
+        let mut leader = Leader::protected();
+        let mode = ServiceMode::ReplicatedJob { max_concurrent: 1, total: 1 };
+        leader.bed.create(2, ServiceSpec { labels, mode, ..with_volume("migrate", "data") });
+        leader.run();
+        leader.bed.set_node(1, NodeState::Down);
+        leader.lease_step(Step::Enter(Phase::Revoked { is_forced: false }));
+        leader.lease_step(Step::Promote);
+        leader.bed.advance(Duration::from_secs(600));
+        leader.run();
+        assert_eq!(leader.bed.wanted(service_id(2)).len(), count);
+    }
+}
