@@ -203,10 +203,10 @@ impl Standbys {
     }
 
     /// Gives the workers their orders. A set that the leader does not know has ended, and its worker stays until the
-    /// leader has been told that it is `finished`.
+    /// leader has been told that it is `finished`. So has the part that this host had in a set before it joined again.
     fn distribute(&self, orders: Vec<Order>, finished: &[NamedId]) {
-        for worker in self.workers().into_iter().filter(|worker| orders.iter().all(|order| order.id != worker.order.borrow().id)) {
-            let order = worker.order.borrow().clone();
+        let current = self.workers().into_iter().map(|worker| worker.order.borrow().clone());
+        for order in current.filter(|known| orders.iter().all(|order| (order.id, order.node) != (known.id, known.node))) {
             if finished.contains(&order.id) && self.0.host.remove_order(order.id).is_ok() {
                 lock(&self.0.workers).remove(&order.id);
             } else {
@@ -225,7 +225,7 @@ impl Standbys {
         };
         let mut workers = lock(&self.0.workers);
         let (worker, _) = workers.entry(order.id).or_insert_with(start);
-        worker.order.send_if_modified(|known| std::mem::replace(known, order.clone()) != order);
+        worker.order.send_if_modified(|known| known.node == order.node && std::mem::replace(known, order.clone()) != order);
     }
 
     async fn look_after_pool(&self) {

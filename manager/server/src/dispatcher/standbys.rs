@@ -6,7 +6,7 @@ use cluster_api::{ApiError, FieldError, pb};
 use cluster_decide::storage::standby::{orders_for, suspend};
 use cluster_fencing::{FromLeader, ToLeader};
 use cluster_state::View;
-use cluster_types::standby::Phase;
+use cluster_types::standby::{NodeReport, Phase};
 use cluster_types::{Change, NamedId, NodeId};
 use tokio::time::{Instant, sleep};
 
@@ -23,8 +23,12 @@ pub(super) async fn sync(core: &Core, node: NodeId, request: &pb::StandbyMessage
     if request == ToLeader::Suspend {
         suspend_sets(core, node).await;
     }
-    if matches!(&request, ToLeader::Sync(reports) if reports.iter().any(|it| it.is_done && core.raft.view().named(it.id).is_none())) {
-        // The node has given up a set that the state does not have, so it may have directories that nobody has listed.
+    let is_given_up = |report: &NodeReport| {
+        let is_member = report.pair.owner == node || report.pair.standby == Some(node);
+        report.is_done && (!is_member || core.raft.view().named(report.id).is_none())
+    };
+    if matches!(&request, ToLeader::Sync(reports) if reports.iter().any(is_given_up)) {
+        // The node has left a set, perhaps under an earlier ID, so it may have directories that nobody has listed.
         let _ = core.arrivals.send(node);
     }
     // Only a leader that a majority has confirmed since the request arrived may grant a lease.

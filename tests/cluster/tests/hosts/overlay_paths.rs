@@ -18,20 +18,26 @@ fn until_workers_connect(lab: &Lab) {
 }
 
 /// Moves a host into a private network behind a gateway that gives every flow a random port.
-pub(crate) fn put_behind_strict_nat(lab: &Lab, host: &str, gateway: &str, network: &str) {
+fn put_behind_strict_nat(lab: &Lab, host: &str, gateway: &str, network: &str) {
     sh(lab, host, &format!("ip addr flush dev eth0; ip addr add {network}.2/24 dev eth0; ip route add default via {network}.1"));
     let chain = format!("chain post {{ type nat hook postrouting priority srcnat; ip saddr {network}.2 masquerade fully-random; }}");
     sh(lab, gateway, "sysctl -qw net.ipv4.ip_forward=1 net.ipv4.conf.all.send_redirects=0 net.ipv4.conf.eth0.send_redirects=0");
     sh(lab, gateway, &format!("ip addr add {network}.1/24 dev eth0; nft 'add table ip nat {{ {chain}; }}'"));
 }
 
-#[test]
-fn workers_behind_strict_nats_connect_through_a_manager() {
+/// Returns a cluster with the manager `m1`, and the workers `w1` and `w2` behind two such gateways.
+pub(crate) fn cluster_behind_strict_nats() -> Lab {
     let mut lab = Lab::boot(&["m1", "w1", "w2", "nat1", "nat2"]);
     put_behind_strict_nat(&lab, "w1", "nat1", "192.168.1");
     put_behind_strict_nat(&lab, "w2", "nat2", "192.168.2");
     ["m1", "w1", "w2"].into_iter().for_each(|host| lab.start(host));
     lab.form(&["m1"], &["w1", "w2"]);
+    lab
+}
+
+#[test]
+fn workers_behind_strict_nats_connect_through_a_manager() {
+    let lab = cluster_behind_strict_nats();
     until_path(&lab, "w1", "w2", |path| path["Path"] == "relay" && path["Via"] == "m1");
     lab.import("m1");
     create_service(&lab, "w1", 8081);

@@ -162,6 +162,11 @@ volumes:
             self.volumes().iter().filter(|volume| volume["Size"].is_u64()).find_map(name)
         })
     }
+
+    /// Returns the number of writes in that volume.
+    fn replaced_writes(&self, host: &str) -> u64 {
+        self.lab.shell(host, &format!("wc -l </var/lib/cluster/volumes/{}/data/log", self.replaced())).out.trim().parse().unwrap()
+    }
 }
 
 /// Asserts that the last container has continued with all acknowledged writes of the one before it.

@@ -81,3 +81,18 @@ fn a_host_without_btrfs_is_refused_with_the_reason() {
     shop.until_writing("m1");
     shop.until_status("volume shop_data has no standby");
 }
+
+#[test]
+fn a_release_that_is_undone_does_not_end_the_standby() {
+    let Some(shop) = Shop::new(&["m1"], &["w1", "w2"]) else { return };
+    shop.deploy("true", "node.role==worker");
+    let [owner, _] = shop.until_state("current");
+    let sets = || shop.lab.shell(&owner, "cd /var/lib/cluster/volumes/.standby/pool; ls -d */snapshots/[0-9]* | cut -d - -f 1 | uniq").out;
+    let before = sets();
+    shop.write_file("false", "node.role==worker");
+    let broken = "services: {broken: {image: web, command: [sh, -c, 'sleep 3; exit 1'], healthcheck: {test: ['CMD', 'false']}}}";
+    shop.project.write("compose.override.yaml", broken);
+    shop.refused("deploy");
+    shop.until_state("current");
+    assert_eq!(sets(), before, "the set and its pairing are the same");
+}

@@ -1,9 +1,7 @@
 //! Takeovers and handovers.
 
-use cluster_lab::Lab;
-
 use super::{MANAGERS, Shop, assert_nothing_lost};
-use crate::overlay_paths::put_behind_strict_nat;
+use crate::overlay_paths::cluster_behind_strict_nats;
 
 #[test]
 fn the_standby_takes_over_after_a_power_cut_and_a_drain_loses_nothing() {
@@ -27,11 +25,11 @@ fn the_standby_takes_over_after_a_power_cut_and_a_drain_loses_nothing() {
     assert!(shop.run("events --since 10m --until 0s").contains(&format!("was taken over by {standby}, which lacks up to")));
 
     shop.lab.power_on(&owner);
-    let kept = shop.lab.shell(&owner, &format!("wc -l </var/lib/cluster/volumes/{}/data/log", shop.replaced())).out;
-    assert!(kept.trim().parse::<u64>().unwrap() >= runs[0].last, "{kept}");
+    assert!(shop.replaced_writes(&owner) >= runs[0].last);
 
     let [_, next] = shop.until_state("current");
-    assert!(!shop.run(&format!("node drain {standby}")).contains("remain on"), "the command waits for the handover");
+    let drained = shop.run(&format!("node drain {standby}"));
+    assert!(!drained.contains("remain on") && !drained.contains("cannot move"), "the command waits for the handover: {drained}");
     assert_nothing_lost(&shop.until_writing(&next));
     assert_eq!(shop.volumes().len(), 4, "a handover leaves no copy behind");
 
@@ -70,11 +68,7 @@ fn a_standby_that_is_too_far_behind_takes_over_only_on_request() {
 
 #[test]
 fn workers_behind_strict_nats_replicate_and_hand_over_through_a_manager() {
-    let mut lab = Lab::boot(&["m1", "w1", "w2", "nat1", "nat2"]);
-    put_behind_strict_nat(&lab, "w1", "nat1", "192.168.1");
-    put_behind_strict_nat(&lab, "w2", "nat2", "192.168.2");
-    ["m1", "w1", "w2"].into_iter().for_each(|host| lab.start(host));
-    lab.form(&["m1"], &["w1", "w2"]);
+    let lab = cluster_behind_strict_nats();
     lab.import("m1");
     let Some(shop) = Shop::on(lab, "m1") else { return };
     shop.deploy("true", "node.role==worker");
@@ -83,4 +77,22 @@ fn workers_behind_strict_nats_replicate_and_hand_over_through_a_manager() {
     shop.run(&format!("volume move --to {standby} shop_data shop_extra"));
     assert_nothing_lost(&shop.until_writing(&standby));
     assert_eq!(shop.until_state("current"), [standby, owner]);
+}
+
+#[test]
+fn a_deploy_waits_for_a_takeover_and_a_removed_owner_lists_its_data_when_it_joins_again() {
+    let Some(mut shop) = Shop::new(&["m1"], &["w1", "w2"]) else { return };
+    shop.deploy("true", "node.role==worker");
+    let [owner, standby] = shop.until_state("current");
+    shop.until_writing(&owner);
+    shop.lab.power_off(&owner);
+    shop.deploy("true", "node.role!=manager");
+    let last = shop.until_writing(&standby)[0].last;
+
+    shop.run(&format!("node rm --force {owner}"));
+    shop.lab.power_on(&owner);
+    shop.lab.run_ok(&owner, &["leave", "--force"]);
+    shop.lab.join("m1", "worker", &[&owner]);
+    assert_eq!(shop.until_state("current"), [standby, owner.clone()]);
+    assert!(shop.replaced_writes(&owner) >= last);
 }
