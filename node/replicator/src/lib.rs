@@ -4,6 +4,7 @@
 //! depends on it, and moves the data when the node's role changes. It reaches everything else through its
 //! [`Environment`].
 
+pub mod durable;
 mod environment;
 mod error;
 mod replicator;

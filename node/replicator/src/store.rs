@@ -3,12 +3,13 @@
 //! `record` is synced whenever the record or the pending promotion differs. `leases` is a newer copy that is never
 //! synced. It lets a new process continue without freezing the containers, and is ignored if it is damaged or old.
 
-use std::fs::{self, File};
-use std::io::{self, Write as _};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
+use std::{fs, io};
 
-use cluster_fencing::Replica;
+use cluster_fencing::{Pair, Replica};
 use serde::{Deserialize, Serialize};
+
+use crate::durable;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -39,27 +40,26 @@ impl Store {
         Ok(Some(saved))
     }
 
+    /// Returns the record that the node has last obeyed.
+    ///
+    /// # Errors
+    /// It cannot be read.
+    pub fn pair(&self) -> io::Result<Option<Pair>> {
+        Ok(self.load()?.map(|saved| *saved.replica.pair()))
+    }
+
     pub(crate) async fn save(&self, saved: Saved) -> io::Result<()> {
-        let path = self.record.clone();
-        let work = move || replace(&path, &saved, true).and_then(|()| File::open(path.with_file_name("."))?.sync_all());
-        cluster_async::spawn_blocking(work).await?
+        let (path, text) = (self.record.clone(), serde_json::to_vec(&saved)?);
+        cluster_async::spawn_blocking(move || durable::replace(&path, &text)).await?
     }
 
     pub(crate) fn save_leases(&self, replica: &Replica) {
-        if let Err(error) = replace(&self.leases, replica, false) {
+        let new = self.leases.with_added_extension("new");
+        let save = || fs::write(&new, serde_json::to_vec(replica)?).and_then(|()| fs::rename(&new, &self.leases));
+        if let Err(error) = save() {
             tracing::debug!(%error, "cannot save a volume's lease");
         }
     }
-}
-
-fn replace(path: &Path, value: &impl Serialize, is_durable: bool) -> io::Result<()> {
-    let new = path.with_added_extension("new");
-    let mut file = File::create(&new)?;
-    file.write_all(&serde_json::to_vec(value)?)?;
-    if is_durable {
-        file.sync_all()?;
-    }
-    fs::rename(new, path)
 }
 
 #[cfg(test)]

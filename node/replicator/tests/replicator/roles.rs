@@ -100,6 +100,7 @@ async fn an_owner_that_cannot_enforce_a_lease_sends_no_snapshot() {
 async fn a_standby_that_cannot_save_a_revocation_does_not_confirm_it() {
     let Some(lab) = Lab::with_standby().await else { return };
     lab.shared().nodes[0].is_isolated = true;
+    fs::remove_file(lab.path(1, "record.new")).unwrap();
     fs::create_dir(lab.path(1, "record.new")).unwrap();
     assert_eq!(lab.run(30).await, TAKEOVER[..1]);
     fs::remove_dir(lab.path(1, "record.new")).unwrap();
