@@ -5,15 +5,15 @@
 //! | `pool.img` or `subvolume`, and `pool` | The pool, and its mount point |
 //! | `SET.order` | The last order |
 //! | `SET.record` | The replicator's record |
+//! | `SET.order.new`, `SET.record.new` | The space for their next versions |
 //! | `permits` | A link to the directory in memory with the permits and the leases |
 
-use std::fs::{self, File};
-use std::io::{self, Write as _};
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::{fs, io};
 
-use cluster_replicator::Store;
+use cluster_replicator::{Store, durable};
 use cluster_runtime::EmbeddedRuntime;
 use cluster_runtime::fence::{PermitFile, STANDBY_DIRECTORY};
 use cluster_runtime::record::private_dir;
@@ -23,6 +23,8 @@ use cluster_types::standby::Order;
 use tokio::sync::Notify;
 
 use crate::leader::Leader;
+
+const MIN_FREE_BYTES: u64 = 32 << 20;
 
 pub(crate) struct Host {
     pub(crate) runtime: EmbeddedRuntime,
@@ -101,14 +103,11 @@ impl Host {
     pub(crate) async fn save(&self, order: &Order) -> io::Result<()> {
         let (path, directory, text) = (self.file(order.id, "order"), self.directory(), serde_json::to_vec(order)?);
         cluster_async::spawn_blocking(move || {
-            if fs::read(&path).is_ok_and(|stored| stored == text) {
+            if fs::read(&path).is_ok_and(|stored| stored.trim_ascii_end() == text) {
                 return Ok(());
             }
             private_dir(&directory)?;
-            let new = path.with_added_extension("new");
-            File::create(&new).and_then(|mut file| file.write_all(&text).and_then(|()| file.sync_all()))?;
-            fs::rename(new, path)?;
-            File::open(directory)?.sync_all()
+            durable::replace(&path, &text)
         })
         .await?
     }
@@ -116,11 +115,17 @@ impl Host {
     /// Deletes the files of a set's replicator.
     pub(crate) fn remove_record(&self, id: NamedId) -> io::Result<()> {
         let Store { record, leases } = self.store(id);
-        [record, leases, self.permit(id)].iter().try_for_each(|path| remove_file(path))
+        [durable::spare(&record), record, leases, self.permit(id)].iter().try_for_each(|path| remove_file(path))
     }
 
     pub(crate) fn remove_order(&self, id: NamedId) -> io::Result<()> {
-        remove_file(&self.file(id, "order"))
+        let order = self.file(id, "order");
+        remove_file(&durable::spare(&order)).and_then(|()| remove_file(&order))
+    }
+
+    /// Returns whether the host's disk is too full to start a container.
+    pub(crate) fn is_full(&self) -> bool {
+        rustix::fs::statvfs(self.volumes()).is_ok_and(|disk| disk.f_bavail.saturating_mul(disk.f_frsize) < MIN_FREE_BYTES)
     }
 }
 

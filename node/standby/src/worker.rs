@@ -85,6 +85,7 @@ impl Worker {
             pair: replicator.as_ref().map_or(order.set.pair, |replicator| replicator.pair()),
             round: order.set.round,
             is_done,
+            is_full: self.host.is_full(),
             error: outcome.and_then(|(_, result)| result.err()).or_else(failure),
             container: users.into_iter().find(|(_, is_standalone)| *is_standalone).map(|(name, _)| name),
             lag: lock(&self.lag).filter(|(pairing, _)| *pairing == order.set.pair.pairing).map(|(_, lag)| lag),
@@ -211,7 +212,10 @@ impl Worker {
             }
             set.delete_snapshots().await?;
             if set.live().exists() {
-                let disposal = if order.set.pair.owner == order.node && copy.is_none() { Disposal::Keep } else { Disposal::SetAside };
+                // After a recovery, the order can be older than the node's own record.
+                let own = self.host.store(order.id).pair().ok().flatten().filter(|own| own.epoch >= order.set.pair.epoch);
+                let disposal =
+                    if own.unwrap_or(order.set.pair).owner == order.node && copy.is_none() { Disposal::Keep } else { Disposal::SetAside };
                 links::vacate(&self.host, order.id, &mut set, disposal).await?;
             }
         }

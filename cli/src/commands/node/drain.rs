@@ -7,7 +7,7 @@ use clap::Args;
 use cluster_api::pb;
 use cluster_client::spec::value;
 use cluster_client::{Client, Exit, Failure, NodeView, ServiceView, TaskView, VolumeView};
-use cluster_types::{NodeState, ServiceId};
+use cluster_types::{NamedId, NodeState, ServiceId};
 use tokio::time::Instant;
 
 use super::update::send_update;
@@ -95,10 +95,12 @@ impl DrainNode {
         let mut changes = ChangeWatcher::new(client.clone(), String::new());
         let mut handovers = BTreeMap::new();
         loop {
-            match tokio::try_join!(affected_tasks(client, node, &mut services), due_handovers(client, node)) {
-                Ok(((tasks, stuck), due)) => {
+            // In the other order, a task could seem stuck on volumes that have just left.
+            match async { Ok::<_, Failure>((due_handovers(client, node).await?, affected_tasks(client, node, &mut services).await?)) }.await
+            {
+                Ok((due, (tasks, stuck))) => {
                     handovers = due;
-                    drain.expect_handovers(handovers.keys().cloned().collect());
+                    drain.expect_handovers(handovers.keys().copied().collect());
                     let step = drain.observe(&tasks, &stuck, started.elapsed());
                     report.step(&step);
                     if let WaitOutcome::Finished(end, next) = &step.verdict
@@ -136,8 +138,8 @@ impl DrainNode {
     }
 }
 
-/// Describes, by name, the node's volumes that the cluster will hand over to their standbys by itself.
-async fn due_handovers(client: &Client, node: &NodeView) -> Result<BTreeMap<String, String>, Failure> {
+/// Describes the node's volumes that the cluster will hand over to their standbys by itself.
+async fn due_handovers(client: &Client, node: &NodeView) -> Result<BTreeMap<NamedId, String>, Failure> {
     if node.node.status.state == NodeState::Down {
         return Ok(BTreeMap::new());
     }
@@ -146,7 +148,7 @@ async fn due_handovers(client: &Client, node: &NodeView) -> Result<BTreeMap<Stri
         let is_due = matches!(&*standby.state, "current" | "handing-over" | "taking-over" | "behind") && standby.error.is_empty();
         let (name, state) = (&view.named.name, standby.state);
         let text = format!("volume {name} has not been handed over to its standby, which is {state}; `cluster status` says why");
-        is_due.then(|| (name.clone(), text))
+        is_due.then_some((view.named.id, text))
     };
     Ok(client.all::<VolumeView>().await?.into_iter().filter_map(describe).collect())
 }

@@ -32,7 +32,8 @@ impl Rm {
             let request = pb::RemoveNodeRequest { reference, force: self.force, request_id: request_id() };
             call_with_timeout(client.control().remove_node(request)).await?;
             if let Some(view) = node {
-                let advice = "they come back if that host joins again, and otherwise `cluster status` says what to do";
+                let advice = "they come back if that host joins again, and otherwise `cluster status` says what to do. \
+                    If the host is still running, its containers may keep writing to them";
                 super::remaining_volumes::warn(client, view.node.id, view.name(), advice).await;
             }
             Ok(())

@@ -17,7 +17,7 @@ use cluster_types::standby::{NodeReport, Stage, StandbySet, Step};
 use cluster_types::{Change, Named, NamedContent, NodeId, Object, Timestamp, VolumeStep};
 
 use crate::queries::standbys::members;
-use crate::queries::volumes::{require_unchanged, step};
+use crate::queries::volumes::{hostname, require_unchanged, step};
 
 pub use membership::new_sets;
 pub use orders::orders_for;
@@ -45,6 +45,13 @@ pub struct Facts {
     pub unfit: BTreeMap<NodeId, String>,
     /// The node to which a user is moving the volumes.
     pub destination: Option<NodeId>,
+}
+
+impl Facts {
+    /// Describes the disk of a node if no task can start there.
+    fn full_disk(&self, view: &View, node: NodeId) -> Option<String> {
+        self.reports.get(&node).filter(|report| report.is_full).map(|_| format!("the disk of {} is full", hostname(view, node)))
+    }
 }
 
 /// Returns the next changes of a set, which must be applied atomically.

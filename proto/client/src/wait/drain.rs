@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cluster_types::{Cause, NodeId, Task, TaskState};
+use cluster_types::{Cause, NamedId, NodeId, Task, TaskState};
 
 use super::progress::{ProgressUpdate, SCHEDULING_TIMEOUT, WaitOutcome};
 use crate::format_elapsed;
@@ -27,7 +27,7 @@ pub struct DrainProgress {
     /// Whether the caller moves the volumes of such tasks.
     moves_volumes: bool,
     /// The volumes that the cluster will hand over to their standbys.
-    handovers: Vec<String>,
+    handovers: Vec<NamedId>,
 }
 
 impl DrainProgress {
@@ -46,7 +46,7 @@ impl DrainProgress {
     }
 
     /// Sets the volumes that the cluster will hand over to their standbys, so that their tasks can move.
-    pub fn expect_handovers(&mut self, volumes: Vec<String>) {
+    pub fn expect_handovers(&mut self, volumes: Vec<NamedId>) {
         self.handovers = volumes;
     }
 
@@ -137,10 +137,11 @@ impl DrainProgress {
     fn move_status(&self, view: &TaskView, tasks: &[TaskView], stuck: &BTreeMap<String, String>) -> String {
         let other = |other: &&TaskView| other.task.should_run() && other.task.node != Some(self.node) && same_slot(other, view);
         let successor = tasks.iter().filter(other).max_by_key(|other| other.task.id);
-        match obstacle(view, tasks) {
-            Some(Cause::Volume(name)) if self.handovers.contains(&name) => return format!("waiting for the handover of volume {name}"),
-            Some(Cause::Volume(_)) if self.moves_volumes => return "waiting for its volumes to move".to_owned(),
-            _ => {}
+        if view.task.volumes.iter().any(|id| self.handovers.contains(id)) {
+            return "waiting for the handover to the standby of its volumes".to_owned();
+        }
+        if self.moves_volumes && matches!(obstacle(view, tasks), Some(Cause::Volume(_))) {
+            return "waiting for its volumes to move".to_owned();
         }
         if let Some(reason) = stuck.get(&view.name()) {
             return format!("cannot move: {}", reason.lines().collect::<Vec<_>>().join("; "));

@@ -37,6 +37,9 @@ pub struct NodeReport {
     pub round: u64,
     /// Whether the node has completed the stage. A former member has then deleted its snapshots.
     pub is_done: bool,
+    /// Whether the node's disk is too full to start a container.
+    #[serde(default)]
+    pub is_full: bool,
     /// Why the stage or the replication fails.
     pub error: Option<String>,
     /// A standalone container that runs on the volumes. The managers cannot stop it.

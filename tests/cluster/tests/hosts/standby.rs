@@ -4,6 +4,7 @@
 #![expect(clippy::unwrap_used, reason = "a helper that cannot read its input has failed the test")]
 
 mod conversions;
+mod disasters;
 mod fencing;
 mod takeovers;
 

@@ -27,6 +27,10 @@ fn name<'s>(view: &View, set: &'s StandbySet) -> Option<&'s String> {
     set.volumes.iter().min_by_key(|(_, member)| is_implied(member.id)).map(|(name, _)| name)
 }
 
+fn all_names(set: &StandbySet) -> String {
+    Vec::from_iter(set.volumes.keys().map(String::as_str)).join(" ")
+}
+
 fn describe(view: &View, set: &StandbySet, name: &str) -> Option<(String, String)> {
     let (owner, retry) = (hostname(view, set.pair.owner), "remove the cause; the cluster then continues by itself".to_owned());
     let wait = || if set.error.is_some() { retry.clone() } else { "wait for the copy; to follow it: cluster volume ls".to_owned() };
@@ -54,8 +58,15 @@ fn describe(view: &View, set: &StandbySet, name: &str) -> Option<(String, String
             (format!("the standby of volume {name} is on {host}, which is down"), "start that host, or add another node".to_owned())
         }
         Phase::Serving if can_take_over(view, set) && view.is_drained(set.pair.owner) => {
-            let obstacle = handover_obstacle(view, view.time(), set, &Facts::default(), standby)?;
+            let Some(obstacle) = handover_obstacle(view, view.time(), set, &Facts::default(), standby) else {
+                set.retry_at.filter(|at| *at > view.time())?;
+                let what = format!("a handover of volume {name} was canceled, so the next one waits for up to five minutes");
+                return Some((what, format!("to try again now: cluster volume move --to {host} {}", all_names(set))));
+            };
             (format!("volume {name} cannot be handed over to its standby on {host} yet: {obstacle}"), retry)
+        }
+        Phase::Serving if set.is_current() && set.error.is_some() => {
+            (format!("the tasks of volume {name} could not start on its standby's node"), retry)
         }
         Phase::Serving if set.is_current() => {
             let what = format!("the standby of volume {name} cannot take over, because {}", takeover_obstacle(view, set, standby)?);
@@ -91,7 +102,8 @@ pub(super) fn takeover_problem(view: &View, named: &Named) -> Option<(BackupProb
         (Phase::Suspended, _) => (
             "a daemon was stopped before, so its containers may be running, and its standby cannot take over".to_owned(),
             format!(
-                "start the daemon on {owner}; if that host is gone for good, have the standby's copy listed: cluster node rm --force {owner}"
+                "start the daemon on {owner}; if that host is gone for good, make sure that it is powered off, and have the \
+                 standby's older copy listed: cluster node rm --force {owner}"
             ),
             None,
         ),

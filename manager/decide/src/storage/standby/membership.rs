@@ -8,13 +8,13 @@ use cluster_state::View;
 use cluster_types::stack::stack_of;
 use cluster_types::standby::{Direction, Member, NodeReport, Pair, Phase, Stage, StandbySet, Step};
 use cluster_types::{
-    Author, Change, IdStream, Meta, Named, NamedContent, NamedId, NamedKind, NodeId, NodeState, Object, ObjectKey, Timestamp,
+    Author, Change, IdStream, Meta, Named, NamedContent, NamedId, NamedKind, NodeId, NodeState, Object, ObjectKey, Task, Timestamp,
 };
 
 use super::Case;
 use crate::queries::companions::replicated_together;
 use crate::queries::releases;
-use crate::queries::standbys::{members, services_of, set_of, wanted_limit};
+use crate::queries::standbys::{members, services_of, set_of, tasks_of, wanted_limit};
 use crate::queries::volumes::{node_of, require_unchanged};
 use crate::storage::volume::renames::awaits_rename;
 
@@ -133,7 +133,12 @@ impl Case<'_> {
         };
         let free = self.companions().into_iter().filter(|named| set_of(self.view, named.id).is_none());
         let joining = BTreeMap::from_iter(free.filter_map(|named| as_member(self.view, &named)));
-        if is_leaving || !joining.is_empty() {
+        // The conversion has to wait for a job, and the standby must stay usable until then.
+        let is_job = |task: &&Arc<Task>| task.holds_resources() && self.view.service(task.service).is_some_and(|it| it.spec.mode.is_job());
+        let is_awaited = |member: &Member| self.view.named(member.id).is_some_and(|named| wanted_limit(self.view, named).is_some());
+        let must_wait =
+            self.set.stage == Stage::Ready && tasks_of(self.view, self.set).iter().any(is_job) && !joining.values().any(is_awaited);
+        if is_leaving || !(joining.is_empty() || must_wait) {
             return convert(Direction::IntoPool, self.set.volumes.clone().into_iter().chain(joining).collect());
         }
         self.after(Step::Limit(limit)).filter(|_| limit != self.set.pair.max_loss).map(|set| self.update(set))

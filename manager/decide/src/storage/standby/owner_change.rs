@@ -49,6 +49,7 @@ pub fn handover_obstacle(view: &View, now: Timestamp, set: &StandbySet, facts: &
     let volumes = Vec::from_iter(members(view, set).into_iter().cloned());
     let container = facts.reports.get(&set.pair.owner).and_then(|report| report.container.as_deref());
     let unfit = facts.unfit.get(&to.id).map(|reason| format!("{}: {reason}", to.description.hostname));
+    let unfit = unfit.or_else(|| facts.full_disk(view, to.id));
     let blocker = || find_blocker(view, now, &volumes, to).map(|blocker| blocker.why);
     unfit.or_else(blocker).or_else(|| takeover_obstacle(view, set, to)).or_else(|| stop_obstacle(view, now, set, container))
 }
@@ -82,7 +83,7 @@ fn has_unique_data(named: &Named) -> bool {
 #[must_use]
 pub fn can_take_over(view: &View, set: &StandbySet) -> bool {
     let standby = set.pair.standby.and_then(|node| view.node(node)).filter(|node| node.status.state != NodeState::Down);
-    set.is_current() && standby.is_some_and(|node| takeover_obstacle(view, set, node).is_none())
+    set.is_current() && set.error.is_none() && standby.is_some_and(|node| takeover_obstacle(view, set, node).is_none())
 }
 
 /// Returns whether the tasks of a service may lack a node only until the cluster has converted their volumes, or has made
@@ -120,7 +121,7 @@ impl Case<'_> {
         };
         let mut set = self.after(step)?;
         set.copied = self.copy_time(&set);
-        if (pair.phase, set.pair.phase) == (Phase::HandingOver, Phase::Serving) {
+        if (pair.phase, set.pair.phase) == (Phase::HandingOver, Phase::Serving) && self.view.is_drained(pair.owner) {
             set.retry_at = Some(self.now.plus(RETRY_DELAY));
         }
         Some(self.update(set))
@@ -182,11 +183,13 @@ pub fn predict_takeover(view: &View, now: Timestamp, named: &Arc<Named>) -> Opti
 /// Describes why the standby cannot take over, and what to do.
 pub fn force_takeover(view: &View, now: Timestamp, named: &Arc<Named>, facts: &Facts) -> Result<(Vec<Change>, String), (String, String)> {
     let refuse = |why: &str, fix: &str| (why.to_owned(), fix.to_owned());
-    let waiting = || refuse("it has no standby yet", "see what it is waiting for: cluster status");
+    let owner = named.content.standby().map(|set| hostname(view, set.pair.owner)).unwrap_or_default();
+    let waiting = || refuse(&format!("it is on {owner}, and has no standby yet"), "see what it is waiting for: cluster status");
     let set = named.content.standby().filter(|set| set.stage == Stage::Ready).ok_or_else(waiting)?;
     let (case, standby) = (Case { view, now, named, set, facts }, set.pair.standby.and_then(|node| view.node(node)).ok_or_else(waiting)?);
     let (from, to, names) = (hostname(view, set.pair.owner), &standby.description.hostname, Vec::from_iter(set.volumes.keys().cloned()));
-    let remove = format!("if {from} is gone for good, run `cluster node rm --force {from}`; `cluster status` then offers any older copy");
+    let remove =
+        format!("if {from} is powered off for good, run `cluster node rm --force {from}`; `cluster status` then offers any older copy");
     match facts.has_copy {
         _ if set.pair.phase == Phase::Suspended => {
             return Err(refuse(

@@ -78,7 +78,7 @@ impl Case<'_> {
             Some(shorten(&format!("{}: {error}", hostname(self.view, node))))
         };
         if self.set.is_current() {
-            return Some(None);
+            return Some(pair.standby.and_then(|node| self.facts.full_disk(self.view, node)));
         }
         let error = pair.standby.and_then(of_node).or_else(|| of_node(pair.owner));
         match self.set.stage {

@@ -14,6 +14,8 @@ struct Leader {
     facts: Facts,
     /// The errors with which the nodes fail their orders.
     errors: BTreeMap<NodeId, String>,
+    /// A node whose disk is full.
+    full: Option<NodeId>,
 }
 
 impl Leader {
@@ -29,7 +31,7 @@ impl Leader {
         let mut spec = with_volume("db", "data");
         spec.settings.standbys.insert("data".to_owned(), Duration::from_secs(60));
         bed.create(1, spec);
-        Self { bed, facts: Facts::default(), errors: BTreeMap::new() }
+        Self { bed, facts: Facts::default(), errors: BTreeMap::new(), full: None }
     }
 
     /// Also makes node 2 a current standby.
@@ -59,7 +61,19 @@ impl Leader {
         let report = |order: standby::Order| {
             let (set, error) = (&order.set, self.errors.get(&order.node).cloned());
             let is_done = error.is_none() && !order.must_wait;
-            (order.node, NodeReport { id: order.id, pair: set.pair, round: set.round, is_done, error, container: None, lag: None })
+            (
+                order.node,
+                NodeReport {
+                    id: order.id,
+                    pair: set.pair,
+                    round: set.round,
+                    is_done,
+                    is_full: self.full == Some(order.node),
+                    error,
+                    container: None,
+                    lag: None,
+                },
+            )
         };
         let reports = ready.flat_map(|node| orders_for(&view, node.id)).filter(|order| order.id == named.id).map(report).collect();
         Facts { reports, lag: Some((Duration::from_secs(3), Duration::ZERO)), ..self.facts.clone() }
@@ -195,7 +209,10 @@ fn the_other_volumes_of_a_job_are_replicated_unless_it_is_a_one_off_container() 
         let mut job = ServiceSpec { labels, mode, ..with_volume("dump", "data") };
         job.task.container.mounts.push(Mount { target: "/out".to_owned(), ..with_volume("", "logs").task.container.mounts[0].clone() });
         leader.bed.create(2, job);
-        leader.decide();
+        leader.run();
+        assert_eq!((leader.set().volumes.len(), leader.set().state()), (1, "current"), "the volume is protected while the job runs");
+        leader.bed.end(leader.bed.wanted(service_id(2))[0].id, TaskState::Complete);
+        leader.run();
         assert_eq!(leader.set().volumes.len(), count);
     }
 }
@@ -220,6 +237,7 @@ fn a_handover_that_hangs_is_canceled_and_the_task_returns_to_the_drained_node() 
     leader.bed.advance(Duration::from_secs(200));
     leader.run();
     assert_eq!((leader.set().state(), leader.node_of_db()), ("current", vec![1]));
+    assert!(leader.problems().contains("to try again now: cluster volume move --to node-2 data"), "{}", leader.problems());
     leader.bed.advance(RETRY_DELAY);
     leader.run();
     leader.lease_step(Step::Promote);
@@ -339,4 +357,31 @@ fn a_takeover_repeats_a_job_but_not_a_one_off_command() {
         leader.run();
         assert_eq!(leader.bed.wanted(service_id(2)).len(), count);
     }
+}
+
+#[test]
+fn a_drain_does_not_hand_over_to_a_full_disk() {
+    let mut leader = Leader::protected();
+    leader.full = Some(node_id(2));
+    leader.bed.update_node(1, |spec| spec.availability = Availability::Drain);
+    leader.run();
+    assert_eq!((state(&leader.bed.view(), &leader.set()), leader.node_of_db()), ("blocked", vec![1]));
+    assert!(leader.problems().contains("could not start on its standby's node: the disk of node-2 is full"), "{}", leader.problems());
+    leader.full = None;
+    leader.run();
+    assert_eq!(leader.set().state(), "handing-over");
+}
+
+#[test]
+fn the_replacement_does_not_wait_until_the_former_owner_counts_as_down() {
+    let mut leader = Leader::protected();
+    leader.bed.set_node(1, NodeState::Disconnected);
+    for step in [Some(Step::Enter(Phase::Revoked { is_forced: false })), Some(Step::Promote), None, None] {
+        leader.facts.step = step;
+        leader.decide();
+        leader.bed.pass();
+        leader.bed.pass();
+    }
+    let wanted = leader.bed.wanted(service_id(1));
+    assert_eq!(Vec::from_iter(wanted.iter().map(|task| (task.node, task.desired))), [(Some(node_id(2)), DesiredState::Running)]);
 }

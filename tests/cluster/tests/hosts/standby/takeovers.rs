@@ -63,7 +63,7 @@ fn a_standby_that_is_too_far_behind_takes_over_only_on_request() {
     shop.run(&format!("volume restore --yes --from {} shop_data", shop.replaced()));
     assert_eq!(shop.until_state("current"), [owner.clone(), standby]);
     let runs = shop.until_writing(&owner);
-    assert!(runs[2].first > last, "{runs:?}");
+    assert!(runs.last().unwrap().first > last, "{runs:?}");
 }
 
 #[test]

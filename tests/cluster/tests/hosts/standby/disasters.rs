@@ -1,0 +1,57 @@
+//! Standbys on full disks, and in a recovery of the cluster.
+
+use cluster_lab::Lab;
+
+use super::{Shop, assert_nothing_lost};
+
+const FILL_DISK: &str = "cd /var/lib/cluster; fallocate -l 9G filler; cat /dev/zero >>filler; cat /dev/zero >rest; sync";
+
+#[test]
+fn a_full_host_hands_its_volume_over_and_gets_none() {
+    let mut lab = Lab::boot(&["m1", "w1", "w2"]);
+    for host in ["w1", "w2"] {
+        let image = lab.disk(host).join("image").display().to_string();
+        lab.shell(host, &format!("truncate -s 5G {image} && mkfs.ext4 -q -m 0 {image} && mount -o loop {image} /var/lib/cluster"));
+        lab.shell(host, "chmod 700 /var/lib/cluster");
+    }
+    ["m1", "w1", "w2"].into_iter().for_each(|host| lab.start(host));
+    lab.form(&["m1"], &["w1", "w2"]);
+    lab.import("m1");
+    let Some(shop) = Shop::on(lab, "m1") else { return };
+    shop.deploy("true", "node.role==worker");
+    let [owner, standby] = shop.until_state("current");
+    shop.until_writing(&owner);
+    let fill = format!("set -e; findmnt -no SOURCE /var/lib/cluster | tail -1 | grep ^/dev/loop; set +e; {FILL_DISK}");
+
+    assert_eq!(shop.lab.shell(&standby, &fill).code, 0);
+    shop.until_status(&format!("the disk of {standby} is full"));
+    assert!(shop.refused(&format!("volume move --to {standby} shop_data shop_extra")).contains("is full"));
+    assert_eq!(shop.until_writing(&owner).len(), 1);
+    shop.lab.shell(&standby, "rm /var/lib/cluster/filler");
+    shop.until_state("current");
+
+    assert_eq!(shop.lab.shell(&owner, &fill).code, 0);
+    shop.run(&format!("volume move --to {standby} shop_data shop_extra"));
+    assert_nothing_lost(&shop.until_writing(&standby));
+}
+
+#[test]
+fn a_recovery_from_before_a_handover_offers_the_data_of_the_last_owner() {
+    let Some(mut shop) = Shop::new(&["m1"], &["w1", "w2"]) else { return };
+    shop.deploy("true", "node.role==worker");
+    let [owner, standby] = shop.until_state("current");
+    let state = shop.project.path().join("state.backup").display().to_string();
+    shop.run(&format!("backup {state}"));
+    shop.run(&format!("volume move --to {standby} shop_data shop_extra"));
+    assert_eq!(shop.until_state("current"), [standby.clone(), owner.clone()]);
+    shop.until_writing(&standby);
+
+    shop.lab.power_off("m1");
+    shop.lab.replace_disk("m1");
+    shop.lab.power_on("m1");
+    shop.run(&format!("recover --yes --from {state}"));
+    shop.lab.until("both copies of both volumes are listed", || (shop.volumes().len() == 6).then_some(()));
+    let status = shop.lab.try_run("m1", &["status"]).out;
+    let is_offered = |host: &str| status.contains(&format!("to use the data that was found on {host}"));
+    assert_eq!([is_offered(&standby), is_offered(&owner)], [true, false], "{status}");
+}
