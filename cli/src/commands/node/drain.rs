@@ -24,6 +24,9 @@ const DEFAULT_WAIT_TIMEOUT: Duration = Duration::from_secs(300);
 /// Extra time to wait after the deadline, for the remaining tasks to stop.
 const STOP_MARGIN: Duration = Duration::from_secs(60);
 
+/// Volumes that are on their way to their standbys, each with a description.
+type Handovers = BTreeMap<NamedId, String>;
+
 /// Arguments of `cluster node drain`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -96,7 +99,10 @@ impl DrainNode {
         let mut handovers = BTreeMap::new();
         loop {
             // In the other order, a task could seem stuck on volumes that have just left.
-            match async { Ok::<_, Failure>((due_handovers(client, node).await?, affected_tasks(client, node, &mut services).await?)) }.await
+            match async {
+                Ok::<_, Failure>((due_handovers(client, node, &handovers).await?, affected_tasks(client, node, &mut services).await?))
+            }
+            .await
             {
                 Ok((due, (tasks, stuck))) => {
                     handovers = due;
@@ -138,14 +144,19 @@ impl DrainNode {
     }
 }
 
-/// Describes the node's volumes that the cluster will hand over to their standbys by itself.
-async fn due_handovers(client: &Client, node: &NodeView) -> Result<BTreeMap<NamedId, String>, Failure> {
+/// Describes the node's volumes that the cluster will hand over to their standbys by itself, and those of the `earlier`
+/// ones that have left but are not ready for their tasks.
+async fn due_handovers(client: &Client, node: &NodeView, earlier: &Handovers) -> Result<Handovers, Failure> {
     if node.node.status.state == NodeState::Down {
-        return Ok(BTreeMap::new());
+        return Ok(Handovers::new());
     }
     let describe = |view: VolumeView| {
-        let standby = view.standby.filter(|_| view.volume.node == Some(node.node.id))?;
-        let is_due = matches!(&*standby.state, "current" | "handing-over" | "taking-over" | "behind") && standby.error.is_empty();
+        let (standby, is_here) = (view.standby?, view.volume.node == Some(node.node.id));
+        let is_due = match &*standby.state {
+            "handing-over" | "taking-over" => is_here || earlier.contains_key(&view.named.id),
+            "current" | "behind" => is_here && standby.error.is_empty(),
+            _ => false,
+        };
         let (name, state) = (&view.named.name, standby.state);
         let text = format!("volume {name} has not been handed over to its standby, which is {state}; `cluster status` says why");
         is_due.then_some((view.named.id, text))

@@ -7,6 +7,8 @@ use cluster_state::View;
 use cluster_types::standby::{Direction, Stage, StandbySet};
 use cluster_types::{Named, NamedId, NodeId, Service, ServiceSpec, Task};
 
+use crate::base::node_loss::is_lost;
+use crate::queries::backups::recovery_time;
 use crate::queries::users::{may_expand_to, services_using};
 
 /// Returns the sets that have not ended.
@@ -23,6 +25,21 @@ pub fn set_of(view: &View, volume: NamedId) -> Option<(&Arc<Named>, &StandbySet)
 /// Returns whether a volume's standby takes over by itself if the volume's node fails.
 pub(crate) fn is_protected(view: &View, volume: NamedId) -> bool {
     set_of(view, volume).is_some_and(|(_, set)| set.is_current())
+}
+
+/// Returns the nodes other than the owner that are up and may have a copy of a volume, which is newer than its backups.
+pub(crate) fn copy_holders(view: &View, volume: NamedId) -> Vec<NodeId> {
+    let Some((_, set)) = set_of(view, volume) else { return Vec::new() };
+    set.nodes().into_iter().filter(|node| *node != set.pair.owner && !is_lost(view.node(*node))).collect()
+}
+
+/// Returns the standby that has yet to confirm a record from before a recovery. It may have taken over since, so the
+/// leader must not grant a lease for that record.
+#[must_use]
+pub fn unconfirmed_standby(view: &View, named: &Named) -> Option<NodeId> {
+    let is_recovered = named.meta.updated < recovery_time(view) && recovery_time(view) <= view.time();
+    let set = named.content.standby().filter(|set| is_recovered && !set.has_ended())?;
+    set.pair.standby.filter(|node| view.node(*node).is_some())
 }
 
 /// Returns whether a node may have a volume's data in its pool only, until it has given up a set that has ended. A

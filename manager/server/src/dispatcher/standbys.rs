@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use cluster_api::{ApiError, FieldError, pb};
+use cluster_decide::queries::standbys::unconfirmed_standby;
 use cluster_decide::storage::standby::{orders_for, suspend};
 use cluster_fencing::{FromLeader, ToLeader};
 use cluster_state::View;
@@ -54,7 +55,9 @@ fn respond(known: &mut Knowledge, view: &View, node: NodeId, request: ToLeader) 
         ToLeader::Suspend => response.orders = orders_for(view, node),
         ToLeader::Lease(id, request) => {
             let now = known.now();
-            response.grant = pair(id).and_then(|pair| known.set(id).arbiter.grant_lease(&pair, node, &request, now));
+            let is_confirmed = view.named(id).is_some_and(|named| unconfirmed_standby(view, named).is_none());
+            response.grant =
+                pair(id).filter(|_| is_confirmed).and_then(|pair| known.set(id).arbiter.grant_lease(&pair, node, &request, now));
         }
         ToLeader::Report(id, report) => {
             let now = known.now();

@@ -191,8 +191,7 @@ fn restore_time(view: &View, named: &Named, policy: &BackupPolicy, recovery: Opt
     let volume = named.content.volume().filter(|volume| volume.moving.is_none() && can_change_node(view, named))?;
     let node = view.node(volume.node?);
     // Found data or a standby's copy may be newer than the backup, so a user must choose.
-    let has_standby = crate::queries::standbys::set_of(view, named.id).and_then(|(_, set)| set.pair.standby);
-    if !is_lost(node) || found_data(view, named).is_some() || has_standby.is_some_and(|node| !is_lost(view.node(node))) {
+    if !is_lost(node) || found_data(view, named).is_some() || !crate::queries::standbys::copy_holders(view, named.id).is_empty() {
         return None;
     }
     let subject = Subject::Volume(named.key());

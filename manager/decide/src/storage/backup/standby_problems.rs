@@ -2,20 +2,21 @@
 
 use cluster_state::View;
 use cluster_types::standby::{Direction, Phase, Stage, StandbySet};
-use cluster_types::{Named, NodeState};
+use cluster_types::{Named, NodeId, NodeState};
 
 use super::{BackupProblem, Concern};
 use crate::base::age::age;
 use crate::base::node_loss::is_lost;
-use crate::queries::standbys::{set_of, wanted_limit};
-use crate::queries::volumes::hostname;
+use crate::queries::standbys::{copy_holders, set_of, unconfirmed_standby, wanted_limit};
+use crate::queries::volumes::{hostname, node_of};
 use crate::storage::standby::{Facts, can_take_over, handover_obstacle, takeover_obstacle};
 
 /// Returns the problems of the sets whose owner is up.
 pub(super) fn problems(view: &View) -> impl Iterator<Item = BackupProblem> {
-    view.standby_sets().filter(|(_, set)| !is_lost(view.node(set.pair.owner))).filter_map(|(_, set)| {
+    view.standby_sets().filter(|(_, set)| !is_lost(view.node(set.pair.owner))).filter_map(|(named, set)| {
         let name = name(view, set)?;
-        let (what, fix) = describe(view, set, name)?;
+        let (what, fix) =
+            unconfirmed_standby(view, named).map(|node| unconfirmed(view, name, node)).or_else(|| describe(view, set, name))?;
         let reason = set.error.as_ref().map(|error| format!(": {error}")).unwrap_or_default();
         Some(BackupProblem::new(format!("{what}{reason}"), fix).about(Concern::Standby(name.clone())))
     })
@@ -25,6 +26,24 @@ pub(super) fn problems(view: &View) -> impl Iterator<Item = BackupProblem> {
 fn name<'s>(view: &View, set: &'s StandbySet) -> Option<&'s String> {
     let is_implied = |id| view.named(id).and_then(|named| wanted_limit(view, named)).is_none();
     set.volumes.iter().min_by_key(|(_, member)| is_implied(member.id)).map(|(name, _)| name)
+}
+
+fn unconfirmed(view: &View, name: &str, standby: NodeId) -> (String, String) {
+    let host = hostname(view, standby);
+    (
+        format!("the tasks of volume {name} may have to wait, because {host} may have taken it over since the recovered state"),
+        format!("have {host} join the cluster; if it is powered off for good: cluster node rm --force {host}"),
+    )
+}
+
+/// Returns advice for a volume whose node is down, if another node may have a copy that cannot take over.
+pub(super) fn older_copy_advice(view: &View, named: &Named) -> Option<String> {
+    let owner = view.node(node_of(named)?).filter(|node| is_lost(Some(node)))?;
+    let (owner, host) = (&owner.description.hostname, hostname(view, *copy_holders(view, named.id).first()?));
+    Some(format!(
+        "{host} may have a copy that is newer than the backups; if {owner} is powered off for good, have it listed: \
+         cluster node rm --force {owner}"
+    ))
 }
 
 fn all_names(set: &StandbySet) -> String {

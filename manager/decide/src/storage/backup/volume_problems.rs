@@ -11,7 +11,7 @@ use cluster_types::compose::upload::COPY_LABEL;
 use cluster_types::volume::FOUND_LABEL;
 use cluster_types::{Availability, Named, NamedKind, Node, NodeId, NodeState, ServiceMode, Task, Volume, bug};
 
-use super::standby_problems::{has_known_copy, takeover_problem};
+use super::standby_problems::{has_known_copy, older_copy_advice, takeover_problem};
 use super::swap::blocking_service;
 use super::{
     BackupChoice, BackupProblem, Concern, Coverage, RestoreOptions, is_given_up, is_on_lost_node, plan_restore, reverts, select_backup,
@@ -93,6 +93,7 @@ fn loss_problem(view: &View, named: &Named, volume: &Volume, coverage: &Coverage
     };
     let fix = match (found_data(view, named), restore_command(view, named, &name)) {
         _ if bug!(AdviceUseless) => condition,
+        _ if let Some(advice) = older_copy_advice(view, named) => advice,
         (Some(found), _) => found_data_advice(view, found, volume, &name),
         (None, Some(restore)) if repositories_of(view, &Subject::Volume(named.key())).all(|stored| is_given_up(view, stored)) => format!(
             "{condition}, and the removed hosts with its backups are lost too: cluster volume rm --force {name}; \
@@ -120,6 +121,9 @@ pub(crate) fn remedy(view: &View, named: &Named) -> Option<NextStep> {
         return Some(
             command.map_or_else(waiting, |command| step("have its standby take over, and lose the latest writes", command, false)),
         );
+    }
+    if older_copy_advice(view, named).is_some() {
+        return Some(step("follow the advice for the volume", "cluster status".to_owned(), false));
     }
     let is_readable = repositories_of(view, &Subject::Volume(named.key())).any(|stored| !is_given_up(view, stored));
     Some(match (found_data(view, named), restore_command(view, named, &reference(view, named))) {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use cluster_state::View;
 use cluster_types::stack::stack_of;
-use cluster_types::standby::{Direction, Member, NodeReport, Pair, Phase, Stage, StandbySet, Step};
+use cluster_types::standby::{Direction, Member, Pair, Phase, Stage, StandbySet, Step};
 use cluster_types::{
     Author, Change, IdStream, Meta, Named, NamedContent, NamedId, NamedKind, NodeId, NodeState, Object, ObjectKey, Task, Timestamp,
 };
@@ -52,6 +52,15 @@ fn as_member(view: &View, named: &Named) -> Option<(String, Member)> {
 }
 
 impl Case<'_> {
+    /// Ends the set if the nodes have gone further than the record, as after a recovery. It ends with their latest pair,
+    /// so that only the last owner's data keeps the volumes' generations.
+    pub(super) fn follow_nodes(&self) -> Option<Vec<Change>> {
+        let reported = self.facts.reports.values().map(|report| report.pair);
+        let pair = reported.filter(|pair| pair.epoch >= self.set.pair.epoch && *pair != self.set.pair).max_by_key(|pair| pair.epoch)?;
+        let set = StandbySet { pair, former: self.set.nodes(), ..self.set.clone() };
+        Some(self.update(self.begin(Stage::Ended { keeps_copies: true }, set)))
+    }
+
     /// Ends the set if it no longer describes the volumes' data, and drops the volumes that were removed.
     pub(super) fn follow_volumes(&self) -> Option<Vec<Change>> {
         let (view, set) = (self.view, self.set);
@@ -59,12 +68,10 @@ impl Case<'_> {
             let volume = view.named(member.id).and_then(|named| named.content.volume());
             volume.is_none_or(|volume| (volume.node, volume.generation) == (Some(set.pair.owner), Some(member.generation)))
         };
-        // After a recovery, the nodes may have gone further than the record.
-        let is_ahead = |report: &NodeReport| report.pair.epoch >= set.pair.epoch && report.pair != set.pair;
         let cannot_take_over = set.pair.standby.is_none_or(|node| view.node(node).is_none())
             || set.pair.phase == Phase::Suspended
             || self.facts.has_copy == Some(false);
-        if self.facts.reports.values().any(is_ahead) || (view.node(set.pair.owner).is_none() && cannot_take_over) {
+        if view.node(set.pair.owner).is_none() && cannot_take_over {
             return Some(self.end(true));
         }
         let mut volumes = set.volumes.clone();

@@ -10,7 +10,7 @@ use cluster_types::{Availability, Change, DesiredState, Named, Node, NodeState, 
 use super::placement::is_allowed;
 use super::{Case, Facts, RETRY_DELAY};
 use crate::base::age::age;
-use crate::queries::standbys::{active_sets, members, services_of, tasks_of};
+use crate::queries::standbys::{active_sets, members, services_of, tasks_of, unconfirmed_standby};
 use crate::queries::volumes::{hostname, node_of};
 use crate::queries::{adoptions, file_copies};
 use crate::schedule::wait_after_stop;
@@ -109,7 +109,11 @@ impl Case<'_> {
         let (pair, standby) = (self.set.pair, self.view.node(self.set.pair.standby?));
         let is_obstructed =
             || self.is_being_replaced() || standby.is_none_or(|node| takeover_obstacle(self.view, self.set, node).is_some());
+        let fresh_report = pair.standby.and_then(|node| self.report(node)).filter(|report| report.pair == pair);
         let step = match (self.facts.step, pair.phase) {
+            // The disk may have filled up just before the handover began.
+            (_, Phase::HandingOver) if fresh_report.is_some_and(|report| report.is_full) => Step::Enter(Phase::Serving),
+            (Some(Step::Promote), Phase::HandingOver) if fresh_report.is_none() && !self.is_handover_overdue() => return None,
             (Some(Step::Promote), _) if !self.is_being_replaced() && standby.is_some() => return self.promote(),
             (Some(Step::Promote), _) => Step::Enter(Phase::Serving),
             (Some(Step::Enter(Phase::Revoked { .. })), Phase::Serving) if is_obstructed() => return None,
@@ -161,7 +165,7 @@ impl Case<'_> {
 #[must_use]
 pub fn suspend(view: &View, now: Timestamp, named: &Arc<Named>, facts: &Facts) -> Option<Vec<Change>> {
     let case = Case { view, now, named, set: named.content.standby().filter(|set| set.stage == Stage::Ready)?, facts };
-    facts.reports.get(&case.set.pair.owner)?;
+    facts.reports.get(&case.set.pair.owner).filter(|_| unconfirmed_standby(view, named).is_none())?;
     let set = case.after(Step::Enter(Phase::Suspended))?;
     Some(case.update(StandbySet { copied: case.copy_time(&set), ..set }))
 }

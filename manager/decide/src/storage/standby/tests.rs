@@ -385,3 +385,22 @@ fn the_replacement_does_not_wait_until_the_former_owner_counts_as_down() {
     let wanted = leader.bed.wanted(service_id(1));
     assert_eq!(Vec::from_iter(wanted.iter().map(|task| (task.node, task.desired))), [(Some(node_id(2)), DesiredState::Running)]);
 }
+
+#[test]
+fn a_handover_is_canceled_if_the_disk_of_the_standby_has_just_filled_up() {
+    let mut leader = Leader::protected();
+    leader.bed.update_node(1, |spec| spec.availability = Availability::Drain);
+    leader.run();
+    leader.full = Some(node_id(2));
+    leader.lease_step(Step::Promote);
+    assert_eq!((leader.pair(), leader.node_of_db()), ((1, Some(2)), vec![1]));
+}
+
+#[test]
+fn the_copy_of_a_former_standby_is_offered_before_a_backup() {
+    let mut leader = Leader::protected();
+    leader.bed.update(service_id(1), |spec| spec.settings.standbys.clear());
+    leader.decide();
+    leader.bed.set_node(1, NodeState::Down);
+    assert!(leader.problems().contains("node-2 may have a copy that is newer than the backups"), "{}", leader.problems());
+}

@@ -6,6 +6,29 @@ use super::{Shop, assert_nothing_lost};
 
 const FILL_DISK: &str = "cd /var/lib/cluster; fallocate -l 9G filler; cat /dev/zero >>filler; cat /dev/zero >rest; sync";
 
+impl Shop {
+    fn save_state(&self) -> String {
+        let state = self.project.path().join("state.backup").display().to_string();
+        self.run(&format!("backup {state}"));
+        state
+    }
+
+    fn recover(&mut self, state: &str) {
+        self.lab.power_off("m1");
+        self.lab.replace_disk("m1");
+        self.lab.power_on("m1");
+        self.run(&format!("recover --yes --from {state}"));
+    }
+
+    #[track_caller]
+    fn assert_offers(&self, last_owner: &str, other: &str) {
+        self.lab.until("both copies of both volumes are listed", || (self.volumes().len() == 6).then_some(()));
+        let status = self.lab.try_run("m1", &["status"]).out;
+        let is_offered = |host: &str| status.contains(&format!("to use the data that was found on {host}"));
+        assert_eq!([is_offered(last_owner), is_offered(other)], [true, false], "{status}");
+    }
+}
+
 #[test]
 fn a_full_host_hands_its_volume_over_and_gets_none() {
     let mut lab = Lab::boot(&["m1", "w1", "w2"]);
@@ -40,18 +63,46 @@ fn a_recovery_from_before_a_handover_offers_the_data_of_the_last_owner() {
     let Some(mut shop) = Shop::new(&["m1"], &["w1", "w2"]) else { return };
     shop.deploy("true", "node.role==worker");
     let [owner, standby] = shop.until_state("current");
-    let state = shop.project.path().join("state.backup").display().to_string();
-    shop.run(&format!("backup {state}"));
+    let state = shop.save_state();
     shop.run(&format!("volume move --to {standby} shop_data shop_extra"));
     assert_eq!(shop.until_state("current"), [standby.clone(), owner.clone()]);
     shop.until_writing(&standby);
 
-    shop.lab.power_off("m1");
-    shop.lab.replace_disk("m1");
-    shop.lab.power_on("m1");
-    shop.run(&format!("recover --yes --from {state}"));
-    shop.lab.until("both copies of both volumes are listed", || (shop.volumes().len() == 6).then_some(()));
-    let status = shop.lab.try_run("m1", &["status"]).out;
-    let is_offered = |host: &str| status.contains(&format!("to use the data that was found on {host}"));
-    assert_eq!([is_offered(&standby), is_offered(&owner)], [true, false], "{status}");
+    shop.recover(&state);
+    shop.assert_offers(&standby, &owner);
+}
+
+#[test]
+fn a_recovery_from_before_a_takeover_does_not_start_the_former_owner() {
+    let Some(mut shop) = Shop::new(&["m1"], &["w1", "w2"]) else { return };
+    shop.deploy("true", "node.role==worker");
+    let [owner, standby] = shop.until_state("current");
+    shop.until_writing(&owner);
+    let state = shop.save_state();
+    shop.lab.power_off(&owner);
+    shop.until_writing(&standby);
+
+    shop.lab.unplug(&standby);
+    shop.recover(&state);
+    shop.lab.power_on(&owner);
+    shop.until_status(&format!("{standby} may have taken it over since the recovered state"));
+    shop.until_status(&format!("node {standby} is down"));
+    assert_eq!(shop.until_writing(&standby).len(), 2);
+    shop.lab.plug(&standby);
+    shop.assert_offers(&standby, &owner);
+    assert_eq!(shop.runs().len(), 2);
+}
+
+#[test]
+fn a_recovery_of_a_current_record_does_not_stop_the_service() {
+    let Some(mut shop) = Shop::new(&["m1"], &["w1", "w2"]) else { return };
+    shop.deploy("true", "node.role==worker");
+    let [owner, standby] = shop.until_state("current");
+    shop.until_writing(&owner);
+    let state = shop.save_state();
+    shop.recover(&state);
+    shop.run(&format!("volume move --to {standby} shop_data shop_extra"));
+    let runs = shop.until_writing(&standby);
+    assert_nothing_lost(&runs);
+    assert_eq!(runs.len(), 2);
 }
