@@ -130,10 +130,15 @@ pub async fn stop_containers(data_dir: PathBuf) -> Result<(), Failure> {
     cluster_daemon::shutdown_unit::stop_containers(&config).await.map_err(|error| Failure::new("E0206", error.to_string()))
 }
 
-/// Returns whether a process exists and is not a zombie.
+/// Returns whether any thread of a process is left. It is shown as a zombie as soon as its main thread has exited, but
+/// holds its files and their locks until the last one has.
 pub(crate) fn is_alive(process: i32) -> bool {
-    let state = std::fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default();
-    state.rsplit_once(") ").is_some_and(|(_, rest)| !rest.starts_with('Z'))
+    has_threads(&std::fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default())
+}
+
+fn has_threads(state: &str) -> bool {
+    // The state and `num_threads` are the 1st and 18th fields after the command name.
+    state.rsplit_once(") ").is_some_and(|(_, rest)| !rest.starts_with('Z') || rest.split(' ').nth(17).is_some_and(|count| count != "1"))
 }
 
 /// Returns the CPU time that a process has used, in clock ticks.
@@ -166,4 +171,15 @@ async fn with_journal(failure: Failure) -> Failure {
 fn with_log_tail(failure: Failure, log: &str) -> Failure {
     let lines: Vec<&str> = log.lines().filter(|line| !line.trim().is_empty()).collect();
     lines[lines.len().saturating_sub(5)..].iter().fold(failure, |failure, line| failure.cause(line.trim()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::has_threads;
+
+    #[test]
+    fn a_zombie_is_alive_until_its_last_thread_has_exited() {
+        let stat = |state, threads| format!("7 (a) b) {state} 1 7 7 0 -1 4227084 1210 0 0 0 1 0 0 0 20 0 {threads} 0 4211 0 0");
+        assert_eq!([stat('S', 1), stat('Z', 2), stat('Z', 1), String::new()].map(|it| has_threads(&it)), [true, true, false, false]);
+    }
 }
