@@ -98,12 +98,7 @@ impl DrainNode {
         let mut changes = ChangeWatcher::new(client.clone(), String::new());
         let mut handovers = BTreeMap::new();
         loop {
-            // In the other order, a task could seem stuck on volumes that have just left.
-            match async {
-                Ok::<_, Failure>((due_handovers(client, node, &handovers).await?, affected_tasks(client, node, &mut services).await?))
-            }
-            .await
-            {
+            match observe(client, node, &handovers, &mut services).await {
                 Ok((due, (tasks, stuck))) => {
                     handovers = due;
                     drain.expect_handovers(handovers.keys().copied().collect());
@@ -142,6 +137,17 @@ impl DrainNode {
             changes.next(end.map_or(next, |end| end.min(next))).await;
         }
     }
+}
+
+/// Returns the results of [`due_handovers`] and [`affected_tasks`]. In the other order, a task could seem stuck on volumes
+/// that have just left.
+async fn observe(
+    client: &Client,
+    node: &NodeView,
+    earlier: &Handovers,
+    services: &mut BTreeSet<ServiceId>,
+) -> Result<(Handovers, (Vec<TaskView>, BTreeMap<String, String>)), Failure> {
+    Ok((due_handovers(client, node, earlier).await?, affected_tasks(client, node, services).await?))
 }
 
 /// Describes the node's volumes that the cluster will hand over to their standbys by itself, and those of the `earlier`
