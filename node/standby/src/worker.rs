@@ -8,7 +8,7 @@ use cluster_fencing::LeaseRequest;
 use cluster_replicator::{Environment as _, Replicator};
 use cluster_runtime::{EmbeddedRuntime, Runtime as _};
 use cluster_snapshots::Pool;
-use cluster_types::standby::{NodeReport, Order, Phase, Stage};
+use cluster_types::standby::{NodeReport, Order, Pair, Phase, Stage};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
@@ -82,7 +82,7 @@ impl Worker {
         let failure = || replicator.as_ref().filter(|_| order.set.stage == Stage::Ready)?.failure();
         NodeReport {
             id: order.id,
-            pair: replicator.as_ref().map_or(order.set.pair, |replicator| replicator.pair()),
+            pair: replicator.as_ref().map_or_else(|| self.latest_pair(&order), |replicator| replicator.pair()),
             round: order.set.round,
             is_done,
             is_full: self.host.is_full(),
@@ -90,6 +90,11 @@ impl Worker {
             container: users.into_iter().find(|(_, is_standalone)| *is_standalone).map(|(name, _)| name),
             lag: lock(&self.lag).filter(|(pairing, _)| *pairing == order.set.pair.pairing).map(|(_, lag)| lag),
         }
+    }
+
+    /// Returns the order's pair, or the node's own record if that is later, as it can be after a recovery.
+    fn latest_pair(&self, order: &Order) -> Pair {
+        self.host.store(order.id).pair().ok().flatten().filter(|own| own.epoch >= order.set.pair.epoch).unwrap_or(order.set.pair)
     }
 
     /// Obeys each new order, and repeats one that has failed, until the future is dropped.
@@ -212,10 +217,8 @@ impl Worker {
             }
             set.delete_snapshots().await?;
             if set.live().exists() {
-                // After a recovery, the order can be older than the node's own record.
-                let own = self.host.store(order.id).pair().ok().flatten().filter(|own| own.epoch >= order.set.pair.epoch);
                 let disposal =
-                    if own.unwrap_or(order.set.pair).owner == order.node && copy.is_none() { Disposal::Keep } else { Disposal::SetAside };
+                    if self.latest_pair(order).owner == order.node && copy.is_none() { Disposal::Keep } else { Disposal::SetAside };
                 links::vacate(&self.host, order.id, &mut set, disposal).await?;
             }
         }

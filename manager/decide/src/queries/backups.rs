@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use cluster_state::View;
 use cluster_types::backup::{BackupTarget, Recovery, Repository, Subject};
-use cluster_types::{Named, NamedId, NamedKind, Timestamp};
+use cluster_types::{Named, NamedId, NamedKind, Node, Timestamp};
 
 /// Returns the targets, by name.
 pub fn targets(view: &View) -> impl Iterator<Item = (&Arc<Named>, &BackupTarget)> {
@@ -50,4 +50,9 @@ pub(crate) fn predates_recovery(view: &View, named: &Named) -> bool {
 /// Returns the time of the last recovery, which is also the incarnation. It is long ago if there was none.
 pub(crate) fn recovery_time(view: &View) -> Timestamp {
     Timestamp(view.cluster().map_or(0, |cluster| cluster.incarnation))
+}
+
+/// Returns whether a node has connected since the last recovery, which clears the addresses of the nodes.
+pub(crate) fn has_survived(node: &Node) -> bool {
+    !node.status.address.is_empty()
 }

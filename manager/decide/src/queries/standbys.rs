@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use cluster_state::View;
 use cluster_types::standby::{Direction, Stage, StandbySet};
-use cluster_types::{Named, NamedId, NodeId, Service, ServiceSpec, Task};
+use cluster_types::{Named, NamedId, NodeId, NodeState, Service, ServiceSpec, Task};
 
 use crate::base::node_loss::is_lost;
-use crate::queries::backups::recovery_time;
+use crate::queries::backups::{has_survived, recovery_time};
 use crate::queries::users::{may_expand_to, services_using};
 
 /// Returns the sets that have not ended.
@@ -33,13 +33,18 @@ pub(crate) fn copy_holders(view: &View, volume: NamedId) -> Vec<NodeId> {
     set.nodes().into_iter().filter(|node| *node != set.pair.owner && !is_lost(view.node(*node))).collect()
 }
 
-/// Returns the standby that has yet to confirm a record from before a recovery. It may have taken over since, so the
-/// leader must not grant a lease for that record.
+/// Returns whether a record is from before a recovery, and its nodes have yet to confirm it. Another node may have become
+/// the standby or the owner since, so the leader must neither grant a lease for it nor start a takeover.
 #[must_use]
-pub fn unconfirmed_standby(view: &View, named: &Named) -> Option<NodeId> {
-    let is_recovered = named.meta.updated < recovery_time(view) && recovery_time(view) <= view.time();
-    let set = named.content.standby().filter(|set| is_recovered && !set.has_ended())?;
-    set.pair.standby.filter(|node| view.node(*node).is_some())
+pub fn is_unconfirmed(view: &View, set: &StandbySet) -> bool {
+    !set.has_ended() && set.since < recovery_time(view) && recovery_time(view) <= view.time()
+}
+
+/// Returns the nodes of an unconfirmed record that are not connected to the recovered cluster.
+#[must_use]
+pub fn awaited_nodes(view: &View, set: &StandbySet) -> Vec<NodeId> {
+    let is_away = |node: &NodeId| view.node(*node).is_some_and(|node| node.status.state != NodeState::Ready || !has_survived(node));
+    set.nodes().into_iter().filter(|node| is_unconfirmed(view, set) && is_away(node)).collect()
 }
 
 /// Returns whether a node may have a volume's data in its pool only, until it has given up a set that has ended. A

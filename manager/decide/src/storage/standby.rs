@@ -6,6 +6,7 @@ mod orders;
 mod owner_change;
 mod placement;
 mod plan;
+mod recovery;
 mod stages;
 
 use std::collections::BTreeMap;
@@ -16,7 +17,7 @@ use cluster_state::View;
 use cluster_types::standby::{NodeReport, Stage, StandbySet, Step};
 use cluster_types::{Change, Named, NamedContent, NodeId, Object, Timestamp, VolumeStep};
 
-use crate::queries::standbys::{members, unconfirmed_standby};
+use crate::queries::standbys::{is_unconfirmed, members};
 use crate::queries::volumes::{hostname, require_unchanged, step};
 
 pub use membership::new_sets;
@@ -59,14 +60,12 @@ impl Facts {
 pub fn next(view: &View, now: Timestamp, named: &Arc<Named>, facts: &Facts) -> Vec<Change> {
     let Some(set) = named.content.standby() else { return Vec::new() };
     let case = Case { view, now, named, set, facts };
-    let changes = match unconfirmed_standby(view, named) {
-        _ if set.has_ended() => case.clean_up(),
-        Some(standby) if !facts.reports.contains_key(&standby) => case.follow_volumes(),
-        // A change of the record shows that it still holds.
-        Some(_) => {
-            case.follow_nodes().or_else(|| case.follow_volumes()).or_else(|| Some(case.update(StandbySet { since: now, ..set.clone() })))
-        }
-        None => case.follow_nodes().or_else(|| case.follow_volumes()).or_else(|| case.advance()).or_else(|| case.record_progress()),
+    let changes = if set.has_ended() {
+        case.clean_up()
+    } else if is_unconfirmed(view, set) {
+        case.confirm()
+    } else {
+        case.follow_nodes().or_else(|| case.follow_volumes()).or_else(|| case.advance()).or_else(|| case.record_progress())
     };
     changes.unwrap_or_default()
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use cluster_api::{ApiError, FieldError, pb};
-use cluster_decide::queries::standbys::unconfirmed_standby;
+use cluster_decide::queries::standbys::is_unconfirmed;
 use cluster_decide::storage::standby::{orders_for, suspend};
 use cluster_fencing::{FromLeader, ToLeader};
 use cluster_state::View;
@@ -46,18 +46,22 @@ pub(super) async fn sync(core: &Core, node: NodeId, request: &pb::StandbyMessage
 fn respond(known: &mut Knowledge, view: &View, node: NodeId, request: ToLeader) -> FromLeader {
     let own = |id: NamedId| view.named(id)?.content.standby().filter(|set| set.nodes().contains(&node));
     let pair = |id| own(id).filter(|set| !set.has_ended()).map(|set| set.pair);
+    let is_recovered = |id| view.named(id).and_then(|named| named.content.standby()).is_some_and(|set| is_unconfirmed(view, set));
     let mut response = FromLeader::default();
     match request {
         ToLeader::Sync(reports) => {
-            reports.into_iter().filter(|report| own(report.id).is_some()).for_each(|report| known.record_report(node, report));
+            // After a recovery, the record may not name the node that has taken over.
+            reports
+                .into_iter()
+                .filter(|report| own(report.id).is_some() || is_recovered(report.id))
+                .for_each(|report| known.record_report(node, report));
             response.orders = orders_for(view, node);
         }
         ToLeader::Suspend => response.orders = orders_for(view, node),
         ToLeader::Lease(id, request) => {
             let now = known.now();
-            let is_confirmed = view.named(id).is_some_and(|named| unconfirmed_standby(view, named).is_none());
             response.grant =
-                pair(id).filter(|_| is_confirmed).and_then(|pair| known.set(id).arbiter.grant_lease(&pair, node, &request, now));
+                pair(id).filter(|_| !is_recovered(id)).and_then(|pair| known.set(id).arbiter.grant_lease(&pair, node, &request, now));
         }
         ToLeader::Report(id, report) => {
             let now = known.now();

@@ -15,9 +15,12 @@ use super::volume_problems::found_data;
 use crate::base::cadence::Cadence;
 use crate::base::node_loss::is_lost;
 use crate::queries::backup_policy::{Policies, is_eligible};
-use crate::queries::backups::{predates_recovery, recovery, recovery_time, repositories, repositories_of, repository, targets};
+use crate::queries::backups::{
+    has_survived, predates_recovery, recovery, recovery_time, repositories, repositories_of, repository, targets,
+};
 use crate::queries::companions::mounted_together;
 use crate::queries::file_copies::can_change_node;
+use crate::queries::standbys::copy_holders;
 use crate::queries::users::loss_policies;
 use crate::queries::volumes::node_of;
 use crate::storage::volume::marks::{leave_time, predates_import};
@@ -191,7 +194,7 @@ fn restore_time(view: &View, named: &Named, policy: &BackupPolicy, recovery: Opt
     let volume = named.content.volume().filter(|volume| volume.moving.is_none() && can_change_node(view, named))?;
     let node = view.node(volume.node?);
     // Found data or a standby's copy may be newer than the backup, so a user must choose.
-    if !is_lost(node) || found_data(view, named).is_some() || !crate::queries::standbys::copy_holders(view, named.id).is_empty() {
+    if !is_lost(node) || found_data(view, named).is_some() || !copy_holders(view, named.id).is_empty() {
         return None;
     }
     let subject = Subject::Volume(named.key());
@@ -211,10 +214,9 @@ fn restore_time(view: &View, named: &Named, policy: &BackupPolicy, recovery: Opt
     Some(lost.map(|at| at.plus(delay)).unwrap_or_default().max(retry))
 }
 
-/// Returns whether the recovered cluster has had no sign of a volume's data. A recovery clears the
-/// addresses of the nodes, so one that has an address has survived the loss.
+/// Returns whether the recovered cluster has had no sign of a volume's data.
 fn is_unseen(view: &View, named: &Named) -> bool {
-    node_of(named).and_then(|node| view.node(node)).map_or_else(|| predates_recovery(view, named), |node| node.status.address.is_empty())
+    node_of(named).and_then(|node| view.node(node)).map_or_else(|| predates_recovery(view, named), |node| !has_survived(node))
 }
 
 /// Returns what a recovery has yet to restore. A volume whose restore has failed does not count, because
@@ -229,6 +231,7 @@ pub fn unfinished_recovery(view: &View) -> Option<String> {
         let stored: Vec<&Repository> = repositories_of(view, &Subject::Volume(named.key())).collect();
         (node_of(named).is_some() && can_change_node(view, named) && is_unseen(view, named))
             && (policies.volume(named).settings.enabled != Some(false) && found_data(view, named).is_none())
+            && !copy_holders(view, named.id).into_iter().filter_map(|node| view.node(node)).any(|node| has_survived(node))
             && stored.iter().all(|stored| stored.failure(Operation::Restore).is_none())
             && (stored.iter().all(|stored| stored.key.is_none()) || stored.iter().any(|stored| stored.backups_of(named).next().is_some()))
     };

@@ -2,21 +2,22 @@
 
 use cluster_state::View;
 use cluster_types::standby::{Direction, Phase, Stage, StandbySet};
-use cluster_types::{Named, NodeId, NodeState};
+use cluster_types::{Named, Node, NodeState};
 
 use super::{BackupProblem, Concern};
 use crate::base::age::age;
 use crate::base::node_loss::is_lost;
-use crate::queries::standbys::{copy_holders, set_of, unconfirmed_standby, wanted_limit};
+use crate::queries::standbys::{awaited_nodes, copy_holders, is_unconfirmed, set_of, wanted_limit};
 use crate::queries::volumes::{hostname, node_of};
 use crate::storage::standby::{Facts, can_take_over, handover_obstacle, takeover_obstacle};
 
+const RETRY: &str = "remove the cause; the cluster then continues by itself";
+
 /// Returns the problems of the sets whose owner is up.
 pub(super) fn problems(view: &View) -> impl Iterator<Item = BackupProblem> {
-    view.standby_sets().filter(|(_, set)| !is_lost(view.node(set.pair.owner))).filter_map(|(named, set)| {
+    view.standby_sets().filter(|(_, set)| !is_lost(view.node(set.pair.owner))).filter_map(|(_, set)| {
         let name = name(view, set)?;
-        let (what, fix) =
-            unconfirmed_standby(view, named).map(|node| unconfirmed(view, name, node)).or_else(|| describe(view, set, name))?;
+        let (what, fix) = if is_unconfirmed(view, set) { unconfirmed(view, set, name) } else { describe(view, set, name) }?;
         let reason = set.error.as_ref().map(|error| format!(": {error}")).unwrap_or_default();
         Some(BackupProblem::new(format!("{what}{reason}"), fix).about(Concern::Standby(name.clone())))
     })
@@ -28,12 +29,13 @@ fn name<'s>(view: &View, set: &'s StandbySet) -> Option<&'s String> {
     set.volumes.iter().min_by_key(|(_, member)| is_implied(member.id)).map(|(name, _)| name)
 }
 
-fn unconfirmed(view: &View, name: &str, standby: NodeId) -> (String, String) {
-    let host = hostname(view, standby);
-    (
+fn unconfirmed(view: &View, set: &StandbySet, name: &str) -> Option<(String, String)> {
+    let awaited = awaited_nodes(view, set).into_iter().filter(|node| *node != set.pair.owner);
+    let host = hostname(view, awaited.min_by_key(|node| set.pair.standby != Some(*node))?);
+    Some((
         format!("the tasks of volume {name} may have to wait, because {host} may have taken it over since the recovered state"),
         format!("have {host} join the cluster; if it is powered off for good: cluster node rm --force {host}"),
-    )
+    ))
 }
 
 /// Returns advice for a volume whose node is down, if another node may have a copy that cannot take over.
@@ -51,7 +53,7 @@ fn all_names(set: &StandbySet) -> String {
 }
 
 fn describe(view: &View, set: &StandbySet, name: &str) -> Option<(String, String)> {
-    let (owner, retry) = (hostname(view, set.pair.owner), "remove the cause; the cluster then continues by itself".to_owned());
+    let (owner, retry) = (hostname(view, set.pair.owner), RETRY.to_owned());
     let wait = || if set.error.is_some() { retry.clone() } else { "wait for the copy; to follow it: cluster volume ls".to_owned() };
     match set.stage {
         Stage::Ready => {}
@@ -76,14 +78,7 @@ fn describe(view: &View, set: &StandbySet, name: &str) -> Option<(String, String
         Phase::Serving if standby.status.state == NodeState::Down => {
             (format!("the standby of volume {name} is on {host}, which is down"), "start that host, or add another node".to_owned())
         }
-        Phase::Serving if can_take_over(view, set) && view.is_drained(set.pair.owner) => {
-            let Some(obstacle) = handover_obstacle(view, view.time(), set, &Facts::default(), standby) else {
-                set.retry_at.filter(|at| *at > view.time())?;
-                let what = format!("a handover of volume {name} was canceled, so the next one waits for up to five minutes");
-                return Some((what, format!("to try again now: cluster volume move --to {host} {}", all_names(set))));
-            };
-            (format!("volume {name} cannot be handed over to its standby on {host} yet: {obstacle}"), retry)
-        }
+        Phase::Serving if can_take_over(view, set) && view.is_drained(set.pair.owner) => delayed_handover(view, set, name, standby),
         Phase::Serving if set.is_current() && set.error.is_some() => {
             (format!("the tasks of volume {name} could not start on its standby's node"), retry)
         }
@@ -97,6 +92,23 @@ fn describe(view: &View, set: &StandbySet, name: &str) -> Option<(String, String
             format!("check the disks and the network of both hosts; if {owner} is broken: cluster volume takeover {name}"),
         ),
     })
+}
+
+/// Describes a set that is still on its drained owner. The state does not have the standalone containers.
+fn delayed_handover(view: &View, set: &StandbySet, name: &str, standby: &Node) -> (String, String) {
+    let (owner, host) = (hostname(view, set.pair.owner), &standby.description.hostname);
+    let command = format!("cluster volume move --to {host} {}", all_names(set));
+    match handover_obstacle(view, view.time(), set, &Facts::default(), standby) {
+        Some(obstacle) => (format!("volume {name} cannot be handed over to its standby on {host} yet: {obstacle}"), RETRY.to_owned()),
+        None if set.retry_at.is_some_and(|at| at > view.time()) => (
+            format!("a handover of volume {name} was canceled, so the next one waits for up to five minutes"),
+            format!("to try again now: {command}"),
+        ),
+        None => (
+            format!("volume {name} has yet to be handed over to its standby on {host}"),
+            format!("stop any standalone container that uses it on {owner}; to see what it waits for: {command}"),
+        ),
+    }
 }
 
 /// Returns whether the state knows that the standby of a volume has a complete copy.
@@ -127,6 +139,11 @@ pub(super) fn takeover_problem(view: &View, named: &Named) -> Option<(BackupProb
             None,
         ),
         (_, Some(obstacle)) => (format!("its standby cannot take over, because {obstacle}"), "change that".to_owned(), None),
+        _ if is_unconfirmed(view, set) => (
+            format!("after the recovery, nothing is known about the lag of its standby on {host}"),
+            format!("have {owner} join the cluster; if it is powered off, accept the loss of its last writes: {command}"),
+            Some(command),
+        ),
         _ if set.pair.is_revoked() || (set.is_current() && is_down) => {
             (format!("its standby on {host} is taking over"), "wait for up to 30 seconds".to_owned(), None)
         }

@@ -15,6 +15,7 @@ use crate::testbed::{Testbed, node_id, spec};
 
 mod given_up_data;
 mod marks;
+mod standbys;
 
 const HOUR: Duration = Duration::from_secs(3_600);
 const TARGET: NamedId = NamedId::from_bits(1);

@@ -52,15 +52,6 @@ fn as_member(view: &View, named: &Named) -> Option<(String, Member)> {
 }
 
 impl Case<'_> {
-    /// Ends the set if the nodes have gone further than the record, as after a recovery. It ends with their latest pair,
-    /// so that only the last owner's data keeps the volumes' generations.
-    pub(super) fn follow_nodes(&self) -> Option<Vec<Change>> {
-        let reported = self.facts.reports.values().map(|report| report.pair);
-        let pair = reported.filter(|pair| pair.epoch >= self.set.pair.epoch && *pair != self.set.pair).max_by_key(|pair| pair.epoch)?;
-        let set = StandbySet { pair, former: self.set.nodes(), ..self.set.clone() };
-        Some(self.update(self.begin(Stage::Ended { keeps_copies: true }, set)))
-    }
-
     /// Ends the set if it no longer describes the volumes' data, and drops the volumes that were removed.
     pub(super) fn follow_volumes(&self) -> Option<Vec<Change>> {
         let (view, set) = (self.view, self.set);

@@ -10,7 +10,7 @@ use cluster_types::{Availability, Change, DesiredState, Named, Node, NodeState, 
 use super::placement::is_allowed;
 use super::{Case, Facts, RETRY_DELAY};
 use crate::base::age::age;
-use crate::queries::standbys::{active_sets, members, services_of, tasks_of, unconfirmed_standby};
+use crate::queries::standbys::{active_sets, is_unconfirmed, members, services_of, tasks_of};
 use crate::queries::volumes::{hostname, node_of};
 use crate::queries::{adoptions, file_copies};
 use crate::schedule::wait_after_stop;
@@ -83,7 +83,8 @@ fn has_unique_data(named: &Named) -> bool {
 #[must_use]
 pub fn can_take_over(view: &View, set: &StandbySet) -> bool {
     let standby = set.pair.standby.and_then(|node| view.node(node)).filter(|node| node.status.state != NodeState::Down);
-    set.is_current() && set.error.is_none() && standby.is_some_and(|node| takeover_obstacle(view, set, node).is_none())
+    let is_reliable = set.is_current() && set.error.is_none() && !is_unconfirmed(view, set);
+    is_reliable && standby.is_some_and(|node| takeover_obstacle(view, set, node).is_none())
 }
 
 /// Returns whether the tasks of a service may lack a node only until the cluster has converted their volumes, or has made
@@ -92,7 +93,7 @@ pub(crate) fn awaits_change_over(view: &View, service: &Service) -> bool {
     let is_due = |set: &StandbySet| {
         let is_owner_down = view.node(set.pair.owner).is_none_or(|node| node.status.state == NodeState::Down);
         let is_revoked = matches!(set.pair.phase, Phase::Revoked { .. });
-        (is_owner_down && can_take_over(view, set)) || (set.error.is_none() && (is_revoked || set.holds_tasks()))
+        (is_owner_down && can_take_over(view, set)) || (set.error.is_none() && (is_revoked || (set.holds_tasks() && !is_owner_down)))
     };
     active_sets(view).any(|(_, set)| is_due(set) && services_of(view, set).iter().any(|user| user.id == service.id))
 }
@@ -165,7 +166,7 @@ impl Case<'_> {
 #[must_use]
 pub fn suspend(view: &View, now: Timestamp, named: &Arc<Named>, facts: &Facts) -> Option<Vec<Change>> {
     let case = Case { view, now, named, set: named.content.standby().filter(|set| set.stage == Stage::Ready)?, facts };
-    facts.reports.get(&case.set.pair.owner).filter(|_| unconfirmed_standby(view, named).is_none())?;
+    facts.reports.get(&case.set.pair.owner).filter(|_| !is_unconfirmed(view, case.set))?;
     let set = case.after(Step::Enter(Phase::Suspended))?;
     Some(case.update(StandbySet { copied: case.copy_time(&set), ..set }))
 }

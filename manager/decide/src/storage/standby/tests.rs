@@ -1,6 +1,8 @@
 //! Tests of the decisions about sets, with nodes that complete each stage at once.
 
-use cluster_types::standby::{Direction, Freshness, Phase};
+mod recoveries;
+
+use cluster_types::standby::{Direction, Freshness, Pair, Phase};
 use cluster_types::*;
 
 use super::*;
@@ -16,6 +18,8 @@ struct Leader {
     errors: BTreeMap<NodeId, String>,
     /// A node whose disk is full.
     full: Option<NodeId>,
+    /// The records of the nodes that have gone further than their orders.
+    later: BTreeMap<NodeId, Pair>,
 }
 
 impl Leader {
@@ -31,7 +35,7 @@ impl Leader {
         let mut spec = with_volume("db", "data");
         spec.settings.standbys.insert("data".to_owned(), Duration::from_secs(60));
         bed.create(1, spec);
-        Self { bed, facts: Facts::default(), errors: BTreeMap::new(), full: None }
+        Self { bed, facts: Facts::default(), errors: BTreeMap::new(), full: None, later: BTreeMap::new() }
     }
 
     /// Also makes node 2 a current standby.
@@ -65,7 +69,7 @@ impl Leader {
                 order.node,
                 NodeReport {
                     id: order.id,
-                    pair: set.pair,
+                    pair: self.later.get(&order.node).copied().filter(|_| !set.has_ended()).unwrap_or(set.pair),
                     round: set.round,
                     is_done,
                     is_full: self.full == Some(order.node),
@@ -403,4 +407,22 @@ fn the_copy_of_a_former_standby_is_offered_before_a_backup() {
     leader.decide();
     leader.bed.set_node(1, NodeState::Down);
     assert!(leader.problems().contains("node-2 may have a copy that is newer than the backups"), "{}", leader.problems());
+}
+
+#[test]
+fn a_change_does_not_wait_for_a_conversion_on_a_node_that_is_down() {
+    let mut leader = Leader::new();
+    leader.bed.settle();
+    while leader.decide() && leader.set().stage != Stage::Switching(Direction::IntoPool) {}
+    let waits = |it: &Leader| awaits_change_over(&it.bed.view(), it.bed.view().service(service_id(1)).unwrap());
+    assert!(waits(&leader));
+    leader.bed.set_node(1, NodeState::Down);
+    assert!(!waits(&leader));
+}
+
+#[test]
+fn a_handover_that_does_not_begin_is_reported() {
+    let mut leader = Leader::protected();
+    leader.bed.update_node(1, |spec| spec.availability = Availability::Drain);
+    assert!(leader.problems().contains("stop any standalone container that uses it on node-1"), "{}", leader.problems());
 }

@@ -94,6 +94,29 @@ fn a_recovery_from_before_a_takeover_does_not_start_the_former_owner() {
 }
 
 #[test]
+fn a_recovery_from_before_a_change_of_the_standby_waits_for_the_later_one() {
+    let Some(mut shop) = Shop::new(&["m1"], &["w1", "w2", "w3"]) else { return };
+    shop.deploy("true", "node.role==worker");
+    let [owner, first] = shop.until_state("current");
+    shop.until_writing(&owner);
+    let state = shop.save_state();
+    shop.run(&format!("node drain {first}"));
+    let [_, second] = shop.lab.until("the standby is replaced", || Some(shop.until_state("current")).filter(|[_, it]| *it != first));
+    shop.lab.power_off(&owner);
+    shop.until_writing(&second);
+
+    shop.lab.unplug(&second);
+    shop.recover(&state);
+    shop.lab.power_on(&owner);
+    shop.until_status(&format!("{second} may have taken it over since the recovered state"));
+    shop.until_status(&format!("node {second} is down"));
+    assert_eq!(shop.until_writing(&second).len(), 2);
+    shop.lab.plug(&second);
+    shop.assert_offers(&second, &owner);
+    assert_eq!(shop.runs().len(), 2);
+}
+
+#[test]
 fn a_recovery_of_a_current_record_does_not_stop_the_service() {
     let Some(mut shop) = Shop::new(&["m1"], &["w1", "w2"]) else { return };
     shop.deploy("true", "node.role==worker");

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use cluster_api::{ApiError, pb};
 use cluster_decide::planning::influence::Target;
-use cluster_decide::queries::standbys::{set_of, unconfirmed_standby};
+use cluster_decide::queries::standbys::{awaited_nodes, set_of};
 use cluster_decide::storage::standby::{describe_plan, force_takeover, handover_obstacle, hosts_to_check};
 use cluster_state::View;
 use cluster_types::standby::{Phase, Stage, StandbySet};
-use cluster_types::{FormatVersion, Named, NamedId, Node, NodeId, NodeState, ServiceSpec};
+use cluster_types::{FormatVersion, Named, NamedId, Node, NodeState, ServiceSpec};
 use futures::StreamExt as _;
 use tokio::time::Instant;
 
@@ -117,9 +117,8 @@ pub(crate) async fn hand_over(control: &ControlService, id: NamedId, to: &Node, 
             );
         }
         was_stopping |= set.pair.phase == Phase::HandingOver && set.pair.standby == Some(to.id);
-        let awaited = view.named(id).and_then(|named| unconfirmed_standby(&view, named));
-        let obstacle = stall(&view, set, to, awaited)
-            .or_else(|| handover_obstacle(&view, core.clock.now(), set, &facts, to).filter(|_| !set.holds_tasks()));
+        let obstacle =
+            stall(&view, set, to).or_else(|| handover_obstacle(&view, core.clock.now(), set, &facts, to).filter(|_| !set.holds_tasks()));
         match obstacle.clone() {
             Some(why) if progressed.elapsed() > STALL_TIMEOUT => return Err(ApiError::precondition(why).hint("see: cluster status")),
             Some(_) => {}
@@ -134,12 +133,12 @@ pub(crate) async fn hand_over(control: &ControlService, id: NamedId, to: &Node, 
     }
 }
 
-/// Returns what keeps the destination of a move from getting a current copy. The set cannot change without `awaited`.
-fn stall(view: &View, set: &StandbySet, to: &Node, awaited: Option<NodeId>) -> Option<String> {
+/// Returns what keeps the destination of a move from getting a current copy.
+fn stall(view: &View, set: &StandbySet, to: &Node) -> Option<String> {
     let is_away = |node| view.node(node).is_none_or(|node| node.status.state != NodeState::Ready);
     let away = [set.pair.owner, to.id]
         .into_iter()
-        .chain(awaited)
+        .chain(awaited_nodes(view, set))
         .find(|node| is_away(*node))
         .map(|node| format!("{} is not ready", hostname(view, node)));
     let is_slow = set.copied.is_some_and(|at| view.time().since(at) > set.pair.max_loss) && set.pair.standby == Some(to.id);

@@ -1,0 +1,80 @@
+//! Tests of records from before a recovery.
+
+use super::*;
+
+impl Leader {
+    /// Makes the state a recovered one, which the nodes `away` have not joined.
+    fn recover(&mut self, away: &[u128]) {
+        self.bed.advance(Duration::from_secs(10));
+        let cluster = Cluster { incarnation: self.bed.now.0, ..Cluster::clone(self.bed.view().cluster().unwrap()) };
+        self.bed.apply(vec![Change::Update { expect: cluster.meta.version, object: Object::Cluster(Arc::new(cluster)) }]);
+        let status = NodeStatus { state: NodeState::Ready, address: "10.0.0.1".to_owned(), ..NodeStatus::default() };
+        self.bed.apply(self.bed.view().nodes().map(|node| Change::Node(node.id, NodeStep::Status(status.clone()))).collect());
+        away.iter().for_each(|node| self.bed.set_node(*node, NodeState::Down));
+    }
+
+    fn is_waiting(&self) -> bool {
+        is_unconfirmed(&self.bed.view(), &self.set())
+    }
+}
+
+fn after(pair: Pair, steps: &[Step]) -> Pair {
+    steps.iter().fold(pair, |pair, step| pair.after(pair.epoch, *step).unwrap())
+}
+
+#[test]
+fn the_removal_of_a_volume_does_not_confirm_a_record() {
+    let mut leader = Leader::protected();
+    let logs = Mount { target: "/logs".to_owned(), ..with_volume("", "logs").task.container.mounts[0].clone() };
+    leader.bed.update(service_id(1), |spec| spec.task.container.mounts.push(logs));
+    leader.run();
+    leader.bed.update(service_id(1), |spec| spec.task.container.mounts.truncate(1));
+    leader.run();
+    leader.recover(&[2]);
+    leader.bed.remove(ObjectKey::Named(NamedId::from_bits(3_000_002)));
+    leader.run();
+    assert_eq!((leader.set().volumes.len(), leader.is_waiting()), (1, true));
+    leader.bed.set_node(2, NodeState::Ready);
+    leader.run();
+    assert_eq!((leader.is_waiting(), leader.endings()), (false, vec![]));
+}
+
+#[test]
+fn a_standby_that_may_have_been_replaced_takes_over_only_on_request() {
+    let mut leader = Leader::protected();
+    leader.recover(&[1]);
+    leader.lease_step(Step::Enter(Phase::Revoked { is_forced: false }));
+    assert_eq!(state(&leader.bed.view(), &leader.set()), "blocked");
+    assert!(leader.problems().contains("accept the loss of its last writes: cluster volume takeover data"), "{}", leader.problems());
+    let facts = Facts { has_copy: Some(true), ..leader.facts(&leader.record()) };
+    leader.bed.apply(force_takeover(&leader.bed.view(), leader.bed.now, &leader.record(), &facts).unwrap().0);
+    leader.lease_step(Step::Promote);
+    assert_eq!(leader.node_of_db(), [2]);
+}
+
+#[test]
+fn the_removal_of_the_owner_lets_the_standby_take_over() {
+    let mut leader = Leader::protected();
+    leader.recover(&[1]);
+    leader.bed.remove(ObjectKey::Node(node_id(1)));
+    leader.run();
+    leader.lease_step(Step::Enter(Phase::Revoked { is_forced: false }));
+    leader.lease_step(Step::Promote);
+    assert_eq!(leader.node_of_db(), [2]);
+}
+
+#[test]
+fn a_record_waits_for_the_standby_that_only_the_owner_knows() {
+    let mut leader = Leader::protected();
+    let replaced = after(leader.set().pair, &[Step::Assign(Some(node_id(3)))]);
+    leader.later.insert(node_id(1), replaced);
+    leader.recover(&[3]);
+    leader.run();
+    assert!(leader.is_waiting() && leader.problems().contains("node-3 may have taken it over"), "{}", leader.problems());
+    leader.later.insert(node_id(3), after(replaced, &[Step::Enter(Phase::Revoked { is_forced: false }), Step::Promote]));
+    leader.bed.set_node(3, NodeState::Ready);
+    leader.decide();
+    let view = leader.bed.view();
+    let (_, set) = view.standby_sets().next().unwrap();
+    assert_eq!((set.stage, set.pair.owner), (Stage::Ended { keeps_copies: true }, node_id(3)));
+}
