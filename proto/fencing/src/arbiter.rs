@@ -50,6 +50,11 @@ impl Arbiter {
         Some(Grant { requested: request.sent })
     }
 
+    /// Delays a takeover as a lease would, for an owner that is reachable but cannot get one yet.
+    pub fn delay_takeover(&mut self, now: Moment) {
+        self.last_grant = now;
+    }
+
     /// Handles the report of the node `from`.
     pub fn record_report(&mut self, pair: &Pair, from: NodeId, report: &StandbyReport, now: Moment) {
         if pair.standby == Some(from) {

@@ -25,8 +25,9 @@ pub(super) async fn sync(core: &Core, node: NodeId, request: &pb::StandbyMessage
         suspend_sets(core, node).await;
     }
     let is_given_up = |report: &NodeReport| {
-        let is_member = report.pair.owner == node || report.pair.standby == Some(node);
-        report.is_done && (!is_member || core.raft.view().named(report.id).is_none())
+        let has_order =
+            || core.raft.view().named(report.id).and_then(|it| it.content.standby()).is_some_and(|it| it.nodes().contains(&node));
+        report.is_done && !(report.pair.nodes().any(|member| member == node) && has_order())
     };
     if matches!(&request, ToLeader::Sync(reports) if reports.iter().any(is_given_up)) {
         // The node has left a set, perhaps under an earlier ID, so it may have directories that nobody has listed.
@@ -51,10 +52,13 @@ fn respond(known: &mut Knowledge, view: &View, node: NodeId, request: ToLeader) 
     match request {
         ToLeader::Sync(reports) => {
             // After a recovery, the record may not name the node that has taken over.
-            reports
-                .into_iter()
-                .filter(|report| own(report.id).is_some() || is_recovered(report.id))
-                .for_each(|report| known.record_report(node, report));
+            for report in reports.into_iter().filter(|report| own(report.id).is_some() || is_recovered(report.id)) {
+                if is_recovered(report.id) && report.pair.owner == node {
+                    let now = known.now();
+                    known.set(report.id).arbiter.delay_takeover(now);
+                }
+                known.record_report(node, report);
+            }
             response.orders = orders_for(view, node);
         }
         ToLeader::Suspend => response.orders = orders_for(view, node),

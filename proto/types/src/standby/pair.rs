@@ -136,6 +136,11 @@ impl Pair {
         }
     }
 
+    /// Returns the owner and the standby.
+    pub fn nodes(&self) -> impl Iterator<Item = NodeId> + use<> {
+        [self.owner].into_iter().chain(self.standby)
+    }
+
     /// Returns whether no change of the owner is in progress.
     #[must_use]
     pub fn is_settled(&self) -> bool {
