@@ -36,10 +36,10 @@ impl Conversion {
         }
         self.mirrors.retain(|name, _| order.set.volumes.contains_key(name));
         for (name, member) in &order.set.volumes {
+            host.runtime.check_generation(name, member.generation)?;
             if self.mirrors.contains_key(name) {
                 continue;
             }
-            host.runtime.check_generation(name, member.generation)?;
             host.runtime.discard_volume_directory(name, exchanged(host, name))?;
             let is_live = PoolPath::of_link(&host.volumes().join(name)) == Some(PoolPath::live(&set_name(order.id), name));
             if is_live != (direction == Direction::IntoPool) {

@@ -9,6 +9,7 @@ use cluster_types::{Availability, Change, Node, NodeState, Task};
 
 use super::Case;
 use crate::base::constraint::is_eligible;
+use crate::queries::backups::has_survived;
 use crate::queries::standbys::{active_sets, services_of, tasks_of};
 use crate::schedule::failure_after_volume_move;
 use crate::storage::volume::generations::has_inventory;
@@ -52,7 +53,15 @@ impl Case<'_> {
             let load = active_sets(view).filter(|(_, set)| set.pair.owner == node.id || set.pair.standby == Some(node.id)).count();
             // The loss of a host with both the standby and the only manager would end both leases.
             let has_both_leases = has_one_manager && node.is_manager();
-            (tasks.iter().any(lacks_room), is_same_zone, has_both_leases, !set.former.contains(&node.id), load, node.id)
+            (
+                !has_survived(node),
+                tasks.iter().any(lacks_room),
+                is_same_zone,
+                has_both_leases,
+                !set.former.contains(&node.id),
+                load,
+                node.id,
+            )
         };
         let is_ready = |node: &Node| node.is_schedulable() && node.status.state == NodeState::Ready;
         let others = view.nodes().filter(|node| node.id != owner.id && is_ready(node) && !self.facts.unfit.contains_key(&node.id));
