@@ -85,6 +85,7 @@ impl Worker {
             pair: replicator.as_ref().map_or_else(|| self.latest_pair(&order), |replicator| replicator.pair()),
             round: order.set.round,
             is_done,
+            has_caught_up: outcome.as_ref().is_some_and(|(attempted, _)| attempted.set.is_leaving),
             is_full: self.host.is_full(),
             error: outcome.and_then(|(_, result)| result.err()).or_else(failure),
             container: users.into_iter().find(|(_, is_standalone)| *is_standalone).map(|(name, _)| name),
@@ -147,6 +148,7 @@ impl Worker {
             Stage::Switching(direction) => progress.conversion.switch(host, &pool, order, direction).await?,
             Stage::Promoting => links::publish(host, order.id, order.set.volumes.keys()).await?,
             Stage::Ready if pair.phase == Phase::HandingOver => drop(self.during(order, self.send_last_changes()).await),
+            Stage::Ready if order.set.is_leaving => drop(self.during(order, replicator.catch_up()).await),
             Stage::Ready | Stage::Ended { .. } => progress.conversion.discard(host, order)?,
         }
         Ok(true)

@@ -39,6 +39,12 @@ pub struct StandbySet {
     pub retry_at: Option<Timestamp>,
     /// The last change of the owner.
     pub succession: Option<Succession>,
+    /// Whether a handover is about to begin. The owner then sends its changes at once, so that few are left for the stop.
+    #[serde(default)]
+    pub is_leaving: bool,
+    /// The latest pair that a node has reported since a recovery, if that is later than the recorded one.
+    #[serde(default)]
+    pub later: Option<Pair>,
 }
 
 /// A volume of a set. If it gets another directory, as in a restore, the set ends.
@@ -97,7 +103,20 @@ impl StandbySet {
     #[must_use]
     pub fn new(volumes: BTreeMap<String, Member>, pair: Pair, now: Timestamp) -> Self {
         let (stage, former) = (Stage::Copying(Direction::IntoPool), BTreeSet::new());
-        Self { volumes, pair, stage, round: 1, since: now, former, copied: None, error: None, retry_at: None, succession: None }
+        Self {
+            volumes,
+            pair,
+            stage,
+            round: 1,
+            since: now,
+            former,
+            copied: None,
+            error: None,
+            retry_at: None,
+            succession: None,
+            is_leaving: false,
+            later: None,
+        }
     }
 
     /// Returns whether the set has ended.
@@ -129,11 +148,16 @@ impl StandbySet {
         self.stage == Stage::Ready && self.pair.freshness == Freshness::Current
     }
 
+    /// Returns the latest pair that is known.
+    #[must_use]
+    pub fn latest_pair(&self) -> Pair {
+        self.later.unwrap_or(self.pair)
+    }
+
     /// Returns the nodes that get an [`Order`].
     #[must_use]
     pub fn nodes(&self) -> BTreeSet<NodeId> {
-        let pair = [self.pair.owner].into_iter().chain(self.pair.standby).filter(|_| !self.has_ended());
-        pair.chain(self.former.iter().copied()).collect()
+        self.pair.nodes().filter(|_| !self.has_ended()).chain(self.former.iter().copied()).collect()
     }
 
     /// Returns a word for the state.

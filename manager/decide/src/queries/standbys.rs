@@ -40,11 +40,11 @@ pub fn is_unconfirmed(view: &View, set: &StandbySet) -> bool {
     !set.has_ended() && set.since < recovery_time(view) && recovery_time(view) <= view.time()
 }
 
-/// Returns the nodes of an unconfirmed record that are not connected to the recovered cluster.
+/// Returns the nodes that have yet to join the recovered cluster and confirm a record, the latest owner first.
 #[must_use]
 pub fn awaited_nodes(view: &View, set: &StandbySet) -> Vec<NodeId> {
     let is_away = |node: &NodeId| view.node(*node).is_some_and(|node| node.status.state != NodeState::Ready || !has_survived(node));
-    set.nodes().into_iter().filter(|node| is_unconfirmed(view, set) && is_away(node)).collect()
+    set.latest_pair().nodes().filter(|node| is_unconfirmed(view, set) && is_away(node)).collect()
 }
 
 /// Returns whether a node may have a volume's data in its pool only, until it has given up a set that has ended. A

@@ -96,10 +96,10 @@ impl Case<'_> {
 
     /// Returns the record after a step of its pair, if the pair allows that step.
     fn after(&self, step: Step) -> Option<StandbySet> {
-        let (before, mut set) = (self.set.pair, self.set.clone());
+        let (before, mut set) = (self.set.pair, StandbySet { is_leaving: false, ..self.set.clone() });
         set.pair = before.after(before.epoch, step).ok()?;
         if set.pair.pairing != before.pairing {
-            set.former.extend([before.owner].into_iter().chain(before.standby));
+            set.former.extend(before.nodes());
             set.former.retain(|node| *node != set.pair.owner && Some(*node) != set.pair.standby);
             (set.copied, set.error) = (None, None);
         }

@@ -312,6 +312,8 @@ fn standbys_are_stored_with_format_27() {
         error: Some("a".into()),
         retry_at: Some(Timestamp(7)),
         succession: Some(Succession { from: two, pairing: 1, is_handover: false, lag: Some(minute) }),
+        is_leaving: true,
+        later: Some(Pair::new(two)),
         ..StandbySet::new(volumes, Pair { standby: Some(two), ..Pair::new(one) }, Timestamp(5))
     };
     let stages = [Stage::Switching(Direction::OutOfPool), Stage::Ready, Stage::Promoting, Stage::Ended { keeps_copies: true }];

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use cluster_fencing::{RENEWAL_INTERVAL, SNAPSHOT_INTERVAL};
 use cluster_snapshots::SnapshotError;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::Replicator;
 use crate::ReplicatorError;
@@ -18,6 +18,10 @@ const HEADROOM_BYTES: u64 = 2 << 30;
 /// A pool with less free space that cannot grow counts as full.
 const SCARCE_BYTES: u64 = 256 << 20;
 const TRANSFER_LOOP: usize = 2;
+/// The lag at which an owner has caught up, and how long it tries to get there.
+const SMALL_LAG: Duration = Duration::from_millis(700);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
+const CATCH_UP_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Replicator {
     /// Renews the leases, sends the snapshots and grows the pool, until the future is dropped.
@@ -28,6 +32,16 @@ impl Replicator {
             self.repeat(TRANSFER_LOOP, SNAPSHOT_INTERVAL, || self.replicate()),
             self.repeat(3, MAINTENANCE_INTERVAL, || self.maintain()),
         );
+    }
+
+    /// Has [`run`](Self::run) send snapshots without a pause, so that each is smaller than the last, until the lag is small.
+    /// It gives up if the link is too slow for that.
+    pub async fn catch_up(&self) {
+        let deadline = Instant::now() + CATCH_UP_TIMEOUT;
+        while self.lag().await.is_none_or(|lag| lag > SMALL_LAG) && Instant::now() < deadline {
+            self.hurry();
+            sleep(CATCH_UP_POLL_INTERVAL).await;
+        }
     }
 
     /// Completes a change of the role that has failed or was interrupted, and grows an owner's pool.

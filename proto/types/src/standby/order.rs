@@ -37,6 +37,9 @@ pub struct NodeReport {
     pub round: u64,
     /// Whether the node has completed the stage. A former member has then deleted its snapshots.
     pub is_done: bool,
+    /// Whether the owner has tried to send its changes since [`StandbySet::is_leaving`] was set.
+    #[serde(default)]
+    pub has_caught_up: bool,
     /// Whether the node's disk is too full to start a container.
     #[serde(default)]
     pub is_full: bool,

@@ -4,10 +4,11 @@ use cluster_state::View;
 use cluster_types::standby::{Direction, Phase, Stage, StandbySet};
 use cluster_types::{Named, Node, NodeState};
 
+use super::volume_problems::is_unreachable;
 use super::{BackupProblem, Concern};
 use crate::base::age::age;
 use crate::base::node_loss::is_lost;
-use crate::queries::standbys::{awaited_nodes, copy_holders, is_unconfirmed, set_of, wanted_limit};
+use crate::queries::standbys::{awaited_nodes, copy_holders, is_unconfirmed, members, set_of, wanted_limit};
 use crate::queries::volumes::{hostname, node_of};
 use crate::storage::standby::{Facts, can_take_over, handover_obstacle, takeover_obstacle};
 
@@ -15,7 +16,9 @@ const RETRY: &str = "remove the cause; the cluster then continues by itself";
 
 /// Returns the problems of the sets whose owner is up.
 pub(super) fn problems(view: &View) -> impl Iterator<Item = BackupProblem> {
-    view.standby_sets().filter(|(_, set)| !is_lost(view.node(set.pair.owner))).filter_map(|(_, set)| {
+    // `takeover_problem` covers a recovered set whose data is missing.
+    let is_covered = |set: &StandbySet| is_unconfirmed(view, set) && members(view, set).iter().any(|named| is_unreachable(view, named));
+    view.standby_sets().filter(move |(_, set)| !is_lost(view.node(set.pair.owner)) && !is_covered(set)).filter_map(|(_, set)| {
         let name = name(view, set)?;
         let (what, fix) = if is_unconfirmed(view, set) { unconfirmed(view, set, name) } else { describe(view, set, name) }?;
         let reason = set.error.as_ref().map(|error| format!(": {error}")).unwrap_or_default();
@@ -30,12 +33,24 @@ fn name<'s>(view: &View, set: &'s StandbySet) -> Option<&'s String> {
 }
 
 fn unconfirmed(view: &View, set: &StandbySet, name: &str) -> Option<(String, String)> {
-    let awaited = awaited_nodes(view, set).into_iter().filter(|node| *node != set.pair.owner);
-    let host = hostname(view, awaited.min_by_key(|node| set.pair.standby != Some(*node))?);
+    let node = *awaited_nodes(view, set).first()?;
+    let host = hostname(view, node);
+    let reason = if node == set.pair.owner && set.later.is_none() {
+        "has not joined since the recovery"
+    } else {
+        "may have taken it over since the recovered state"
+    };
     Some((
-        format!("the tasks of volume {name} may have to wait, because {host} may have taken it over since the recovered state"),
+        format!("the tasks of volume {name} may have to wait, because {host} {reason}"),
         format!("have {host} join the cluster; if it is powered off for good: cluster node rm --force {host}"),
     ))
+}
+
+/// Describes a volume whose data is out of reach, if a node that has yet to join after a recovery may have later data
+/// than any that could be offered.
+fn awaited_copy(view: &View, set: &StandbySet, name: &str) -> Option<BackupProblem> {
+    let is_in_doubt = set.later.is_some() || !is_lost(view.node(set.pair.owner));
+    unconfirmed(view, set, name).filter(|_| is_in_doubt).map(|(what, fix)| BackupProblem::new(what, fix))
 }
 
 /// Returns advice for a volume whose node is down, if another node may have a copy that cannot take over.
@@ -119,8 +134,11 @@ pub(super) fn has_known_copy(view: &View, named: &Named) -> bool {
 /// Describes a volume whose data is out of reach, if it has a standby that may take over. The second value is the
 /// command that has it do so, unless it does that by itself.
 pub(super) fn takeover_problem(view: &View, named: &Named) -> Option<(BackupProblem, Option<String>)> {
-    let (_, set) = set_of(view, named.id).filter(|(_, set)| set.stage == Stage::Ready)?;
-    let standby = view.node(set.pair.standby?).filter(|node| node.status.state != NodeState::Down)?;
+    let (_, set) = set_of(view, named.id)?;
+    if let Some(problem) = awaited_copy(view, set, &named.name) {
+        return Some((problem, None));
+    }
+    let standby = view.node(set.pair.standby?).filter(|node| set.stage == Stage::Ready && node.status.state != NodeState::Down)?;
     let (name, owner, host) = (&named.name, hostname(view, set.pair.owner), &standby.description.hostname);
     let is_down = is_lost(view.node(set.pair.owner));
     let start = if is_down {

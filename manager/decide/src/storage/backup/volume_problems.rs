@@ -94,7 +94,7 @@ fn loss_problem(view: &View, named: &Named, volume: &Volume, coverage: &Coverage
     let fix = match (found_data(view, named), restore_command(view, named, &name)) {
         _ if bug!(AdviceUseless) => condition,
         _ if let Some(advice) = older_copy_advice(view, named) => advice,
-        (Some(found), _) => found_data_advice(view, found, volume, &name),
+        (Some(found), _) => rival_copies(view, named, found) + &found_data_advice(view, found, volume, &name),
         (None, Some(restore)) if repositories_of(view, &Subject::Volume(named.key())).all(|stored| is_given_up(view, stored)) => format!(
             "{condition}, and the removed hosts with its backups are lost too: cluster volume rm --force {name}; \
              if one of those has joined again: {restore}"
@@ -177,17 +177,35 @@ fn restore_obstacle(view: &View, named: &Named) -> Option<String> {
 /// Returns the volume with found data that is most likely to be the unreachable data of `named`. Another
 /// directory does not count if the volume has been backed up since it was found.
 pub(crate) fn found_data<'v>(view: &'v View, named: &Named) -> Option<&'v Arc<Named>> {
-    let (own, prefix) = (named.content.volume()?.generation, Volume::replaced_prefix(&named.name));
-    let candidates = view.named_of(NamedKind::Volume, &prefix).take_while(|other| other.name.starts_with(&prefix));
-    let is_usable = |other: &&Arc<Named>| {
-        other.labels.contains_key(FOUND_LABEL) && other.labels.get(REPLACED_LABEL) == Some(&named.name) && !is_unreachable(view, other)
-    };
+    let own = named.content.volume()?.generation;
     let subject = Subject::Volume(named.key());
     let readable = repositories_of(view, &subject).filter(|stored| !is_given_up(view, stored));
     let last_backup = readable.filter_map(|stored| Some(stored.backups.last()?.at)).max();
     let is_own = |other: &Named| other.content.volume().is_some_and(|it| it.generation == own);
-    let best = candidates.filter(is_usable).max_by_key(|other| (is_own(other), other.meta.created));
+    let best = found_copies(view, named).into_iter().max_by_key(|other| (is_own(other), other.meta.created));
     best.filter(|found| (own.is_some() && is_own(found)) || Some(found.meta.created) > last_backup)
+}
+
+/// Returns the volumes within reach whose data was found under the name of `named`.
+fn found_copies<'v>(view: &'v View, named: &Named) -> Vec<&'v Arc<Named>> {
+    let prefix = Volume::replaced_prefix(&named.name);
+    let candidates = view.named_of(NamedKind::Volume, &prefix).take_while(|other| other.name.starts_with(&prefix));
+    let is_usable = |other: &&Arc<Named>| {
+        other.labels.contains_key(FOUND_LABEL) && other.labels.get(REPLACED_LABEL) == Some(&named.name) && !is_unreachable(view, other)
+    };
+    candidates.filter(is_usable).collect()
+}
+
+/// Returns the start of an advice to use `found`, if that is not the volume's own directory and other nodes have copies too.
+/// The order in which they were found says nothing about their age.
+fn rival_copies(view: &View, named: &Named, found: &Named) -> String {
+    let generation = |named: &Named| named.content.volume().and_then(|volume| volume.generation);
+    let others = found_copies(view, named).into_iter().filter(|other| node_of(other) != node_of(found));
+    let others = Vec::from_iter(others.filter_map(|other| Some(format!("{} on {}", other.name, hostname(view, node_of(other)?)))));
+    if others.is_empty() || generation(found) == generation(named) {
+        return String::new();
+    }
+    format!("compare the copies first, because {} may be newer; ", others.join(" or "))
 }
 
 fn found_problems(view: &View, node: &Node) -> Vec<BackupProblem> {

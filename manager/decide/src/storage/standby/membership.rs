@@ -47,7 +47,11 @@ pub fn new_sets(view: &View, now: Timestamp, seed: u128) -> Vec<Vec<Change>> {
 /// Describes a volume whose directory can be converted now.
 fn as_member(view: &View, named: &Named) -> Option<(String, Member)> {
     let volume = named.content.volume().filter(|volume| volume.moving.is_none() && !volume.is_missing)?;
-    let generation = volume.generation.filter(|_| !awaits_rename(view, named) && !view.is_held(named.id))?;
+    // The node of a set that has ended may be about to set the directory aside, because it is outdated.
+    let is_unreleased =
+        |set: &StandbySet| set.has_ended() && set.contains(named.id) && volume.node.is_some_and(|it| set.former.contains(&it));
+    let is_changing = awaits_rename(view, named) || view.is_held(named.id) || view.standby_sets().any(|(_, set)| is_unreleased(set));
+    let generation = volume.generation.filter(|_| !is_changing)?;
     Some((named.name.clone(), Member { id: named.id, generation }))
 }
 
@@ -62,7 +66,7 @@ impl Case<'_> {
         let cannot_take_over = set.pair.standby.is_none_or(|node| view.node(node).is_none())
             || set.pair.phase == Phase::Suspended
             || self.facts.has_copy == Some(false);
-        if view.node(set.pair.owner).is_none() && cannot_take_over {
+        if view.node(set.pair.owner).is_none() && cannot_take_over && set.later.is_none() {
             return Some(self.end(true));
         }
         let mut volumes = set.volumes.clone();

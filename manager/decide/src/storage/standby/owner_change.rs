@@ -120,7 +120,10 @@ impl Case<'_> {
             (Some(Step::Enter(Phase::Revoked { .. })), Phase::Serving) if is_obstructed() => return None,
             (Some(step), _) => step,
             (None, Phase::HandingOver) if self.is_handover_overdue() => Step::Enter(Phase::Serving),
-            (None, Phase::Serving) if self.wants_handover(standby?) => Step::Enter(Phase::HandingOver),
+            (None, Phase::Serving) if self.wants_handover(standby?) != self.set.is_leaving => {
+                return Some(self.update(StandbySet { is_leaving: !self.set.is_leaving, ..self.set.clone() }));
+            }
+            (None, Phase::Serving) if self.set.is_leaving && self.report(pair.owner)?.has_caught_up => Step::Enter(Phase::HandingOver),
             (None, Phase::Revoked { .. }) if standby.is_none() => Step::Enter(Phase::Serving),
             (None, _) => return None,
         };
@@ -205,7 +208,11 @@ pub fn force_takeover(view: &View, now: Timestamp, named: &Arc<Named>, facts: &F
         _ if case.is_being_replaced() => return Err(refuse("it is being restored", "wait for the restore to finish")),
         None => return Err(refuse(&format!("its standby on {to} does not respond"), "check the nodes: cluster node ls")),
         Some(false) => return Err(refuse(&format!("its standby on {to} has no complete copy yet"), &remove)),
-        Some(true) if set.is_current() && facts.reports.get(&set.pair.owner).is_some_and(|report| report.error.is_none()) => {
+        Some(true)
+            if set.is_current()
+                && !case.lacks_data()
+                && facts.reports.get(&set.pair.owner).is_some_and(|report| report.error.is_none()) =>
+        {
             return Err(refuse(
                 &format!("{from} is working"),
                 &format!("move it without a loss: cluster volume move --to {to} {}", names.join(" ")),

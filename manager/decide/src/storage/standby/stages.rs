@@ -48,7 +48,7 @@ impl Case<'_> {
         members(self.view, self.set).iter().filter_map(|it| it.content.volume()).any(|it| it.moving.is_some() || it.pending.is_some())
     }
 
-    fn lacks_data(&self) -> bool {
+    pub(super) fn lacks_data(&self) -> bool {
         members(self.view, self.set).iter().filter_map(|named| named.content.volume()).any(|volume| volume.is_missing)
     }
 

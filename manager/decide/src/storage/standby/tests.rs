@@ -72,6 +72,7 @@ impl Leader {
                     pair: self.later.get(&order.node).copied().filter(|_| !set.has_ended()).unwrap_or(set.pair),
                     round: set.round,
                     is_done,
+                    has_caught_up: is_done && set.is_leaving,
                     is_full: self.full == Some(order.node),
                     error,
                     container: None,
@@ -230,6 +231,31 @@ fn the_advice_goes_beyond_a_takeover_if_the_standby_may_have_no_copy() {
     leader.bed.apply(Case { view: &view, now: leader.bed.now, named: &record, set: &leader.set(), facts: &leader.facts }.update(set));
     leader.bed.set_node(1, NodeState::Down);
     assert!(leader.problems().contains("cluster volume takeover data; if it has no copy: "), "{}", leader.problems());
+}
+
+#[test]
+fn a_handover_stops_the_tasks_only_when_the_owner_has_caught_up() {
+    let mut leader = Leader::protected();
+    leader.errors.insert(node_id(1), "still sending".to_owned());
+    for (availability, is_leaving) in [(Availability::Drain, true), (Availability::Active, false), (Availability::Drain, true)] {
+        leader.bed.update_node(1, |spec| spec.availability = availability);
+        leader.run();
+        assert_eq!((leader.set().is_leaving, leader.node_of_db()), (is_leaving, vec![1]));
+    }
+    leader.errors.clear();
+    leader.run();
+    assert_eq!((leader.set().is_leaving, leader.set().state(), leader.node_of_db()), (false, "handing-over", vec![]));
+}
+
+#[test]
+fn a_user_can_have_the_standby_replace_data_that_is_missing_on_a_working_owner() {
+    let mut leader = Leader::protected();
+    leader.facts.has_copy = Some(true);
+    let is_allowed =
+        |leader: &Leader| force_takeover(&leader.bed.view(), leader.bed.now, &leader.record(), &leader.facts(&leader.record())).is_ok();
+    assert!(!is_allowed(&leader));
+    leader.bed.apply(vec![step(NamedId::from_bits(3_000_001), VolumeStep::Missing)]);
+    assert!(is_allowed(&leader) && leader.problems().contains("cluster volume takeover data"), "{}", leader.problems());
 }
 
 #[test]

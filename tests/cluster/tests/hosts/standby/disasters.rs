@@ -15,6 +15,10 @@ impl Shop {
 
     fn recover(&mut self, state: &str) {
         self.lab.power_off("m1");
+        self.recover_stopped_manager(state);
+    }
+
+    fn recover_stopped_manager(&mut self, state: &str) {
         self.lab.replace_disk("m1");
         self.lab.power_on("m1");
         self.run(&format!("recover --yes --from {state}"));
@@ -114,6 +118,47 @@ fn a_recovery_from_before_a_change_of_the_standby_waits_for_the_later_one() {
     shop.lab.plug(&second);
     shop.assert_offers(&second, &owner);
     assert_eq!(shop.runs().len(), 2);
+}
+
+#[test]
+fn a_recovery_waits_for_a_later_owner_and_lists_the_copy_of_its_standby_if_that_owner_is_gone() {
+    let Some(mut shop) = Shop::new(&["m1"], &["w1", "w2", "w3"]) else { return };
+    shop.deploy("true", "node.role==worker");
+    let [owner, second] = shop.until_state("current");
+    shop.until_writing(&owner);
+    let state = shop.save_state();
+    shop.lab.power_off(&owner);
+    shop.until_writing(&second);
+    let [_, third] = shop.until_state("current");
+
+    shop.lab.power_off(&second);
+    shop.recover(&state);
+    shop.lab.power_on(&owner);
+    shop.until_status(&format!("{second} may have taken it over since the recovered state"));
+    shop.until_status(&format!("node {second} is down"));
+    shop.run(&format!("node rm --force {second}"));
+    shop.until_status("compare the copies first");
+    let found = || shop.volumes().into_iter().filter(|it| it["Name"].as_str().unwrap().starts_with("shop_data-replaced-"));
+    assert!([&owner, &third].iter().all(|host| found().any(|it| it["Node"] == **host)), "{:?}", shop.volumes());
+    assert_eq!(shop.runs().len(), 2);
+}
+
+#[test]
+fn an_owner_that_joins_long_after_its_standby_keeps_the_volume() {
+    let Some(mut shop) = Shop::new(&["m1"], &["w1", "w2"]) else { return };
+    shop.deploy("true", "node.role==worker");
+    let [owner, standby] = shop.until_state("current");
+    shop.until_writing(&owner);
+    let state = shop.save_state();
+    shop.lab.power_off("m1");
+    shop.lab.unplug(&owner);
+    shop.recover_stopped_manager(&state);
+    shop.until_status("nothing is known about the lag of its standby");
+    // Otherwise a lease from the standby could arrive just in time.
+    assert_eq!(shop.lab.shell(&standby, &format!("ip route add blackhole {}", shop.lab.ip(&owner))).code, 0);
+    shop.lab.plug(&owner);
+    let runs = shop.until_writing(&owner);
+    assert!(runs.iter().all(|run| run.node == owner), "{runs:?}");
 }
 
 #[test]

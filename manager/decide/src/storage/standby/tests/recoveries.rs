@@ -78,3 +78,43 @@ fn a_record_waits_for_the_standby_that_only_the_owner_knows() {
     let (_, set) = view.standby_sets().next().unwrap();
     assert_eq!((set.stage, set.pair.owner), (Stage::Ended { keeps_copies: true }, node_id(3)));
 }
+
+#[test]
+fn a_record_waits_for_the_standby_of_a_later_owner_even_if_that_owner_fails() {
+    let mut leader = Leader::protected();
+    let takeover = [Step::Enter(Phase::Revoked { is_forced: false }), Step::Promote, Step::Assign(Some(node_id(3)))];
+    leader.later.insert(node_id(2), after(leader.set().pair, &takeover));
+    leader.recover(&[3]);
+    leader.run();
+    for down in [None, Some(1)] {
+        down.into_iter().for_each(|node| leader.bed.set_node(node, NodeState::Down));
+        let problems = leader.problems();
+        assert!(problems.contains("node-3 may have taken it over") && !problems.contains("volume takeover"), "{problems}");
+    }
+    leader.bed.set_node(2, NodeState::Down);
+    leader.bed.set_node(1, NodeState::Ready);
+    leader.bed.remove(ObjectKey::Node(node_id(3)));
+    leader.run();
+    assert!(leader.is_waiting() && leader.problems().contains("node-2 may have taken it over"), "{}", leader.problems());
+    leader.bed.remove(ObjectKey::Node(node_id(2)));
+    leader.run();
+    assert_eq!(leader.endings(), [true], "the data of the recorded owner is known to be outdated");
+}
+
+#[test]
+fn an_outdated_directory_is_not_converted_before_its_node_has_set_it_aside() {
+    let mut leader = Leader::protected();
+    leader.later.insert(node_id(2), after(leader.set().pair, &[Step::Enter(Phase::Revoked { is_forced: false }), Step::Promote]));
+    leader.errors.insert(node_id(1), "a container on the volume does not exit".to_owned());
+    leader.recover(&[]);
+    leader.run();
+    assert_eq!(Vec::from_iter(leader.bed.view().standby_sets().map(|(_, set)| set.has_ended())), [true]);
+}
+
+#[test]
+fn the_status_names_an_owner_that_has_not_joined() {
+    let mut leader = Leader::protected();
+    leader.recover(&[]);
+    leader.bed.apply(vec![Change::Node(node_id(1), NodeStep::Status(NodeStatus { state: NodeState::Ready, ..NodeStatus::default() }))]);
+    assert!(leader.problems().contains("node-1 has not joined since the recovery"), "{}", leader.problems());
+}
