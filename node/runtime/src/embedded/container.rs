@@ -27,7 +27,7 @@ struct RunState {
     /// The image lease. It is released on exit, because the container never starts again.
     image: Option<ImageLease>,
     started: Option<StartRecord>,
-    start_error: Option<(Cause, String)>,
+    exit_error: Option<(Cause, String)>,
     stopping: bool,
 }
 
@@ -119,9 +119,9 @@ impl Container {
     pub(super) fn set_exited(&self, exit: &ExitRecord) {
         let image = self.run_state().image.take();
         drop(image);
-        let start_error = self.run_state().start_error.clone();
+        let exit_error = self.run_state().exit_error.clone();
         let oom = exit.oom.then(|| (Cause::OutOfMemory, "OOMKilled: the container reached its memory limit".to_owned()));
-        let (cause, error) = start_error.or(oom).unzip();
+        let (cause, error) = exit_error.or(oom).unzip();
         self.observed.send_modify(|observed| {
             observed.phase = ContainerPhase::Exited;
             observed.container.pid = None;
@@ -132,9 +132,9 @@ impl Container {
         });
     }
 
-    /// Records why the command failed to start. The error is reported with the container's exit.
-    pub(super) fn set_start_error(&self, cause: Cause, reason: &str) {
-        self.run_state().start_error = Some((cause, reason.to_owned()));
+    /// Records why the command failed to start, or why the node ends it. The error is reported with the container's exit.
+    pub(super) fn set_exit_error(&self, cause: Cause, reason: &str) {
+        self.run_state().exit_error = Some((cause, reason.to_owned()));
     }
 
     /// Reports an error without changing the container's phase.

@@ -37,7 +37,7 @@ pub(super) fn post_start(shared: &Arc<Shared>, container: &Arc<Container>) {
             // A hook is killed when its container exits, and that exit is the better explanation.
             Err(_) if container.phase() != ContainerPhase::Running || container.started().is_none_or(|it| !it.init.is_alive()) => {}
             Err(reason) => {
-                container.set_start_error(Cause::Hook, &format!("the post_start hook {reason}"));
+                container.set_exit_error(Cause::Hook, &format!("the post_start hook {reason}"));
                 // This fails only if the container has been removed.
                 let _ = stop::stop(&shared, config.task);
             }

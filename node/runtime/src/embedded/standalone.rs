@@ -81,7 +81,7 @@ impl EmbeddedRuntime {
     /// # Errors
     /// Returns [`RuntimeError::Missing`] if there is no such container.
     pub fn fail_at_exit(&self, task: TaskId, reason: &str) -> Result<(), RuntimeError> {
-        self.shared.find(task).map(|container| container.set_start_error(cluster_types::Cause::Exit, reason))
+        self.shared.find(task).map(|container| container.set_exit_error(cluster_types::Cause::Exit, reason))
     }
 
     /// Parses a signal name or number.

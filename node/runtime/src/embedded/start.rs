@@ -119,7 +119,7 @@ pub(super) async fn wait_for_pending_start(directory: &ContainerDir) {
 /// Records a failed start as an exit. If PID 1 was already created, it exits by itself and the
 /// monitor records its exit code.
 async fn record_start_failure(shared: &Arc<Shared>, container: &Arc<Container>, cause: Cause, reason: &str) {
-    container.set_start_error(cause, reason);
+    container.set_exit_error(cause, reason);
     match record::load::<StartRecord>(&container.directory.state()) {
         Ok(Some(started)) => {
             container.set_running(&started);

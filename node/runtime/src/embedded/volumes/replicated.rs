@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_async::compile_once;
-use cluster_types::ContainerPhase;
+use cluster_types::{Cause, ContainerPhase};
 use futures::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -65,6 +65,8 @@ impl EmbeddedRuntime {
             // A start may be in progress.
             drop(self.shared.lock(task).await);
             let Some(started) = container.started().filter(|_| container.phase() == ContainerPhase::Running) else { return true };
+            // A task that exits with 0 would otherwise count as completed, and would not start again.
+            container.set_exit_error(Cause::Exit, "stopped because this node no longer replicates its volume");
             if Fence::of(&container.record).allows_writes() && stop::stop(&self.shared, task).is_ok() {
                 let _ = timeout(grace, container.wait_for_exit()).await;
             }
