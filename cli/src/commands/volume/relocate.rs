@@ -135,6 +135,7 @@ impl Move {
             for reference in &self.volumes {
                 match client.one::<VolumeView>(reference).await {
                     Ok(view) if !view.moves_to.is_empty() => break,
+                    Ok(view) if view.standby.as_ref().is_some_and(|standby| standby.state == "handing-over") => break,
                     Ok(view) if view.is_on(&self.to) => moved += 1,
                     Ok(view) => {
                         let again = format!("cluster volume move {} --to {}", self.volumes.join(" "), self.to);
