@@ -17,6 +17,7 @@ use cluster_types::standby::{Direction, Order};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use crate::host::{Host, set_name};
+use crate::links;
 
 /// The space that a copy leaves free.
 const RESERVE_BYTES: u64 = 512 << 20;
@@ -41,8 +42,7 @@ impl Conversion {
                 continue;
             }
             host.runtime.discard_volume_directory(name, exchanged(host, name))?;
-            let is_live = PoolPath::of_link(&host.volumes().join(name)) == Some(PoolPath::live(&set_name(order.id), name));
-            if is_live != (direction == Direction::IntoPool) {
+            if links::is_live(host, order.id, name) != (direction == Direction::IntoPool) {
                 self.mirrors.insert(name.clone(), begin(host, pool, order, (name, direction)).await?);
             }
         }

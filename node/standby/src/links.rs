@@ -40,6 +40,11 @@ pub(crate) fn live(volumes: &Path, id: NamedId) -> io::Result<Vec<(String, PoolP
     Ok(all(volumes)?.into_iter().filter(|(_, place)| place.set == set && place.is_live()).collect())
 }
 
+/// Returns whether a volume's name leads to the live subvolume of a set.
+pub(crate) fn is_live(host: &Host, id: NamedId, name: &str) -> bool {
+    PoolPath::of_link(&host.volumes().join(name)) == Some(PoolPath::live(&set_name(id), name))
+}
+
 fn visible_names(directory: &Path) -> io::Result<Vec<String>> {
     let entries = fs::read_dir(directory)?.collect::<io::Result<Vec<_>>>()?;
     Ok(entries.iter().filter_map(|entry| entry.file_name().into_string().ok()).filter(|name| !name.starts_with('.')).collect())

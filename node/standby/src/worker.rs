@@ -86,6 +86,8 @@ impl Worker {
             round: order.set.round,
             is_done,
             has_caught_up: outcome.as_ref().is_some_and(|(attempted, _)| attempted.set.is_leaving),
+            lacks_volumes: order.set.stage == Stage::Ready
+                && !order.set.volumes.keys().all(|name| links::is_live(&self.host, order.id, name)),
             is_full: self.host.is_full(),
             error: outcome.and_then(|(_, result)| result.err()).or_else(failure),
             container: users.into_iter().find(|(_, is_standalone)| *is_standalone).map(|(name, _)| name),

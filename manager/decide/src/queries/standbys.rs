@@ -40,11 +40,32 @@ pub fn is_unconfirmed(view: &View, set: &StandbySet) -> bool {
     !set.has_ended() && set.since < recovery_time(view) && recovery_time(view) <= view.time()
 }
 
-/// Returns the nodes that have yet to join the recovered cluster and confirm a record, the latest owner first.
+/// Returns the nodes that must confirm a recovered record, the latest owner first. A node that was removed cannot tell
+/// where the data has gone, so then any node may have it.
+pub(crate) fn witnesses(view: &View, set: &StandbySet) -> Vec<NodeId> {
+    let (pair, removed): (Vec<_>, Vec<_>) = set.latest_pair().nodes().partition(|node| view.node(*node).is_some());
+    pair.into_iter().chain(outsiders(view, set).into_iter().filter(|_| !removed.is_empty())).collect()
+}
+
+/// Returns the nodes outside the latest pair that have not joined since the recovery, or that have yet to leave the set.
+fn outsiders(view: &View, set: &StandbySet) -> Vec<NodeId> {
+    let unknown = view.nodes().filter(|node| node.description.registry.is_some() && (!has_survived(node) || set.former.contains(&node.id)));
+    unknown.map(|node| node.id).filter(|node| set.latest_pair().nodes().all(|member| member != *node)).collect()
+}
+
+fn is_away(view: &View, node: NodeId) -> bool {
+    view.node(node).is_some_and(|node| node.status.state != NodeState::Ready || !has_survived(node))
+}
+
+/// Returns the [`witnesses`] that have yet to join the recovered cluster.
 #[must_use]
 pub fn awaited_nodes(view: &View, set: &StandbySet) -> Vec<NodeId> {
-    let is_away = |node: &NodeId| view.node(*node).is_some_and(|node| node.status.state != NodeState::Ready || !has_survived(node));
-    set.latest_pair().nodes().filter(|node| is_unconfirmed(view, set) && is_away(node)).collect()
+    witnesses(view, set).into_iter().filter(|node| is_unconfirmed(view, set) && is_away(view, *node)).collect()
+}
+
+/// Returns the nodes that may be writing to a later copy, if the owner of a recovered record cannot be asked.
+pub(crate) fn possible_writers(view: &View, set: &StandbySet) -> Vec<NodeId> {
+    outsiders(view, set).into_iter().filter(|node| is_unconfirmed(view, set) && is_away(view, *node)).collect()
 }
 
 /// Returns whether a node may have a volume's data in its pool only, until it has given up a set that has ended. A

@@ -22,7 +22,7 @@ use crate::queries::volumes::{hostname, require_unchanged, step};
 
 pub use membership::new_sets;
 pub use orders::orders_for;
-pub(crate) use owner_change::{awaits_change_over, takeover_obstacle};
+pub(crate) use owner_change::{awaits_change_over, join_advice, takeover_obstacle};
 pub use owner_change::{can_take_over, force_takeover, handover_obstacle, predict_takeover, state, suspend};
 pub use plan::{describe_plan, hosts_to_check};
 
@@ -65,7 +65,8 @@ pub fn next(view: &View, now: Timestamp, named: &Arc<Named>, facts: &Facts) -> V
     } else if is_unconfirmed(view, set) {
         case.confirm()
     } else {
-        case.follow_nodes().or_else(|| case.follow_volumes()).or_else(|| case.advance()).or_else(|| case.record_progress())
+        let end = case.follow_nodes().or_else(|| case.follow_owner()).or_else(|| case.follow_volumes());
+        end.or_else(|| case.advance()).or_else(|| case.record_progress())
     };
     changes.unwrap_or_default()
 }

@@ -76,7 +76,8 @@ pub fn recover(
     changes.extend(view.nodes().filter(|node| node.id != survivor.node && node.role() == Role::Manager).flat_map(|node| demote(node)));
     changes.extend(make_sole_manager(&view, survivor, RaftMember { raft_id, address: survivor.address }));
     changes.extend(source.map_or_else(|| Ok(forget_lists(&view, |_| true)), |source| begin_restore(&view, source))?);
-    changes.extend(view.nodes().filter(|node| source.is_some() && node.id != survivor.node).map(|node| forget_session(node)));
+    let must_know_survivors = source.is_some() || view.standby_sets().next().is_some();
+    changes.extend(view.nodes().filter(|node| must_know_survivors && node.id != survivor.node).map(|node| forget_session(node)));
     changes.extend(Keeper::new(&view, now, rand::random()).after_recovery());
     changes.extend(retire_pending_tasks(&view));
     let entry = Entry { request: RequestId::from_bits(rand::random()), at: now.max(view.time()), mode: EntryMode::Atomic, changes };
@@ -85,7 +86,8 @@ pub fn recover(
     Ok(RecoveredCluster { state, raft_id })
 }
 
-/// Clears the address of a node's session. Only the volumes of nodes that do not connect again are restored.
+/// Clears the address of a node's session. The volumes of nodes that do not connect again are restored, and standbys wait
+/// for those nodes.
 fn forget_session(node: &Node) -> Change {
     Change::Node(node.id, NodeStep::Status(NodeStatus { address: String::new(), ..node.status.clone() }))
 }

@@ -40,6 +40,9 @@ pub struct NodeReport {
     /// Whether the owner has tried to send its changes since [`StandbySet::is_leaving`] was set.
     #[serde(default)]
     pub has_caught_up: bool,
+    /// Whether a volume that should have been converted is not in this set on the node. That is normal on a standby.
+    #[serde(default)]
+    pub lacks_volumes: bool,
     /// Whether the node's disk is too full to start a container.
     #[serde(default)]
     pub is_full: bool,

@@ -8,9 +8,9 @@ use super::volume_problems::is_unreachable;
 use super::{BackupProblem, Concern};
 use crate::base::age::age;
 use crate::base::node_loss::is_lost;
-use crate::queries::standbys::{awaited_nodes, copy_holders, is_unconfirmed, members, set_of, wanted_limit};
+use crate::queries::standbys::{awaited_nodes, copy_holders, is_unconfirmed, members, possible_writers, set_of, wanted_limit};
 use crate::queries::volumes::{hostname, node_of};
-use crate::storage::standby::{Facts, can_take_over, handover_obstacle, takeover_obstacle};
+use crate::storage::standby::{Facts, can_take_over, handover_obstacle, join_advice, takeover_obstacle};
 
 const RETRY: &str = "remove the cause; the cluster then continues by itself";
 
@@ -40,16 +40,13 @@ fn unconfirmed(view: &View, set: &StandbySet, name: &str) -> Option<(String, Str
     } else {
         "may have taken it over since the recovered state"
     };
-    Some((
-        format!("the tasks of volume {name} may have to wait, because {host} {reason}"),
-        format!("have {host} join the cluster; if it is powered off for good: cluster node rm --force {host}"),
-    ))
+    Some((format!("the tasks of volume {name} may have to wait, because {host} {reason}"), join_advice(view, node)))
 }
 
 /// Describes a volume whose data is out of reach, if a node that has yet to join after a recovery may have later data
 /// than any that could be offered.
 fn awaited_copy(view: &View, set: &StandbySet, name: &str) -> Option<BackupProblem> {
-    let is_in_doubt = set.later.is_some() || !is_lost(view.node(set.pair.owner));
+    let is_in_doubt = set.later.is_some() || view.node(set.pair.owner).is_none_or(|node| !is_lost(Some(node)));
     unconfirmed(view, set, name).filter(|_| is_in_doubt).map(|(what, fix)| BackupProblem::new(what, fix))
 }
 
@@ -157,12 +154,17 @@ pub(super) fn takeover_problem(view: &View, named: &Named) -> Option<(BackupProb
             None,
         ),
         (_, Some(obstacle)) => (format!("its standby cannot take over, because {obstacle}"), "change that".to_owned(), None),
+        _ if let Some(&other) = possible_writers(view, set).first() => (
+            format!("{} has not joined since the recovery, and may have taken it over", hostname(view, other)),
+            format!("have {owner} join the cluster; if it is powered off, {}", join_advice(view, other)),
+            None,
+        ),
         _ if is_unconfirmed(view, set) => (
             format!("after the recovery, nothing is known about the lag of its standby on {host}"),
             format!("have {owner} join the cluster; if it is powered off, accept the loss of its last writes: {command}"),
             Some(command),
         ),
-        _ if set.pair.is_revoked() || (set.is_current() && is_down) => {
+        _ if set.pair.is_revoked() || (set.is_current() && is_down && set.error.is_none()) => {
             (format!("its standby on {host} is taking over"), "wait for up to 30 seconds".to_owned(), None)
         }
         _ => {

@@ -56,6 +56,15 @@ fn as_member(view: &View, named: &Named) -> Option<(String, Member)> {
 }
 
 impl Case<'_> {
+    /// Ends the set if its owner was removed, and its standby cannot take over.
+    pub(super) fn follow_owner(&self) -> Option<Vec<Change>> {
+        let (view, pair) = (self.view, self.set.pair);
+        let cannot_take_over = pair.standby.is_none_or(|node| view.node(node).is_none())
+            || pair.phase == Phase::Suspended
+            || self.facts.has_copy == Some(false);
+        (view.node(pair.owner).is_none() && cannot_take_over).then(|| self.end(true))
+    }
+
     /// Ends the set if it no longer describes the volumes' data, and drops the volumes that were removed.
     pub(super) fn follow_volumes(&self) -> Option<Vec<Change>> {
         let (view, set) = (self.view, self.set);
@@ -63,12 +72,6 @@ impl Case<'_> {
             let volume = view.named(member.id).and_then(|named| named.content.volume());
             volume.is_none_or(|volume| (volume.node, volume.generation) == (Some(set.pair.owner), Some(member.generation)))
         };
-        let cannot_take_over = set.pair.standby.is_none_or(|node| view.node(node).is_none())
-            || set.pair.phase == Phase::Suspended
-            || self.facts.has_copy == Some(false);
-        if view.node(set.pair.owner).is_none() && cannot_take_over && set.later.is_none() {
-            return Some(self.end(true));
-        }
         let mut volumes = set.volumes.clone();
         volumes.retain(|_, member| view.named(member.id).is_some());
         if volumes.is_empty() || !volumes.values().all(is_intact) {

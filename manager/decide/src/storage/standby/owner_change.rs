@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use cluster_state::View;
 use cluster_types::standby::{Phase, Stage, StandbySet, Step, Succession};
-use cluster_types::{Availability, Change, DesiredState, Named, Node, NodeState, Service, Task, TaskStep, Timestamp};
+use cluster_types::{Availability, Change, DesiredState, Named, Node, NodeId, NodeState, Service, Task, TaskStep, Timestamp};
 
 use super::placement::is_allowed;
 use super::{Case, Facts, RETRY_DELAY};
 use crate::base::age::age;
-use crate::queries::standbys::{active_sets, is_unconfirmed, members, services_of, tasks_of};
+use crate::queries::standbys::{active_sets, is_unconfirmed, members, possible_writers, services_of, tasks_of};
 use crate::queries::volumes::{hostname, node_of};
 use crate::queries::{adoptions, file_copies};
 use crate::schedule::wait_after_stop;
@@ -185,6 +185,11 @@ pub fn predict_takeover(view: &View, now: Timestamp, named: &Arc<Named>) -> Opti
     Some(tasks_of(view, set).into_iter().map(stop).chain(case.update(case.after(Step::Promote)?)).collect())
 }
 
+/// Returns what to do about a node that a recovered record waits for. Its replacement may have the same hostname.
+pub(crate) fn join_advice(view: &View, node: NodeId) -> String {
+    format!("have {} join the cluster; if it is powered off for good: cluster node rm --force {node}", hostname(view, node))
+}
+
 /// Returns the changes that start a takeover at a user's request, and a description of its effects.
 ///
 /// # Errors
@@ -219,6 +224,10 @@ pub fn force_takeover(view: &View, now: Timestamp, named: &Arc<Named>, facts: &F
             ));
         }
         Some(true) => {}
+    }
+    if let Some(&node) = possible_writers(view, set).first() {
+        let why = format!("{} has not joined since the recovery, and may have taken it over", hostname(view, node));
+        return Err((why, join_advice(view, node)));
     }
     if let Some(obstacle) = takeover_obstacle(view, set, standby) {
         return Err(refuse(&obstacle, "change that, and run the command again"));

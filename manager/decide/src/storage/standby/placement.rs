@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use cluster_state::View;
 use cluster_types::standby::{StandbySet, Step};
-use cluster_types::{Availability, Change, Node, NodeState, Task};
+use cluster_types::{Availability, Change, Node, NodeState, Task, Timestamp};
 
 use super::Case;
 use crate::base::constraint::is_eligible;
-use crate::queries::backups::has_survived;
+use crate::queries::backups::{has_survived, recovery_time};
 use crate::queries::standbys::{active_sets, services_of, tasks_of};
 use crate::schedule::failure_after_volume_move;
 use crate::storage::volume::generations::has_inventory;
@@ -53,17 +53,10 @@ impl Case<'_> {
             let load = active_sets(view).filter(|(_, set)| set.pair.owner == node.id || set.pair.standby == Some(node.id)).count();
             // The loss of a host with both the standby and the only manager would end both leases.
             let has_both_leases = has_one_manager && node.is_manager();
-            (
-                !has_survived(node),
-                tasks.iter().any(lacks_room),
-                is_same_zone,
-                has_both_leases,
-                !set.former.contains(&node.id),
-                load,
-                node.id,
-            )
+            (tasks.iter().any(lacks_room), is_same_zone, has_both_leases, !set.former.contains(&node.id), load, node.id)
         };
-        let is_ready = |node: &Node| node.is_schedulable() && node.status.state == NodeState::Ready;
+        let has_joined = |node: &Node| recovery_time(view) == Timestamp::default() || has_survived(node);
+        let is_ready = |node: &Node| node.is_schedulable() && node.status.state == NodeState::Ready && has_joined(node);
         let others = view.nodes().filter(|node| node.id != owner.id && is_ready(node) && !self.facts.unfit.contains_key(&node.id));
         others.filter(|node| is_allowed(view, set, node)).min_by_key(rank)
     }

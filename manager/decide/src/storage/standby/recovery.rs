@@ -4,17 +4,21 @@ use cluster_types::standby::{Pair, Stage, StandbySet};
 use cluster_types::{Change, NodeId};
 
 use super::Case;
+use crate::queries::standbys::witnesses;
 
 impl Case<'_> {
     /// Renews or ends a record from before a recovery. Either lets a task start on one of the copies, so it waits for both
     /// nodes of the latest pair: only the owner knows its standby, and only that knows of a takeover.
     pub(super) fn confirm(&self) -> Option<Vec<Change>> {
         let mut set = StandbySet { later: self.later_pair(), ..self.set.clone() };
-        let is_silent = |node: &NodeId| self.view.node(*node).is_some() && !self.facts.reports.contains_key(node);
-        let silent = Vec::from_iter(set.latest_pair().nodes().filter(is_silent));
+        let is_silent = |node: &NodeId| !self.facts.reports.contains_key(node);
+        let silent = Vec::from_iter(witnesses(self.view, &set).into_iter().filter(is_silent));
         if silent.is_empty() {
             let renew = || self.update(StandbySet { since: self.now.max(self.view.time()), ..set });
-            return self.follow_nodes().or_else(|| self.follow_volumes()).or_else(|| Some(renew()));
+            // The nodes have forgotten a set that has ended since the recovered state.
+            let has_ended = self.facts.reports.get(&self.set.pair.owner).is_some_and(|report| report.lacks_volumes);
+            let end = || has_ended.then(|| self.end(true)).or_else(|| self.follow_owner()).or_else(|| self.follow_volumes());
+            return self.follow_nodes().or_else(end).or_else(|| Some(renew()));
         }
         // A node keeps reporting only while it gets an order.
         let known = self.set.nodes();

@@ -78,7 +78,9 @@ impl Case<'_> {
             Some(shorten(&format!("{}: {error}", hostname(self.view, node))))
         };
         if self.set.is_current() {
-            return Some(pair.standby.and_then(|node| self.facts.full_disk(self.view, node)));
+            let no_copy =
+                |node| (self.facts.has_copy == Some(false)).then(|| format!("{} has no complete copy", hostname(self.view, node)));
+            return Some(pair.standby.and_then(|node| self.facts.full_disk(self.view, node).or_else(|| no_copy(node))));
         }
         let error = pair.standby.and_then(of_node).or_else(|| of_node(pair.owner));
         match self.set.stage {

@@ -18,6 +18,8 @@ struct Leader {
     errors: BTreeMap<NodeId, String>,
     /// A node whose disk is full.
     full: Option<NodeId>,
+    /// A node whose volumes are not in the set.
+    emptied: Option<NodeId>,
     /// The records of the nodes that have gone further than their orders.
     later: BTreeMap<NodeId, Pair>,
 }
@@ -35,7 +37,7 @@ impl Leader {
         let mut spec = with_volume("db", "data");
         spec.settings.standbys.insert("data".to_owned(), Duration::from_secs(60));
         bed.create(1, spec);
-        Self { bed, facts: Facts::default(), errors: BTreeMap::new(), full: None, later: BTreeMap::new() }
+        Self { bed, facts: Facts::default(), errors: BTreeMap::new(), full: None, emptied: None, later: BTreeMap::new() }
     }
 
     /// Also makes node 2 a current standby.
@@ -73,6 +75,7 @@ impl Leader {
                     round: set.round,
                     is_done,
                     has_caught_up: is_done && set.is_leaving,
+                    lacks_volumes: self.emptied == Some(order.node),
                     is_full: self.full == Some(order.node),
                     error,
                     container: None,
@@ -256,6 +259,15 @@ fn a_user_can_have_the_standby_replace_data_that_is_missing_on_a_working_owner()
     assert!(!is_allowed(&leader));
     leader.bed.apply(vec![step(NamedId::from_bits(3_000_001), VolumeStep::Missing)]);
     assert!(is_allowed(&leader) && leader.problems().contains("cluster volume takeover data"), "{}", leader.problems());
+}
+
+#[test]
+fn a_standby_without_a_copy_is_not_called_current() {
+    let mut leader = Leader::protected();
+    leader.facts.has_copy = Some(false);
+    leader.run();
+    assert_eq!(state(&leader.bed.view(), &leader.set()), "blocked");
+    assert!(leader.problems().contains("node-2 has no complete copy"), "{}", leader.problems());
 }
 
 #[test]

@@ -137,6 +137,11 @@ fn a_recovery_waits_for_a_later_owner_and_lists_the_copy_of_its_standby_if_that_
     shop.until_status(&format!("{second} may have taken it over since the recovered state"));
     shop.until_status(&format!("node {second} is down"));
     shop.run(&format!("node rm --force {second}"));
+    // The lost manager could have become a standby too.
+    shop.until_status("have m1 join the cluster");
+    let status = shop.lab.try_run("m1", &["status"]).out;
+    let (_, advice) = status.split_once("have m1 join the cluster; if it is powered off for good: cluster ").unwrap();
+    shop.run(advice.split_once(')').unwrap().0);
     shop.until_status("compare the copies first");
     let found = || shop.volumes().into_iter().filter(|it| it["Name"].as_str().unwrap().starts_with("shop_data-replaced-"));
     assert!([&owner, &third].iter().all(|host| found().any(|it| it["Node"] == **host)), "{:?}", shop.volumes());
@@ -153,12 +158,40 @@ fn an_owner_that_joins_long_after_its_standby_keeps_the_volume() {
     shop.lab.power_off("m1");
     shop.lab.unplug(&owner);
     shop.recover_stopped_manager(&state);
-    shop.until_status("nothing is known about the lag of its standby");
+    shop.until_status(&format!("is on {owner}, which is down"));
     // Otherwise a lease from the standby could arrive just in time.
     assert_eq!(shop.lab.shell(&standby, &format!("ip route add blackhole {}", shop.lab.ip(&owner))).code, 0);
     shop.lab.plug(&owner);
     let runs = shop.until_writing(&owner);
     assert!(runs.iter().all(|run| run.node == owner), "{runs:?}");
+}
+
+#[test]
+fn a_recovery_from_before_the_removal_of_a_standby_makes_a_new_copy() {
+    recover_a_set_that_has_ended(false);
+}
+
+#[test]
+fn a_recovery_from_before_a_standby_was_added_again_keeps_the_service_running() {
+    recover_a_set_that_has_ended(true);
+}
+
+fn recover_a_set_that_has_ended(is_added_again: bool) {
+    let Some(mut shop) = Shop::new(&["m1"], &["w1", "w2"]) else { return };
+    shop.deploy("true", "node.role==worker");
+    let [owner, standby] = shop.until_state("current");
+    let state = shop.save_state();
+    shop.deploy("false", "node.role==worker");
+    shop.lab.until("the standby's pool is gone", || (!shop.has_pool(&standby) && !shop.has_pool(&owner)).then_some(()));
+    if is_added_again {
+        shop.deploy("true", "node.role==worker");
+        shop.until_state("current");
+    }
+    shop.recover(&state);
+    shop.lab.until("the new standby has a copy", || shop.volume()["Standby"]["LagSeconds"].is_number().then_some(()));
+    shop.until_writing(&owner);
+    shop.run(&format!("volume move --to {standby} shop_data shop_extra"));
+    assert_nothing_lost(&shop.until_writing(&standby));
 }
 
 #[test]

@@ -118,3 +118,35 @@ fn the_status_names_an_owner_that_has_not_joined() {
     leader.bed.apply(vec![Change::Node(node_id(1), NodeStep::Status(NodeStatus { state: NodeState::Ready, ..NodeStatus::default() }))]);
     assert!(leader.problems().contains("node-1 has not joined since the recovery"), "{}", leader.problems());
 }
+
+#[test]
+fn a_set_that_the_owner_has_given_up_since_the_recovered_state_ends() {
+    let mut leader = Leader::protected();
+    leader.emptied = Some(node_id(1));
+    leader.run();
+    assert_eq!(leader.endings(), [] as [bool; 0], "without a recovery, the standby takes over");
+    leader.recover(&[]);
+    leader.run();
+    assert_eq!((leader.endings(), leader.set().state()), (vec![true], "behind"));
+}
+
+#[test]
+fn without_the_owner_nothing_takes_over_until_all_other_nodes_have_joined() {
+    let mut leader = Leader::protected();
+    leader.recover(&[1]);
+    let unjoined = NodeStatus { state: NodeState::Down, ..NodeStatus::default() };
+    leader.bed.apply(vec![Change::Node(node_id(4), NodeStep::Status(unjoined))]);
+    leader.facts.has_copy = Some(true);
+    let refusal = force_takeover(&leader.bed.view(), leader.bed.now, &leader.record(), &leader.facts(&leader.record())).unwrap_err();
+    assert!(
+        refusal.1.ends_with(&format!("node rm --force {}", node_id(4))) && leader.problems().contains(&refusal.1),
+        "{}",
+        leader.problems()
+    );
+    leader.bed.remove(ObjectKey::Node(node_id(1)));
+    leader.run();
+    assert!(leader.is_waiting() && leader.problems().contains(&refusal.1), "{}", leader.problems());
+    leader.bed.set_node(4, NodeState::Ready);
+    leader.run();
+    assert!(!leader.is_waiting());
+}
