@@ -8,6 +8,7 @@ mod error;
 mod mirror;
 mod pool;
 mod program;
+mod read_ahead;
 mod set;
 mod stream;
 mod transfer;

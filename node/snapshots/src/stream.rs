@@ -1,4 +1,4 @@
-//! Checks the commands of a btrfs send stream, in version 1 of that format.
+//! Reads and checks the commands of a btrfs send stream, in version 1 of that format.
 //!
 //! A valid stream creates one snapshot with the expected name, changes only paths inside it, and ends. A command has
 //! at most 64 KiB. The stream has no other limit than the free space of the pool.
@@ -14,11 +14,14 @@ const SUBVOLUME: u16 = 1;
 const SNAPSHOT: u16 = 2;
 const LINK: u16 = 10;
 const END: u16 = 21;
+const UPDATE_EXTENT: u16 = 22;
 
 /// The types of attributes.
+const SIZE: u16 = 4;
 const PATH: u16 = 15;
 const PATH_TO: u16 = 16;
 const PATH_LINK: u16 = 17;
+const FILE_OFFSET: u16 = 18;
 const CLONE_PATH: u16 = 22;
 const LAST_ATTRIBUTE: u16 = 24;
 
@@ -93,6 +96,24 @@ impl Checker {
         let paths = [value(PATH), value(PATH_TO), value(CLONE_PATH), value(PATH_LINK).filter(|_| kind == LINK)];
         if paths.into_iter().flatten().all(stays_inside) { Ok(()) } else { Err(StreamError::Path) }
     }
+}
+
+/// A changed part of a file.
+pub(crate) struct Extent<'a> {
+    pub(crate) path: &'a [u8],
+    pub(crate) offset: u64,
+    pub(crate) length: u64,
+}
+
+/// Returns the extents in the output of `btrfs send --no-data`, which may be cut off.
+pub(crate) fn changed_extents(stream: &[u8]) -> impl Iterator<Item = Extent<'_>> {
+    let mut rest = stream.strip_prefix(HEADER).unwrap_or_default();
+    let commands = std::iter::from_fn(move || rest.split_off(..command_length(rest).ok()?));
+    commands.filter(|command| command[4..6] == UPDATE_EXTENT.to_le_bytes()).filter_map(|command| {
+        let values = attributes(&command[COMMAND_HEADER_BYTES..]).ok()?;
+        let number = |attribute: u16| Some(u64::from_le_bytes(values[usize::from(attribute)]?.try_into().ok()?));
+        Some(Extent { path: values[usize::from(PATH)]?, offset: number(FILE_OFFSET)?, length: number(SIZE)? })
+    })
 }
 
 /// Returns the CRC-32C of a command whose checksum is zero. btrfs omits the usual inversions.

@@ -41,7 +41,10 @@ impl VolumeSet {
     ) -> Result<u64, SnapshotError> {
         let path = self.snapshot_directory().join(name.in_transit());
         let mut sender = match base {
-            Some(base) => Program::start("btrfs", &["--quiet", "send", "-p"], &[&self.snapshot(base)?, &path])?,
+            Some(base) => {
+                in_time(self.read_ahead(name, base)).await??;
+                Program::start("btrfs", &["--quiet", "send", "-p"], &[&self.snapshot(base)?, &path])?
+            }
             None => Program::start("btrfs", &["--quiet", "send"], &[&path])?,
         };
         let (mut stream, mut buffer, mut length) = (sender.child.stdout.take().ok_or(SnapshotError::Stalled)?, vec![0; BUFFER_BYTES], 0);

@@ -34,6 +34,29 @@ async fn a_standby_gets_all_files_and_then_only_the_changes() {
 }
 
 #[tokio::test]
+async fn only_the_small_changed_extents_are_read_ahead() {
+    let Some(scratch) = Scratch::new() else { return };
+    let (mut owner, mut standby) = scratch.pair().await;
+    shell(&owner.live(), "head -c 8M /dev/urandom >table");
+    replicate(&mut owner, &mut standby, name(1, 1)).await.unwrap();
+    let pages = "for page in 1 300 700; do dd if=/dev/urandom of=table bs=8k count=1 seek=$page conv=notrunc status=none; done";
+    shell(&owner.live(), &format!("{pages}; dd if=/dev/urandom of=log bs=4M count=1 status=none"));
+    owner.take(name(1, 2)).await.unwrap();
+    assert_eq!(owner.read_ahead(name(1, 2), name(1, 1)).await.unwrap(), 3 * 8192);
+}
+
+#[tokio::test]
+async fn more_changes_than_are_read_ahead_arrive_completely() {
+    let Some(scratch) = Scratch::new() else { return };
+    let (mut owner, mut standby) = scratch.pair().await;
+    replicate(&mut owner, &mut standby, name(1, 1)).await.unwrap();
+    (0..4_000).for_each(|number| fs::write(owner.live().join(format!("{number:0250}")), "text").unwrap());
+    assert!(replicate(&mut owner, &mut standby, name(1, 2)).await.unwrap() > 4 << 20);
+    assert_eq!(owner.snapshots().unwrap(), [name(1, 2)]);
+    assert_eq!(describe(&standby.snapshot(name(1, 2)).unwrap()), describe(&owner.live()));
+}
+
+#[tokio::test]
 async fn the_hosts_keep_a_common_base_when_acknowledgments_are_lost() {
     let Some(scratch) = Scratch::new() else { return };
     let (mut owner, mut standby) = scratch.pair().await;

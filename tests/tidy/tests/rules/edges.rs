@@ -59,7 +59,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     // The registry reaches the cluster's state through a trait.
     ("cluster-registry", &["cluster-types", "cluster-listener", "cluster-oci"]),
     ("cluster-wireguard", &[]),
-    ("cluster-snapshots", &[]),
+    ("cluster-snapshots", &["cluster-paths"]),
     // The replicator reaches the leader, the other node and the containers through a trait.
     ("cluster-replicator", &["cluster-types", "cluster-fencing", "cluster-snapshots"]),
     (
