@@ -59,10 +59,16 @@ impl Problems {
             None => {}
         }
         rows.extend(fault_warnings(&self.nodes).into_iter().map(|warning| ("warning", warning)));
-        rows.extend(self.backups.iter().map(|problem| {
+        rows.extend(self.backups.iter().filter(|problem| !self.is_listed(problem)).map(|problem| {
             (if problem.severity.is_empty() { "warning" } else { problem.severity.as_str() }, format!("{} ({})", problem.what, problem.fix))
         }));
         rows
+    }
+
+    /// Returns whether [`Self::problem_rows`] shows a problem of the data, together with the services that it affects.
+    fn is_listed(&self, backup: &pb::BackupProblem) -> bool {
+        let mut listed = self.listed.iter().flatten().flat_map(|listed| &listed.problems).take(LISTED_PROBLEMS);
+        listed.any(|problem| !problem.affected.is_empty() && (&problem.summary, &problem.next) == (&backup.what, &backup.fix))
     }
 
     fn problem_rows<'p>(&self, listed: &'p pb::ListProblemsResponse) -> Vec<(&'p str, String)> {

@@ -9,7 +9,7 @@ const DESCRIBE: &str = "find tree -printf '%p %y %m %U %G %T@ %l\\n' | sort; sta
 
 impl Shop {
     #[track_caller]
-    fn in_volume(&self, host: &str, script: &str) -> String {
+    pub(super) fn in_volume(&self, host: &str, script: &str) -> String {
         let answer = self.lab.shell(host, &format!("set -e; cd /var/lib/cluster/volumes/shop_data/data; {script}"));
         assert_eq!(answer.code, 0, "{answer:?}");
         answer.out

@@ -1,6 +1,7 @@
 //! Standbys on full disks, and in a recovery of the cluster.
 
 use cluster_lab::Lab;
+use serde_json::Value;
 
 use super::{Shop, assert_nothing_lost};
 
@@ -192,6 +193,35 @@ fn recover_a_set_that_has_ended(is_added_again: bool) {
     shop.until_writing(&owner);
     shop.run(&format!("volume move --to {standby} shop_data shop_extra"));
     assert_nothing_lost(&shop.until_writing(&standby));
+}
+
+#[test]
+fn a_recovery_from_before_a_restore_finds_the_restored_data() {
+    let Some(mut shop) = Shop::new(&["m1"], &["w1", "w2"]) else { return };
+    shop.lab.create_hosts_target("m1", "--schedule never --verify never");
+    shop.deploy("true", "node.role==worker");
+    let [owner, _] = shop.until_state("current");
+    shop.in_volume(&owner, "echo restored >mark");
+    shop.run("volume backup shop_data");
+    shop.in_volume(&owner, "echo broken >mark");
+    let state = shop.save_state();
+    shop.run("volume restore --yes shop_data");
+    shop.until_state("current");
+    shop.until_writing(&owner);
+
+    shop.recover(&state);
+    shop.until_status("the data of volume shop_data is missing on");
+    shop.until_status("service shop-db is down");
+    let status = shop.lab.try_run("m1", &["status"]).out;
+    assert_eq!(status.matches("the data of volume shop_data is missing on").count(), 1, "{status}");
+    // The first copy has the data from before the restore.
+    let is_copy = |it: &Value| it["Node"] == *owner && it["Name"].as_str().unwrap().starts_with("shop_data-replaced-");
+    let found = shop.lab.until("the restored data is found", || shop.volumes().into_iter().filter(is_copy).nth(1));
+    let restore = format!("volume restore --yes --from {} shop_data", found["Name"].as_str().unwrap());
+    shop.lab.until("the found data is used", || (shop.project.try_run(&shop.lab, "m1", &restore).code == 0).then_some(()));
+    assert_nothing_lost(&shop.until_writing(&owner));
+    assert_eq!(shop.in_volume(&owner, "cat mark"), "restored\n");
+    shop.until_state("current");
 }
 
 #[test]
