@@ -168,6 +168,11 @@ impl TaskVolumes<'_> {
         let view = self.draft.view;
         let mut names = self.spec.task.container.volumes().map(|mount| self.name(mount));
         let name = names.find(|name| view.volumes_named(name).any(|named| view.is_held(named.id)))?;
+        let mut nodes = view.volumes_named(&name).filter_map(|named| named.content.volume()?.node);
+        if let Some(node) = nodes.find(|node| is_lost(self.draft.node(*node))) {
+            let text = format!("volume {name} is on {}, which is down", self.hostname(&node));
+            return Some(Obstacle::new(Cause::Volume(name.clone()), text));
+        }
         Some(Obstacle::new(Cause::VolumeInUse, format!("waiting for volume {name} to be converted or to change over to its standby")))
     }
 

@@ -85,7 +85,7 @@ fn describe(view: &View, set: &StandbySet, name: &str) -> Option<(String, String
         Phase::HandingOver | Phase::Revoked { .. } => return None,
         Phase::Suspended => (
             format!("the standby of volume {name} cannot take over, because the daemon on {owner} or {host} was stopped"),
-            "start that daemon: systemctl start cluster".to_owned(),
+            "unlock that daemon if it is locked, or start it: systemctl start cluster".to_owned(),
         ),
         Phase::Serving if standby.status.state == NodeState::Down => {
             (format!("the standby of volume {name} is on {host}, which is down"), "start that host, or add another node".to_owned())
@@ -167,6 +167,11 @@ pub(super) fn takeover_problem(view: &View, named: &Named) -> Option<(BackupProb
         _ if set.pair.is_revoked() || (set.is_current() && is_down && set.error.is_none()) => {
             (format!("its standby on {host} is taking over"), "wait for up to 30 seconds".to_owned(), None)
         }
+        _ if let Some(error) = set.error.as_ref().filter(|_| set.is_current()) => (
+            format!("its standby does not take over by itself, because {error}"),
+            format!("remove that cause, or take over regardless: {command}"),
+            Some(command),
+        ),
         _ => {
             let end = view.node(set.pair.owner).filter(|_| is_down).map_or(view.time(), |node| node.status.since);
             let lag = set.copied.map_or_else(|| "may have no complete copy".to_owned(), |at| format!("is up to {} behind", age(at, end)));

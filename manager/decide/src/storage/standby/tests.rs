@@ -456,6 +456,23 @@ fn a_change_does_not_wait_for_a_conversion_on_a_node_that_is_down() {
     assert!(waits(&leader));
     leader.bed.set_node(1, NodeState::Down);
     assert!(!waits(&leader));
+    leader.bed.settle();
+    let tasks = leader.bed.wanted(service_id(1));
+    assert_eq!(Vec::from_iter(tasks.iter().map(|task| task.status.error.as_deref())), [Some("volume data is on node-1, which is down")]);
+}
+
+#[test]
+fn a_standby_on_a_full_disk_takes_over_when_it_has_space() {
+    let mut leader = Leader::protected();
+    leader.full = Some(node_id(2));
+    leader.bed.set_node(1, NodeState::Down);
+    leader.lease_step(Step::Enter(Phase::Revoked { is_forced: false }));
+    assert_eq!(state(&leader.bed.view(), &leader.set()), "blocked");
+    assert!(leader.problems().contains("does not take over by itself, because the disk of node-2 is full"), "{}", leader.problems());
+    leader.full = None;
+    leader.lease_step(Step::Enter(Phase::Revoked { is_forced: false }));
+    leader.lease_step(Step::Promote);
+    assert_eq!(leader.node_of_db(), [2]);
 }
 
 #[test]
