@@ -60,6 +60,8 @@ pub mod code {
     pub const REMOVED: &str = "E0411";
     /// The object's state does not allow the operation.
     pub const PRECONDITION: &str = "E0420";
+    /// A node failed during a planned move of its volume, so the standby took over without the last writes.
+    pub const TAKEN_OVER: &str = "E0421";
     /// There is no leader, because too few managers are reachable.
     pub const NO_LEADER: &str = "E0501";
     /// The operation would cause a loss of quorum.
@@ -182,6 +184,14 @@ impl ApiError {
     #[must_use]
     pub fn precondition(message: impl Into<String>) -> Self {
         Self::new(ApiErrorKind::Precondition, code::PRECONDITION, message)
+    }
+
+    /// Creates an error for a planned move of a volume that has ended in a takeover.
+    #[must_use]
+    pub fn taken_over(volume: &str, takeover: &crate::pb::Takeover) -> Self {
+        let message = format!("the handover failed, and volume {volume} {}", takeover.description);
+        Self::new(ApiErrorKind::Precondition, code::TAKEN_OVER, message)
+            .hint("keep that host's disk; when the host is back, `cluster status` lists its data, which has the missing writes")
     }
 
     /// Creates an error for when no leader is known or reachable.

@@ -98,6 +98,28 @@ pub struct Succession {
     pub lag: Option<Duration>,
 }
 
+impl Succession {
+    /// Returns the longest span of writes that the new owner lacks from before the former one fell silent, if that is known.
+    #[must_use]
+    pub fn lost_seconds(&self) -> Option<u64> {
+        // The owner reports its lag once per second.
+        if self.is_handover { Some(0) } else { self.lag.map(|lag| lag.as_secs() + 2) }
+    }
+
+    /// Returns the rest of a sentence that begins with a volume, given the names of the former and the new owner.
+    #[must_use]
+    pub fn describe(&self, from: &str, to: &str) -> String {
+        match self.lost_seconds() {
+            Some(0) => format!("was handed over from {from} to {to} without a loss"),
+            Some(seconds) => format!(
+                "was taken over by {to}, which lacks up to {seconds} s of writes from before {from} fell silent, and any that {from} \
+                 made in the 10 s after that"
+            ),
+            None => format!("was taken over by {to}, which lacks the last writes on {from}; their span is unknown"),
+        }
+    }
+}
+
 impl StandbySet {
     /// Returns the record of volumes that are about to be converted on their node.
     #[must_use]

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use clap::Args;
-use cluster_api::pb;
+use cluster_api::{ApiError, pb};
 use cluster_client::spec::value;
 use cluster_client::{Client, Exit, Failure, NodeView, ServiceView, TaskView, VolumeView};
-use cluster_types::{NamedId, NodeState, ServiceId};
+use cluster_types::{NamedId, NodeId, NodeState, ServiceId};
 use tokio::time::Instant;
 
 use super::update::send_update;
@@ -24,8 +24,14 @@ const DEFAULT_WAIT_TIMEOUT: Duration = Duration::from_secs(300);
 /// Extra time to wait after the deadline, for the remaining tasks to stop.
 const STOP_MARGIN: Duration = Duration::from_secs(60);
 
-/// Volumes that are on their way to their standbys, each with a description.
-type Handovers = BTreeMap<NamedId, String>;
+/// What a drain knows about the node's volumes with a standby.
+#[derive(Default)]
+struct Handovers {
+    /// Those that are on their way to their standbys, each with a description.
+    due: BTreeMap<NamedId, String>,
+    /// Those that have been on the node during the drain.
+    seen: BTreeSet<NamedId>,
+}
 
 /// Arguments of `cluster node drain`.
 #[derive(Debug, Args)]
@@ -96,16 +102,15 @@ impl DrainNode {
         let mut end = (!timeout.is_zero()).then(|| started + timeout);
         let (mut drain, mut services) = (DrainProgress::new(node.node.id, hostname, self.move_volumes), BTreeSet::new());
         let mut changes = ChangeWatcher::new(client.clone(), String::new());
-        let mut handovers = BTreeMap::new();
+        let mut handovers = Handovers::default();
         loop {
-            match observe(client, node, &handovers, &mut services).await {
-                Ok((due, (tasks, stuck))) => {
-                    handovers = due;
-                    drain.expect_handovers(handovers.keys().copied().collect());
+            match observe(client, node, &mut handovers, &mut services).await {
+                Ok((tasks, stuck)) => {
+                    drain.expect_handovers(handovers.due.keys().copied().collect());
                     let step = drain.observe(&tasks, &stuck, started.elapsed());
                     report.step(&step);
                     if let WaitOutcome::Finished(end, next) = &step.verdict
-                        && handovers.is_empty()
+                        && handovers.due.is_empty()
                     {
                         if self.move_volumes {
                             move_idle_volumes(client, node.node.id, screen).await.inspect_err(|_| report.close())?;
@@ -116,7 +121,7 @@ impl DrainNode {
                         warn_about_problems(client, &services).await;
                         return Ok(());
                     }
-                    if let Some(task) = drain.pinned_task().filter(|_| handovers.is_empty()) {
+                    if let Some(task) = drain.pinned_task().filter(|_| handovers.due.is_empty()) {
                         move_elsewhere(client, task, screen).await.inspect_err(|_| report.close())?;
                         end = end.map(|_| Instant::now() + timeout);
                         continue;
@@ -128,10 +133,10 @@ impl DrainNode {
                     return Err(failure);
                 }
             }
-            let is_hopeless = self.deadline.is_none() && handovers.is_empty() && drain.is_blocked(started.elapsed());
+            let is_hopeless = self.deadline.is_none() && handovers.due.is_empty() && drain.is_blocked(started.elapsed());
             if end.is_some_and(|end| is_hopeless || Instant::now() >= end) {
                 report.close();
-                return Err(handovers.into_values().fold(drain.timeout_failure(started.elapsed()), Failure::cause));
+                return Err(handovers.due.into_values().fold(drain.timeout_failure(started.elapsed()), Failure::cause));
             }
             let next = Instant::now() + POLL_INTERVAL;
             changes.next(end.map_or(next, |end| end.min(next))).await;
@@ -139,35 +144,43 @@ impl DrainNode {
     }
 }
 
-/// Returns the results of [`due_handovers`] and [`affected_tasks`]. In the other order, a task could seem stuck on volumes
-/// that have just left.
+/// Updates `handovers`, and returns the [`affected_tasks`]. In the other order, a task could seem stuck on volumes that have
+/// just left.
 async fn observe(
     client: &Client,
     node: &NodeView,
-    earlier: &Handovers,
+    handovers: &mut Handovers,
     services: &mut BTreeSet<ServiceId>,
-) -> Result<(Handovers, (Vec<TaskView>, BTreeMap<String, String>)), Failure> {
-    Ok((due_handovers(client, node, earlier).await?, affected_tasks(client, node, services).await?))
+) -> Result<(Vec<TaskView>, BTreeMap<String, String>), Failure> {
+    if node.node.status.state != NodeState::Down {
+        handovers.update(node.node.id, client.all().await?)?;
+    }
+    affected_tasks(client, node, services).await
 }
 
-/// Describes the node's volumes that the cluster will hand over to their standbys by itself, and those of the `earlier`
-/// ones that have left but are not ready for their tasks.
-async fn due_handovers(client: &Client, node: &NodeView, earlier: &Handovers) -> Result<Handovers, Failure> {
-    if node.node.status.state == NodeState::Down {
-        return Ok(Handovers::new());
+impl Handovers {
+    /// Finds the node's volumes that the cluster will hand over by itself, and those that have left but are not ready for
+    /// their tasks. Fails if one has left in a takeover.
+    fn update(&mut self, node: NodeId, volumes: Vec<VolumeView>) -> Result<(), Failure> {
+        let earlier = std::mem::take(&mut self.due);
+        for view in volumes {
+            let (Some(standby), id, name) = (view.standby, view.named.id, &view.named.name) else { continue };
+            let is_here = view.volume.node == Some(node);
+            self.seen.extend(is_here.then_some(id));
+            if let Some(takeover) = standby.takeover.filter(|it| self.seen.contains(&id) && it.from == node.to_string()) {
+                return Err(Failure::from(ApiError::taken_over(name, &takeover)).note("The drain continues in the background."));
+            }
+            let is_due = match &*standby.state {
+                "handing-over" | "taking-over" => is_here || earlier.contains_key(&id),
+                "current" | "behind" => is_here && standby.error.is_empty(),
+                _ => false,
+            };
+            let text =
+                format!("volume {name} has not been handed over to its standby, which is {}; `cluster status` says why", standby.state);
+            self.due.extend(is_due.then_some((id, text)));
+        }
+        Ok(())
     }
-    let describe = |view: VolumeView| {
-        let (standby, is_here) = (view.standby?, view.volume.node == Some(node.node.id));
-        let is_due = match &*standby.state {
-            "handing-over" | "taking-over" => is_here || earlier.contains_key(&view.named.id),
-            "current" | "behind" => is_here && standby.error.is_empty(),
-            _ => false,
-        };
-        let (name, state) = (&view.named.name, standby.state);
-        let text = format!("volume {name} has not been handed over to its standby, which is {state}; `cluster status` says why");
-        is_due.then_some((view.named.id, text))
-    };
-    Ok(client.all::<VolumeView>().await?.into_iter().filter_map(describe).collect())
 }
 
 /// Prints the problems of the services that had tasks on the node. An empty node does not show that they run elsewhere.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use cluster_api::pb;
+use cluster_api::{ApiError, pb};
 use cluster_client::{Client, Exit, Failure, NodeView, VolumeView};
 use cluster_types::backup::SCRATCH_LABEL;
 use cluster_types::{NodeId, Task};
@@ -88,7 +88,8 @@ impl Move {
             outcome = self.follow(client, &screen) => outcome,
             _ = tokio::signal::ctrl_c() => {
                 screen.close();
-                let failure = Failure::usage(format!("canceled the move of {names}; the tasks will restart on their original node")).exit(Exit::Interrupted);
+                let failure = Failure::usage(format!("canceled the move of {names}; the tasks will restart on their original node"));
+                let failure = failure.exit(Exit::Interrupted).note("A handover to a standby that has already begun is completed instead.");
                 return Err(failure.fix("check the volumes' locations: cluster volume ls"));
             }
         };
@@ -135,8 +136,11 @@ impl Move {
             for reference in &self.volumes {
                 match client.one::<VolumeView>(reference).await {
                     Ok(view) if !view.moves_to.is_empty() => break,
-                    Ok(view) if view.standby.as_ref().is_some_and(|standby| standby.state == "handing-over") => break,
-                    Ok(view) if view.is_on(&self.to) => moved += 1,
+                    Ok(view) if view.standby.as_ref().is_some_and(|it| matches!(&*it.state, "handing-over" | "taking-over")) => break,
+                    Ok(view) if view.is_on(&self.to) => match view.standby.and_then(|standby| standby.takeover) {
+                        Some(takeover) => return Err(ApiError::taken_over(reference, &takeover).into()),
+                        None => moved += 1,
+                    },
                     Ok(view) => {
                         let again = format!("cluster volume move {} --to {}", self.volumes.join(" "), self.to);
                         return Err(why.note(format!("{reference} is still on {}", view.node_hostname)).fix(format!("retry: {again}")));

@@ -27,18 +27,9 @@ pub(super) fn describe(set: &StandbySet, before: Option<&Named>, names: &NameCac
     Some((set.volumes.keys().next()?.clone(), Some(EventDetails::new("update", words))))
 }
 
-fn succession(set: &StandbySet, Succession { from, is_handover, lag, .. }: Succession, names: &NameCache) -> EventDetails {
-    let (from, to) = (names.node(from), names.node(set.pair.owner));
-    // The owner reports its lag once per second.
-    let seconds = if is_handover { Some(0) } else { lag.map(|lag| lag.as_secs() + 2) };
-    let words = match seconds {
-        Some(0) => format!("was handed over from {from} to {to} without a loss"),
-        Some(seconds) => format!(
-            "was taken over by {to}, which lacks up to {seconds} s of writes from before {from} fell silent, and any that {from} made \
-             in the 10 s after that"
-        ),
-        None => format!("was taken over by {to}, which lacks the last writes on {from}; their span is unknown"),
-    };
+fn succession(set: &StandbySet, succession: Succession, names: &NameCache) -> EventDetails {
+    let to = names.node(set.pair.owner);
+    let words = succession.describe(&names.node(succession.from), &to);
     let event = EventDetails::new("update", words).with("node", to).with("node.id", set.pair.owner);
-    seconds.into_iter().fold(event, |event, seconds| event.with("lost_seconds", seconds))
+    succession.lost_seconds().into_iter().fold(event, |event, seconds| event.with("lost_seconds", seconds))
 }

@@ -385,7 +385,8 @@ impl MoveJob {
         // If this proposal fails, `cleanup` rolls the move back as soon as it can.
         let taken = self.propose_step(VolumeStep::Stay(id)).await;
         let homes = self.current_nodes();
-        if self.volumes.iter().all(|named| homes.get(&named.id) == Some(&self.to.id)) {
+        let has_arrived = self.volumes.iter().all(|named| homes.get(&named.id) == Some(&self.to.id));
+        if has_arrived && error.code != cluster_api::status::code::TAKEN_OVER {
             return Ok(());
         }
         if !self.began.load(Ordering::Relaxed) {

@@ -96,3 +96,29 @@ fn a_deploy_waits_for_a_takeover_and_a_removed_owner_lists_its_data_when_it_join
     assert_eq!(shop.until_state("current"), [standby, owner.clone()]);
     assert!(shop.replaced_writes(&owner) >= last);
 }
+
+#[test]
+fn a_move_that_ends_in_a_takeover_reports_the_loss() {
+    cut_the_power_during(|_, standby| format!("volume move --to {standby} shop_data shop_extra"));
+}
+
+#[test]
+fn a_drain_that_ends_in_a_takeover_reports_the_loss() {
+    cut_the_power_during(|owner, _| format!("node drain {owner}"));
+}
+
+fn cut_the_power_during(command: impl Fn(&str, &str) -> String) {
+    let Some(mut shop) = Shop::new(&["m1"], &["w1", "w2"]) else { return };
+    // The container ignores that signal, so the handover lasts.
+    shop.project.write("compose.override.yaml", "services: {db: {stop_signal: SIGWINCH, stop_grace_period: 2m}}");
+    shop.deploy("true", "node.role==worker");
+    let [owner, standby] = shop.until_state("current");
+    let running = shop.lab.spawn("m1", &Vec::from_iter(command(&owner, &standby).split(' ')));
+    shop.until_state("handing-over");
+    shop.lab.power_off(&owner);
+    let output = running.wait_with_output().unwrap();
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(1), "{error}");
+    assert!(error.contains("E0421") && error.contains(&format!("was taken over by {standby}, which lacks up to")), "{error}");
+    shop.until_writing(&standby);
+}

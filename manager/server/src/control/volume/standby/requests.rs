@@ -51,7 +51,14 @@ pub(crate) fn describe(core: &Core, view: &View, volume: NamedId) -> Option<pb::
     let lag = lag.or_else(|| set.copied.map(|at| core.clock.now().since(at)));
     let node_hostname = set.pair.standby.map(|node| hostname(view, node)).unwrap_or_default();
     let state = cluster_decide::storage::standby::state(view, set).to_owned();
-    Some(pb::Standby { state, node_hostname, lag_ms: lag.and_then(|lag| lag.as_millis().try_into().ok()), ..set.into() })
+    let lag_ms = lag.and_then(|lag| lag.as_millis().try_into().ok());
+    Some(pb::Standby { state, node_hostname, lag_ms, takeover: last_takeover(view, set), ..set.into() })
+}
+
+fn last_takeover(view: &View, set: &StandbySet) -> Option<pb::Takeover> {
+    let succession = set.succession.filter(|it| !it.is_handover)?;
+    let description = succession.describe(&hostname(view, succession.from), &hostname(view, set.pair.owner));
+    Some(pb::Takeover { from: succession.from.to_string(), description })
 }
 
 /// Starts a takeover, or only describes it.
@@ -91,6 +98,7 @@ pub(crate) fn set_to_move(view: &View, volumes: &[Arc<Named>]) -> Result<Option<
 /// the move, unless the handover has begun.
 pub(crate) async fn hand_over(control: &ControlService, id: NamedId, to: &Node, mut report: impl FnMut(String)) -> Result<(), ApiError> {
     let (core, destination, host) = (&control.core, Arc::new(to.id), &to.description.hostname);
+    let earlier = core.raft.view().named(id).and_then(|named| named.content.standby()?.succession);
     if let Some(reason) = super::wake(control, to.id).await {
         return Err(ApiError::precondition(format!("{host}: {reason}")));
     }
@@ -99,6 +107,9 @@ pub(crate) async fn hand_over(control: &ControlService, id: NamedId, to: &Node, 
         let view = core.raft.view();
         let set = view.named(id).and_then(|named| named.content.standby()).filter(|set| !set.has_ended());
         let set = set.ok_or_else(|| ApiError::conflict("the volume's standby was removed").hint("run the command again"))?;
+        if let Some((takeover, name)) = last_takeover(&view, set).filter(|_| set.succession != earlier).zip(set.volumes.keys().next()) {
+            return Err(ApiError::taken_over(name, &takeover));
+        }
         if set.pair.owner == to.id && set.stage == Stage::Ready {
             return Ok(());
         }
