@@ -28,7 +28,8 @@ pub(crate) fn is_protected(view: &View, volume: NamedId) -> bool {
 }
 
 /// Returns the nodes other than the owner that are up and may have a copy of a volume, which is newer than its backups.
-pub(crate) fn copy_holders(view: &View, volume: NamedId) -> Vec<NodeId> {
+#[must_use]
+pub fn copy_holders(view: &View, volume: NamedId) -> Vec<NodeId> {
     let Some((_, set)) = set_of(view, volume) else { return Vec::new() };
     set.nodes().into_iter().filter(|node| *node != set.pair.owner && !is_lost(view.node(*node))).collect()
 }

@@ -37,7 +37,7 @@ pub use restore_plan::{
 };
 pub use retention::expired_backups;
 pub use shrink::{detect_missed_shrink, detect_shrink};
-pub use signs_of_life::{LifeProbe, daemon_address, life_probe};
+pub use signs_of_life::{LifeProbe, daemon_address, life_probes};
 pub use test_plan::{TestPlan, plan_test};
 pub use trial::{Trial, TrialState, trial, trial_state};
 

@@ -20,6 +20,7 @@ use crate::base::constraint::is_eligible;
 use crate::base::node_loss::is_lost;
 use crate::queries::backups::repositories_of;
 use crate::queries::file_copies;
+use crate::queries::standbys::set_of;
 use crate::queries::users::{awaited_by, leftover_copies, may_write_volume, services_using};
 use crate::queries::volumes::{hostname, node_of};
 use crate::storage::volume::generations::is_unused;
@@ -83,9 +84,13 @@ fn loss_problem(view: &View, named: &Named, volume: &Volume, coverage: &Coverage
         return None;
     }
     let name = reference(view, named);
+    let standby = set_of(view, named.id).and_then(|(_, set)| view.node(set.pair.standby?)).map(|node| &node.description.hostname);
     let (what, condition) = match node.map(|node| &node.description.hostname) {
         None => (format!("volume {name} is on a node that was removed"), "if that host will not join again".to_owned()),
-        Some(host) if is_lost => (format!("volume {name} is on {host}, which is down"), "if that node is gone for good".to_owned()),
+        Some(host) if is_lost => {
+            let nodes = standby.map_or_else(|| "that node is".to_owned(), |standby| format!("that node and its standby on {standby} are"));
+            (format!("volume {name} is on {host}, which is down"), format!("if {nodes} gone for good"))
+        }
         Some(host) => (
             format!("the data of volume {name} is missing on {host}, so no task can start on it"),
             format!("if a disk of {host} is not mounted, mount it; if the data is lost"),

@@ -7,11 +7,12 @@ use std::time::Duration;
 
 use cluster_api::ApiError;
 use cluster_decide::queries::backups::{recovery, repositories_of, targets};
+use cluster_decide::queries::standbys::copy_holders;
 use cluster_decide::queries::volumes::{node_of, require_unchanged};
 use cluster_decide::storage::backup::swap::SwapPlan;
 use cluster_decide::storage::backup::{
-    BackupChoice, DataVersion, RestoreOptions, RestorePlan, RestoredVolume, SelectedBackup, begin_restore, commit_empty, commit_restore,
-    daemon_address, is_on_lost_node, life_probe, plan_restore, restored_with, select_backup,
+    BackupChoice, DataVersion, LifeProbe, RestoreOptions, RestorePlan, RestoredVolume, SelectedBackup, begin_restore, commit_empty,
+    commit_restore, daemon_address, is_on_lost_node, life_probes, plan_restore, restored_with, select_backup,
 };
 use cluster_state::View;
 use cluster_types::backup::{Operation, RepositoryStep, Subject};
@@ -64,7 +65,8 @@ pub(super) async fn automatically(run: &Run, volume: NamedId) -> Result<(), ApiE
     location.record_failure(run, Operation::Restore, check_host_is_gone(run, named).await).await?;
     // The failure is recorded once, and the restore starts as soon as a suitable node joins.
     let _ = location.record_failure(run, Operation::Restore, plan(&run.view()).map_err(failed)).await;
-    let is_needed = |view: &View| view.named(volume).is_some_and(|named| is_on_lost_node(view, named));
+    let is_needed =
+        |view: &View| view.named(volume).is_some_and(|named| is_on_lost_node(view, named)) && copy_holders(view, volume).is_empty();
     run.wait_for(|view| (!is_needed(view) || plan(view).is_ok()).then_some(())).await;
     let _turn = run.control.backups.automatic_restores.acquire().await;
     if !is_needed(&run.view()) {
@@ -86,7 +88,10 @@ async fn check_host_is_gone(run: &Run, volume: &Named) -> Result<(), ApiError> {
             volume.key()
         )));
     }
-    let Some(probe) = life_probe(&run.view(), volume) else { return Ok(()) };
+    futures::future::join_all(life_probes(&run.view(), volume).into_iter().map(check_silence)).await.into_iter().collect()
+}
+
+async fn check_silence(probe: LifeProbe) -> Result<(), ApiError> {
     match tokio::time::timeout(PROBE_TIMEOUT, tokio::net::TcpStream::connect(probe.address)).await {
         Ok(Ok(_)) => Err(failed(probe.reason)),
         Ok(Err(error)) if probe.counts_refusal && error.kind() == std::io::ErrorKind::ConnectionRefused => Err(failed(probe.reason)),
