@@ -112,6 +112,12 @@ impl Replicator {
         self.update(is_allowed).await.is_ok_and(|is_allowed| is_allowed && self.live.exists())
     }
 
+    /// Returns whether this node has a lease, or needs none.
+    pub async fn may_write(&self) -> bool {
+        let now = self.environment.now();
+        self.state.lock().await.permit(now).allows(now.uptime)
+    }
+
     /// Returns the record that the node obeys.
     #[must_use]
     pub fn pair(&self) -> Pair {

@@ -18,8 +18,8 @@ use cluster_runtime::EmbeddedRuntime;
 use cluster_runtime::fence::{PermitFile, STANDBY_DIRECTORY};
 use cluster_runtime::record::private_dir;
 use cluster_snapshots::{Pool, SnapshotError};
-use cluster_types::NamedId;
 use cluster_types::standby::Order;
+use cluster_types::{NamedId, NodeId};
 use tokio::sync::Notify;
 
 use crate::leader::Leader;
@@ -48,6 +48,11 @@ pub(crate) fn set_name(id: NamedId) -> String {
 }
 
 impl Host {
+    /// Returns this host's node, if it is in a cluster.
+    pub(crate) fn node(&self) -> Option<NodeId> {
+        self.leader.membership.borrow().as_ref().map(|membership| membership.credentials.identity().node)
+    }
+
     pub(crate) fn volumes(&self) -> &Path {
         self.runtime.volumes_dir()
     }

@@ -177,7 +177,7 @@ impl Standbys {
     }
 
     fn node(&self) -> Option<NodeId> {
-        self.0.host.leader.membership.borrow().as_ref().map(|membership| membership.credentials.identity().node)
+        self.0.host.node()
     }
 
     /// Reports to the leader and gets the orders, once per second while there are any.
@@ -263,6 +263,7 @@ impl Standbys {
 fn ended(mut order: Order) -> Order {
     if !order.set.has_ended() {
         (order.set.stage, order.set.round) = (Stage::Ended { keeps_copies: true }, order.set.round + 1);
+        order.is_abandoned = true;
     }
     order.images.clear();
     order

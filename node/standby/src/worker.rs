@@ -206,8 +206,20 @@ impl Worker {
         replicator.hurry();
     }
 
+    /// Returns whether this node is sure to be the last owner. Without a leader's word, only a lease shows that, and it says
+    /// nothing about the time after the host has left its cluster.
+    async fn is_last_owner(&self, order: &Order) -> bool {
+        let pair = self.latest_pair(order);
+        let is_leased = match self.replicator().filter(|_| self.host.node() == Some(order.node)) {
+            Some(replicator) => replicator.may_write().await,
+            None => false,
+        };
+        pair.owner == order.node && (!order.is_abandoned || !pair.needs_lease() || is_leased)
+    }
+
     /// Ends this node's part in the set. Live data is always kept.
     async fn give_up(&self, order: &Order, keeps_copy: bool) -> anyhow::Result<()> {
+        let is_last_owner = self.is_last_owner(order).await;
         if let Some((replicator, surroundings)) = self.parts() {
             surroundings.allow_starts(false)?;
             self.stop_loops().await;
@@ -221,8 +233,7 @@ impl Worker {
             }
             set.delete_snapshots().await?;
             if set.live().exists() {
-                let disposal =
-                    if self.latest_pair(order).owner == order.node && copy.is_none() { Disposal::Keep } else { Disposal::SetAside };
+                let disposal = if is_last_owner && copy.is_none() { Disposal::Keep } else { Disposal::SetAside };
                 links::vacate(&self.host, order.id, &mut set, disposal).await?;
             }
         }

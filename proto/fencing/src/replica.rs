@@ -91,7 +91,7 @@ impl Replica {
         if !self.is_owner() {
             return Permit::Denied;
         }
-        if self.pair.standby.is_none() || self.pair.phase == Phase::Suspended {
+        if !self.pair.needs_lease() {
             return Permit::Unlimited;
         }
         let end = |start: Option<Moment>, length| Some(start.filter(|start| now.since(*start).is_some())?.uptime + length);

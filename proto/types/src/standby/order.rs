@@ -24,6 +24,9 @@ pub struct Order {
     pub must_wait: bool,
     /// The images that the standby needs for a takeover.
     pub images: BTreeSet<String>,
+    /// Whether the node has ended the set itself, because no leader gives it orders for it. It may have missed a takeover.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_abandoned: bool,
 }
 
 /// How far a node has come with an [`Order`].

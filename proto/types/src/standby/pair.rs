@@ -147,6 +147,12 @@ impl Pair {
         matches!(self.phase, Phase::Serving | Phase::Suspended)
     }
 
+    /// Returns whether the owner may write only with a lease, because the standby could take over.
+    #[must_use]
+    pub fn needs_lease(&self) -> bool {
+        self.standby.is_some() && self.phase != Phase::Suspended
+    }
+
     /// Returns whether the owner gets no more leases.
     #[must_use]
     pub fn is_revoked(&self) -> bool {

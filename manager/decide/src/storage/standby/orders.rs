@@ -17,7 +17,7 @@ pub fn orders_for(view: &View, node: NodeId) -> Vec<Order> {
         let standby_address = peer_registries(view).find(|(other, _)| set.pair.standby == Some(*other)).map(|(_, address)| address);
         let services = if set.pair.standby == Some(node) { services_of(view, set) } else { Vec::new() };
         let images = BTreeSet::from_iter(services.iter().map(|service| service.spec.task.container.image.clone()));
-        Order { id, node, set: set.clone(), standby_address, must_wait: must_wait(view, set), images }
+        Order { id, node, set: set.clone(), standby_address, must_wait: must_wait(view, set), images, is_abandoned: false }
     };
     own.map(|(named, set)| order(named.id, set)).collect()
 }

@@ -1,6 +1,7 @@
 //! Standbys on full disks, and in a recovery of the cluster.
 
 use cluster_lab::Lab;
+use cluster_lab::bucket::{LOCATION, S3};
 use serde_json::Value;
 
 use super::{Shop, assert_nothing_lost};
@@ -23,6 +24,18 @@ impl Shop {
         self.lab.replace_disk("m1");
         self.lab.power_on("m1");
         self.run(&format!("recover --yes --from {state}"));
+    }
+
+    /// Has the standby take over, cuts it off, and recovers a state from before that. Returns the former owner and the standby.
+    fn take_over_unknown_to(&mut self, save: impl FnOnce(&Self) -> String) -> [String; 2] {
+        let [owner, standby] = self.until_state("current");
+        self.until_writing(&owner);
+        let state = save(self);
+        self.lab.power_off(&owner);
+        self.until_writing(&standby);
+        self.lab.unplug(&standby);
+        self.recover(&state);
+        [owner, standby]
     }
 
     #[track_caller]
@@ -81,14 +94,7 @@ fn a_recovery_from_before_a_handover_offers_the_data_of_the_last_owner() {
 fn a_recovery_from_before_a_takeover_does_not_start_the_former_owner() {
     let Some(mut shop) = Shop::new(&["m1"], &["w1", "w2"]) else { return };
     shop.deploy("true", "node.role==worker");
-    let [owner, standby] = shop.until_state("current");
-    shop.until_writing(&owner);
-    let state = shop.save_state();
-    shop.lab.power_off(&owner);
-    shop.until_writing(&standby);
-
-    shop.lab.unplug(&standby);
-    shop.recover(&state);
+    let [owner, standby] = shop.take_over_unknown_to(Shop::save_state);
     shop.lab.power_on(&owner);
     shop.until_status(&format!("{standby} may have taken it over since the recovered state"));
     shop.until_status(&format!("node {standby} is down"));
@@ -96,6 +102,57 @@ fn a_recovery_from_before_a_takeover_does_not_start_the_former_owner() {
     shop.lab.plug(&standby);
     shop.assert_offers(&standby, &owner);
     assert_eq!(shop.runs().len(), 2);
+}
+
+#[test]
+fn a_former_owner_that_leaves_and_joins_a_recovered_cluster_does_not_start() {
+    let Some(mut shop) = Shop::new(&["m1"], &["w1", "w2"]) else { return };
+    shop.deploy("true", "node.role==worker");
+    let [owner, standby] = shop.take_over_unknown_to(Shop::save_state);
+    shop.run(&format!("node rm --force {owner}"));
+    shop.lab.power_on(&owner);
+    shop.lab.run_ok(&owner, &["leave", "--force"]);
+    shop.lab.join("m1", "worker", &[&owner]);
+    shop.replaced();
+    shop.until_status(&format!("{standby} may have taken it over since the recovered state"));
+    assert_eq!(shop.until_writing(&standby).len(), 2);
+}
+
+#[test]
+fn a_former_owner_does_not_start_after_a_recovery_from_before_its_standby_was_added() {
+    let Some(mut shop) = Shop::new(&["m1"], &["w1", "w2"]) else { return };
+    shop.deploy("false", "node.role==worker");
+    let state = shop.save_state();
+    shop.deploy("true", "node.role==worker");
+    let [owner, standby] = shop.take_over_unknown_to(|_| state);
+    let count = shop.runs().len();
+    shop.lab.power_on(&owner);
+    shop.until_status(&format!("the data of volume shop_data is missing on {owner}"));
+    assert_eq!(shop.until_writing(&standby).len(), count);
+}
+
+#[test]
+fn a_recovery_restores_no_backup_while_the_standby_is_running() {
+    let Some(mut shop) = Shop::on(Lab::cluster_with_extra_hosts(&["m1"], &["w1", "w2"], &["x1", S3]), "m1") else { return };
+    shop.lab.start_s3("garage");
+    shop.lab.create_bucket_target("m1", "--schedule never --verify never");
+    shop.deploy("true", "node.hostname!=m1");
+    let [owner, standby] = shop.until_state("current");
+    shop.run("volume backup shop_data");
+    let states = || shop.lab.restic("cluster", "snapshots --json").matches("short_id").count();
+    shop.lab.until("the state with the volume's backup is saved", || (states() > 1).then_some(()));
+    shop.lab.signal_s3("STOP");
+    shop.lab.power_off(&owner);
+    shop.until_writing(&standby);
+    shop.lab.power_off("m1");
+    shop.lab.signal_s3("CONT");
+
+    shop.lab.start("x1");
+    let recover = format!("cluster recover --yes --from {LOCATION} --passphrase-file $RESTIC_PASSWORD_FILE");
+    assert_eq!(shop.lab.with_credentials("x1", &recover).code, 0);
+    "x1".clone_into(&mut shop.via);
+    shop.until_status(&format!("{standby} is still running, and may have newer data as its standby"));
+    assert_eq!(shop.until_writing(&standby).len(), 2);
 }
 
 #[test]
