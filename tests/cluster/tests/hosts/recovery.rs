@@ -43,6 +43,21 @@ fn the_cluster_and_its_containers_survive_the_loss_of_most_or_all_managers() {
     assert_eq!(containers_on(&lab, "m2", &left), before, "after the cluster came back from a backup");
 }
 
+#[test]
+fn removed_managers_that_return_after_a_recovery_form_no_second_cluster() {
+    let mut lab = Lab::cluster(&["m1", "m2", "m3"], &[]);
+    ["m2", "m3"].iter().for_each(|host| lab.power_off(host));
+    lab.until("nothing can be changed", || rejects_writes(&lab, "m1"));
+    lab.run_ok("m1", &["recover", "--yes"]);
+    lab.run_ok("m1", &["node", "rm", "--force", "m2", "m3"]);
+    ["m2", "m3"].iter().for_each(|host| lab.power_on(host));
+    let stopped = || lab.logs().matches("this node was removed from the cluster; stopping its containers").count();
+    lab.until("both have learned of their removal", || (stopped() >= 2).then_some(()));
+    for host in ["m2", "m3"] {
+        assert_ne!(lab.try_run(host, &["service", "create", "--detach", "--name", "second", "web"]).code, 0);
+    }
+}
+
 fn majority_lost(lab: &mut Lab) {
     let early = lab.try_run("m1", &["recover", "--yes"]);
     assert!(early.code == 1 && early.err.contains("3 of 3 managers are reachable"), "{}", early.err);
