@@ -119,6 +119,11 @@ impl Case<'_> {
             (Some(Step::Promote), _) => Step::Enter(Phase::Serving),
             (Some(Step::Enter(Phase::Revoked { .. })), Phase::Serving) if is_obstructed() => return None,
             (Some(step), _) => step,
+            // A removed owner runs no tasks, but the standby may still be renewing its lease.
+            (None, Phase::Serving) if self.view.node(pair.owner).is_none() => {
+                let is_possible = self.set.is_current() && self.facts.has_copy == Some(true) && !is_obstructed();
+                is_possible.then_some(Step::Enter(Phase::Revoked { is_forced: true }))?
+            }
             (None, Phase::HandingOver) if self.is_handover_overdue() => Step::Enter(Phase::Serving),
             (None, Phase::Serving) if self.wants_handover(standby?) != self.set.is_leaving => {
                 return Some(self.update(StandbySet { is_leaving: !self.set.is_leaving, ..self.set.clone() }));

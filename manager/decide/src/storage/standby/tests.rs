@@ -462,6 +462,20 @@ fn a_change_does_not_wait_for_a_conversion_on_a_node_that_is_down() {
 }
 
 #[test]
+fn a_removed_owner_that_still_has_a_lease_is_revoked_only_for_a_current_copy() {
+    for (freshness, has_copy, state) in
+        [(Freshness::Current, Some(true), "taking-over"), (Freshness::Current, None, "current"), (Freshness::Behind, Some(true), "behind")]
+    {
+        let mut leader = Leader::protected();
+        leader.lease_step(Step::Mark(freshness));
+        leader.facts.has_copy = has_copy;
+        leader.bed.remove(ObjectKey::Node(node_id(1)));
+        leader.run();
+        assert_eq!(leader.set().state(), state);
+    }
+}
+
+#[test]
 fn a_standby_on_a_full_disk_takes_over_when_it_has_space() {
     let mut leader = Leader::protected();
     leader.full = Some(node_id(2));

@@ -98,6 +98,16 @@ fn a_deploy_waits_for_a_takeover_and_a_removed_owner_lists_its_data_when_it_join
 }
 
 #[test]
+fn the_standby_takes_over_from_a_removed_owner_that_is_still_running() {
+    let Some(shop) = Shop::new(&["m1"], &["w1", "w2"]) else { return };
+    shop.deploy("true", "node.role==worker");
+    let [owner, standby] = shop.until_state("current");
+    shop.until_writing(&owner);
+    shop.run(&format!("node rm --force {owner}"));
+    assert_eq!(shop.until_writing(&standby).len(), 2);
+}
+
+#[test]
 fn a_move_that_ends_in_a_takeover_reports_the_loss() {
     cut_the_power_during(|_, standby| format!("volume move --to {standby} shop_data shop_extra"));
 }
