@@ -76,7 +76,8 @@ pub fn recover(
     changes.extend(view.nodes().filter(|node| node.id != survivor.node && node.role() == Role::Manager).flat_map(|node| demote(node)));
     changes.extend(make_sole_manager(&view, survivor, RaftMember { raft_id, address: survivor.address }));
     changes.extend(source.map_or_else(|| Ok(forget_lists(&view, |_| true)), |source| begin_restore(&view, source))?);
-    let must_know_survivors = source.is_some() || view.standby_sets().next().is_some();
+    let is_new_host = view.node(survivor.node).is_none();
+    let must_know_survivors = source.is_some() || is_new_host || view.standby_sets().next().is_some();
     changes.extend(view.nodes().filter(|node| must_know_survivors && node.id != survivor.node).map(|node| forget_session(node)));
     changes.extend(Keeper::new(&view, now, rand::random()).after_recovery());
     changes.extend(retire_pending_tasks(&view));

@@ -20,7 +20,7 @@ use crate::queries::backups::{
 };
 use crate::queries::companions::mounted_together;
 use crate::queries::file_copies::can_change_node;
-use crate::queries::standbys::copy_holders;
+use crate::queries::standbys::{copy_holders, set_of};
 use crate::queries::users::loss_policies;
 use crate::queries::volumes::node_of;
 use crate::storage::volume::marks::{leave_time, predates_import};
@@ -211,6 +211,9 @@ fn restore_time(view: &View, named: &Named, policy: &BackupPolicy, recovery: Opt
     };
     let retry = repositories_of(view, &subject).map(|stored| retry_time(Some(stored), Operation::Restore)).max().unwrap_or_default();
     let lost = node.map(|node| node.status.since).or_else(|| leave_time(named));
+    // A standby that has failed later gets the same time to return.
+    let standby = set_of(view, named.id).and_then(|(_, set)| view.node(set.pair.standby?));
+    let lost = lost.max(standby.map(|node| node.status.since));
     Some(lost.map(|at| at.plus(delay)).unwrap_or_default().max(retry))
 }
 

@@ -9,7 +9,7 @@ use cluster_state::View;
 use cluster_types::backup::{REPLACED_LABEL, SCRATCH_LABEL, Subject};
 use cluster_types::compose::upload::COPY_LABEL;
 use cluster_types::volume::FOUND_LABEL;
-use cluster_types::{Availability, Named, NamedKind, Node, NodeId, NodeState, ServiceMode, Task, Volume, bug};
+use cluster_types::{Availability, Named, NamedKind, Node, NodeId, NodeState, ServiceMode, Task, Timestamp, Volume, bug};
 
 use super::standby_problems::{has_known_copy, older_copy_advice, takeover_problem};
 use super::swap::blocking_service;
@@ -18,14 +18,17 @@ use super::{
 };
 use crate::base::constraint::is_eligible;
 use crate::base::node_loss::is_lost;
-use crate::queries::backups::repositories_of;
+use crate::queries::backups::{has_survived, recovery_time, repositories_of};
 use crate::queries::file_copies;
 use crate::queries::standbys::set_of;
 use crate::queries::users::{awaited_by, leftover_copies, may_write_volume, services_using};
 use crate::queries::volumes::{hostname, node_of};
-use crate::storage::volume::generations::is_unused;
+use crate::storage::volume::generations::{has_inventory, is_unused};
 use crate::storage::volume::inventory::awaiting_found_data;
 use crate::storage::volume::renames::awaits_rename;
+
+/// How many nodes an advice names.
+const MAX_NAMED_NODES: usize = 5;
 
 /// Returns the volumes of users.
 pub(super) fn volumes(view: &View) -> impl Iterator<Item = &Arc<Named>> {
@@ -201,16 +204,20 @@ fn found_copies<'v>(view: &'v View, named: &Named) -> Vec<&'v Arc<Named>> {
     candidates.filter(is_usable).collect()
 }
 
-/// Returns the start of an advice to use `found`, if that is not the volume's own directory and other nodes have copies too.
-/// The order in which they were found says nothing about their age.
+/// Returns the start of an advice to use `found`, if that is not the volume's own directory, and other nodes have copies too
+/// or have not joined since a recovery. The order in which copies were found says nothing about their age.
 fn rival_copies(view: &View, named: &Named, found: &Named) -> String {
     let generation = |named: &Named| named.content.volume().and_then(|volume| volume.generation);
-    let others = found_copies(view, named).into_iter().filter(|other| node_of(other) != node_of(found));
-    let others = Vec::from_iter(others.filter_map(|other| Some(format!("{} on {}", other.name, hostname(view, node_of(other)?)))));
-    if others.is_empty() || generation(found) == generation(named) {
+    if generation(found) == generation(named) {
         return String::new();
     }
-    format!("compare the copies first, because {} may be newer; ", others.join(" or "))
+    let unjoined = view.nodes().filter(|node| has_inventory(node) && !has_survived(node) && recovery_time(view) > Timestamp::default());
+    let unjoined = Vec::from_iter(unjoined.take(MAX_NAMED_NODES).map(|node| node.description.hostname.as_str())).join(" or ");
+    let others = found_copies(view, named).into_iter().filter(|other| node_of(other) != node_of(found));
+    let others = Vec::from_iter(others.filter_map(|other| Some(format!("{} on {}", other.name, hostname(view, node_of(other)?)))));
+    let wait = format!("{unjoined} may be writing to a later copy, so first have all old hosts join, or power them off; ");
+    let compare = format!("compare the copies first, because {} may be newer; ", others.join(" or "));
+    [(!unjoined.is_empty()).then_some(wait), (!others.is_empty()).then_some(compare)].into_iter().flatten().collect()
 }
 
 fn found_problems(view: &View, node: &Node) -> Vec<BackupProblem> {

@@ -127,7 +127,7 @@ fn a_former_owner_does_not_start_after_a_recovery_from_before_its_standby_was_ad
     let [owner, standby] = shop.take_over_unknown_to(|_| state);
     let count = shop.runs().len();
     shop.lab.power_on(&owner);
-    shop.until_status(&format!("the data of volume shop_data is missing on {owner}"));
+    shop.until_status("may be writing to a later copy, so first have all old hosts join");
     assert_eq!(shop.until_writing(&standby).len(), count);
 }
 
