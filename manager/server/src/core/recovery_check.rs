@@ -13,6 +13,8 @@ use std::time::Duration;
 
 use cluster_api::pb::GetRootRequest;
 use cluster_api::pb::ca_client::CaClient;
+use cluster_api::status::code;
+use cluster_api::{ApiError, tls};
 use tokio::sync::watch;
 
 use super::Core;
@@ -69,8 +71,16 @@ async fn check_once(core: &Core, skipped: &BTreeSet<u64>) {
 
 async fn fetch_incarnation(core: &Core, address: SocketAddr) -> u64 {
     let Ok(channel) = core.channel(address) else { return 0 };
-    let answer = tokio::time::timeout(REQUEST_TIMEOUT, CaClient::new(channel).get_root(GetRootRequest {})).await;
-    answer.ok().and_then(Result::ok).map_or(0, |root| root.into_inner().incarnation)
+    let ask = |channel| async move { tokio::time::timeout(REQUEST_TIMEOUT, CaClient::new(channel).get_root(GetRootRequest {})).await.ok() };
+    let answer = match ask(channel).await {
+        // A recovered cluster that has removed this node refuses its certificate, but the method needs none.
+        Some(Err(status)) if ApiError::from(&status).code == code::REMOVED => {
+            let Ok(anonymous) = tls::connect_pinned(&address.to_string(), core.credentials.root_digest()) else { return 0 };
+            ask(anonymous).await
+        }
+        answer => answer,
+    };
+    answer.and_then(Result::ok).map_or(0, |root| root.into_inner().incarnation)
 }
 
 impl Core {

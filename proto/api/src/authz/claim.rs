@@ -17,8 +17,6 @@ use crate::status::{ApiErrorKind, code};
 /// The path prefix of the Raft methods. A new manager learns about the cluster's nodes only through
 /// these methods, so it must accept them from callers that are not in its state yet.
 const RAFT_PATH_PREFIX: &str = "/cluster.v1.Raft/";
-/// The public method from which a manager learns of a later recovery, even if the recovered cluster has removed its node.
-const GET_ROOT_PATH: &str = "/cluster.v1.Ca/GetRoot";
 
 /// The parts of a request that identify its caller and method.
 pub(super) struct Claim {
@@ -77,7 +75,6 @@ impl Claim {
             };
         };
         let role = match admit.node(identity.node, Some(identity)) {
-            CallerStatus::Removed if self.uri.path() == GET_ROOT_PATH => return Ok(Caller::ANYONE),
             CallerStatus::Removed => return Err(ApiError::removed().into()),
             CallerStatus::Superseded => return Err(ApiError::superseded().into()),
             CallerStatus::NewerCertificate(_) if self.uri.path().starts_with(RAFT_PATH_PREFIX) => identity.role,
