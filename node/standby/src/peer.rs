@@ -112,7 +112,7 @@ async fn grant(State((standbys, from)): Caller, Path(set): Path<String>, body: B
     let ((worker, replicator), request) = (find(&standbys, &set)?, parse::<LeaseRequest>(&body)?);
     let grant = replicator.grant_lease(from, &request).await;
     if grant.is_some() {
-        worker.record_lag(&request);
+        worker.record_grant(&request);
     }
     reply(Ok(grant))
 }

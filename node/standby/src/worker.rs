@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use cluster_fencing::LeaseRequest;
+use cluster_fencing::{LeaseRequest, RENEWAL_INTERVAL};
 use cluster_replicator::{Environment as _, Replicator};
 use cluster_runtime::{EmbeddedRuntime, Runtime as _};
 use cluster_snapshots::Pool;
 use cluster_types::standby::{NodeReport, Order, Pair, Phase, Stage};
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::conversion::Conversion;
@@ -33,6 +33,8 @@ pub(crate) struct Worker {
     running: Mutex<Option<Running>>,
     /// The pairing and the lag of the owner's last request for a lease.
     lag: Mutex<Option<(u64, Duration)>>,
+    /// When this node has last granted the owner a lease.
+    granted: Mutex<Option<Instant>>,
 }
 
 struct Running {
@@ -50,7 +52,8 @@ struct Progress {
 
 impl Worker {
     pub(crate) fn new(host: Arc<Host>, order: Order) -> Self {
-        Self { host, order: watch::Sender::new(order), outcome: Mutex::default(), running: Mutex::default(), lag: Mutex::default() }
+        let order = watch::Sender::new(order);
+        Self { host, order, outcome: Mutex::default(), running: Mutex::default(), lag: Mutex::default(), granted: Mutex::default() }
     }
 
     pub(crate) fn replicator(&self) -> Option<Arc<Replicator>> {
@@ -61,7 +64,8 @@ impl Worker {
         lock(&self.running).as_ref().map(|running| (Arc::clone(&running.replicator), Arc::clone(&running.surroundings)))
     }
 
-    pub(crate) fn record_lag(&self, request: &LeaseRequest) {
+    pub(crate) fn record_grant(&self, request: &LeaseRequest) {
+        *lock(&self.granted) = Some(Instant::now());
         *lock(&self.lag) = request.lag.map(|lag| (request.pairing, lag));
     }
 
@@ -91,6 +95,7 @@ impl Worker {
             is_full: self.host.is_full(),
             error: outcome.and_then(|(_, result)| result.err()).or_else(failure),
             container: users.into_iter().find(|(_, is_standalone)| *is_standalone).map(|(name, _)| name),
+            hears_owner: lock(&self.granted).is_some_and(|at| at.elapsed() < 3 * RENEWAL_INTERVAL),
             lag: lock(&self.lag).filter(|(pairing, _)| *pairing == order.set.pair.pairing).map(|(_, lag)| lag),
         }
     }

@@ -53,6 +53,9 @@ pub struct NodeReport {
     pub error: Option<String>,
     /// A standalone container that runs on the volumes. The managers cannot stop it.
     pub container: Option<String>,
+    /// Whether the standby has granted the owner a lease in the last few seconds.
+    #[serde(default)]
+    pub hears_owner: bool,
     /// On the standby, the lag in the owner's last request for a lease.
     pub lag: Option<Duration>,
 }

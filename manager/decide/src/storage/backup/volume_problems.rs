@@ -89,7 +89,10 @@ fn loss_problem(view: &View, named: &Named, volume: &Volume, coverage: &Coverage
     let name = reference(view, named);
     let standby = set_of(view, named.id).and_then(|(_, set)| view.node(set.pair.standby?)).map(|node| &node.description.hostname);
     let (what, condition) = match node.map(|node| &node.description.hostname) {
-        None => (format!("volume {name} is on a node that was removed"), "if that host will not join again".to_owned()),
+        None => {
+            let other = standby.map(|standby| format!(", and its standby on {standby} is gone for good")).unwrap_or_default();
+            (format!("volume {name} is on a node that was removed"), format!("if that host will not join again{other}"))
+        }
         Some(host) if is_lost => {
             let nodes = standby.map_or_else(|| "that node is".to_owned(), |standby| format!("that node and its standby on {standby} are"));
             (format!("volume {name} is on {host}, which is down"), format!("if {nodes} gone for good"))

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use cluster_types::standby::{Direction, Freshness, Stage, StandbySet};
-use cluster_types::{Change, Timestamp};
+use cluster_types::standby::{Direction, Freshness, Phase, Stage, StandbySet};
+use cluster_types::{Change, NodeState, Timestamp};
 
 use super::owner_change::stop_obstacle;
 use super::{Case, RETRY_DELAY};
@@ -39,7 +39,8 @@ impl Case<'_> {
     /// Decides only while the owner is reachable, and nothing else is changing the volumes. Otherwise the standby's
     /// copy may be needed.
     fn while_settled(&self, decide: impl FnOnce() -> Option<Vec<Change>>) -> Option<Vec<Change>> {
-        let has_owner = self.report(self.set.pair.owner).is_some();
+        let is_ready = self.view.node(self.set.pair.owner).is_some_and(|node| node.status.state == NodeState::Ready);
+        let has_owner = is_ready && self.report(self.set.pair.owner).is_some();
         (has_owner && self.set.pair.is_settled() && !self.is_being_replaced() && !self.lacks_data()).then(decide)?
     }
 
@@ -80,7 +81,9 @@ impl Case<'_> {
         if self.set.is_current() {
             let no_copy =
                 |node| (self.facts.has_copy == Some(false)).then(|| format!("{} has no complete copy", hostname(self.view, node)));
-            return Some(pair.standby.and_then(|node| self.facts.full_disk(self.view, node).or_else(|| no_copy(node))));
+            return Some(
+                pair.standby.and_then(|node| self.facts.full_disk(self.view, node).or_else(|| no_copy(node))).or_else(|| self.partition()),
+            );
         }
         let error = pair.standby.and_then(of_node).or_else(|| of_node(pair.owner));
         match self.set.stage {
@@ -91,6 +94,14 @@ impl Case<'_> {
             Stage::Ready if pair.standby.is_none() => report.map(|_| self.facts.unfit.keys().find_map(|node| of_node(*node))),
             _ => report.map(|_| None),
         }
+    }
+
+    /// Describes an owner that counts as down, but keeps its lease because it reaches the standby.
+    fn partition(&self) -> Option<String> {
+        let (pair, standby) = (self.set.pair, self.set.pair.standby?);
+        let owner = self.view.node(pair.owner).filter(|node| node.status.state == NodeState::Down && pair.phase == Phase::Serving)?;
+        let (owner, host) = (&owner.description.hostname, hostname(self.view, standby));
+        self.report(standby)?.hears_owner.then(|| format!("{owner} is cut off from the managers, but is still running and reaches {host}"))
     }
 
     /// Returns the value of [`StandbySet::copied`].

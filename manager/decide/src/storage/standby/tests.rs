@@ -79,6 +79,7 @@ impl Leader {
                     is_full: self.full == Some(order.node),
                     error,
                     container: None,
+                    hears_owner: false,
                     lag: None,
                 },
             )

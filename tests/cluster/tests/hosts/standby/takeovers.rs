@@ -108,6 +108,18 @@ fn the_standby_takes_over_from_a_removed_owner_that_is_still_running() {
 }
 
 #[test]
+fn the_status_announces_no_takeover_from_an_owner_that_reaches_only_its_standby() {
+    let Some(shop) = Shop::new(&["m1"], &["w1", "w2"]) else { return };
+    shop.deploy("true", "node.role==worker");
+    let [owner, standby] = shop.until_state("current");
+    assert_eq!(shop.lab.shell(&owner, &format!("ip route add blackhole {}", shop.lab.ip("m1"))).code, 0);
+    shop.until_status(&format!("does not take over by itself, because {owner} is cut off from the managers"));
+    assert_eq!(shop.until_writing(&owner).len(), 1);
+    shop.lab.unplug(&owner);
+    assert_eq!(shop.until_writing(&standby).len(), 2);
+}
+
+#[test]
 fn a_move_that_ends_in_a_takeover_reports_the_loss() {
     cut_the_power_during(|_, standby| format!("volume move --to {standby} shop_data shop_extra"));
 }

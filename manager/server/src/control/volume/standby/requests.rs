@@ -47,7 +47,10 @@ pub(crate) async fn plan(control: &ControlService, view: &View, specs: &[&Servic
 /// Describes the standby of a volume.
 pub(crate) fn describe(core: &Core, view: &View, volume: NamedId) -> Option<pb::Standby> {
     let (named, set) = set_of(view, volume)?;
-    let lag = core.with_standbys(|known, _| known.facts(named.id, set).lag).flatten().map(|(lag, silence)| lag + silence);
+    let facts = core.with_standbys(|known, _| known.facts(named.id, set)).unwrap_or_default();
+    // An owner that is cut off from the leader may still reach its standby.
+    let at_standby = set.pair.standby.and_then(|node| facts.reports.get(&node)).filter(|it| it.hears_owner).and_then(|it| it.lag);
+    let lag = at_standby.filter(|_| !facts.reports.contains_key(&set.pair.owner)).or(facts.lag.map(|(lag, silence)| lag + silence));
     let lag = lag.or_else(|| set.copied.map(|at| core.clock.now().since(at)));
     let node_hostname = set.pair.standby.map(|node| hostname(view, node)).unwrap_or_default();
     let state = cluster_decide::storage::standby::state(view, set).to_owned();
