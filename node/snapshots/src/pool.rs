@@ -26,6 +26,11 @@ const BTRFS_MAGIC: u32 = 0x9123_683e;
 /// blocks reserved. With access times, reading a file would change the next snapshot.
 const IMAGE_OPTIONS: &str = "loop,nodev,noatime,nodiscard";
 const SUBVOLUME_OPTIONS: &str = "bind,nodev,noatime";
+/// A second copy of the metadata would be in the same file, and would slow down each `fsync`.
+const FORMAT_OPTIONS: [&str; 4] = ["--quiet", "--nodiscard", "--metadata=single", "--data=single"];
+/// btrfs reserves many tree nodes for each scattered write, and a pool with little free space makes the writer wait for
+/// them. Even smaller nodes could not hold the longest symbolic links.
+const SMALL_NODES: &str = "--nodesize=8192";
 
 /// A host's mounted pool.
 #[derive(Debug, Clone)]
@@ -160,8 +165,10 @@ impl Pool {
         File::options().write(true).create(true).truncate(true).mode(0o600).open(&new).map_err(failed("create the pool's file"))?;
         self.require(INITIAL_BYTES + growth::HOST_RESERVE_BYTES, free_bytes(&directory)?)?;
         allocate(new.clone(), INITIAL_BYTES).await?;
-        // A second copy of the metadata would be in the same file, and would slow down each `fsync`.
-        run("mkfs.btrfs", &["--quiet", "--nodiscard", "--metadata=single", "--data=single"], &[&new]).await?;
+        // A host with larger memory pages may refuse the small nodes.
+        if run("mkfs.btrfs", &[&FORMAT_OPTIONS[..], &[SMALL_NODES]].concat(), &[&new]).await.is_err() {
+            run("mkfs.btrfs", &FORMAT_OPTIONS, &[&new]).await?;
+        }
         blocking("create the pool's file", move || {
             File::open(&new)?.sync_all()?;
             fs::rename(new, image)?;

@@ -34,6 +34,17 @@ async fn a_standby_gets_all_files_and_then_only_the_changes() {
 }
 
 #[tokio::test]
+async fn a_pool_holds_the_longest_link_and_attribute_of_ext4() {
+    let Some(scratch) = Scratch::new() else { return };
+    let (mut owner, mut standby) = scratch.pair().await;
+    shell(&owner.live(), "ln -s $(printf %04095d 0) link && echo >file && setfattr -n user.note -v $(printf %04000d 0) file");
+    replicate(&mut owner, &mut standby, name(1, 1)).await.unwrap();
+    let copy = standby.snapshot(name(1, 1)).unwrap();
+    assert_eq!(fs::read_link(copy.join("link")).unwrap().as_os_str().len(), 4095);
+    assert_eq!(describe(&copy), describe(&owner.live()));
+}
+
+#[tokio::test]
 async fn only_the_small_changed_extents_are_read_ahead() {
     let Some(scratch) = Scratch::new() else { return };
     let (mut owner, mut standby) = scratch.pair().await;
