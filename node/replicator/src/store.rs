@@ -77,4 +77,11 @@ mod tests {
         let order = fs::read(cluster_golden::golden_paths("standby-order.json").remove(0)).unwrap();
         assert_eq!(&serde_json::from_slice::<cluster_types::standby::Order>(&order).unwrap().set.pair, saved.replica.pair());
     }
+
+    #[test]
+    fn an_abandoned_order_of_format_27_is_readable() {
+        let order = fs::read(cluster_golden::golden_paths("standby-abandoned-order.json").remove(0)).unwrap();
+        let order = serde_json::from_slice::<cluster_types::standby::Order>(&order).unwrap();
+        assert!(order.is_abandoned && order.set.has_ended());
+    }
 }
