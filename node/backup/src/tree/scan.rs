@@ -32,6 +32,7 @@ const TMPFS_MAGIC: u32 = 0x0102_1994;
 #[derive(Debug)]
 pub(crate) struct Source {
     root: File,
+    path: PathBuf,
     device: u64,
     /// On tmpfs, writes through a memory mapping never change a timestamp.
     has_reliable_stamps: bool,
@@ -41,7 +42,7 @@ impl Source {
     pub(crate) fn open(path: &Path) -> io::Result<Self> {
         let root = File::open(path)?;
         let has_reliable_stamps = u32::try_from(fstatfs(&root)?.f_type) != Ok(TMPFS_MAGIC);
-        Ok(Self { device: root.metadata()?.dev(), root, has_reliable_stamps })
+        Ok(Self { device: root.metadata()?.dev(), root, path: path.to_owned(), has_reliable_stamps })
     }
 
     /// Lists the tree by name, with each directory before its contents. Entries that disappear during
@@ -59,7 +60,17 @@ impl Source {
             }
             entries.push(entry);
         }
-        Ok(entries)
+        self.check_in_place().map(|()| entries)
+    }
+
+    /// Fails if another directory has taken the root's place. The old one is then being deleted, so a file that it lacks
+    /// may still be in the volume.
+    fn check_in_place(&self) -> io::Result<()> {
+        let own = self.root.metadata()?;
+        if fs::metadata(&self.path).is_ok_and(|found| (found.dev(), found.ino()) == (own.dev(), own.ino())) {
+            return Ok(());
+        }
+        Err(io::Error::other("the volume was converted for a standby, moved, restored or removed while it was being read; try again"))
     }
 
     /// Returns the entry at a path, if there is one.
@@ -132,7 +143,10 @@ impl Source {
             let is_same = FileType::from_raw_mode(found.mode()) == entry.kind() && self.stamp(&found).inode == entry.stamp.inode;
             is_same.then(|| File::open(descriptor_path(&handle))).transpose()
         };
-        open().map_err(|error| unreadable(&entry.path, &error))
+        match open().map_err(|error| unreadable(&entry.path, &error))? {
+            None => self.check_in_place().map(|()| None),
+            file => Ok(file),
+        }
     }
 
     fn resolve(&self, path: &Path, flags: OFlags) -> io::Result<Option<File>> {

@@ -105,6 +105,22 @@ fn the_longest_path_that_is_scanned_can_be_written_and_a_longer_one_is_explained
 }
 
 #[test]
+fn a_directory_that_was_replaced_does_not_pass_for_an_empty_volume() {
+    let directory = tempfile::tempdir().unwrap();
+    let (root, old) = (directory.path().join("data"), directory.path().join("old"));
+    let fill = || fs::create_dir(&root).and_then(|()| fs::write(root.join("file"), "text")).unwrap();
+    fill();
+    let source = Source::open(&root).unwrap();
+    let file = source.scan(SystemTime::now()).unwrap().pop().unwrap();
+    fs::rename(&root, &old).unwrap();
+    fill();
+    fs::remove_file(old.join("file")).unwrap();
+    for error in [source.scan(SystemTime::now()).unwrap_err(), source.open_file(&file).unwrap_err()] {
+        assert!(error.to_string().ends_with("while it was being read; try again"), "{error}");
+    }
+}
+
+#[test]
 fn paths_beyond_the_kernels_limit_are_written() {
     let directory = tempfile::tempdir().unwrap();
     let (root, mut path) = (directory.path().join("tree"), std::path::PathBuf::new());

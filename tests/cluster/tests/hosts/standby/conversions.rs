@@ -69,6 +69,28 @@ fn a_backup_reads_a_snapshot_and_a_restored_volume_gets_a_new_standby() {
 }
 
 #[test]
+fn a_backup_fails_if_a_conversion_deletes_the_files_that_it_reads() {
+    let Some(shop) = Shop::new(&["m1"], &["w1", "w2"]) else { return };
+    shop.lab.create_hosts_target("m1", "--schedule never --verify never");
+    shop.deploy("false", "node.role==worker");
+    let owner = shop.volume()["Node"].as_str().unwrap().to_owned();
+    shop.in_volume(&owner, "for number in $(seq 50); do head -c 2M /dev/urandom >file-$number; done; sleep 2");
+    let mut backup = shop.lab.spawn("m1", &["volume", "backup", "shop_data"]);
+    // The process is stopped while it stores the idle files, which comes before any pause of the container.
+    let stop = "timeout 60 sh -c 'until pid=$(pgrep -f ^cluster.backup-process) && ls -l /proc/$pid/fd | grep -q /file-; do :; done
+        kill -STOP $pid && echo $pid'";
+    let pid = shop.lab.shell(&owner, stop).out;
+    shop.deploy("true", "node.role==worker");
+    shop.until_state("current");
+    assert_eq!(shop.lab.shell(&owner, &format!("kill -CONT {pid}")).code, 0);
+    assert!(!backup.wait().unwrap().success());
+    assert!(shop.run("events --since 10m --until 0s").contains("while it was being read"));
+    shop.run("volume backup shop_data");
+    let backups = shop.lab.list("m1", &["volume", "backups", "shop_data"]);
+    assert!(backups.len() == 1 && backups[0]["Size"].as_u64() > Some(100 << 20), "{backups:?}");
+}
+
+#[test]
 fn a_host_without_btrfs_is_refused_with_the_reason() {
     let Some(shop) = Shop::new(&["m1"], &["w1"]) else { return };
     shop.lab.shell("w1", "mount --bind /dev/null $(command -v btrfs)");
