@@ -52,6 +52,10 @@ pub(super) fn suggest(demand: &TaskRequirements, is_empty: bool, refused: &[(&No
     if let Some(tie) = demand.ties.iter().find(|tie| tie.is_standalone && refused.is_empty()) {
         return vec![format!("start with an empty volume on another node: `cluster volume create --node NODE {}`", tie.volume)];
     }
+    let are_apart = demand.ties.iter().any(|one| demand.ties.iter().any(|other| one.nodes.iter().all(|node| !other.nodes.contains(node))));
+    if refused.is_empty() && are_apart {
+        return vec!["bring its volumes to one node with `cluster volume move`".to_owned()];
+    }
     if let (true, Some(tie)) = (refused.is_empty(), demand.ties.first()) {
         return vec![format!("restore the data from a backup with `cluster volume restore {}`", tie.volume)];
     }

@@ -186,6 +186,18 @@ fn a_replica_waits_for_its_lost_node_and_reports_why() {
 }
 
 #[test]
+fn no_restore_is_suggested_for_volumes_on_different_nodes() {
+    let (mut bed, mut spec) = (Testbed::new(2), with("data", 1));
+    bed.create_volume(1, "data", 1);
+    bed.create_volume(2, "dumps", 2);
+    spec.task.container.mounts.push(Mount { target: "/dumps".to_owned(), ..with("dumps", 1).task.container.mounts[0].clone() });
+    let job = bed.create(1, spec);
+    bed.settle();
+    let table = why(&bed.view(), bed.now, Subject::Service(job)).unwrap();
+    assert_eq!(table.remedies, ["bring its volumes to one node with `cluster volume move`"]);
+}
+
+#[test]
 fn the_fresh_policy_creates_a_new_volume_after_the_node_loss_timeout() {
     let mut bed = Testbed::new(2);
     let mut spec = with("cache", 1);
