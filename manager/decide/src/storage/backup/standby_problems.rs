@@ -138,10 +138,10 @@ pub(super) fn takeover_problem(view: &View, named: &Named) -> Option<(BackupProb
     let standby = view.node(set.pair.standby?).filter(|node| set.stage == Stage::Ready && node.status.state != NodeState::Down)?;
     let (name, owner, host) = (&named.name, hostname(view, set.pair.owner), &standby.description.hostname);
     let is_down = is_lost(view.node(set.pair.owner));
-    let start = if is_down {
-        format!("volume {name} is on {owner}, which is down")
-    } else {
-        format!("the data of volume {name} is missing on {owner}")
+    let start = match view.node(set.pair.owner) {
+        None => format!("volume {name} is on a node that was removed"),
+        Some(_) if is_down => format!("volume {name} is on {owner}, which is down"),
+        Some(_) => format!("the data of volume {name} is missing on {owner}"),
     };
     let (command, obstacle) = (format!("cluster volume takeover {name}"), takeover_obstacle(view, set, standby));
     let (what, fix, command) = match (set.pair.phase, obstacle) {
@@ -174,7 +174,9 @@ pub(super) fn takeover_problem(view: &View, named: &Named) -> Option<(BackupProb
         ),
         _ => {
             let end = view.node(set.pair.owner).filter(|_| is_down).map_or(view.time(), |node| node.status.since);
-            let lag = set.copied.map_or_else(|| "may have no complete copy".to_owned(), |at| format!("is up to {} behind", age(at, end)));
+            let lag = set
+                .copied
+                .map_or_else(|| "has a copy of unknown age, or none".to_owned(), |at| format!("is up to {} behind", age(at, end)));
             (format!("its standby on {host} {lag}"), format!("to accept the loss of those writes: {command}"), Some(command))
         }
     };

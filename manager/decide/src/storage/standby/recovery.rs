@@ -1,6 +1,6 @@
 //! Compares a record with what its nodes know. After a recovery, they can have gone further than it.
 
-use cluster_types::standby::{Pair, Stage, StandbySet};
+use cluster_types::standby::{Freshness, Pair, Stage, StandbySet, Step};
 use cluster_types::{Change, NodeId};
 
 use super::Case;
@@ -14,7 +14,9 @@ impl Case<'_> {
         let is_silent = |node: &NodeId| !self.facts.reports.contains_key(node);
         let silent = Vec::from_iter(witnesses(self.view, &set).into_iter().filter(is_silent));
         if silent.is_empty() {
-            let renew = || self.update(StandbySet { since: self.now.max(self.view.time()), ..set });
+            // A removed owner cannot tell for how long it has written without this standby.
+            let doubted = self.view.node(set.pair.owner).map_or_else(|| self.after(Step::Mark(Freshness::Behind)), |_| None);
+            let renew = || self.update(StandbySet { since: self.now.max(self.view.time()), ..doubted.unwrap_or(set) });
             // The nodes have forgotten a set that has ended since the recovered state.
             let has_ended = self.facts.reports.get(&self.set.pair.owner).is_some_and(|report| report.lacks_volumes);
             let end = || has_ended.then(|| self.end(true)).or_else(|| self.follow_owner()).or_else(|| self.follow_volumes());

@@ -53,12 +53,16 @@ fn a_standby_that_may_have_been_replaced_takes_over_only_on_request() {
 }
 
 #[test]
-fn the_removal_of_the_owner_lets_the_standby_take_over() {
+fn the_removal_of_the_owner_does_not_vouch_for_the_standby() {
     let mut leader = Leader::protected();
+    leader.facts.has_copy = Some(true);
     leader.recover(&[1]);
     leader.bed.remove(ObjectKey::Node(node_id(1)));
     leader.run();
-    leader.lease_step(Step::Enter(Phase::Revoked { is_forced: false }));
+    assert_eq!((leader.is_waiting(), leader.set().state()), (false, "behind"));
+    let problems = leader.problems();
+    assert!(problems.contains("is on a node that was removed; its") && problems.contains("cluster volume takeover data"), "{problems}");
+    leader.bed.apply(force_takeover(&leader.bed.view(), leader.bed.now, &leader.record(), &leader.facts(&leader.record())).unwrap().0);
     leader.lease_step(Step::Promote);
     assert_eq!(leader.node_of_db(), [2]);
 }
