@@ -1,6 +1,7 @@
 //! Decides how the sets of volumes with a standby begin, change and end. The leases are in `cluster-fencing`, whose
 //! decisions arrive here as [`Facts`]. See docs/decisions/0051.
 
+mod lost_jobs;
 mod membership;
 mod orders;
 mod owner_change;

@@ -58,4 +58,7 @@ pub struct NodeReport {
     pub hears_owner: bool,
     /// On the standby, the lag in the owner's last request for a lease.
     pub lag: Option<Duration>,
+    /// That lag plus the time since that request.
+    #[serde(default)]
+    pub copy_age: Option<Duration>,
 }

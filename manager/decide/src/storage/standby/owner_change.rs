@@ -165,7 +165,8 @@ impl Case<'_> {
         let succession = Succession { from: pair.owner, pairing: pair.pairing, is_handover: pair.phase == Phase::HandingOver, lag };
         let set = StandbySet { succession: Some(succession), retry_at: None, ..self.begin(Stage::Promoting, self.after(Step::Promote)?) };
         let stop = |task: &Arc<Task>| Change::Task(task.id, TaskStep::Desire(DesiredState::Shutdown));
-        Some(tasks_of(self.view, self.set).into_iter().map(stop).chain(self.update(set)).collect())
+        let repeated = if succession.is_handover { Vec::new() } else { self.repeat_lost_jobs() };
+        Some(tasks_of(self.view, self.set).into_iter().map(stop).chain(self.update(set)).chain(repeated).collect())
     }
 }
 

@@ -1,5 +1,6 @@
 //! Tests of the decisions about sets, with nodes that complete each stage at once.
 
+mod migrations;
 mod recoveries;
 
 use cluster_types::standby::{Direction, Freshness, Pair, Phase};
@@ -81,6 +82,7 @@ impl Leader {
                     container: None,
                     hears_owner: false,
                     lag: None,
+                    copy_age: None,
                 },
             )
         };

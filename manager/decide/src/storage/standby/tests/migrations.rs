@@ -1,0 +1,49 @@
+//! Tests of the jobs whose writes a takeover loses.
+
+use super::*;
+use crate::testbed::spec;
+
+impl Leader {
+    /// Runs a job that depends on the services `needs`. With `is_awaited`, another service waits for it.
+    fn complete_job(&mut self, number: u128, needs: &[&str], is_awaited: bool) -> ServiceId {
+        let on = |service: &str, condition| Dependency { service: service.to_owned(), condition };
+        let (name, mode) = (format!("job-{number}"), ServiceMode::ReplicatedJob { max_concurrent: 1, total: 1 });
+        let depends_on = needs.iter().map(|service| on(service, DependencyCondition::Started)).collect();
+        let job = self.bed.create(number, ServiceSpec { mode, depends_on, ..spec(&name, 1) });
+        if is_awaited {
+            let depends_on = vec![on(&name, DependencyCondition::Completed)];
+            self.bed.create(number + 100, ServiceSpec { depends_on, ..spec(&format!("app-{number}"), 1) });
+        }
+        self.bed.settle();
+        self.bed.end(self.bed.wanted(job)[0].id, TaskState::Complete);
+        self.bed.settle();
+        job
+    }
+
+    fn runs(&self, job: ServiceId) -> u64 {
+        self.bed.view().service(job).unwrap().job.as_ref().unwrap().iteration
+    }
+}
+
+#[test]
+fn a_takeover_repeats_only_the_recent_migrations_of_its_services() {
+    let mut leader = Leader::protected();
+    let earlier = leader.complete_job(10, &["db"], true);
+    leader.bed.advance(Duration::from_secs(5));
+    let direct = leader.complete_job(11, &["db"], true);
+    let indirect = leader.complete_job(12, &["app-11"], true);
+    let unrelated = leader.complete_job(13, &[], true);
+    let unawaited = leader.complete_job(14, &["db"], false);
+    leader.lease_step(Step::Enter(Phase::Revoked { is_forced: false }));
+    leader.lease_step(Step::Promote);
+    assert_eq!([earlier, direct, indirect, unrelated, unawaited].map(|job| leader.runs(job)), [1, 2, 2, 1, 1]);
+}
+
+#[test]
+fn a_handover_repeats_no_migration() {
+    let mut leader = Leader::protected();
+    let job = leader.complete_job(10, &["db"], true);
+    leader.lease_step(Step::Enter(Phase::HandingOver));
+    leader.lease_step(Step::Promote);
+    assert_eq!((leader.node_of_db(), leader.runs(job)), (vec![2], 1));
+}
