@@ -5,7 +5,9 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use cluster_state::View;
-use cluster_types::{DependencyCondition, JobRun, JobStatus, Revision, Service, ServiceSpec, Task, TaskState, Timestamp, Version};
+use cluster_types::{
+    ContainerSpec, DependencyCondition, JobRun, JobStatus, Revision, Service, ServiceSpec, Task, TaskState, Timestamp, Version,
+};
 
 use crate::base::stale::needs_restart;
 
@@ -53,7 +55,7 @@ pub(crate) fn awaited_job<'v>(view: &'v View, service: &Service, spec: &'v Servi
 pub(crate) fn reverted_job<'v>(view: &'v View, service: &Service, revision: &Revision) -> Option<&'v Service> {
     required_jobs(view, view.spec(service.id, revision.spec_version)?).find(|job| {
         let container_of = |revision: &Revision| view.spec(job.id, revision.spec_version).map(|spec| &spec.task.container);
-        let container_at = |at: Timestamp| job.history.iter().rfind(|revision| revision.at <= at).and_then(container_of);
+        let container_at = |at: Timestamp| container_at(view, job, at);
         let (needed, current) = (container_at(revision.at), Some(&job.spec.task.container));
         let past = job.job.iter().flat_map(|status| &status.runs).map(|run| (run.iteration, run.started, run.outcome == JobRun::COMPLETED));
         // A job that was restored without a run has its last one outside its history.
@@ -65,6 +67,12 @@ pub(crate) fn reverted_job<'v>(view: &'v View, service: &Service, revision: &Rev
             && runs.peek().is_some()
             && runs.all(|(.., is_complete)| !is_complete)
     })
+}
+
+/// Returns the container that a job had at a time, if its history still tells.
+pub(crate) fn container_at<'v>(view: &'v View, job: &Service, at: Timestamp) -> Option<&'v ContainerSpec> {
+    let revision = job.history.iter().rfind(|revision| revision.at <= at)?;
+    view.spec(job.id, revision.spec_version).map(|spec| &spec.task.container)
 }
 
 /// Returns whether a version of an autoscaled Compose service starts although the last run of a job has not

@@ -6,9 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_state::View;
-use cluster_types::{Author, Change, Object, Service, ServiceId, ServiceSpec, Timestamp};
+use cluster_types::{Author, Change, JobRun, Object, Service, ServiceId, ServiceSpec, Timestamp};
 
 use super::Case;
+use crate::queries::job_order::container_at;
 use crate::queries::replacements::is_migration;
 use crate::queries::standbys::services_of;
 use crate::queries::volumes::hostname;
@@ -20,10 +21,7 @@ impl Case<'_> {
     /// Returns the changes that restart the migrations which have completed after the standby's copy was made.
     pub(super) fn repeat_lost_jobs(&self) -> Vec<Change> {
         let Some(copied) = self.copy_instant() else { return Vec::new() };
-        let is_lost = |job: &&Arc<Service>| {
-            let status = job.job.as_ref().filter(|status| !status.is_restored && status.cause == job.spec_version.0);
-            status.is_some_and(|status| status.ended >= Some(copied) && !status.has_failed()) && is_migration(self.view, &job.spec)
-        };
+        let is_lost = |job: &&Arc<Service>| lacks_run(self.view, job, copied) && is_migration(self.view, &job.spec);
         let users = with_dependents(self.view, services_of(self.view, self.set).iter().map(|service| service.id).collect());
         users.into_iter().filter_map(|id| self.view.service(id)).filter(is_lost).map(|job| self.restart(job)).collect()
     }
@@ -43,6 +41,17 @@ impl Case<'_> {
         let author = Author { by: "takeover".to_owned(), message };
         Change::Update { object: Object::Service(Service::new(job.id, spec, author).into()), expect: job.meta.version }
     }
+}
+
+/// Returns whether a copy of the data lacks a completed run that still matters, while no run is in progress or due. After
+/// a rollback, only a run of the restored version matters.
+fn lacks_run(view: &View, job: &Service, copied: Timestamp) -> bool {
+    let Some(status) = &job.job else { return false };
+    let is_idle = status.is_restored || (!status.is_running() && status.cause == job.spec_version.0);
+    let past = status.runs.iter().filter(|run| run.outcome == JobRun::COMPLETED).map(|run| (run.started, run.ended));
+    let last = status.ended.filter(|_| status.completed >= status.wanted).map(|ended| (status.started, ended));
+    let matters = |started| !status.is_restored || container_at(view, job, started) == Some(&job.spec.task.container);
+    is_idle && past.chain(last).any(|(started, ended)| ended >= copied && matters(started))
 }
 
 /// Adds the services that depend on any of these, directly or through others.

@@ -47,3 +47,26 @@ fn a_handover_repeats_no_migration() {
     leader.lease_step(Step::Promote);
     assert_eq!((leader.node_of_db(), leader.runs(job)), (vec![2], 1));
 }
+
+#[test]
+fn after_a_rollback_only_a_lost_run_of_the_restored_version_is_repeated() {
+    let mut leader = Leader::protected();
+    let earlier = leader.complete_job(10, &["db"], true);
+    leader.bed.advance(Duration::from_secs(5));
+    let recent = leader.complete_job(11, &["db"], true);
+    for job in [earlier, recent] {
+        let first = Arc::clone(leader.bed.view().service(job).unwrap());
+        leader.bed.advance(Duration::from_millis(10));
+        leader.bed.update(job, |spec| spec.task.container.image = "job:2".to_owned());
+        leader.bed.settle();
+        leader.bed.end(leader.bed.wanted(job).iter().find(|task| task.iteration == 2).unwrap().id, TaskState::Complete);
+        leader.bed.settle();
+        leader.bed.advance(Duration::from_millis(10));
+        let update = Change::Update { object: Object::Service(first), expect: leader.bed.view().service(job).unwrap().meta.version };
+        leader.bed.apply(vec![update, Change::Service(job, ServiceStep::Restored { is_undo: false, runs: false })]);
+        leader.bed.settle();
+    }
+    leader.lease_step(Step::Enter(Phase::Revoked { is_forced: false }));
+    leader.lease_step(Step::Promote);
+    assert_eq!([earlier, recent].map(|job| leader.runs(job)), [2, 3]);
+}
