@@ -22,6 +22,9 @@ pub trait Environment: Send + Sync {
     /// Returns whether a container that can write to the volumes exists or is being started.
     async fn has_writers(&self) -> bool;
 
+    /// Returns the last pairing in which another node was the owner, or 0.
+    fn inherited_pairing(&self) -> u64;
+
     /// Ends the containers of a former owner, and sets its live data aside or deletes it.
     async fn vacate(&self, set: &mut VolumeSet) -> Result<(), ReplicatorError>;
 

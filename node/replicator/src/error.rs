@@ -25,6 +25,9 @@ pub enum ReplicatorError {
     /// The owner has no live data.
     #[error("the volume's data is missing from the pool")]
     DataMissing,
+    /// The owner's disk has gone back in time, as after the restore of a disk image.
+    #[error("its data is older than the standby's copy, which is therefore kept (see \"Restored disks\" in docs/standby.md)")]
+    DataOutdated,
     /// The standby has refused or failed a request.
     #[error("the standby reports: {0}")]
     Refused(String),

@@ -36,6 +36,9 @@ pub struct Replicator {
     /// Signals that a snapshot that is being received will not be completed. The value says whether none may follow.
     abandoned: watch::Sender<bool>,
     needs_full_transfer: AtomicBool,
+    /// Whether the standby has later data than this owner, once they have been compared.
+    is_outdated: watch::Sender<Option<bool>>,
+    opened: Instant,
     /// For each loop that is failing, since when and why.
     failures: std::sync::Mutex<BTreeMap<usize, (Instant, String)>>,
 }
@@ -80,6 +83,8 @@ impl Replicator {
             news: watch::Sender::default(),
             abandoned: watch::Sender::default(),
             needs_full_transfer: AtomicBool::new(false),
+            is_outdated: watch::Sender::default(),
+            opened: Instant::now(),
             failures: Default::default(),
         })
     }

@@ -22,6 +22,7 @@ use crate::program::{blocking, run};
 use crate::{Pool, SnapshotError};
 
 const REPLACED_PREFIX: &str = "replaced-";
+const IN_TRANSIT_PREFIX: &str = "new-";
 
 /// The name of a snapshot on both hosts. Later snapshots have greater names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,7 +40,7 @@ impl SnapshotName {
     }
 
     pub(crate) fn in_transit(self) -> String {
-        format!("new-{self}")
+        format!("{IN_TRANSIT_PREFIX}{self}")
     }
 }
 
@@ -87,6 +88,15 @@ impl VolumeSet {
         let mut names = Vec::from_iter(self.entries()?.iter().filter_map(|path| name_of(path)));
         names.sort();
         Ok(names)
+    }
+
+    /// Returns the latest snapshot, which may still be in transit.
+    ///
+    /// # Errors
+    /// The snapshots cannot be listed.
+    pub fn latest(&self) -> Result<Option<SnapshotName>, SnapshotError> {
+        let parse = |path: &PathBuf| SnapshotName::parse(path.file_name()?.to_str()?.trim_start_matches(IN_TRANSIT_PREFIX));
+        Ok(self.entries()?.iter().filter_map(parse).max())
     }
 
     /// Creates an empty [`live`](Self::live) directory.

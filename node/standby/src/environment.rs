@@ -31,6 +31,7 @@ struct State {
     allows_starts: bool,
     /// Whether the standby has taken over with all of this node's data.
     is_handed_over: bool,
+    inherited_pairing: u64,
     standby: Option<(NodeId, SocketAddr)>,
     peer: Option<Peer>,
 }
@@ -51,6 +52,10 @@ impl Surroundings {
 
     pub(crate) fn set_handed_over(&self, is_handed_over: bool) {
         lock(&self.state).is_handed_over = is_handed_over;
+    }
+
+    pub(crate) fn set_inherited_pairing(&self, pairing: u64) {
+        lock(&self.state).inherited_pairing = pairing;
     }
 
     pub(crate) fn set_standby(&self, standby: Option<(NodeId, SocketAddr)>) {
@@ -94,6 +99,10 @@ impl Environment for Surroundings {
     async fn has_writers(&self) -> bool {
         let Ok(linked) = links::live(self.host.volumes(), self.id) else { return true };
         !self.host.runtime.volume_users(&Vec::from_iter(linked.into_iter().map(|(name, _)| name))).is_empty()
+    }
+
+    fn inherited_pairing(&self) -> u64 {
+        lock(&self.state).inherited_pairing
     }
 
     async fn vacate(&self, set: &mut VolumeSet) -> Result<(), ReplicatorError> {

@@ -180,6 +180,7 @@ impl Worker {
         let (replicator, surroundings) = if let Some(parts) = parts { parts } else { self.start(order).await? };
         let before = replicator.pair();
         if before.epoch <= set.pair.epoch {
+            surroundings.set_inherited_pairing(set.succession.map_or(0, |succession| succession.pairing));
             surroundings.set_standby(set.pair.standby.zip(order.standby_address));
             surroundings.allow_starts(set.pair.phase != Phase::HandingOver && !matches!(set.stage, Stage::Switching(_)))?;
         }

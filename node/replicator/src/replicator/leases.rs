@@ -4,13 +4,15 @@ use std::time::Duration;
 
 use cluster_fencing::{Grant, LeaseRequest};
 use cluster_types::NodeId;
-use tokio::time::timeout;
+use tokio::time::{timeout, timeout_at};
 
 use super::Replicator;
 use crate::ReplicatorError;
 
 /// A request that hangs leaves time for another one before the lease ends.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
+/// How long an owner that has just started waits for the comparison with its standby, which may be down.
+const COMPARISON_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Replicator {
     /// Asks the leader for a lease on the owner, and reports to it on the standby.
@@ -43,10 +45,20 @@ impl Replicator {
         self.update(|state, now| state.saved.replica.grant_lease(from, request, now)).await.ok()?
     }
 
-    /// An owner that has lost its data asks for no lease, so that the standby takes over.
+    async fn is_outdated(&self) -> bool {
+        let mut comparison = self.is_outdated.subscribe();
+        let _ = timeout_at(self.opened + COMPARISON_TIMEOUT, comparison.wait_for(Option::is_some)).await;
+        *self.is_outdated.borrow() == Some(true)
+    }
+
+    /// An owner that has lost its data asks for no lease, so that the standby takes over. Neither does one with outdated
+    /// data, unless it may be writing already.
     async fn renew(&self, response: impl Future<Output = Option<Grant>>) -> Result<(), ReplicatorError> {
         if !self.live.exists() {
             return Err(ReplicatorError::DataMissing);
+        }
+        if !self.may_write().await && self.is_outdated().await {
+            return Err(ReplicatorError::DataOutdated);
         }
         match timeout(REQUEST_TIMEOUT, response).await {
             Ok(Some(grant)) => self.update(|state, now| state.saved.replica.accept_lease(grant, now)).await,

@@ -30,13 +30,26 @@ impl Replicator {
         let pair = saved.replica.pair();
         match pair.standby.filter(|_| saved.replica.is_owner() && saved.promotion.is_none()) {
             Some(standby) => self.during(pair.pairing, self.send(standby, pair.pairing)).await,
-            None => Ok(()),
+            None => {
+                self.is_outdated.send_replace(Some(false));
+                Ok(())
+            }
         }
+    }
+
+    /// Fails if the standby has a snapshot from this owner that is later than all that the owner remembers. The next
+    /// transfer would destroy the only copy of those writes.
+    fn compare(&self, set: &VolumeSet, theirs: &[SnapshotName]) -> Result<(), ReplicatorError> {
+        let sent = theirs.iter().filter(|name| name.pairing > self.environment.inherited_pairing()).max();
+        let is_outdated = set.latest()?.is_some_and(|latest| sent > Some(&latest)) && set.common_base(theirs)?.is_none();
+        self.is_outdated.send_replace(Some(is_outdated));
+        if is_outdated { Err(ReplicatorError::DataOutdated) } else { Ok(()) }
     }
 
     async fn send(&self, standby: NodeId, pairing: u64) -> Result<(), ReplicatorError> {
         let theirs = timeout(LIST_TIMEOUT, self.environment.list_snapshots(standby)).await.map_err(|_| no_response())??;
         let mut set = self.set.lock().await;
+        self.compare(&set, &theirs)?;
         let last = set.snapshots()?.iter().chain(&theirs).filter(|name| name.pairing == pairing).map(|name| name.number).max();
         let snapshot = self.describe(pairing, last.unwrap_or(0).saturating_add(1)).await?;
         let base = set.common_base(&theirs)?.filter(|_| !self.needs_full_transfer.load(Ordering::Relaxed));

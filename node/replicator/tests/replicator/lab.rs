@@ -89,6 +89,10 @@ impl Environment for Surroundings {
         self.0.lock().unwrap().nodes[self.1].has_writers
     }
 
+    fn inherited_pairing(&self) -> u64 {
+        0
+    }
+
     async fn vacate(&self, set: &mut VolumeSet) -> Result<(), ReplicatorError> {
         Ok(set.set_aside().await.map(drop)?)
     }
