@@ -79,11 +79,13 @@ impl Knowledge {
         let unfit = self.unfit.iter().map(|(node, (_, error))| (*node, error.clone())).collect();
         self.set(id).reports.retain(|_, (at, _)| at.elapsed() < REPORT_LIFETIME);
         let (now, known) = (self.now(), self.set(id));
+        let has_older_copy = known.arbiter.has_older_copy(&set.pair);
         Facts {
+            has_older_copy,
             step: known.arbiter.decide(&set.pair, now),
             is_standby_silent: known.arbiter.may_replace_standby(&set.pair, now),
             reports: known.reports.iter().map(|(node, (_, report))| (*node, report.clone())).collect(),
-            lag: known.arbiter.lag(&set.pair, now),
+            lag: known.arbiter.lag(&set.pair, now).filter(|_| !has_older_copy),
             has_copy: known.arbiter.has_copy(&set.pair, now),
             unfit,
             destination: known.destination.upgrade().map(|node| *node),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use cluster_types::{NodeId, bug};
 
-use crate::{Freshness, Grant, LeaseRequest, Moment, Pair, Phase, StandbyReport, Step, TAKEOVER_DELAY};
+use crate::{Freshness, Grant, LeaseRequest, Moment, Pair, Phase, Snapshot, StandbyReport, Step, TAKEOVER_DELAY};
 
 /// How long a node counts as reachable after its last message.
 const MESSAGE_LIFETIME: Duration = Duration::from_secs(5);
@@ -18,6 +18,8 @@ pub struct Arbiter {
     last_grant: Moment,
     request: Option<(Moment, LeaseRequest)>,
     report: Option<(Moment, StandbyReport)>,
+    /// The last copy that the standby has reported, and whether that is older than the one before it.
+    copy: Option<(Snapshot, bool)>,
 }
 
 impl Arbiter {
@@ -25,7 +27,7 @@ impl Arbiter {
     #[must_use]
     pub fn new(now: Moment) -> Self {
         let last_grant = if bug!(NewLeaderForgetsGrants) { Moment { uptime: Duration::ZERO, ..now } } else { now };
-        Self { started: now, last_grant, request: None, report: None }
+        Self { started: now, last_grant, request: None, report: None, copy: None }
     }
 
     /// Handles the request of the node `from`.
@@ -59,7 +61,18 @@ impl Arbiter {
     pub fn record_report(&mut self, pair: &Pair, from: NodeId, report: &StandbyReport, now: Moment) {
         if pair.standby == Some(from) {
             self.report = Some((now, *report));
+            let order = |copy: &Snapshot| (copy.pairing, copy.number);
+            if let Some(copy) = report.copy.filter(|copy| self.copy.is_none_or(|(known, _)| order(&known) != order(copy))) {
+                self.copy = Some((copy, self.copy.is_some_and(|(known, _)| order(&copy) < order(&known))));
+            }
         }
+    }
+
+    /// Returns whether the standby's copy has gone back in time, as it does if its host starts from a disk image. The
+    /// reported lag is not that of such a copy.
+    #[must_use]
+    pub fn has_older_copy(&self, pair: &Pair) -> bool {
+        self.copy.is_some_and(|(copy, is_older)| is_older && copy.pairing == pair.pairing)
     }
 
     /// Returns the step that the leader must propose for the epoch of `pair`.

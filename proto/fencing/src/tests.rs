@@ -161,3 +161,14 @@ fn a_delayed_request_does_not_make_a_standby_current() {
     arbiter.grant_lease(&pair, OWNER, &request(81, 5), at(81));
     assert_eq!(arbiter.decide(&pair, at(81)), Some(Step::Mark(Freshness::CatchingUp)));
 }
+
+#[test]
+fn a_copy_that_has_gone_back_in_time_counts_as_older_until_the_next_transfer() {
+    let Trio { mut arbiter, pair, copy, .. } = Trio::current();
+    let results = [Some(50), Some(50), None, Some(20), Some(20), Some(51)].map(|number| {
+        let copy = number.map(|number| Snapshot { number, ..copy.unwrap() });
+        arbiter.record_report(&pair, STANDBY, &StandbyReport { epoch: pair.epoch, has_no_lease: true, copy }, at(9));
+        arbiter.has_older_copy(&pair)
+    });
+    assert_eq!(results, [false, false, false, true, true, false]);
+}

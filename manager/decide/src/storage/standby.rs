@@ -43,6 +43,8 @@ pub struct Facts {
     pub lag: Option<(Duration, Duration)>,
     /// Whether the standby has a copy, if it has reported recently.
     pub has_copy: Option<bool>,
+    /// Whether that copy is older than one that the standby has reported before.
+    pub has_older_copy: bool,
     /// The nodes that cannot store a standby, each with the reason.
     pub unfit: BTreeMap<NodeId, String>,
     /// The node to which a user is moving the volumes.
@@ -50,6 +52,12 @@ pub struct Facts {
 }
 
 impl Facts {
+    /// Describes why a standby with a copy must not take over by itself.
+    fn standby_obstacle(&self, view: &View, node: NodeId) -> Option<String> {
+        let older = self.has_older_copy.then(|| format!("{} has returned with an older copy than it had", hostname(view, node)));
+        older.or_else(|| self.full_disk(view, node))
+    }
+
     /// Describes the disk of a node if no task can start there.
     fn full_disk(&self, view: &View, node: NodeId) -> Option<String> {
         self.reports.get(&node).filter(|report| report.is_full).map(|_| format!("the disk of {} is full", hostname(view, node)))

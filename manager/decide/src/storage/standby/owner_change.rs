@@ -108,7 +108,8 @@ impl Case<'_> {
     /// Applies the step that the leases call for, and starts and cancels handovers.
     pub(super) fn change_owner(&self) -> Option<Vec<Change>> {
         let (pair, standby) = (self.set.pair, self.view.node(self.set.pair.standby?));
-        let obstacle = |node: &Arc<Node>| takeover_obstacle(self.view, self.set, node).or_else(|| self.facts.full_disk(self.view, node.id));
+        let obstacle =
+            |node: &Arc<Node>| takeover_obstacle(self.view, self.set, node).or_else(|| self.facts.standby_obstacle(self.view, node.id));
         let is_obstructed = || self.is_being_replaced() || standby.is_none_or(|node| obstacle(node).is_some());
         let fresh_report = pair.standby.and_then(|node| self.report(node)).filter(|report| report.pair == pair);
         let step = match (self.facts.step, pair.phase) {

@@ -82,7 +82,9 @@ impl Case<'_> {
             let no_copy =
                 |node| (self.facts.has_copy == Some(false)).then(|| format!("{} has no complete copy", hostname(self.view, node)));
             return Some(
-                pair.standby.and_then(|node| self.facts.full_disk(self.view, node).or_else(|| no_copy(node))).or_else(|| self.partition()),
+                pair.standby
+                    .and_then(|node| self.facts.standby_obstacle(self.view, node).or_else(|| no_copy(node)))
+                    .or_else(|| self.partition()),
             );
         }
         let error = pair.standby.and_then(of_node).or_else(|| of_node(pair.owner));

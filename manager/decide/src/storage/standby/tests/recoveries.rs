@@ -154,3 +154,14 @@ fn without_the_owner_nothing_takes_over_until_all_other_nodes_have_joined() {
     leader.run();
     assert!(!leader.is_waiting());
 }
+
+#[test]
+fn a_standby_that_returns_with_an_older_disk_takes_over_only_on_request() {
+    let mut leader = Leader::protected();
+    (leader.facts.has_copy, leader.facts.has_older_copy) = (Some(true), true);
+    leader.bed.set_node(1, NodeState::Down);
+    leader.lease_step(Step::Enter(Phase::Revoked { is_forced: false }));
+    let problems = leader.problems();
+    assert!(problems.contains("node-2 has returned with an older copy") && problems.contains("volume takeover data"), "{problems}");
+    assert_eq!(leader.set().pair.phase, Phase::Serving);
+}
