@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use cluster_runtime::{ContainerEvent, Runtime};
 use cluster_task::TrackedTask;
-use cluster_types::{FileContent, KnownManagers, NodeId, SyncSet, SyncUpdate, TaskAssignment, TaskId, TaskState, Timestamp};
+use cluster_types::{DesiredState, FileContent, KnownManagers, NodeId, SyncSet, SyncUpdate, TaskAssignment, TaskId, TaskState, Timestamp};
 use tokio::sync::{broadcast, mpsc};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -256,6 +256,11 @@ impl Worker {
             let task = assignment.task;
             let stray = self.strays.remove(&task);
             let held = self.held.entry(task).or_insert_with(|| if stray { TrackedTask::unobserved() } else { TrackedTask::default() });
+            // The managers never ask for a task that they know to have ended. One that starts from an older disk has lost
+            // a status that it had acknowledged.
+            if held.memory.status.state.is_terminal() && assignment.desired <= DesiredState::Running {
+                self.reports.put(task, &held.memory.status);
+            }
             if held.assignment.as_ref() != Some(&assignment) {
                 held.assignment = Some(Arc::clone(&assignment));
                 self.save(Record::Assigned(assignment));
