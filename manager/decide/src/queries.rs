@@ -8,6 +8,7 @@ pub mod companions;
 pub mod file_copies;
 pub(crate) mod holds;
 pub(crate) mod job_order;
+pub(crate) mod lost_runs;
 pub mod ownership;
 pub(crate) mod parents;
 pub mod releases;

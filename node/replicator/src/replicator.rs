@@ -6,8 +6,8 @@ mod transfers;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, PoisonError};
 
 use cluster_fencing::{Moment, Pair, Permit, Replica, Snapshot};
 use cluster_snapshots::{Pool, SnapshotName, VolumeSet};
@@ -39,6 +39,8 @@ pub struct Replicator {
     /// Whether the standby has later data than this owner, once they have been compared.
     is_outdated: watch::Sender<Option<bool>>,
     opened: Instant,
+    /// The latest snapshot that the node had at its start, or has taken since.
+    latest: std::sync::Mutex<Option<SnapshotName>>,
     /// For each loop that is failing, since when and why.
     failures: std::sync::Mutex<BTreeMap<usize, (Instant, String)>>,
 }
@@ -76,6 +78,7 @@ impl Replicator {
             store,
             pool,
             live: set.live(),
+            latest: set.latest()?.into(),
             role: Mutex::default(),
             set: Mutex::new(set),
             state: Mutex::new(State { saved, copy, enforced: None }),
@@ -129,6 +132,16 @@ impl Replicator {
         *self.record.borrow()
     }
 
+    /// Returns the latest snapshot that an owner can have sent.
+    #[must_use]
+    pub fn latest(&self) -> Option<SnapshotName> {
+        *self.latest.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn record_latest(&self, name: SnapshotName) {
+        *self.latest.lock().unwrap_or_else(PoisonError::into_inner) = Some(name);
+    }
+
     /// Returns the age of the newest snapshot that an owner knows its standby to have.
     pub async fn lag(&self) -> Option<std::time::Duration> {
         self.state.lock().await.saved.replica.lease_request(self.environment.now())?.lag
@@ -160,7 +173,9 @@ impl Replicator {
         let mut set = self.set.lock().await;
         if !self.live.exists() {
             let newest = set.snapshots()?.pop().filter(|name| name.pairing == pairing);
-            set.promote(newest.ok_or(ReplicatorError::CopyMissing)?).await?;
+            let newest = newest.ok_or(ReplicatorError::CopyMissing)?;
+            set.promote(newest).await?;
+            self.record_latest(newest);
         }
         self.store.save(Saved { promotion: None, ..saved }).await.map_err(ReplicatorError::Store)?;
         self.update(|state, _| state.saved.promotion = None).await

@@ -241,6 +241,10 @@ impl Runtime for EmbeddedRuntime {
         volumes::check_generation(&self.shared.config.volumes_dir, name, expected)
     }
 
+    fn check_replicated(&self, name: &str) -> Result<(), RuntimeError> {
+        volumes::check_replicated(&self.shared.config.volumes_dir, name)
+    }
+
     async fn start(&self, task: TaskId, values: &[Payload]) -> Result<(), RuntimeError> {
         let _one = self.shared.lock(task).await;
         start::start(&self.shared, task, values).await

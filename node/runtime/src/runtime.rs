@@ -230,6 +230,11 @@ pub trait Runtime: Send + Sync + 'static {
         Ok(())
     }
 
+    /// Fails unless the volume with this name is in the pool for standbys, and needs a permit there.
+    fn check_replicated(&self, _name: &str) -> Result<(), RuntimeError> {
+        Ok(())
+    }
+
     /// Starts a prepared container. On return its phase is `Running`, or `Exited` if it was
     /// short-lived. `values` are the contents of its secrets and configs, in spec order; they are
     /// never written to disk.

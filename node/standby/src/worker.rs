@@ -7,7 +7,7 @@ use std::time::Duration;
 use cluster_fencing::{LeaseRequest, RENEWAL_INTERVAL};
 use cluster_replicator::{Environment as _, Replicator};
 use cluster_runtime::{EmbeddedRuntime, Runtime as _};
-use cluster_snapshots::Pool;
+use cluster_snapshots::{Pool, SnapshotName};
 use cluster_types::standby::{NodeReport, Order, Pair, Phase, Stage};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
@@ -99,6 +99,7 @@ impl Worker {
             container: users.into_iter().find(|(_, is_standalone)| *is_standalone).map(|(name, _)| name),
             hears_owner: silence.is_some_and(|silence| silence < 3 * RENEWAL_INTERVAL),
             lag,
+            latest: replicator.as_ref().and_then(|replicator| replicator.latest()).map(|name| (name.pairing, name.number)),
             copy_age: lag.zip(silence).map(|(lag, silence)| lag + silence),
         }
     }
@@ -236,7 +237,8 @@ impl Worker {
         }
         *lock(&self.running) = None;
         if let Some(mut set) = self.host.existing_pool().await?.map(|pool| pool.set(order.id.bits())) {
-            let copy = set.snapshots()?.pop().filter(|_| keeps_copy && !set.live().exists());
+            let is_unique = |name: &SnapshotName| keeps_copy || order.set.lacks(order.node, (name.pairing, name.number));
+            let copy = set.snapshots()?.pop().filter(|name| is_unique(name) && !set.live().exists());
             if let Some(newest) = copy {
                 set.promote(newest).await?;
             }

@@ -19,6 +19,7 @@ pub(crate) fn assignment(desired: DesiredState) -> TaskAssignment {
         generic: BTreeMap::new(),
         network_parent: None,
         generations: [].into(),
+        replicated: Vec::new(),
         is_autoscaled: false,
     }
 }

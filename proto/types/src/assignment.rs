@@ -38,6 +38,10 @@ pub struct TaskAssignment {
     /// the task waits until the managers have recorded it. A volume that is not listed may start empty.
     #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
     pub generations: std::collections::BTreeMap<String, Option<crate::Generation>>,
+    /// The volumes that must be in the pool for standbys. A directory from before their conversion has the same generation.
+    /// A node does not store this.
+    #[serde(skip)]
+    pub replicated: Vec<String>,
     /// Whether the service is autoscaled, so that requests may be waiting for the task. This only
     /// speeds up a start, and a node does not store it.
     #[serde(skip)]

@@ -45,7 +45,17 @@ pub struct StandbySet {
     /// The latest pair that a node has reported since a recovery, if that is later than the recorded one.
     #[serde(default)]
     pub later: Option<Pair>,
+    /// For a former standby, the owner's latest snapshot when that standby was replaced. A later one has writes that the
+    /// owner has lost.
+    #[serde(default)]
+    pub last_sent: BTreeMap<NodeId, SnapshotId>,
+    /// For each recent takeover, the time of the standby's copy and the time of the takeover.
+    #[serde(default)]
+    pub losses: Vec<(Timestamp, Timestamp)>,
 }
+
+/// The pairing and the number of a snapshot.
+pub type SnapshotId = (u64, u64);
 
 /// A volume of a set. If it gets another directory, as in a restore, the set ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -138,6 +148,8 @@ impl StandbySet {
             succession: None,
             is_leaving: false,
             later: None,
+            last_sent: BTreeMap::new(),
+            losses: Vec::new(),
         }
     }
 
@@ -174,6 +186,13 @@ impl StandbySet {
     #[must_use]
     pub fn latest_pair(&self) -> Pair {
         self.later.unwrap_or(self.pair)
+    }
+
+    /// Returns whether the newest snapshot of a former standby has writes that the owner lacks.
+    #[must_use]
+    pub fn lacks(&self, node: NodeId, newest: SnapshotId) -> bool {
+        // The owner may have taken one more snapshot after its last report.
+        self.last_sent.get(&node).is_some_and(|(pairing, number)| newest > (*pairing, number.saturating_add(1)))
     }
 
     /// Returns the nodes that get an [`Order`].

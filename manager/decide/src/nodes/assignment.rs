@@ -15,6 +15,7 @@ use cluster_types::{
 };
 
 use crate::base::template::{self, TemplateContext};
+use crate::queries::standbys::replicated_volumes;
 use crate::queries::volumes::node_of;
 use crate::storage::volume::generations;
 
@@ -45,10 +46,8 @@ pub fn for_node(view: &View, node: NodeId, held: &BTreeSet<TaskId>) -> Assignmen
         };
         let desired =
             if waits_for_predecessor(view, task, spec, held) { DesiredState::Ready } else { desired(task, held.contains(&task.id)) };
-        Some((
-            task.id,
-            Arc::new(TaskAssignment { generations: generations::required_by(view, task), ..assignment(task, desired, spec, own) }),
-        ))
+        let (generations, replicated) = (generations::required_by(view, task), replicated_volumes(view, task));
+        Some((task.id, Arc::new(TaskAssignment { generations, replicated, ..assignment(task, desired, spec, own) })))
     };
     if told.is_none() { Assignments::new() } else { sent.filter_map(assign).collect() }
 }
@@ -133,6 +132,7 @@ fn assignment(task: &Task, desired: DesiredState, spec: &ServiceSpec, template: 
         generic: task.generic.clone(),
         network_parent: task.network_parent,
         generations: BTreeMap::new(),
+        replicated: Vec::new(),
         is_autoscaled: spec.autoscale().is_some(),
     }
 }

@@ -105,6 +105,12 @@ pub(crate) fn tasks_of<'v>(view: &'v View, set: &StandbySet) -> Vec<&'v Arc<Task
     view.tasks_on_node(set.pair.owner).filter(uses).collect()
 }
 
+/// Returns the names of a task's volumes that have been converted.
+pub(crate) fn replicated_volumes(view: &View, task: &Task) -> Vec<String> {
+    let is_converted = |id: &&NamedId| set_of(view, **id).is_some_and(|(_, set)| set.stage == Stage::Ready);
+    task.volumes.iter().filter(is_converted).filter_map(|id| Some(view.named(*id)?.name.clone())).collect()
+}
+
 /// Returns whether the first start on a volume must wait for its conversion. The stop for a later conversion could
 /// interrupt a database while it creates its files.
 pub(crate) fn awaits_conversion(view: &View, named: &Named) -> bool {

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_state::View;
-use cluster_types::standby::{NodeReport, Stage, StandbySet, Step};
+use cluster_types::standby::{NodeReport, SnapshotId, Stage, StandbySet, Step};
 use cluster_types::{Change, Named, NamedContent, NodeId, Object, Timestamp, VolumeStep};
 
 use crate::queries::standbys::{is_unconfirmed, members};
@@ -111,12 +111,21 @@ impl Case<'_> {
         if set.pair.pairing != before.pairing {
             set.former.extend(before.nodes());
             set.former.retain(|node| *node != set.pair.owner && Some(*node) != set.pair.standby);
+            set.last_sent.extend(self.last_sent().filter(|_| matches!(step, Step::Assign(_))));
+            set.last_sent.retain(|node, _| set.former.contains(node));
             (set.copied, set.error) = (None, None);
         }
         if set.pair.phase != before.phase {
             set.since = self.now;
         }
         Some(set)
+    }
+
+    /// Returns the standby with the owner's latest snapshot, unless their transfers work. Those show that the owner has all
+    /// of the standby's data, and would make the report outdated.
+    fn last_sent(&self) -> Option<(NodeId, SnapshotId)> {
+        let (standby, owner) = (self.set.pair.standby?, self.facts.reports.get(&self.set.pair.owner)?);
+        Some((standby, owner.latest?)).filter(|_| owner.error.is_some() || !self.facts.reports.contains_key(&standby))
     }
 
     /// Returns a record at the start of a stage.

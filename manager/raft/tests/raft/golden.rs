@@ -314,6 +314,8 @@ fn standbys_are_stored_with_format_27() {
         succession: Some(Succession { from: two, pairing: 1, is_handover: false, lag: Some(minute) }),
         is_leaving: true,
         later: Some(Pair::new(two)),
+        last_sent: [(two, (1, 8))].into(),
+        losses: vec![(Timestamp(2), Timestamp(3))],
         ..StandbySet::new(volumes, Pair { standby: Some(two), ..Pair::new(one) }, Timestamp(5))
     };
     let stages = [Stage::Switching(Direction::OutOfPool), Stage::Ready, Stage::Promoting, Stage::Ended { keeps_copies: true }];

@@ -37,6 +37,7 @@ fn wanted(number: u128, desired: DesiredState, image: &str) -> Arc<TaskAssignmen
         generic: Default::default(),
         network_parent: None,
         generations: [].into(),
+        replicated: Vec::new(),
         is_autoscaled: false,
     })
 }
@@ -235,6 +236,25 @@ async fn unconfirmed_reports_are_sent_again() {
     session.confirm().await;
     eventually("settled", || agent.is_settled()).await;
     assert_eq!(agent.running_committed(), 1);
+}
+
+#[tokio::test]
+async fn a_manager_that_has_forgotten_the_end_of_a_task_is_told_again() {
+    let mut lab = Lab::new().await;
+    let agent = lab.agent().await;
+    let mut session = lab.manager.welcome(1).await;
+    session.assign(&full(vec![running(1)])).await;
+    session.wait_for_state(task(1), TaskState::Running).await;
+    let stopped = TaskAssignment { desired: DesiredState::Shutdown, ..TaskAssignment::clone(&running(1)) };
+    session.assign(&change(vec![Arc::new(stopped)])).await;
+    session.wait_for_state(task(1), TaskState::Shutdown).await;
+    session.confirm().await;
+    eventually("settled", || agent.is_settled()).await;
+    drop(session);
+    let mut session = lab.manager.welcome(1).await;
+    session.assign(&full(vec![running(1)])).await;
+    session.wait_for_state(task(1), TaskState::Shutdown).await;
+    assert_eq!(lab.runtime.starts(task(1)), 1);
 }
 
 #[tokio::test]

@@ -22,6 +22,7 @@ fn assigned(number: u128) -> Record {
         generic: Default::default(),
         network_parent: None,
         generations: [].into(),
+        replicated: Vec::new(),
         is_autoscaled: false,
     }))
 }

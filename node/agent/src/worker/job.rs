@@ -148,6 +148,7 @@ async fn open_volumes(runtime: &dyn Runtime, task: TaskId, action: Action, given
     for (name, generation) in &assignment.generations {
         generation.map_or(Ok(()), |generation| runtime.check_generation(name, generation))?;
     }
+    assignment.replicated.iter().try_for_each(|name| runtime.check_replicated(name))?;
     if action == Action::Start {
         return runtime.start(task, &given.values).await;
     }

@@ -28,6 +28,7 @@ fn wanted(number: u128, desired: DesiredState) -> Arc<TaskAssignment> {
         generic: Default::default(),
         network_parent: None,
         generations: [].into(),
+        replicated: Vec::new(),
         is_autoscaled: false,
     })
 }

@@ -53,6 +53,7 @@ impl Replicator {
         let last = set.snapshots()?.iter().chain(&theirs).filter(|name| name.pairing == pairing).map(|name| name.number).max();
         let snapshot = self.describe(pairing, last.unwrap_or(0).saturating_add(1)).await?;
         let base = set.common_base(&theirs)?.filter(|_| !self.needs_full_transfer.load(Ordering::Relaxed));
+        self.record_latest(name_of(&snapshot));
         set.take(name_of(&snapshot)).await?;
         if let Err(error) = self.stream(&mut set, standby, snapshot, base).await {
             self.needs_full_transfer.fetch_or(matches!(error, ReplicatorError::BaseRejected(_)), Ordering::Relaxed);

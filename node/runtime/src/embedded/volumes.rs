@@ -31,7 +31,7 @@ pub use generation::forget_generation;
 pub(super) use inventory::create;
 pub use inventory::volume_names;
 pub(super) use rename::rename;
-pub(super) use replicated::await_permit;
+pub(super) use replicated::{await_permit, check_replicated};
 pub use transfer::export_directory;
 pub(super) use transfer::{export, import};
 pub use writers::VolumeWriters;

@@ -23,6 +23,7 @@ fn assignment(number: u128, padding: usize) -> Arc<TaskAssignment> {
         generic: std::collections::BTreeMap::new(),
         network_parent: None,
         generations: [].into(),
+        replicated: Vec::new(),
         is_autoscaled: false,
     })
 }

@@ -42,6 +42,7 @@ impl From<&TaskAssignment> for pb::TaskAssignment {
                 .iter()
                 .map(|(name, generation)| (name.clone(), generation.map(|it| it.to_string()).unwrap_or_default()))
                 .collect(),
+            replicated: assignment.replicated.clone(),
             is_autoscaled: assignment.is_autoscaled,
         }
     }
@@ -64,6 +65,7 @@ impl TryFrom<pb::TaskAssignment> for TaskAssignment {
             generic: placement::read_grant(assignment.generic),
             network_parent: read_network_parent(&assignment.beside)?,
             generations: assignment.generations.into_iter().map(generation).collect::<Result<_, FieldError>>()?,
+            replicated: assignment.replicated,
             is_autoscaled: assignment.is_autoscaled,
         })
     }

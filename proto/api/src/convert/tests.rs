@@ -327,7 +327,7 @@ prop_compose! {
         (desired, spec, ports, addresses) in (desired(), task_spec().boxed(), vec(port(), 0..2), vec(task_address(), 0..3)),
         (generic, network_parent) in (grant(), option::of(id())),
     ) -> TaskAssignment {
-        TaskAssignment { task, service, service_name, slot, desired, spec: Arc::new(spec), ports, addresses, generic, network_parent, generations: [("data".to_owned(), (slot % 3 > 0).then(|| cluster_types::Generation::from_bits(slot.into())))].into(), is_autoscaled: slot % 2 == 0 }
+        TaskAssignment { task, service, service_name, slot, desired, spec: Arc::new(spec), ports, addresses, generic, network_parent, generations: [("data".to_owned(), (slot % 3 > 0).then(|| cluster_types::Generation::from_bits(slot.into())))].into(), replicated: vec!["data".to_owned()], is_autoscaled: slot % 2 == 0 }
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Pair, StandbySet};
+use super::{Pair, SnapshotId, StandbySet};
 use crate::{NamedId, NodeId};
 
 /// What a node must know about a set. It stores the last one, so that it can continue without the managers.
@@ -61,4 +61,7 @@ pub struct NodeReport {
     /// That lag plus the time since that request.
     #[serde(default)]
     pub copy_age: Option<Duration>,
+    /// On the owner, the latest snapshot that it has taken.
+    #[serde(default)]
+    pub latest: Option<SnapshotId>,
 }

@@ -5,7 +5,9 @@
 
 mod conversions;
 mod disasters;
+mod disk_images;
 mod fencing;
+mod migrations;
 mod takeovers;
 
 use std::fs;

@@ -14,6 +14,7 @@ use super::jobs::{check_no_job_is_stopped, keep_completed, stopped_runs};
 use super::{NewRelease, PlannedRelease, Refusal, rescaled_by};
 use crate::base::stack_objects::belongs_to;
 use crate::planning::stack::{Restoration, SecretVersions, restore};
+use crate::queries::lost_runs;
 use crate::queries::releases;
 use crate::queries::users::may_expand_to;
 use crate::storage::writers::{is_database, stores_data};
@@ -69,7 +70,8 @@ pub fn plan(view: &View, stack: &str, request: &Rollback, author: &Author, seed:
     let (sources, now) = &request.overwrite;
     request_overwrite(specs.values_mut().flatten().map(Arc::make_mut), sources, *now).map_err(|[what, fix]| Refusal::new(what, fix))?;
     let is_server = |name: &&String| holder.traits.background.contains(*name) && last.interrupted.contains(*name);
-    let runs = specs.keys().filter(|name| request.runs_jobs || is_server(name) || is_serving_job(view, holder, name)).cloned().collect();
+    let runs = specs.keys().filter(|name| request.runs_jobs || is_server(name) || is_serving_job(view, holder, name)).cloned();
+    let runs = runs.chain(lost_jobs(view, &specs)).collect();
     let secrets = if request.restores_secrets { SecretVersions::Earlier } else { SecretVersions::Current };
     let later = view.releases_of(stack).map(|(_, it)| it).filter(|it| it.number > request.to.unwrap_or(last.number - 1));
     let rescaled = later.filter(|it| !it.result.state.is_reverted()).flat_map(|it| rescaled_by(view, it)).collect();
@@ -124,6 +126,11 @@ fn before_last<'v>(view: &'v View, last: &'v Release) -> Result<(&'v Release, Op
 fn is_serving_job(view: &View, release: &Release, name: &str) -> bool {
     release.traits.background.contains(name)
         && view.service_by_name(name).and_then(|it| it.job.as_ref()).is_some_and(|job| job.is_running())
+}
+
+/// Returns the jobs that must run although they are restored, because a takeover has lost their runs.
+pub(super) fn lost_jobs(view: &View, specs: &Specs) -> Vec<String> {
+    specs.values().flatten().filter(|spec| lost_runs::is_lost(view, spec)).map(|spec| spec.name.clone()).collect()
 }
 
 /// Refuses to start a service with an empty volume in place of one that was removed.

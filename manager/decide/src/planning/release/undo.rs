@@ -10,7 +10,7 @@ use super::jobs::{has_completed, keep_completed, stopped_runs};
 use super::progress::Progress;
 use super::record::decide;
 use super::rescaled_by;
-use super::rollback::{check_volumes, other_volumes};
+use super::rollback::{check_volumes, lost_jobs, other_volumes};
 use crate::planning::stack::{Restoration, SecretVersions, restore};
 use crate::queries::releases::Stored;
 use crate::storage::writers::{is_database, stores_data};
@@ -29,9 +29,9 @@ pub(super) fn plan(view: &View, stored: Stored<'_>, all: &[(&str, Progress)], mu
     specs.values_mut().flatten().for_each(|spec| keep_completed(view, &release.stack, spec));
     let wanted = Restoration {
         release,
+        runs: release.interrupted.iter().cloned().chain(lost_jobs(view, &specs)).collect(),
         specs,
         secrets: SecretVersions::Unrotated,
-        runs: release.interrupted.clone(),
         rescaled: BTreeSet::from_iter(rescaled_by(view, release)),
         is_undo: true,
     };

@@ -1,29 +1,34 @@
-//! Repeats the migrations whose writes a takeover loses. They would count as complete, and a new version of a service would
-//! run on the old schema.
+//! Records the span of writes that a takeover loses, and repeats the migrations that have completed in it.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_state::View;
-use cluster_types::{Author, Change, JobRun, Object, Service, ServiceId, ServiceSpec, Timestamp};
+use cluster_types::standby::StandbySet;
+use cluster_types::{Author, Change, Object, Service, ServiceSpec, Timestamp};
 
 use super::Case;
-use crate::queries::job_order::container_at;
-use crate::queries::replacements::is_migration;
-use crate::queries::standbys::services_of;
+use crate::queries::lost_runs::{lost_runs, migrations_of};
 use crate::queries::volumes::hostname;
 
 /// How much older a copy may be than the last report about it says.
 const REPORT_DELAY: Duration = Duration::from_secs(1);
+/// The number of takeovers whose spans a record keeps.
+const MAX_LOSSES: usize = 8;
 
 impl Case<'_> {
-    /// Returns the changes that restart the migrations which have completed after the standby's copy was made.
-    pub(super) fn repeat_lost_jobs(&self) -> Vec<Change> {
-        let Some(copied) = self.copy_instant() else { return Vec::new() };
-        let is_lost = |job: &&Arc<Service>| lacks_run(self.view, job, copied) && is_migration(self.view, &job.spec);
-        let users = with_dependents(self.view, services_of(self.view, self.set).iter().map(|service| service.id).collect());
-        users.into_iter().filter_map(|id| self.view.service(id)).filter(is_lost).map(|job| self.restart(job)).collect()
+    /// Adds the span of a takeover that happens now to `next`, and returns the changes that restart the lost migrations.
+    pub(super) fn record_loss(&self, next: &mut StandbySet) -> Vec<Change> {
+        next.losses.extend(self.copy_instant().map(|copied| (copied, self.now)));
+        next.losses.drain(..next.losses.len().saturating_sub(MAX_LOSSES));
+        let must_repeat = |job: &&Arc<Service>| {
+            let lost = lost_runs(self.view, next, job);
+            // After a rollback, only the restored version matters. A run that is in progress or due replaces the lost ones.
+            if job.is_restored_job() {
+                return lost.contains(&Some(&job.spec.task.container));
+            }
+            !lost.is_empty() && job.job.as_ref().is_some_and(|status| !status.is_running() && status.cause == job.spec_version.0)
+        };
+        migrations_of(self.view, self.set).into_iter().filter(must_repeat).map(|job| self.restart(job)).collect()
     }
 
     /// Returns a time before which the standby's copy has all writes.
@@ -40,29 +45,5 @@ impl Case<'_> {
         let message = format!("repeated, because its writes on {} may be lost", hostname(self.view, self.set.pair.owner));
         let author = Author { by: "takeover".to_owned(), message };
         Change::Update { object: Object::Service(Service::new(job.id, spec, author).into()), expect: job.meta.version }
-    }
-}
-
-/// Returns whether a copy of the data lacks a completed run that still matters, while no run is in progress or due. After
-/// a rollback, only a run of the restored version matters.
-fn lacks_run(view: &View, job: &Service, copied: Timestamp) -> bool {
-    let Some(status) = &job.job else { return false };
-    let is_idle = status.is_restored || (!status.is_running() && status.cause == job.spec_version.0);
-    let past = status.runs.iter().filter(|run| run.outcome == JobRun::COMPLETED).map(|run| (run.started, run.ended));
-    let last = status.ended.filter(|_| status.completed >= status.wanted).map(|ended| (status.started, ended));
-    let matters = |started| !status.is_restored || container_at(view, job, started) == Some(&job.spec.task.container);
-    is_idle && past.chain(last).any(|(started, ended)| ended >= copied && matters(started))
-}
-
-/// Adds the services that depend on any of these, directly or through others.
-fn with_dependents(view: &View, mut found: BTreeSet<ServiceId>) -> BTreeSet<ServiceId> {
-    loop {
-        let is_found = |name: &str| view.service_by_name(name).is_some_and(|other| found.contains(&other.id));
-        let added = view.services().filter(|service| !found.contains(&service.id) && service.spec.dependencies().any(is_found));
-        let added = Vec::from_iter(added.map(|service| service.id));
-        if added.is_empty() {
-            return found;
-        }
-        found.extend(added);
     }
 }

@@ -164,9 +164,10 @@ impl Case<'_> {
         let at_standby = pair.standby.and_then(|node| self.report(node)?.lag);
         let lag = self.facts.lag.map(|(lag, _)| lag).max(at_standby);
         let succession = Succession { from: pair.owner, pairing: pair.pairing, is_handover: pair.phase == Phase::HandingOver, lag };
-        let set = StandbySet { succession: Some(succession), retry_at: None, ..self.begin(Stage::Promoting, self.after(Step::Promote)?) };
+        let mut set =
+            StandbySet { succession: Some(succession), retry_at: None, ..self.begin(Stage::Promoting, self.after(Step::Promote)?) };
         let stop = |task: &Arc<Task>| Change::Task(task.id, TaskStep::Desire(DesiredState::Shutdown));
-        let repeated = if succession.is_handover { Vec::new() } else { self.repeat_lost_jobs() };
+        let repeated = if succession.is_handover { Vec::new() } else { self.record_loss(&mut set) };
         Some(tasks_of(self.view, self.set).into_iter().map(stop).chain(self.update(set)).chain(repeated).collect())
     }
 }

@@ -83,6 +83,7 @@ impl Leader {
                     hears_owner: false,
                     lag: None,
                     copy_age: None,
+                    latest: Some((set.pair.pairing, 40)),
                 },
             )
         };

@@ -2,7 +2,7 @@
 //! them when the node gives the volumes up.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +13,8 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::super::container::Container;
 use super::super::{EmbeddedRuntime, stop};
-use crate::fence::Fence;
+use crate::RuntimeError;
+use crate::fence::{Fence, PoolPath};
 use crate::record::Record;
 
 /// How long a start waits for a permit, as it must after a reboot.
@@ -31,6 +32,14 @@ pub(crate) async fn await_permit(record: &Record) -> Result<(), String> {
         sleep(POLL_INTERVAL).await;
     }
     Ok(())
+}
+
+/// Checks that a volume's name leads to the data that is replicated.
+pub(crate) fn check_replicated(volumes: &Path, name: &str) -> Result<(), RuntimeError> {
+    if PoolPath::of_link(&volumes.join(super::validate_name(name)?)).is_some_and(|place| place.is_live()) {
+        return Ok(());
+    }
+    Err(RuntimeError::Failed(format!("volume {name} has a standby, and this node has only an outdated copy; see `cluster status`")))
 }
 
 impl EmbeddedRuntime {

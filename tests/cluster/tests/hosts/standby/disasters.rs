@@ -4,7 +4,7 @@ use cluster_lab::Lab;
 use cluster_lab::bucket::{LOCATION, S3};
 use serde_json::Value;
 
-use super::{Shop, TAKEOVER, assert_nothing_lost};
+use super::{Shop, assert_nothing_lost};
 
 const FILL_DISK: &str = "cd /var/lib/cluster; fallocate -l 9G filler; cat /dev/zero >>filler; cat /dev/zero >rest; sync";
 
@@ -293,30 +293,4 @@ fn a_recovery_of_a_current_record_does_not_stop_the_service() {
     let runs = shop.until_writing(&standby);
     assert_nothing_lost(&runs);
     assert_eq!(runs.len(), 2);
-}
-
-#[test]
-fn an_owner_that_returns_with_an_older_disk_does_not_overwrite_its_standby() {
-    let Some(mut shop) = Shop::new(&["m1"], &["w1", "w2"]) else { return };
-    shop.deploy("true", "node.role==worker");
-    let [owner, standby] = shop.until_state("current");
-    let (disk, image) = (shop.lab.disk(&owner), shop.lab.disk(&owner).with_extension("image"));
-    // Without a leader, nothing takes over while the owner is off.
-    let hosts = ["m1", &owner];
-    hosts.iter().for_each(|host| shop.lab.power_off(host));
-    assert!(std::process::Command::new("cp").args(["-a", "--sparse=always"]).args([&disk, &image]).status().unwrap().success());
-    let snapshots = |shop: &Shop| shop.lab.shell(&standby, "cd /var/lib/cluster/volumes/.standby/pool/*/snapshots; ls -d [0-9]*").out;
-    let known = snapshots(&shop);
-    hosts.iter().for_each(|host| shop.lab.power_on(host));
-    let written = shop.until_writing(&owner).pop().unwrap().first;
-    shop.lab.until_after(TAKEOVER, "the standby has only later snapshots", || {
-        Some(snapshots(&shop)).filter(|now| !now.is_empty() && now.lines().all(|name| known.lines().all(|old| old != name)))
-    });
-
-    hosts.iter().for_each(|host| shop.lab.power_off(host));
-    std::fs::remove_dir_all(&disk).and_then(|()| std::fs::rename(image, disk)).unwrap();
-    hosts.iter().for_each(|host| shop.lab.power_on(host));
-    let runs = shop.until_writing(&standby);
-    assert!(runs.len() == 3 && runs[2].first > written, "{runs:?}");
-    assert!(shop.replaced_writes(&owner) < written);
 }

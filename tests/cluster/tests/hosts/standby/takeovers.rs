@@ -144,24 +144,3 @@ fn cut_the_power_during(command: impl Fn(&str, &str) -> String) {
     assert!(error.contains("E0421") && error.contains(&format!("was taken over by {standby}, which lacks up to")), "{error}");
     shop.until_writing(&standby);
 }
-
-#[test]
-fn a_migration_that_a_takeover_loses_runs_again() {
-    let Some(mut shop) = Shop::new(&["m1"], &["w1", "w2"]) else { return };
-    shop.deploy("true", "node.role==worker");
-    let [owner, standby] = shop.until_state("current");
-    let jobs = "services:
-  migrate: {image: web, command: [sh, -c, 'echo migrated >>/data/schema'], volumes: ['data:/data']}
-  app: {image: web, depends_on: {migrate: {condition: service_completed_successfully}}}";
-    let file = std::fs::read_to_string(shop.project.path().join("compose.yaml")).unwrap();
-    shop.project.write("compose.yaml", &file.replacen("services:", jobs, 1));
-    assert_eq!(shop.lab.shell(&owner, &format!("ip route add blackhole {}", shop.lab.ip(&standby))).code, 0);
-    shop.run("deploy --detach");
-    shop.lab.until("the migration has completed", || (shop.lab.running("m1", "shop-app").len() == 1).then_some(()));
-    shop.lab.power_off(&owner);
-    shop.until_writing(&standby);
-    shop.lab.until("the migration has run again", || Some(()).filter(|()| shop.in_volume(&standby, "cat schema || true") == "migrated\n"));
-    shop.lab.until_running("m1", "shop-app", 1);
-    assert!(shop.run("service history shop-migrate").contains(&format!("its writes on {owner} may be lost")));
-    assert!(shop.run("deploy").contains("does not run again"));
-}

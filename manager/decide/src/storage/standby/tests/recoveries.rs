@@ -165,3 +165,17 @@ fn a_standby_that_returns_with_an_older_disk_takes_over_only_on_request() {
     assert!(problems.contains("node-2 has returned with an older copy") && problems.contains("volume takeover data"), "{problems}");
     assert_eq!(leader.set().pair.phase, Phase::Serving);
 }
+
+#[test]
+fn a_standby_that_was_replaced_while_it_was_down_learns_what_the_owner_has() {
+    let mut leader = Leader::protected();
+    let pairing = leader.set().pair.pairing;
+    leader.bed.set_node(2, NodeState::Down);
+    leader.bed.advance(Duration::from_secs(31));
+    leader.facts.is_standby_silent = true;
+    leader.run();
+    assert_eq!([39, 41, 42].map(|number| leader.set().lacks(node_id(2), (pairing, number))), [false, false, true]);
+    leader.bed.update_node(3, |spec| spec.availability = Availability::Drain);
+    leader.run();
+    assert_eq!((leader.pair(), leader.set().lacks(node_id(3), (u64::MAX, 0))), ((1, Some(4)), false));
+}
