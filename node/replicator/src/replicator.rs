@@ -41,6 +41,10 @@ pub struct Replicator {
     opened: Instant,
     /// The latest snapshot that the node had at its start, or has taken since.
     latest: std::sync::Mutex<Option<SnapshotName>>,
+    /// When the owner has last asked for the standby's snapshots, which it does just before it takes one.
+    listed: watch::Sender<Option<Instant>>,
+    /// The pairing of the newest snapshot that this process has received, and a time before which that has all writes.
+    received: watch::Sender<Option<(u64, Instant)>>,
     /// For each loop that is failing, since when and why.
     failures: std::sync::Mutex<BTreeMap<usize, (Instant, String)>>,
 }
@@ -88,6 +92,8 @@ impl Replicator {
             needs_full_transfer: AtomicBool::new(false),
             is_outdated: watch::Sender::default(),
             opened: Instant::now(),
+            listed: watch::Sender::default(),
+            received: watch::Sender::default(),
             failures: Default::default(),
         })
     }
@@ -136,6 +142,13 @@ impl Replicator {
     #[must_use]
     pub fn latest(&self) -> Option<SnapshotName> {
         *self.latest.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the age of a standby's copy by its own clock. A lag in the owner's messages may have been delayed.
+    #[must_use]
+    pub fn copy_age(&self) -> Option<std::time::Duration> {
+        let pairing = self.pair().pairing;
+        self.received.borrow().filter(|(of, _)| *of == pairing).map(|(_, at)| at.elapsed())
     }
 
     fn record_latest(&self, name: SnapshotName) {

@@ -84,8 +84,6 @@ impl Worker {
         let is_done = outcome.as_ref().is_some_and(|(attempted, result)| attempted.set.pair == order.set.pair && *result == Ok(true));
         let users = self.host.runtime.volume_users(&Vec::from_iter(order.set.volumes.keys().cloned()));
         let failure = || replicator.as_ref().filter(|_| order.set.stage == Stage::Ready)?.failure();
-        let lag = lock(&self.lag).filter(|(pairing, _)| *pairing == order.set.pair.pairing).map(|(_, lag)| lag);
-        let silence = lock(&self.granted).map(|at| at.elapsed());
         NodeReport {
             id: order.id,
             pair: replicator.as_ref().map_or_else(|| self.latest_pair(&order), |replicator| replicator.pair()),
@@ -97,10 +95,10 @@ impl Worker {
             is_full: self.host.is_full(),
             error: outcome.and_then(|(_, result)| result.err()).or_else(failure),
             container: users.into_iter().find(|(_, is_standalone)| *is_standalone).map(|(name, _)| name),
-            hears_owner: silence.is_some_and(|silence| silence < 3 * RENEWAL_INTERVAL),
-            lag,
+            hears_owner: lock(&self.granted).is_some_and(|at| at.elapsed() < 3 * RENEWAL_INTERVAL),
+            lag: lock(&self.lag).filter(|(pairing, _)| *pairing == order.set.pair.pairing).map(|(_, lag)| lag),
             latest: replicator.as_ref().and_then(|replicator| replicator.latest()).map(|name| (name.pairing, name.number)),
-            copy_age: lag.zip(silence).map(|(lag, silence)| lag + silence),
+            copy_age: replicator.as_ref().and_then(|replicator| replicator.copy_age()),
         }
     }
 

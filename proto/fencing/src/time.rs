@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use cluster_types::bug;
+pub use cluster_types::standby::TAKEOVER_DELAY;
 use serde::{Deserialize, Serialize};
 
 /// How long the owner may write after it has sent a request that was granted.
@@ -12,8 +13,6 @@ pub const LEASE: Duration = Duration::from_secs(10);
 pub const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
 /// How often the owner sends a snapshot, unless the previous one is still on its way.
 pub const SNAPSHOT_INTERVAL: Duration = Duration::from_secs(5);
-/// How long the leader and the standby must both have granted no lease before a takeover.
-pub const TAKEOVER_DELAY: Duration = Duration::from_secs(15);
 /// How much a clock may run too fast or too slowly. By default, chrony changes the rate by up to 8.3%
 /// while it corrects the time.
 pub const MAX_DRIFT_PERCENT: u32 = 10;

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::{Generation, NamedId, NodeId, Timestamp};
 
 pub use order::{NodeReport, Order};
-pub use pair::{DEFAULT_MAX_LOSS, Freshness, MIN_MAX_LOSS, Pair, Phase, Step, StepError};
+pub use pair::{DEFAULT_MAX_LOSS, Freshness, MIN_MAX_LOSS, Pair, Phase, Step, StepError, TAKEOVER_DELAY};
 
 /// The replicated record of a set. Only the leader writes it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -7,7 +7,7 @@ use cluster_fencing::Snapshot;
 use cluster_snapshots::{SnapshotError, SnapshotName, VolumeSet};
 use cluster_types::NodeId;
 use tokio::io::AsyncRead;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::Replicator;
 use crate::ReplicatorError;
@@ -109,6 +109,7 @@ impl Replicator {
         }
         // The owner sends one snapshot at a time, so it has given up any earlier one.
         self.abandoned.send_modify(|_| {});
+        self.listed.send_replace(Some(Instant::now()));
         Ok(self.set.lock().await.snapshots()?)
     }
 
@@ -136,6 +137,7 @@ impl Replicator {
             accepted.await?.then_some(()).ok_or(ReplicatorError::RoleChanged)
         };
         let transfer = async {
+            let listed = *self.listed.borrow();
             let mut set = self.set.lock().await;
             accept(false).await?;
             set.receive(name_of(&snapshot), base, stream).await.map_err(|error| match error {
@@ -144,6 +146,7 @@ impl Replicator {
                 }
                 _ => error.into(),
             })?;
+            self.received.send_replace(listed.map(|at| (snapshot.pairing, at)));
             accept(true).await
         };
         let mut abandoned = self.abandoned.subscribe();

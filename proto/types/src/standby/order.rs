@@ -58,7 +58,7 @@ pub struct NodeReport {
     pub hears_owner: bool,
     /// On the standby, the lag in the owner's last request for a lease.
     pub lag: Option<Duration>,
-    /// That lag plus the time since that request.
+    /// On the standby, the age of its copy, unless the daemon has restarted since it got that.
     #[serde(default)]
     pub copy_age: Option<Duration>,
     /// On the owner, the latest snapshot that it has taken.

@@ -6,6 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{NodeId, bug};
 
+/// How long the leader and the standby must both have granted no lease before a takeover.
+pub const TAKEOVER_DELAY: Duration = Duration::from_secs(15);
 /// The default of [`Pair::max_loss`].
 pub const DEFAULT_MAX_LOSS: Duration = Duration::from_secs(60);
 /// The smallest [`Pair::max_loss`]. With less, the usual lag between two snapshots would count as too much.

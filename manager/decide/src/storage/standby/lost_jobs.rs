@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_types::standby::StandbySet;
+use cluster_types::standby::{Freshness, StandbySet, TAKEOVER_DELAY};
 use cluster_types::{Author, Change, Object, Service, ServiceSpec, Timestamp};
 
 use super::Case;
@@ -31,10 +31,21 @@ impl Case<'_> {
         migrations_of(self.view, self.set).into_iter().filter(must_repeat).map(|job| self.restart(job)).collect()
     }
 
+    /// Returns how far the copy may have been behind when the owner fell silent.
+    pub(super) fn final_lag(&self) -> Option<Duration> {
+        let (pair, report) = (self.set.pair, self.set.pair.standby.and_then(|node| self.report(node)));
+        if let Some((lag, _)) = self.facts.lag {
+            return report.and_then(|report| report.lag).max(Some(lag));
+        }
+        // An earlier leader may have granted leases for long after the standby has last heard from the owner.
+        let longest = report?.copy_age?.saturating_sub(TAKEOVER_DELAY).max(report?.lag.unwrap_or_default());
+        Some(if pair.freshness == Freshness::Current { longest.min(pair.max_loss) } else { longest })
+    }
+
     /// Returns a time before which the standby's copy has all writes.
     fn copy_instant(&self) -> Option<Timestamp> {
         let at_standby = self.set.pair.standby.and_then(|node| self.report(node)?.copy_age);
-        let age = self.facts.lag.map(|(lag, silence)| lag + silence).into_iter().chain(at_standby).min();
+        let age = at_standby.or(self.facts.lag.map(|(lag, silence)| lag + silence));
         let millis = age.map(|age| u64::try_from((age + REPORT_DELAY).as_millis()).unwrap_or(u64::MAX));
         millis.map(|millis| Timestamp(self.now.0.saturating_sub(millis))).or(self.set.copied)
     }

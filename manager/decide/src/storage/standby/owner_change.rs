@@ -160,9 +160,7 @@ impl Case<'_> {
 
     /// Makes the standby the owner. The former owner's tasks end in the same entry, so their replacements follow the volumes.
     fn promote(&self) -> Option<Vec<Change>> {
-        let pair = self.set.pair;
-        let at_standby = pair.standby.and_then(|node| self.report(node)?.lag);
-        let lag = self.facts.lag.map(|(lag, _)| lag).max(at_standby);
+        let (pair, lag) = (self.set.pair, self.final_lag());
         let succession = Succession { from: pair.owner, pairing: pair.pairing, is_handover: pair.phase == Phase::HandingOver, lag };
         let mut set =
             StandbySet { succession: Some(succession), retry_at: None, ..self.begin(Stage::Promoting, self.after(Step::Promote)?) };

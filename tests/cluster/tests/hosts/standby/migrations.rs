@@ -54,3 +54,19 @@ fn a_lost_migration_runs_when_the_next_release_is_undone_after_the_takeover() {
     shop.in_volume(&standby, "test ! -e schema; touch fail");
     shop.until_migrated(&standby);
 }
+
+#[test]
+fn a_migration_runs_again_if_the_standby_was_unplugged_until_the_owner_failed() {
+    let Some(mut shop) = Shop::new(&["m1"], &["w1", "w2"]) else { return };
+    shop.deploy("true", "node.role==worker");
+    let [owner, standby] = shop.until_state("current");
+    shop.until_writing(&owner);
+    shop.lab.unplug(&standby);
+    shop.until_status(&format!("node {standby} is down"));
+    shop.write_migration("echo migrated >>/data/schema");
+    shop.run("deploy");
+    shop.lab.power_off(&owner);
+    shop.lab.plug(&standby);
+    shop.until_writing(&standby);
+    shop.until_migrated(&standby);
+}

@@ -70,3 +70,20 @@ fn after_a_rollback_only_a_lost_run_of_the_restored_version_is_repeated() {
     leader.lease_step(Step::Promote);
     assert_eq!([earlier, recent].map(|job| leader.runs(job)), [2, 3]);
 }
+
+#[test]
+fn a_new_leader_takes_the_loss_from_the_age_of_the_copy() {
+    for (age, lost) in [(Some(41), Some(28)), (Some(3_600), Some(62)), (None, None)] {
+        let mut leader = Leader::protected();
+        leader.bed.advance(Duration::from_secs(4_000));
+        let job = leader.complete_job(10, &["db"], true);
+        leader.bed.advance(Duration::from_secs(30));
+        leader.lease_step(Step::Enter(Phase::Revoked { is_forced: false }));
+        let mut facts = Facts { step: Some(Step::Promote), lag: None, ..leader.facts(&leader.record()) };
+        let report = facts.reports.get_mut(&node_id(2)).unwrap();
+        (report.lag, report.copy_age) = (Some(Duration::from_secs(4)), age.map(Duration::from_secs));
+        leader.bed.apply(next(&leader.bed.view(), leader.bed.now, &leader.record(), &facts));
+        leader.run();
+        assert_eq!((leader.set().succession.unwrap().lost_seconds(), leader.runs(job)), (lost, if age.is_some() { 2 } else { 1 }));
+    }
+}
