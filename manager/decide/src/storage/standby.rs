@@ -1,7 +1,7 @@
 //! Decides how the sets of volumes with a standby begin, change and end. The leases are in `cluster-fencing`, whose
 //! decisions arrive here as [`Facts`]. See docs/decisions/0051.
 
-mod lost_jobs;
+mod losses;
 mod membership;
 mod orders;
 mod owner_change;
@@ -121,8 +121,8 @@ impl Case<'_> {
         Some(set)
     }
 
-    /// Returns the standby with the owner's latest snapshot, unless their transfers work. Those show that the owner has all
-    /// of the standby's data, and would make the report outdated.
+    /// Returns the entry of [`StandbySet::last_sent`] for a standby that is being replaced. None is needed while transfers
+    /// succeed, because the owner has then compared its data with that standby's.
     fn last_sent(&self) -> Option<(NodeId, SnapshotId)> {
         let (standby, owner) = (self.set.pair.standby?, self.facts.reports.get(&self.set.pair.owner)?);
         Some((standby, owner.latest?)).filter(|_| owner.error.is_some() || !self.facts.reports.contains_key(&standby))

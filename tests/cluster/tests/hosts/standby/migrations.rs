@@ -70,3 +70,20 @@ fn a_migration_runs_again_if_the_standby_was_unplugged_until_the_owner_failed() 
     shop.until_writing(&standby);
     shop.until_migrated(&standby);
 }
+
+#[test]
+fn a_rollback_to_a_version_whose_migration_was_lost_runs_it() {
+    let Some(mut shop) = Shop::new(&["m1"], &["w1", "w2"]) else { return };
+    let [owner, standby] = shop.migrate_without_standby();
+    shop.write_migration("exit 1");
+    shop.refused("deploy --no-rollback");
+    shop.lab.power_off(&owner);
+    shop.until_writing(&standby);
+    shop.lab.until("the repeated job has failed", || {
+        let events = shop.run("events --since 10m --until 0s");
+        events.contains("service shop-migrate run 3 ended").then_some(())
+    });
+    shop.in_volume(&standby, "test ! -e schema");
+    assert!(!shop.run("rollback --yes shop").contains("does not run again"));
+    shop.until_migrated(&standby);
+}
