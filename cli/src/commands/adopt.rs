@@ -59,7 +59,8 @@ pub(crate) struct Adopt {
     /// Let the cluster's routes take the place of Traefik, with its certificates
     #[arg(long, requires = "names", conflicts_with_all = ["back", "finish", "forget"])]
     replace_traefik: bool,
-    /// How long the services may take to start before the other side takes over again [default: 2m]
+    /// How long the services may take to start before the other side takes over again [default: 2m, or the previous
+    /// value if longer]
     #[arg(long, value_name = "DURATION", value_parser = cluster_client::spec::value::duration, requires = "names")]
     timeout: Option<Duration>,
     /// Do not prompt for confirmation, and accept the loss of files outside volumes

@@ -113,7 +113,7 @@ async fn begin(client: &Client, request: &pb::AdoptRequest, records: &[AdoptionR
     let Draft { mut plan, stacks, homes, steps, notes, losses, refusals } = draft;
     let mut response = pb::AdoptResponse { steps, notes, losses, refusals, ..Default::default() };
     if request.action() == AdoptAction::Begin && response.refusals.is_empty() {
-        plan.timeout = Some(Duration::from_millis(request.timeout_ms)).filter(|timeout| !timeout.is_zero()).unwrap_or(DEFAULT_TIMEOUT);
+        plan.timeout = choose_timeout(request, Duration::ZERO);
         let (name, volumes) = (stack_name(&request.names[0]), plan.volumes.iter().map(|volume| volume.paths.name.clone()).collect());
         let version = records.iter().find(|record| record.name == name).map_or(0, |record| record.version);
         let adoption =
@@ -201,8 +201,9 @@ async fn steer(client: &Client, request: &pb::AdoptRequest, mut record: Adoption
     if matches!(request.action(), AdoptAction::Begin | AdoptAction::Back | AdoptAction::Finish) {
         // The command reports only an error that occurs after this request.
         record.adoption.error.clear();
-        if request.timeout_ms > 0 && record.adoption.step.next().is_some() {
-            plan.timeout = Duration::from_millis(request.timeout_ms);
+        let timeout = choose_timeout(request, plan.timeout);
+        if timeout != plan.timeout && record.adoption.step.next().is_some() {
+            plan.timeout = timeout;
             record.adoption.plan = serde_json::to_vec(&plan).unwrap_or_default().into();
         }
     }
@@ -210,6 +211,12 @@ async fn steer(client: &Client, request: &pb::AdoptRequest, mut record: Adoption
         adoptions::write(client, &mut record).await.map_err(to_error)?;
     }
     Ok(response)
+}
+
+/// Returns the timeout for a request. Without one of its own, it keeps an earlier timeout only if that is longer than
+/// the default: services that start slowly do so in both directions.
+fn choose_timeout(request: &pb::AdoptRequest, earlier: Duration) -> Duration {
+    if request.timeout_ms > 0 { Duration::from_millis(request.timeout_ms) } else { earlier.max(DEFAULT_TIMEOUT) }
 }
 
 /// Fails if an adoption that is not in the cluster's state has stopped one of the units.
@@ -285,4 +292,18 @@ fn to_error(failure: Failure) -> ApiError {
     };
     let error = ApiError::new(kind, failure.code.as_deref().unwrap_or(code::PRECONDITION), reasons(&failure).join("; "));
     failure.fixes.into_iter().next().into_iter().fold(error, ApiError::hint)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_request_without_a_timeout_inherits_only_one_that_is_longer_than_the_default() {
+        let (short, long) = (DEFAULT_TIMEOUT / 2, DEFAULT_TIMEOUT * 2);
+        let request = |timeout_ms| pb::AdoptRequest { timeout_ms, ..Default::default() };
+        assert_eq!(choose_timeout(&request(0), short), DEFAULT_TIMEOUT);
+        assert_eq!(choose_timeout(&request(0), long), long);
+        assert_eq!(choose_timeout(&request(8_000), long), Duration::from_secs(8));
+    }
 }

@@ -16,7 +16,7 @@ use crate::terminals::Terminals;
 /// How long the commands, and then the adoption, may take after the last fault.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(150);
 const ADOPT: &str = "adopt app --yes --timeout 40s";
-const BACK: &str = "adopt app --back";
+const BACK: &str = "adopt app --back --timeout 40s";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Side {

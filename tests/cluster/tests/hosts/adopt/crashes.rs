@@ -55,6 +55,6 @@ fn completed_services_run_on_neither_side_again_and_do_not_hold_up_a_failed_retu
     let failed = shop.lab.try_run("m1", &["adopt", "shop", "--back", "--timeout", "15s"]);
     assert!(failed.code == 8 && failed.err.contains("runs in the cluster"), "{failed:?}");
     shop.run("m1", "rm flags/end flags/broken");
-    shop.adopt(&["--back", "--timeout", "2m"]);
+    shop.adopt(&["--back"]);
     assert_eq!(shop.run("m1", "cat flags/runs"), "migrate");
 }
