@@ -119,9 +119,14 @@ impl Standbys {
         }
         // A message about the new record would tell the leader that this daemon is back.
         join_all(workers.iter().map(|worker| worker.stop_loops())).await;
+        let request = async || {
+            // A set is suspended only if its owner has reported, and a new leader may have no report yet.
+            self.0.host.leader.ask(&ToLeader::Sync(workers.iter().map(|worker| worker.report()).collect())).await?;
+            self.0.host.leader.ask(&ToLeader::Suspend).await
+        };
         let suspension = async {
             let response = loop {
-                match self.0.host.leader.ask(&ToLeader::Suspend).await {
+                match request().await {
                     Some(response) => break response,
                     None => sleep(RENEWAL_INTERVAL / 4).await,
                 }
@@ -134,9 +139,9 @@ impl Standbys {
                 worker.follow(order).await?;
                 self.0.host.save(order).await?;
             }
-            anyhow::Ok(())
+            anyhow::Ok(response.orders.iter().all(|order| order.set.pair.owner != order.node || !order.set.pair.needs_lease()))
         };
-        if !matches!(timeout(SUSPENSION_TIMEOUT, suspension).await, Ok(Ok(()))) {
+        if !matches!(timeout(SUSPENSION_TIMEOUT, suspension).await, Ok(Ok(true))) {
             tracing::warn!("cannot suspend the standbys; their containers are frozen unless this daemon is back within their leases");
         }
     }

@@ -104,6 +104,8 @@ fn next_suspensions(core: &Core, known: &mut Knowledge, view: &View, (node, rene
         if set.pair.phase == Phase::Suspended && !renews {
             is_known &= set.pair.owner == node || facts.reports.get(&set.pair.owner).is_none_or(|report| report.pair == set.pair);
         } else {
+            // A new leader may have yet to hear from the owner.
+            is_known &= facts.reports.contains_key(&set.pair.owner);
             changes.extend(suspend(view, core.clock.now(), named, &facts));
         }
     }

@@ -48,10 +48,15 @@ fn the_container_keeps_running_without_managers_and_while_its_daemon_is_stopped(
     shop.lab.kill_daemon(owner, "KILL");
     shop.lab.start(owner);
     shop.outlast_lease();
-    shop.lab.power_on("m1");
-    shop.lab.until("the owner reports its lag", || shop.volume()["Standby"]["LagSeconds"].as_f64());
 
-    for host in [owner, standby, "m1"] {
+    // The owner's daemon stops before it has reported to the new leader.
+    shop.lab.while_stalled(owner, |lab| {
+        lab.power_on("m1");
+        lab.until("there is a leader", || (lab.try_run("m1", &["volume", "ls"]).code == 0).then_some(()));
+        lab.shell(owner, "kill -TERM $(cat /run/daemon.pid)");
+    });
+    shop.lab.wait_for_daemon_exit(owner);
+    for host in [standby, "m1"] {
         shop.lab.kill_daemon(host, "TERM");
     }
     shop.outlast_lease();
