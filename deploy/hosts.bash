@@ -4,6 +4,7 @@
 keep=${keep:-} profile=${profile:-debug}
 lab=$(mktemp -d /tmp/cluster-demo.XXXXXX)
 hosts="m1 m2 m3 w1 w2"
+PATH=$PATH:/usr/sbin:/sbin
 step() { printf '\n\033[1m# %s\033[0m\n' "$*"; }
 fail() { printf '\n%s failed: %s\n' "$0" "$*" >&2; for h in $hosts; do echo "--- log of $h"; tail -n 20 "$lab/$h.log" 2>/dev/null; done >&2; exit 1; }
 finish() {
@@ -31,9 +32,12 @@ answers() { quiet "$1" status >/dev/null 2>&1; }
 # With CLUSTER_BIN it builds nothing.
 build_cluster() {
   step "Build (the first one takes some minutes)"
-  deploy/packages cc:gcc nft:nftables ip:iproute2 busybox:busybox-static
+  deploy/packages nft:nftables ip:iproute2 busybox:busybox-static pgrep:procps
+  [ -n "${CLUSTER_BIN:-}" ] || deploy/packages cc:gcc /usr/include/stdio.h:libc6-dev
+  [ -n "${CLUSTER_BIN:-}" ] || command -v cargo >/dev/null ||
+    fail "cargo is not in root's PATH; install Rust for root, or set CLUSTER_BIN to a binary that you have built"
   [ -n "${CLUSTER_BIN:-}" ] || cargo build --profile "$profile" --package cluster --no-default-features --features "${features:-node}"
-  cluster=$(realpath "${CLUSTER_BIN:-target/$profile/cluster}")
+  cluster=$(realpath "${CLUSTER_BIN:-${CARGO_TARGET_DIR:-target}/$profile/cluster}")
 }
 
 boot_cluster() { # its name, further hosts without a daemon

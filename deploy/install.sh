@@ -89,7 +89,7 @@ install_server() {
     fetch "cluster_[0-9.]+_${debian_architecture}[.]deb" "Debian package for $debian_architecture"
     # A new server may not have the lists in which apt finds the dependencies.
     apt-get install --simulate "$file" >/dev/null 2>&1 || apt-get update -qq
-    set -- env DEBIAN_FRONTEND=noninteractive apt-get -o APT::Sandbox::User=root install --yes "$file"
+    set -- env DEBIAN_FRONTEND=noninteractive apt-get -o APT::Sandbox::User=root -o DPkg::Lock::Timeout=600 install --yes "$file"
   elif has dnf; then
     fetch "cluster-[0-9.]+-1[.]${architecture}[.]rpm" "RPM package for $architecture"
     set -- dnf install --assumeyes "$file"

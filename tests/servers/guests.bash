@@ -16,6 +16,7 @@ binary=${CLUSTER_BIN:-$project/target/release/cluster}
 # the guests of a running scenario. With CLUSTER_VM_PAUSE=1 a scenario that fails waits for that.
 run=${CLUSTER_VM_DIR:-$(mktemp -d -t cluster-vm.XXXXXX)}
 namespace=${run##*/}
+qemu_options=()
 
 step() { printf '[%4d s] %s\n' "$SECONDS" "$*"; }
 
@@ -99,7 +100,8 @@ start_guest() {
 }
 
 # boot_guest N 12|13 [amd64|arm64]: boots a guest from the disk that it has, and waits for ssh. A scenario that
-# cuts the power must set `disk_cache` to `writeback`, or the emulator loses flushed data too.
+# cuts the power must set `disk_cache` to `writeback`, or the emulator loses flushed data too. The array
+# `qemu_options` has further options for the emulator.
 boot_guest() {
   local image qemu=(qemu-system-x86_64) console=ttyS0
   image=$("$servers/image" "${@:2}")
@@ -114,7 +116,7 @@ boot_guest() {
 systemd.default_device_timeout_sec=600 ${security:+security=$security enforcing=1}" \
     -drive "file=$run/vm$1.qcow2,if=virtio,cache=${disk_cache:-unsafe}" -device virtio-rng-pci \
     -netdev "tap,id=net,ifname=tap$1,script=no,downscript=no" -device "virtio-net-pci,netdev=net,romfile=,mac=52:54:00:00:00:0$1" \
-    -serial "file:$run/vm$1.console" -pidfile "$run/vm$1.pid" -daemonize
+    "${qemu_options[@]}" -serial "file:$run/vm$1.console" -pidfile "$run/vm$1.pid" -daemonize
   timeout=60 within 900 on "$1" true
 }
 

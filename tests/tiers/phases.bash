@@ -2,7 +2,12 @@
 # shellcheck shell=bash disable=SC2154
 
 setup() {
-  deploy/packages nft:nftables ip:iproute2 busybox:busybox-static nginx:nginx-light docker-registry:docker-registry curl:curl \
+  local tool
+  for tool in cargo micromamba; do
+    command -v $tool >/dev/null || { echo "tests/run needs $tool in root's PATH; see docs/testing.md" >&2; exit 1; }
+  done
+  deploy/packages cc:gcc /usr/include/stdio.h:libc6-dev git:git python3:python3 column:bsdextrautils \
+    nft:nftables ip:iproute2 busybox:busybox-static nginx:nginx-light docker-registry:docker-registry curl:curl \
     runc:runc crun:crun wrk:wrk sshd:openssh-server ssh:openssh-client pebble:pebble openssl:openssl dockerd:docker.io \
     iptables:iptables ps:procps jq:jq socat:socat script:bsdutils tcpdump:tcpdump conntrack:conntrack getfattr:attr \
     mkfs.btrfs:btrfs-progs dnsmasq:dnsmasq-base ufw:ufw firewalld:firewalld dbus-daemon:dbus-daemon shellcheck:shellcheck \
@@ -92,6 +97,13 @@ kernel() {
   mapfile -t binaries <<<"$paths"
   tests/servers/kernel "$target/debug/cluster-shim" "${binaries[@]}" 2>&1 | tee -a "$log"
 }
+
+guest() {
+  say "The lab and the README's commands on a stock Debian 12 server, which has only cgroup v2"
+  CLUSTER_BIN=$target/debug/cluster tests/servers/lab "$(hosts_binary)" walk::a_stack_is_deployed_scaled_and_limited 2>&1 | tee -a "$log"
+}
+
+hosts_binary() { jq -r '."rust-binaries"[] | select(."binary-name" == "hosts") | ."binary-path"' "$work/binaries.json"; }
 
 # Prints a nextest filter for the multi-host tests of the gate.
 feature_filter() {

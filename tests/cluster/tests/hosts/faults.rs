@@ -150,7 +150,7 @@ fn a_rebooted_host_leaks_no_mounts_cgroups_or_containers() {
     lab.run_ok("m1", &create);
     let left = |lab: &Lab| {
         let count = |command: &str| lab.shell("w1", &format!("{command} | wc -l")).out.trim().parse::<usize>().unwrap();
-        [count("grep overlay /proc/self/mounts"), count("find /sys/fs/cgroup/pids -mindepth 2 -type d"), serving(lab, "w1")]
+        [count("grep overlay /proc/self/mounts"), count("find /sys/fs/cgroup -type d -path '*/cluster-*/*'"), serving(lab, "w1")]
     };
     let before = left(&lab);
     lab.power_off("w1");

@@ -3,7 +3,25 @@
 use std::collections::BTreeSet;
 use std::time::Instant;
 
-use cluster_lab::{Lab, Report, containers};
+use cluster_lab::{Lab, Project, Report, containers};
+
+/// The gate runs this test in an emulated server too, so it has few hosts.
+#[test]
+fn a_stack_is_deployed_scaled_and_limited() {
+    let mut lab = Lab::cluster(&["m1"], &["w1"]);
+    let project = Project::new(&lab, "shop");
+    project.write("compose.yaml", "services:\n  web: {image: web, mem_limit: 64m, x-route: 'http://shop.test'}\n");
+    project.run_ok(&lab, "m1", "deploy --yes");
+    project.run_ok(&lab, "m1", "scale web=2");
+    let limit = "cat /sys/fs/cgroup/cluster-*/*/memory.max /sys/fs/cgroup/memory/cluster-*/*/memory.limit_in_bytes";
+    assert_eq!(lab.shell("w1", limit).out, "67108864\n");
+
+    lab.power_off("w1");
+    lab.power_on("w1");
+    lab.until_running("m1", "shop-web", 2);
+    let request = format!("curl -sSf --noproxy '*' -H 'Host: shop.test' http://{}/cgi-bin/index.cgi", lab.ip("w1"));
+    lab.until("w1 serves the site", || lab.shell("m1", &request).out.starts_with("container").then_some(()));
+}
 
 #[test]
 fn a_service_runs_scales_and_survives_the_loss_of_a_host() {
@@ -37,10 +55,9 @@ fn a_service_runs_scales_and_survives_the_loss_of_a_host() {
     lab.run_ok("m1", &["service", "rm", "web"]);
     for host in ["m1", "m2", "m3", "w1", "w2"] {
         lab.until(&format!("nothing of web is left on {host}"), || {
-            let left =
-                lab.shell(host, "mount | grep -c overlay; ip -o link | grep -c clu | head -n1; ls /sys/fs/cgroup/pids | grep -c cluster-");
             // Prepared network namespaces remain, because they do not belong to a task yet.
-            (left.out.lines().next() == Some("0")).then_some(())
+            let left = lab.shell(host, "grep 'overlay.*/var/lib/cluster' /proc/mounts; find /sys/fs/cgroup -type d -path '*/cluster-*/*'");
+            left.out.is_empty().then_some(())
         });
     }
 }
