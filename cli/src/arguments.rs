@@ -103,7 +103,7 @@ pub(crate) enum Command {
     Join(join::Join),
     /// Remove this host from its cluster
     Leave(leave::Leave),
-    /// Uninstall cluster from hosts, keeping their volumes
+    /// Uninstall cluster from hosts, keeping their volumes and backups
     Uninstall(uninstall::Uninstall),
     /// Upgrade the nodes one at a time, without stopping containers
     Upgrade(upgrade::Upgrade),

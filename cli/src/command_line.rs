@@ -86,6 +86,13 @@ impl CommandLine {
         Self(self.0.iter().map(|argument| is_old(argument).map_or_else(|| argument.clone(), |rest| format!("{new}{rest}"))).collect())
     }
 
+    /// Adds an option to the command. It must precede `--`, after which everything is an operand.
+    pub(crate) fn with_option(mut self, option: &str) -> Self {
+        let end = self.0.iter().position(|argument| argument == "--").unwrap_or(self.0.len());
+        self.0.insert(end, option.to_owned());
+        self
+    }
+
     /// Runs the command line through the parser.
     pub(crate) fn validate(&self) -> ParseOutcome {
         match Arguments::try_parse_from(std::iter::once("cluster").chain(self.0.iter().map(String::as_str))) {

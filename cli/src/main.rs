@@ -6,6 +6,7 @@ mod arguments;
 mod backup_file;
 mod command_line;
 mod commands;
+mod consent;
 mod contexts;
 mod dashboard;
 mod detach;

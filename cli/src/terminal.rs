@@ -5,7 +5,7 @@ use std::io::{IsTerminal as _, Read as _};
 
 use cluster_api::pb;
 use cluster_api::pb::to_node::Item as Say;
-use cluster_client::{Client, Failure, MAX_CHUNK_BYTES, RelaySender};
+use cluster_client::{Failure, MAX_CHUNK_BYTES, RelaySender};
 use nix::sys::termios::{LocalFlags, SetArg, Termios, cfmakeraw, tcgetattr, tcsetattr};
 use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
@@ -34,12 +34,6 @@ impl Drop for RawMode {
         // If the terminal is gone, there is nothing to restore.
         let _ = tcsetattr(std::io::stdin(), SetArg::TCSANOW, &self.0);
     }
-}
-
-/// Asks a yes-or-no question. The prompt names the target unless it is the local daemon.
-pub(crate) fn confirm(client: &Client, question: &str) -> Result<bool, Failure> {
-    let place = client.target_description().map(|place| format!("{place}: ")).unwrap_or_default();
-    Ok(matches!(read_line(&format!("{place}{question} [y/N] "))?.as_str(), "y" | "Y" | "yes"))
 }
 
 /// Prompts for a line of input.

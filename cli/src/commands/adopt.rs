@@ -9,13 +9,14 @@ use std::time::Duration;
 
 use clap::Args;
 use cluster_api::pb::{self, AdoptAction};
-use cluster_client::{Client, Exit, Failure, ServiceView, adoptions};
+use cluster_client::{Client, Failure, ServiceView, adoptions};
 use cluster_types::adoption::Step;
 use cluster_types::compose::dns_label;
 
+use crate::consent::{self, Action};
+use crate::print;
 use crate::render::sanitize::sanitize;
 use crate::render::table::table;
-use crate::{print, terminal};
 
 /// Arguments of `cluster adopt`.
 #[derive(Debug, Args)]
@@ -146,12 +147,9 @@ impl Adopt {
 
     async fn begin(&self, client: &Client) -> Result<String, Failure> {
         let plan = self.show_plan(client).await?;
-        if plan.adoption.is_empty() && !plan.losses.is_empty() && !self.yes && !terminal::stdin_is_terminal() {
-            let failure = Failure::new("E0309", "containers have written files outside their volumes");
-            return Err(failure.fix("move those files into a volume, or accept their loss with --yes").note("Nothing was changed."));
-        }
         if plan.adoption.is_empty() {
-            self.confirm(client, "Continue?")?;
+            let loss = Action::Destructive("lose the files that containers have written outside their volumes");
+            consent::require(client, if plan.losses.is_empty() { Action::Reversible } else { loss }, self.yes)?;
         }
         Ok(self.check(self.send(client, AdoptAction::Begin).await?)?.adoption)
     }
@@ -163,14 +161,12 @@ impl Adopt {
         let has_switched = records.iter().any(|it| it.adoption.step == Step::Switched && it.adoption.stacks.iter().any(is_named));
         let plan = if has_switched { self.send(client, AdoptAction::Plan).await? } else { Default::default() };
         if !plan.adoption.is_empty() && !plan.losses.is_empty() {
-            if !self.yes && !terminal::stdin_is_terminal() {
-                let failure = plan.losses.iter().fold(Failure::new("E0309", "the return puts data at risk"), Failure::cause);
-                return Err(failure
-                    .fix("copy newer data to its old place and stop other writers, or accept this with --yes")
-                    .note("Nothing was changed."));
-            }
             print::status(section("The return puts data at risk", &plan.losses).trim());
-            self.confirm(client, "Continue?")?;
+            consent::require(
+                client,
+                Action::Destructive("risk that data, unless you copy it to its old place and stop other writers"),
+                self.yes,
+            )?;
         }
         Ok(warn(self.send(client, AdoptAction::Back).await?).adoption)
     }
@@ -188,20 +184,14 @@ impl Adopt {
     async fn finish(&self, client: &Client) -> Result<String, Failure> {
         let response = warn(self.send(client, AdoptAction::Files).await?);
         if !response.files.is_empty() {
-            self.confirm(client, "Remove the stacks from Docker? They cannot return afterwards.")?;
+            let loss = "remove the stacks and their containers' files from Docker, so that they cannot return";
+            consent::require(client, Action::Destructive(loss), self.yes)?;
         }
         for (stack, content) in &response.files {
             let path = files::write(self.output.as_deref(), stack, content)?;
             print::status(&format!("wrote {0}; deploy changes with: cluster deploy -f {0}", path.display()));
         }
         Ok(self.send(client, AdoptAction::Finish).await?.adoption)
-    }
-
-    fn confirm(&self, client: &Client, question: &str) -> Result<(), Failure> {
-        if self.yes || !terminal::stdin_is_terminal() || terminal::confirm(client, question)? {
-            return Ok(());
-        }
-        Err(Failure::usage("adoption canceled").exit(Exit::Error).note("Nothing was changed."))
     }
 }
 

@@ -10,8 +10,9 @@ use cluster_types::Timestamp;
 
 use super::backup_target::flags::{Environment, ServerFlags};
 use crate::backup_file::{BackupFile, Passphrase};
+use crate::consent::{self, Action};
+use crate::print;
 use crate::render::age;
-use crate::{print, terminal};
 
 /// The size of one chunk of a backup.
 const CHUNK_BYTES: usize = 512 << 10;
@@ -83,9 +84,7 @@ impl Recover {
             let failure = Failure::new("E0420", plan.objection).note("Nothing was changed.");
             return Err(failure.fix("check the managers with `cluster node ls`, or use --force to recover anyway"));
         }
-        if !self.yes && !confirm(client)? {
-            return Err(Failure::new("E0420", "recovery canceled").note("Nothing was changed."));
-        }
+        consent::require(client, Action::Destructive("give up all later changes to the cluster's state"), self.yes)?;
         self.send_request(client, &source, true).await?;
         print::status(&format!("ok  recovered {}: this host is its only manager, at {}", plan.cluster_name, plan.advertise_address));
         print::status(if plan.is_from_target {
@@ -145,15 +144,6 @@ fn recovery_summary(plan: &pb::RecoverResponse, now: Timestamp) -> String {
         lines.push("  paused    scheduled jobs, certificate orders, backups and pruning, until `cluster recover --confirm`".to_owned());
     }
     lines.join("\n")
-}
-
-fn confirm(client: &Client) -> Result<bool, Failure> {
-    if !terminal::stdin_is_terminal() {
-        return Err(Failure::usage("cannot prompt for confirmation because standard input is not a terminal")
-            .fix("skip the prompt: cluster recover --yes")
-            .note("Nothing was changed."));
-    }
-    terminal::confirm(client, "Continue?")
 }
 
 #[cfg(test)]

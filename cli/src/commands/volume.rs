@@ -51,7 +51,7 @@ pub(crate) enum Volume {
     /// Remove volumes that are not in use, and delete their data
     #[command(visible_alias = "remove")]
     Rm(rm::Rm),
-    /// Remove all volumes that no service refers to, and delete their data
+    /// Remove the anonymous volumes that no service refers to, and delete their data
     Prune(prune::Prune),
 }
 

@@ -85,7 +85,7 @@ impl Change {
         match self {
             Self::File(path) if backup_path(path).exists() => Ok(fs::rename(backup_path(path), path)?),
             Self::File(path) => Ok(fs::remove_file(path)?),
-            Self::Created(path) if path.is_dir() => uninstall::clear_dir_except(path, "").map(drop),
+            Self::Created(path) if path.is_dir() => uninstall::clear_dir_except(path, &[]).map(drop),
             Self::Created(path) => uninstall::remove_path(path),
             Self::Packages(names) => {
                 let words: Vec<&str> = ["purge", "--yes", "--quiet"].into_iter().chain(names.iter().map(String::as_str)).collect();

@@ -16,8 +16,8 @@ use tokio::time::sleep;
 use crate::{Reporter, service};
 use cluster_client::setup::{BINARY_PATH, HostState, ReportLine, STAGED_BINARY_PATH, StepStatus};
 
-/// The subdirectory of the data directory that is kept.
-const VOLUMES_DIR: &str = "volumes";
+/// The subdirectories of the data directory that are kept, because they can have the only copy of some data.
+const KEPT_DIRS: [&str; 2] = ["volumes", "backups"];
 /// This file exists if the binary was installed from the Debian package.
 const DPKG_FILE_LIST: &str = "/var/lib/dpkg/info/cluster.list";
 /// How long a manager may take to become a worker.
@@ -39,7 +39,7 @@ pub async fn remove(force: bool, tell: Reporter<'_>) -> Result<(), Failure> {
     } else if service::run("rpm", &["--query", "--quiet", "cluster"]).await.is_ok() {
         service::run("rpm", &["--erase", "cluster"]).await?;
     }
-    let kept = clear_dir_except(&config.data_dir, VOLUMES_DIR)?;
+    let kept = clear_dir_except(&config.data_dir, &KEPT_DIRS)?;
     for path in [
         service::UNIT_PATH,
         service::LOG_PATH,
@@ -62,7 +62,7 @@ pub async fn remove(force: bool, tell: Reporter<'_>) -> Result<(), Failure> {
     {
         tell(ReportLine::new(StepStatus::Warn, "group", format!("cannot remove the group {GROUP}: {}", failure.what)));
     }
-    let kept = if kept { format!("; volumes were kept in {}", config.data_dir.join(VOLUMES_DIR).display()) } else { String::new() };
+    let kept: String = kept.iter().map(|name| format!("; {name} were kept in {}", config.data_dir.join(name).display())).collect();
     tell(ReportLine::new(StepStatus::Ok, "files", format!("removed{kept}")));
     Ok(())
 }
@@ -157,21 +157,19 @@ async fn await_demotion(client: &Client) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Empties a directory, except for the subdirectory `kept` if that has contents, and removes the
-/// directory if nothing is left. Returns whether something was kept.
-pub(crate) fn clear_dir_except(directory: &Path, kept: &str) -> Result<bool, Failure> {
-    let mut keeps = false;
+/// Empties a directory, except for those of the subdirectories `kept` that have contents, and removes the
+/// directory if nothing is left. Returns the subdirectories that were kept.
+pub(crate) fn clear_dir_except<'k>(directory: &Path, kept: &[&'k str]) -> Result<Vec<&'k str>, Failure> {
+    let has_files = |name: &&str| fs::read_dir(directory.join(name)).is_ok_and(|mut inside| inside.next().is_some());
+    let kept = Vec::from_iter(kept.iter().copied().filter(has_files));
     for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
-        let has_volumes = entry.file_name() == kept && fs::read_dir(entry.path()).is_ok_and(|mut inside| inside.next().is_some());
-        if has_volumes {
-            keeps = true;
-        } else {
+        if kept.iter().all(|name| entry.file_name() != *name) {
             remove_path(&entry.path())?;
         }
     }
     // This fails, harmlessly, if the directory is a mount point or not empty.
     let _ = fs::remove_dir(directory);
-    Ok(keeps)
+    Ok(kept)
 }
 
 /// Removes a file or directory, if it exists.
@@ -190,15 +188,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn clearing_the_data_directory_keeps_only_a_non_empty_volumes_directory() {
+    fn clearing_the_data_directory_keeps_only_volumes_and_backups() {
         let dir = tempfile::tempdir().unwrap();
         let data = dir.path().join("data");
         fs::create_dir_all(data.join("volumes/db")).unwrap();
         fs::create_dir_all(data.join("raft/log")).unwrap();
         fs::write(data.join("identity.json"), "{}").unwrap();
-        assert!(clear_dir_except(&data, VOLUMES_DIR).unwrap());
-        assert_eq!(fs::read_dir(&data).unwrap().count(), 1);
+        fs::create_dir_all(data.join("backups/target")).unwrap();
+        assert_eq!(clear_dir_except(&data, &KEPT_DIRS).unwrap(), KEPT_DIRS);
+        assert_eq!(fs::read_dir(&data).unwrap().count(), 2);
+        fs::remove_dir(data.join("backups/target")).unwrap();
         fs::remove_dir(data.join("volumes/db")).unwrap();
-        assert!(!clear_dir_except(&data, VOLUMES_DIR).unwrap() && !data.exists());
+        assert!(clear_dir_except(&data, &KEPT_DIRS).unwrap().is_empty() && !data.exists());
     }
 }

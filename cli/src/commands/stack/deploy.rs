@@ -7,7 +7,7 @@ use cluster_client::deploy::{
     DeployEvent, DeployPlan, PlanOptions, StackBuildEvent, build_images, request_overwrite, upload_images, use_own_image_names,
 };
 use cluster_client::releases::{self, StartedRelease};
-use cluster_client::{Client, Exit, Failure, ServiceView};
+use cluster_client::{Client, Failure, ServiceView};
 use cluster_compose::stack::Stack;
 use cluster_types::release::ReleaseState;
 
@@ -17,10 +17,11 @@ use super::resolve::ResolveImage;
 use super::selection::{Application, Selection};
 use super::table;
 use crate::commands::image::build::{Progress, ProgressPrinter};
+use crate::consent::{self, Action};
+use crate::print;
 use crate::render::output::ListFlags;
 use crate::render::stack as render;
 use crate::watch::{WaitDisplay, WaitFlags};
-use crate::{print, terminal};
 
 /// Arguments of `cluster deploy`.
 #[derive(Debug, Args)]
@@ -171,7 +172,7 @@ pub(crate) async fn deploy(client: &Client, mut application: Application, how: &
     let options = PlanOptions { prune, resolve: how.resolve, is_rollback: how.is_rollback, release };
     let plan = DeployPlan::new(client, stack, options, &show).await.map_err(|failure| application.locate(failure))?;
     let planned = application.masked(&plan);
-    confirm(client, &stack.name, &planned, (how.yes, if how.is_rollback { "rollback" } else { "deploy" }))?;
+    confirm(client, &stack.name, &planned, &how.overwrite, how.yes)?;
     let mut deployment = plan.apply(message, &show).await?;
     for (name, replicas) in &how.scale {
         deployment.scale(name, *replicas, message).await?;
@@ -199,15 +200,22 @@ pub(crate) async fn deploy(client: &Client, mut application: Application, how: &
     }
 }
 
-/// Shows a plan and, on a terminal, asks for confirmation unless the user has said `yes`.
-pub(crate) fn confirm(client: &Client, stack: &str, planned: &pb::DeployStackResponse, (yes, action): (bool, &str)) -> Result<(), Failure> {
+/// Shows a plan and asks for confirmation. `overwrite` has the paths of the flag with that name.
+pub(crate) fn confirm(
+    client: &Client,
+    stack: &str,
+    planned: &pb::DeployStackResponse,
+    overwrite: &[String],
+    yes: bool,
+) -> Result<(), Failure> {
     print::status(render::plan(stack, planned).trim_end());
     planned.notes.iter().for_each(|note| print::status(&format!("note: {note}")));
     planned.warnings.iter().for_each(|warning| show(DeployEvent::Warning(warning)));
-    if !planned.steps.is_empty() && !yes && terminal::stdin_is_terminal() && !terminal::confirm(client, "Continue?")? {
-        return Err(Failure::usage(format!("{action} canceled")).exit(Exit::Error).note("Nothing was changed."));
+    if planned.steps.is_empty() {
+        return Ok(());
     }
-    Ok(())
+    let loss = format!("replace what containers have written to {}", overwrite.join(", "));
+    consent::require(client, if overwrite.is_empty() { Action::Reversible } else { Action::Destructive(&loss) }, yes)
 }
 
 /// Waits for a release that needed no Compose files.

@@ -8,8 +8,9 @@ use cluster_client::{Client, Exit, Failure, Resource as _, VolumeView, releases}
 use super::deploy::show;
 use super::files::ComposeFiles;
 use super::release::stack_of_preview;
+use crate::consent::{self, Action};
+use crate::print;
 use crate::render::stack as render;
-use crate::{print, terminal};
 
 /// Arguments of `cluster down`.
 #[derive(Debug, Args)]
@@ -45,8 +46,7 @@ impl Down {
         }
         let project = self.files.in_cluster(client).await?.load()?.project;
         let volumes = if self.volumes { volumes_to_remove(client, &project).await? } else { Vec::new() };
-        let removal = remove(client, &project.name, &volumes, self.yes).await;
-        removal.map_err(|failure| if volumes.is_empty() { failure } else { failure.cause("the volumes have not been removed") })?;
+        remove(client, &project.name, &volumes, self.yes).await?;
         remove_volumes(client, &project.name, &volumes, &show).await
     }
 }
@@ -65,7 +65,7 @@ async fn close(client: &Client, name: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Shows the plan, asks for confirmation on a terminal, removes the stack and waits until it is
+/// Shows the plan, asks for confirmation, removes the stack and waits until it is
 /// gone. The plan includes the `volumes` that the caller will delete.
 pub(crate) async fn remove(client: &Client, name: &str, volumes: &[VolumeView], yes: bool) -> Result<(), Failure> {
     let mut planned = plan_removal(client, name).await?;
@@ -74,8 +74,12 @@ pub(crate) async fn remove(client: &Client, name: &str, volumes: &[VolumeView], 
         |view: &VolumeView| pb::StackStep { deed: action, noun: "volume".to_owned(), name: view.name().to_owned(), fields: Vec::new() };
     planned.steps.extend(volumes.iter().map(step));
     print::status(render::plan(name, &planned).trim_end());
-    if !yes && !planned.steps.is_empty() && terminal::stdin_is_terminal() && !terminal::confirm(client, "Continue?")? {
-        return Err(Failure::usage("removal canceled").exit(Exit::Error).note("Nothing was changed."));
+    if !volumes.is_empty() {
+        let deletion = consent::deletion_of(&Vec::from_iter(volumes.iter().map(VolumeView::reference)));
+        consent::require(client, Action::Destructive(&deletion), yes)?;
+    } else if !planned.steps.is_empty() {
+        consent::require(client, Action::Reversible, yes)?;
     }
-    remove_stack(client, name, &show).await
+    let removal = remove_stack(client, name, &show).await;
+    removal.map_err(|failure| if volumes.is_empty() { failure } else { failure.cause("the volumes have not been removed") })
 }

@@ -60,10 +60,10 @@ impl Rollback {
         if self.to.is_none() && releases::list(client, &name).await?.is_empty() {
             return self.without_releases(client, name).await;
         }
-        let rollback =
-            Derivation::Rollback { to: self.to, restores_secrets: self.secrets, runs_jobs: self.run_jobs, overwrite: self.overwrite };
+        let overwrite = self.overwrite.clone();
+        let rollback = Derivation::Rollback { to: self.to, restores_secrets: self.secrets, runs_jobs: self.run_jobs, overwrite };
         let planned = rollback.plan(client, &name, Masked::Secrets).await?;
-        confirm(client, &name, &planned, (self.yes, "rollback"))?;
+        confirm(client, &name, &planned, &self.overwrite, self.yes)?;
         if planned.steps.is_empty() {
             return check_last_result(client, &name).await;
         }

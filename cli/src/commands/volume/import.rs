@@ -15,6 +15,7 @@ use flate2::read::MultiGzDecoder;
 use super::qualified_name;
 use super::rm::remove;
 use crate::commands::cp::pipe::ChunkWriter;
+use crate::consent::{self, Action};
 use crate::{print, terminal};
 
 /// The magic bytes at the start of a gzip file.
@@ -28,7 +29,7 @@ Examples:
   cluster volume import --node worker2 db db.tar.gz
 
   # Replace the data of a volume with a local directory
-  tar -C ./uploads -c . | cluster volume import --replace uploads")]
+  tar -C ./uploads -c . | cluster volume import --replace --yes uploads")]
 pub(crate) struct Import {
     /// Volume name or ID; the volume is created if it does not exist
     volume: String,
@@ -41,6 +42,9 @@ pub(crate) struct Import {
     /// Replace the volume's existing data
     #[arg(long)]
     replace: bool,
+    /// Do not prompt for confirmation
+    #[arg(short, long)]
+    yes: bool,
 }
 
 impl Import {
@@ -66,11 +70,19 @@ impl Import {
         Ok(())
     }
 
-    /// Fails before anything is uploaded if the volume has data and `--replace` was not given.
+    /// Fails before anything is uploaded if the volume has data that the user has not agreed to replace.
     async fn check_overwrite(&self, client: &Client, view: VolumeView) -> Result<(), Failure> {
         let mut views = [view];
         VolumeView::fetch_sizes(client, &mut views).await?;
-        if self.replace || views[0].size.as_ref().is_none_or(|usage| usage.size == 0) {
+        let size = views[0].size.as_ref().map(|usage| usage.size);
+        if size == Some(0) || views[0].volume.node.is_none() {
+            return Ok(());
+        }
+        if self.replace {
+            return consent::require(client, Action::Destructive(&consent::deletion_of(&[views[0].reference()])), self.yes);
+        }
+        // Without `--replace`, the node refuses a volume that turns out to have data.
+        if size.is_none() {
             return Ok(());
         }
         let failure = Failure::new("E0403", format!("volume {} is not empty", self.volume));

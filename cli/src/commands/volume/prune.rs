@@ -1,4 +1,4 @@
-//! `cluster volume prune`: removes the volumes that no service refers to. The volumes of a
+//! `cluster volume prune`: removes the anonymous volumes that no service refers to. The volumes of a
 //! scaled-down service are kept, because the service reuses them when it scales up again. So
 //! are the data that a restore has replaced and the volumes that a rollback mounts, which only
 //! `volume rm` deletes, and those of an adoption that is not over.
@@ -6,14 +6,19 @@
 use clap::Args;
 use cluster_client::{Client, Failure, VolumeView, adoptions};
 use cluster_types::backup::{REPLACED_LABEL, SCRATCH_LABEL};
+use cluster_types::volume::ANONYMOUS_LABEL;
 
 use super::rm::remove;
 use crate::commands::batch::remove_each;
-use crate::{print, terminal};
+use crate::consent::{self, Action};
+use crate::print;
 
 /// Arguments of `cluster volume prune`.
 #[derive(Debug, Args)]
 pub(crate) struct Prune {
+    /// Also remove unused named volumes, such as those that `cluster down` has kept
+    #[arg(short, long)]
+    all: bool,
     /// Do not prompt for confirmation
     #[arg(short, long, visible_alias = "force", visible_short_alias = 'f')]
     yes: bool,
@@ -39,19 +44,15 @@ impl Prune {
             let (name, services) = (view.reference(), view.former_services.join(" or "));
             print::status(&format!("Kept {name}, which a rollback of {services} would mount. To delete it: cluster volume rm {name}"));
         }
+        for view in unused.extract_if(.., |view| !self.all && !view.named.labels.contains_key(ANONYMOUS_LABEL)) {
+            let name = view.reference();
+            print::status(&format!("Kept {name}, which is a named volume. To delete it: cluster volume rm {name}"));
+        }
         let names: Vec<String> = unused.iter().map(VolumeView::reference).collect();
-        if names.is_empty() || !self.yes && !confirm(client, &names)? {
+        if names.is_empty() {
             return Ok(());
         }
+        consent::require(client, Action::Destructive(&consent::deletion_of(&names)), self.yes)?;
         remove_each::<VolumeView>(client, names, async |reference| remove(client, reference, false).await).await
     }
-}
-
-fn confirm(client: &Client, names: &[String]) -> Result<bool, Failure> {
-    if !terminal::stdin_is_terminal() {
-        let names = names.join(" ");
-        return Err(Failure::usage("cannot prompt for confirmation because standard input is not a terminal")
-            .fix(format!("to remove {names}, run: cluster volume prune --yes")));
-    }
-    terminal::confirm(client, &format!("This will delete the data of {}. Continue?", names.join(", ")))
 }

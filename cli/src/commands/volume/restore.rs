@@ -9,7 +9,8 @@ use cluster_client::{Client, Failure};
 use super::output_file::OutputFile;
 use super::selector::Selector;
 use crate::commands::backup_target::progress::Follower;
-use crate::{print, terminal};
+use crate::consent::{self, Action};
+use crate::print;
 
 /// Arguments of `cluster volume restore`.
 #[derive(Debug, Args)]
@@ -77,7 +78,7 @@ impl Restore {
                 Ok(())
             };
             Follower { quiet: false, ..follower }.follow_with(control.restore_volume(preview), remember).await?;
-            confirm(client, "restore")?;
+            consent::require(client, Action::Destructive(&format!("replace the data of {}", self.backup.volume)), self.yes)?;
         }
         follower.follow(client.control().restore_volume(request)).await
     }
@@ -90,15 +91,4 @@ impl Restore {
         follower.follow_with(call, |message| file.write(&message.data)).await?;
         file.finish()
     }
-}
-
-/// Asks whether to continue with an action, such as a restore.
-pub(super) fn confirm(client: &Client, action: &str) -> Result<(), Failure> {
-    if !terminal::stdin_is_terminal() {
-        let failure = Failure::usage("cannot prompt for confirmation because standard input is not a terminal");
-        return Err(failure.fix(format!("add --yes to start the {action} without a prompt")).note("Nothing was changed."));
-    }
-    terminal::confirm(client, "Continue?")?
-        .then_some(())
-        .ok_or_else(|| Failure::new("E0420", format!("the {action} was canceled")).note("Nothing was changed."))
 }

@@ -7,6 +7,7 @@ use cluster_api::pb;
 use cluster_client::{Client, Exit, Failure, VolumeView, call_with_timeout, request_id};
 use tokio::time::{Instant, sleep};
 
+use crate::consent::{self, Action};
 use crate::print;
 
 /// A takeover waits 15 seconds for the leases to end, and starts to wait again if the leader changes.
@@ -34,9 +35,7 @@ impl Takeover {
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         let request = |is_preview| pb::TakeOverVolumeRequest { reference: self.volume.clone(), is_preview, request_id: request_id() };
         print::status(&call_with_timeout(client.control().take_over_volume(request(true))).await?.description);
-        if !self.yes {
-            super::restore::confirm(client, "takeover")?;
-        }
+        consent::require(client, Action::Destructive(&format!("give up the writes that the standby of {} lacks", self.volume)), self.yes)?;
         let node = call_with_timeout(client.control().take_over_volume(request(false))).await?.node;
         self.wait(client, &node).await?;
         print::data(&format!("{}\n", self.volume))

@@ -74,7 +74,8 @@ fn unproven(plan: &Plan, services: &[ServiceView]) -> Vec<String> {
 pub(super) async fn volumes_after_finish(client: &Client, adoption: &Adoption) -> Result<Vec<String>, Failure> {
     let all = client.all::<VolumeView>().await?;
     let unused = all.iter().filter(|view| adoption.volumes.contains(&view.named.name) && view.services.is_empty());
-    let unused = unused.map(|view| format!("no service mounts the volume {}, so `cluster volume prune` can delete it", view.reference()));
+    let unused =
+        unused.map(|view| format!("no service mounts the volume {}, so `cluster volume prune --all` can delete it", view.reference()));
     let backups = format!("after the finish, a backup job that mounts one of the volumes in Docker gets an empty one; {BACKUP_ADVICE}");
     Ok(unused.chain((!adoption.volumes.is_empty()).then_some(backups)).collect())
 }

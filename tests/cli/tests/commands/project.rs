@@ -132,10 +132,10 @@ fn down_deletes_the_volumes_of_a_profile_only_if_it_is_active() {
     let volumes = shop.lines("volume ls -q");
     assert_eq!(volumes.split(' ').count(), 4, "{volumes}");
     for _ in 0..2 {
-        shop.ok("down --volumes");
+        shop.ok("down --volumes --yes");
         assert_eq!(shop.lines("volume ls -q"), volumes.replace(" shop_rows", ""));
     }
-    shop.ok("down --volumes --profile tools");
+    shop.ok("down --volumes --yes --profile tools");
     assert_eq!(shop.lines("volume ls -q"), "");
 }
 

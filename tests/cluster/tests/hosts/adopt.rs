@@ -41,7 +41,7 @@ fn move_three_times(shop: &Shop, between: impl Fn()) {
 fn finish(shop: &Shop) {
     let directory = shop.lab.directory().join("files").display().to_string();
     for _ in 0..2 {
-        shop.adopt(&["--finish", "--output", &directory]);
+        shop.adopt(&["--finish", "--yes", "--output", &directory]);
     }
     let plan = shop.lab.run_ok("m1", &["plan", "-f", &format!("{directory}/compose.shop.yaml")]);
     assert!(plan.out.to_lowercase().contains("no changes"), "{plan:?}");
@@ -66,7 +66,7 @@ fn a_swarm_is_adopted_returned_and_adopted_again_while_a_client_writes() {
     assert!(shop.lab.run_ok("m1", &["adopt"]).out.contains("can be adopted"));
     move_three_times(&shop, || {
         prune(&shop);
-        assert!(shop.lab.try_run("m1", &["volume", "rm", "shop_data"]).code != 0);
+        assert!(shop.lab.try_run("m1", &["volume", "rm", "--yes", "shop_data"]).code != 0);
         // Neither a second writer nor a backup job may start without the data.
         let reader = shop.lab.shell(
             "w1",

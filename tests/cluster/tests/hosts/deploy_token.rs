@@ -62,7 +62,7 @@ fn a_deploy_token_cannot_influence_a_service_with_host_access() {
         "exec app-web true",
         "service update --detach --env-add A=1 app-web",
         "rollout resume app-agent",
-        "volume import --replace app_data",
+        "volume import --replace --yes app_data",
         "volume restore --yes app_data",
         "volume move --to m1 app_data",
         "volume update --backup=false app_data",

@@ -52,7 +52,7 @@ fn a_built_image_runs_on_every_host_and_each_replica_keeps_its_anonymous_volumes
 
     let created = lab.run_ok("m1", &["service", "create", "--detach", "--name", "alone", "app-db"]);
     assert!(created.err.contains("alone has an anonymous volume at /store"), "{created:?}");
-    app.run_ok(&lab, "m1", "down --volumes");
+    app.run_ok(&lab, "m1", "down --volumes --yes");
     assert_eq!(volumes(&lab), [] as [&str; 0]);
 }
 

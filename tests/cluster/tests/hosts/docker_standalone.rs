@@ -178,7 +178,7 @@ fn services_respect_the_ports_memory_and_volumes_of_standalone_containers() {
     on_worker(&format!("docker run --name side --network container:old web sh -c '{check}' && docker start -a side"));
     on_worker(&format!("docker exec old sh -c '{check}'"));
     shows("volume ls", "(standalone containers)");
-    assert!(cluster("volume rm data").err.contains("belongs to standalone containers"));
+    assert!(cluster("volume rm --yes data").err.contains("belongs to standalone containers"));
     assert_eq!(lab.run_ok("m1", &["volume", "ls", "-q"]).out, "");
 
     lab.run_ok("m1", &["service", "create", "--name", "db", "--mount", "src=data,dst=/data", "--publish", "8081:80", "web"]);

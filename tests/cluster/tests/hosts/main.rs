@@ -13,6 +13,7 @@ mod certificates;
 mod churn;
 mod compose_compared;
 mod compose_lifecycle;
+mod confirmations;
 mod containers;
 mod context;
 mod cut;

@@ -127,7 +127,7 @@ fn a_stack_is_deployed_in_full_and_a_redeploy_applies_only_the_changes() {
     let down = shop.run_ok("down").err;
     assert!(down.contains("kept secret shop_db: it is used by outside") && down.contains("kept volume shop_data"), "{down}");
     lab.run_ok("m1", &["service", "rm", "outside"]);
-    assert!(shop.run_ok("down --volumes").err.contains("removed volume shop_data"));
+    assert!(shop.run_ok("down --volumes --yes").err.contains("removed volume shop_data"));
     for kind in ["service", "secret", "config", "stack", "volume"] {
         assert_eq!(lab.run_ok("m1", &[kind, "ls", "-q"]).out, "", "{kind}s are left");
     }
@@ -187,7 +187,7 @@ fn local_files_keep_their_metadata_and_nesting_and_edits_arrive_unless_a_contain
     let resolved = shop.run_ok("deploy").err;
     assert!(resolved.contains("your change to data/c was not applied") && resolved.matches("not applied").count() == 1, "{resolved}");
     assert_eq!(inside("shop", "cat /data/a /data/c"), "2\n1\n");
-    assert!(!shop.run_ok("deploy --overwrite data").err.contains("not applied"));
+    assert!(!shop.run_ok("deploy --yes --overwrite data").err.contains("not applied"));
     assert_eq!(inside("shop", "cat /data/a /data/b /large/note; ls /data"), "2\nc\n2\na\nb\nmedia\n");
     assert_eq!(shop.run_ok("run -T static cat /srv/new /srv/logo").out, "c\n2\n");
 
@@ -203,7 +203,7 @@ fn local_files_keep_their_metadata_and_nesting_and_edits_arrive_unless_a_contain
     shop.write("data/broken", "");
     let failed = shop.try_run("deploy");
     assert!(failed.code != 0 && failed.err.contains("the post_start hook `sh` failed: exit code 4: no luck"), "{failed:?}");
-    shop.run_ok("down --volumes");
+    shop.run_ok("down --volumes --yes");
     assert_eq!(lab.run_ok("m1", &["volume", "ls", "-q"]).out, "");
 }
 

@@ -105,7 +105,7 @@ fn a_promotion_runs_the_tested_images_and_no_later_build_changes_them() {
 
     project.write("compose.yaml", "services: {site: {image: web}}");
     project.run_ok(&lab, "m1", "deploy --yes");
-    lab.until("the volume is removed", || (lab.try_run("m1", &["volume", "rm", "shop_data"]).code == 0).then_some(()));
+    lab.until("the volume is removed", || (lab.try_run("m1", &["volume", "rm", "--yes", "shop_data"]).code == 0).then_some(()));
     let refused = project.try_run(&lab, "m1", "rollback --yes --to 1");
     assert!(refused.code != 0 && refused.err.contains("its volume shop_data no longer exists"), "{refused:?}");
 }
@@ -123,7 +123,7 @@ fn an_undoing_names_the_uploaded_code_that_it_could_not_restore() {
     assert!(failed.code == 7 && failed.err.contains("app/run.sh was neither updated nor rolled back"), "{failed:?}");
     assert_eq!(project.try_run(&lab, "m1", "rollback --yes").code, 7);
     project.write("app/run.sh", "exec serve # corrected");
-    project.run_ok(&lab, "m1", "deploy --overwrite app");
+    project.run_ok(&lab, "m1", "deploy --yes --overwrite app");
     assert_eq!(project.try_run(&lab, "m1", "rollback --yes --to 1 --overwrite other").code, 1);
     project.run_ok(&lab, "m1", "exec web sh -c 'echo \"# edited\" >>/app/run.sh'");
     let partial = project.run_ok(&lab, "m1", "rollback --yes --to 1").err;
@@ -145,7 +145,7 @@ fn no_prune_or_removal_takes_a_volume_that_a_release_may_return_to() {
     project.write("compose.yaml", &format!("services: {{{site}, {check}}}}}"));
     project.run_ok(&lab, "m1", "deploy --yes --detach");
     lab.until("only the release needs the volume", || {
-        lab.try_run("m1", &["volume", "rm", "shop_data"]).err.contains("is needed if release 2 of shop is undone").then_some(())
+        lab.try_run("m1", &["volume", "rm", "--yes", "shop_data"]).err.contains("is needed if release 2 of shop is undone").then_some(())
     });
     assert!(lab.run_ok("m1", &["volume", "prune", "--yes"]).err.contains("Kept shop_data, which a rollback of shop-db"));
     project.run_ok(&lab, "m1", "rollback --yes");

@@ -160,7 +160,7 @@ fn a_token_works_in_its_own_stacks_and_reaches_no_other() {
     }
     let commands = "exec vault-web true,service logs vault-web,cp vault-web:/data/file .,service scale vault-web=0,service rm vault-web,\
                     deploy --yes -p vault,deploy --yes -p other,deploy --yes --from vault,rollback --yes -p vault,stack rm vault,\
-                    env set -p vault KEY=x,env ls -p vault,history -p vault,volume restore --yes vault_data,volume rm vault_data,\
+                    env set -p vault KEY=x,env ls -p vault,history -p vault,volume restore --yes vault_data,volume rm --yes vault_data,\
                     config inspect vault_note,image build -t vault-web .,\
                     volume move --to w1 vault_data,volume move --to m1 vault_data,alerts unsilence vault-web,requests vault-web,\
                     token create --role deploy more,service create --name loose web";
@@ -248,8 +248,10 @@ fn the_data_of_a_removed_stack_does_not_pass_to_a_token_for_a_shorter_name() {
     let token = lab.run_ok("m1", &["token", "create", "--role", "deploy", "--stack", "shop", "ci"]).out.trim().to_owned();
     let tenants = Tenants { lab, own, token };
     tenants.expect("volume restore --yes --file file -o copy shop_data", true);
-    for command in ["volume restore --yes --file file -o other shop_crm_data", "volume create shop_crm_data", "volume rm shop-wiki_data"] {
+    for command in
+        ["volume restore --yes --file file -o other shop_crm_data", "volume create shop_crm_data", "volume rm --yes shop-wiki_data"]
+    {
         tenants.expect(command, false);
     }
-    assert!(!tenants.expect("volume prune --yes", true).contains("wiki"));
+    assert!(!tenants.expect("volume prune --all --yes", true).contains("wiki"));
 }

@@ -63,7 +63,7 @@ fn every_replica_keeps_its_volume_across_updates_scaling_and_restarts() {
     assert!(waits.contains(&format!("which is down and has volume {volume}")), "{waits}");
     assert!(waits.contains("Unknown (node is down)"), "{waits}");
     lab.until_running("m1", "db", 2);
-    let refused = lab.try_run("m1", &["volume", "rm", &volume]);
+    let refused = lab.try_run("m1", &["volume", "rm", "--yes", &volume]);
     assert!(refused.code != 0 && refused.err.contains("is used by db.") && refused.err.contains("cluster volume restore"), "{refused:?}");
     lab.power_on("w2");
     lab.until("the replica is back", || {
@@ -88,13 +88,13 @@ fn every_replica_keeps_its_volume_across_updates_scaling_and_restarts() {
         lab.list("m1", &["service", "ps", "db"]).iter().all(|task| task["DesiredState"] != "Running").then_some(())
     });
     assert!(lab.run_ok("m1", &["volume", "prune", "--yes"]).err.contains("is in use or belongs to a service"));
-    lab.until("it is removed", || (lab.try_run("m1", &["volume", "rm", &volume]).code == 0).then_some(()));
+    lab.until("it is removed", || (lab.try_run("m1", &["volume", "rm", "--yes", &volume]).code == 0).then_some(()));
     lab.until("nothing is left of it", || directory(&lab, "w2").is_empty().then_some(()));
     lab.run_ok("m1", &["service", "rm", "db"]);
-    let asked = lab.try_run("m1", &["volume", "prune"]);
+    let asked = lab.try_run("m1", &["volume", "prune", "--all"]);
     assert!(asked.code != 0 && asked.err.contains("--yes"), "{asked:?}");
     lab.until("the other volumes are removed", || {
-        let pruned = lab.try_run("m1", &["volume", "prune", "--yes"]);
+        let pruned = lab.try_run("m1", &["volume", "prune", "--all", "--yes"]);
         (pruned.code == 0 && volume_nodes(&lab).is_empty()).then_some(())
     });
     assert_eq!(directory(&lab, "m1") + &directory(&lab, "w1"), "");
@@ -125,7 +125,7 @@ fn check_volume_moves(lab: &mut Lab, volume: &str) {
     assert!(kept.out.starts_with("4750 7 8 2\n0\nslot"), "{kept:?}");
     let again = lab.shell("m1", &format!("tar c /etc/hostname | {cluster} volume import copy"));
     assert!(again.code != 0 && again.err.contains("is not empty"), "{again:?}");
-    lab.run_ok("m1", &["volume", "rm", "copy"]);
+    lab.run_ok("m1", &["volume", "rm", "--yes", "copy"]);
 
     // The destination's disk fills up during the move.
     assert_eq!(lab.shell("w2", "mount -t tmpfs -o size=8m none /var/lib/cluster/volumes").code, 0);
@@ -141,7 +141,7 @@ fn check_volume_moves(lab: &mut Lab, volume: &str) {
         match victim {
             "client" => {
                 // The task keeps running during the first copy.
-                let removed = lab.try_run("m1", &["volume", "rm", volume]);
+                let removed = lab.try_run("m1", &["volume", "rm", "--yes", volume]);
                 assert!(removed.code != 0 && removed.err.contains(&format!("is used by {task}")), "{removed:?}");
                 lab.shell("m1", "kill -KILL $(cat /run/move)");
             }
@@ -184,7 +184,7 @@ fn volumes_with_docker_options_are_mounted_and_leak_no_mounts() {
     for (words, why) in [
         ("volume create -o type=nfs x", "requires a device"),
         ("volume create ../x", "is not a valid volume name"),
-        ("volume rm site", "is used by web.1"),
+        ("volume rm --yes site", "is used by web.1"),
         ("volume inspect sit", "did you mean `site`?"),
         ("service create --mount source=a-{{.Node.Hostname}},target=/a web", "must not depend on the node"),
     ] {
@@ -192,7 +192,7 @@ fn volumes_with_docker_options_are_mounted_and_leak_no_mounts() {
         assert!(answer.code != 0 && answer.err.contains(why), "{words}: {answer:?}");
     }
     lab.run_ok("m1", &["service", "rm", "web"]);
-    lab.until("nothing uses it", || (lab.try_run("m1", &["volume", "rm", "site"]).code == 0).then_some(()));
+    lab.until("nothing uses it", || (lab.try_run("m1", &["volume", "rm", "--yes", "site"]).code == 0).then_some(()));
     assert_eq!(lab.shell("m1", "cat /run/site/index").out, "hello\n", "removing the volume must not delete the host directory");
 }
 
@@ -209,7 +209,7 @@ fn a_move_that_is_stopping_its_task_excludes_other_changes_and_is_rolled_back() 
     lab.until("the move stops the task", || lab.run_ok("m1", &["volume", "ls"]).out.contains("w1 -> m1").then_some(()));
     let other = lab.try_run("m1", &["volume", "move", "data", "--to", "m1"]);
     assert!(other.code != 0 && other.err.contains("is already moving to m1"), "{other:?}");
-    assert_ne!(lab.try_run("m1", &["volume", "rm", "data"]).code, 0);
+    assert_ne!(lab.try_run("m1", &["volume", "rm", "--yes", "data"]).code, 0);
 
     lab.shell("m1", "kill -KILL $(cat /run/move)");
     assert!(!client.wait().unwrap().success());

@@ -185,7 +185,8 @@ fn the_advice_about_the_volume_of_a_sleeping_service_works() {
     cluster(&lab, relocate);
     cluster(&lab, "service update --sleep-after 1h wiki");
     assert_eq!(cluster(&lab, "exec wiki cat /data/row"), "kept\n");
-    let refusal = lab.shell("m1", &format!("tar -C /etc -c hosts | {} volume import --replace data -", cluster_lab::binary().display()));
+    let refusal =
+        lab.shell("m1", &format!("tar -C /etc -c hosts | {} volume import --replace --yes data -", cluster_lab::binary().display()));
     assert!(refusal.err.contains(stop), "{refusal:?}");
     cluster(&lab, stop);
     assert_eq!(lab.list("m1", &["service", "ls"])[0]["Health"], "stopped");

@@ -71,7 +71,7 @@ impl Scenario for Run {
             self.expect(BACK, Side::Docker);
         }
         self.expect(ADOPT, Side::Cluster);
-        self.expect("adopt app --finish", Side::Cluster);
+        self.expect("adopt app --finish --yes", Side::Cluster);
     }
 
     fn finish(self) -> Outcome {
@@ -115,7 +115,7 @@ impl Run {
                 self.docker.start(&self.hosts);
             }
             Step::RestartService if has_manager => drop(self.hosts.run(manager, "cluster service update --detach --force app-db")),
-            Step::PruneVolumes if has_manager => drop(self.hosts.run(manager, "cluster volume prune --force")),
+            Step::PruneVolumes if has_manager => drop(self.hosts.run(manager, "cluster volume prune --all --force")),
             Step::RestartDaemon(role) => drop(self.hosts.restart_daemon(self.host_with(role))),
             Step::Inject(fault) => {
                 self.repair();

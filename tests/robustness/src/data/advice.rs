@@ -33,7 +33,7 @@ impl Run {
         for words in commands {
             let words = words.replace("NODE", self.host(Role::Other));
             if words.starts_with("volume rm") {
-                self.remove_volume(&words);
+                self.remove_volume(&format!("{words} --yes"));
             } else if words.starts_with("volume restore") {
                 self.permit_restore(&self.newest_backup.clone());
                 self.cluster(&format!("{words} --yes"));

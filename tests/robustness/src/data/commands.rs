@@ -144,7 +144,7 @@ impl Run {
             .filter(|volume| !volume.is_live && !self.volume_names.contains(&volume.name))
             .collect::<Vec<_>>()
         {
-            self.remove_volume(&format!("volume rm {}", volume.name));
+            self.remove_volume(&format!("volume rm --yes {}", volume.name));
         }
     }
 

@@ -214,7 +214,7 @@ impl Run {
         for volume in &volumes {
             let (name, node) = (text(volume, "Name"), text(volume, "Node"));
             let adoption = if volume["Found"] == true { format!("cluster volume create --node {node} {name} && ") } else { String::new() };
-            self.hosts.run(self.hosts.manager(), &format!("{adoption}cluster volume rm {name}"));
+            self.hosts.run(self.hosts.manager(), &format!("{adoption}cluster volume rm --yes {name}"));
         }
         volumes.is_empty()
     }

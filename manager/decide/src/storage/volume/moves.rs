@@ -52,7 +52,7 @@ fn volume_blocker(view: &View, named: &Named, to: NodeId) -> Option<MoveBlocker>
             format!("stop the service, back the volume up, and run: cluster volume restore --node {} {name}", hostname(view, to))
         } else {
             format!(
-                "when both nodes have the volume, copy it: cluster volume export {name}@NODE | cluster volume import --replace {name}@NODE"
+                "when both nodes have the volume, copy it: cluster volume export {name}@NODE | cluster volume import --replace --yes {name}@NODE"
             )
         };
         return obstacle("has a separate copy on each node".to_owned(), fix);

@@ -29,7 +29,9 @@ fn a_database_in_a_bind_mount_gets_no_second_writer_and_is_not_replaced_with_a_c
     }
     let own = shop.lab.try_run("m1", &["deploy", "-f", &shop.lab.directory().join("shop/compose.yaml").display().to_string()]);
     assert!(own.code == 1 && own.err.contains("would get a copy of"), "{own:?}");
-    let down = shop.lab.try_run("m1", &["down", "--volumes", "-f", &shop.lab.directory().join("shop/compose.yaml").display().to_string()]);
+    let down = shop
+        .lab
+        .try_run("m1", &["down", "--volumes", "--yes", "-f", &shop.lab.directory().join("shop/compose.yaml").display().to_string()]);
     assert!(down.code == 1 && down.err.contains("only copy") && down.err.contains("Nothing was changed"), "{down:?}");
     shop.run("m1", "docker run -d --restart always --name shop-db-1 shop-db sleep 999");
     await_kill(&shop, "m1");

@@ -98,7 +98,7 @@ fn kill_during_finish(shop: &mut Shop, victim: Victim) {
     shop.adopt(&[]);
     let offset = usize::try_from(shop.lab.log_bytes("m1")).unwrap_or_default();
     let directory = shop.lab.directory().join("files").display().to_string();
-    let mut command = shop.lab.spawn("m1", &["adopt", "shop", "--finish", "--output", &directory]);
+    let mut command = shop.lab.spawn("m1", &["adopt", "shop", "--finish", "--yes", "--output", &directory]);
     assert!(await_step(shop, offset, "finish"));
     shop.lab.shell("m1", if victim == Victim::Command { "pkill -KILL -f '[a]dopt shop'" } else { "true" });
     kill_and_restart(shop, victim);

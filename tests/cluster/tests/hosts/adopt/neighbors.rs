@@ -10,7 +10,7 @@ fn a_shared_network_survives_deploys_of_the_own_file_with_either_tool() {
     shop.run("m1", &format!("echo \"{admin}\" >admin.yaml; docker stack deploy --resolve-image never -c admin.yaml admin"));
     shop.lab.until("it runs", || (!shop.run("m1", "docker ps -qf name=admin").is_empty()).then_some(()));
     shop.adopt(&["admin"]);
-    let finished = shop.run("m1", "$CLUSTER_BIN adopt admin --finish 2>&1");
+    let finished = shop.run("m1", "$CLUSTER_BIN adopt admin --finish --yes 2>&1");
     assert!(finished.contains("the same adoption includes shop"), "{finished}");
     let is_reached = || shop.lab.try_run("m1", &["exec", "admin-tool", "sh", "-c", "busybox nc shop_db 5432 </dev/null"]).code == 0;
     let docker = "docker -H unix:///run/cluster/docker.sock stack deploy --resolve-image never --prune";
@@ -24,7 +24,7 @@ fn a_shared_network_survives_deploys_of_the_own_file_with_either_tool() {
 #[test]
 fn another_image_of_the_same_name_does_not_take_the_tag() {
     let shop = Shop::project();
-    shop.run("m1", "$CLUSTER_BIN adopt shop; $CLUSTER_BIN adopt shop --finish");
+    shop.run("m1", "$CLUSTER_BIN adopt shop; $CLUSTER_BIN adopt shop --finish --yes");
     shop.run("m1", "printf 'FROM shop-web\\nENV BUILD=test' | docker build -qt shop-web -; docker run -d --name test shop-web");
     shop.run("m1", "$CLUSTER_BIN adopt test --yes");
     assert_eq!(shop.run("m1", "$CLUSTER_BIN exec test-test sh -c 'echo $BUILD'"), "test");

@@ -54,9 +54,9 @@ fn a_prune_keeps_adopted_volumes_and_the_finish_names_those_that_it_would_delete
         ),
     );
     shop.adopt(&[]);
-    let pruned = shop.lab.run_ok("m1", &["volume", "prune", "--yes"]);
+    let pruned = shop.lab.run_ok("m1", &["volume", "prune", "--all", "--yes"]);
     assert!(pruned.err.contains("Kept shop_notes"), "{pruned:?}");
-    let finished = shop.lab.run_ok("m1", &["adopt", "shop", "--finish", "--output", &shop.lab.directory().display().to_string()]);
+    let finished = shop.lab.run_ok("m1", &["adopt", "shop", "--finish", "--yes", "--output", &shop.lab.directory().display().to_string()]);
     assert!(finished.err.contains("no service mounts the volume shop_notes") && !finished.err.contains("shop_data"), "{finished:?}");
     assert!(finished.err.contains("a backup job"), "{finished:?}");
 }
@@ -72,7 +72,7 @@ fn a_deploy_does_not_replace_a_written_file_of_the_host_with_a_copy_unless_it_is
     shop.run("m1", "sed -i s#:/app.ini#:/app.ini:ro# own/compose.yaml");
     let refused = deploy(&[]);
     assert!(refused.code == 1 && refused.err.contains("would get a copy of") && refused.err.contains("orders.db"), "{refused:?}");
-    let deployed = deploy(&["--overwrite", "orders.db"]);
+    let deployed = deploy(&["--yes", "--overwrite", "orders.db"]);
     assert_eq!(deployed.code, 0, "{deployed:?}");
     shop.lab.run_ok("m1", &["exec", "own-app", "sh", "-c", "echo 2 >>/orders.db"]);
     let is_changed = || shop.lab.run_ok("m1", &["volume", "inspect", "own_orders.db.copy"]).out.contains("\"changed\"");

@@ -41,7 +41,7 @@ fn twenty_services_move_in_both_directions_and_start_once_each_time() {
         println!("adopt {action:?} took {:.1} s", started.elapsed().as_secs_f64());
         assert_eq!(starts(), [count; SERVICES as usize]);
     }
-    shop.lab.run_ok("m1", &["adopt", "many", "--finish", "--output", &shop.lab.directory().display().to_string()]);
+    shop.lab.run_ok("m1", &["adopt", "many", "--finish", "--yes", "--output", &shop.lab.directory().display().to_string()]);
     assert_eq!(starts(), [4; SERVICES as usize]);
     assert_eq!(shop.run("w1", "docker volume ls -qf name=many"), "");
 }

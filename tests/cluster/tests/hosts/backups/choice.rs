@@ -80,7 +80,7 @@ fn backups_outlive_a_lost_pack_a_shrinking_volume_and_a_namesake() {
 
     let before = backups(&lab, "m1", "data").len();
     run(&lab, "service rm db");
-    lab.until("the volume is removed", || (try_run(&lab, "volume rm data").code == 0).then_some(()));
+    lab.until("the volume is removed", || (try_run(&lab, "volume rm --yes data").code == 0).then_some(()));
     create_db(&lab, "w1", &[], "");
     until_reported(&lab, "volume data has no backup");
     (0..2).for_each(|_| drop(run(&lab, "volume backup data")));

@@ -126,7 +126,7 @@ fn check_damaged_packs(lab: &Lab) {
 /// it is restored.
 fn check_new_target_at_same_location(lab: &Lab) {
     lab.run_ok("m1", &["volume", "backup", "copy"]);
-    lab.run_ok("m1", &["volume", "rm", "copy"]);
+    lab.run_ok("m1", &["volume", "rm", "--yes", "copy"]);
     lab.run_ok("m1", &["backup-target", "rm", "offsite"]);
     lab.create_bucket_target("m1", MANUAL);
     assert_eq!(backups(lab, "m1", "data").len(), 3);

@@ -138,7 +138,7 @@ fn a_new_service_is_offered_the_last_backup_of_its_removed_volume() {
     run(&lab, "service rm db");
     assert!(!run(&lab, create).err.contains("warning"));
     run(&lab, "service rm db");
-    lab.until("the volume is removed", || (try_run(&lab, "volume rm data").code == 0).then_some(()));
+    lab.until("the volume is removed", || (try_run(&lab, "volume rm --yes data").code == 0).then_some(()));
     let output = run(&lab, create).err;
     let advice = output.lines().find_map(|line| line.split_once("to get its data back: cluster ")).unwrap().1;
     run(&lab, &format!("{advice} --yes"));

@@ -38,7 +38,7 @@ fn a_database_waits_for_a_missing_disk_and_gets_its_newer_data_back_after_a_rest
     let problem = until_reported(&lab, "the data of volume data is missing on w1, so");
     assert_fails(&try_run(&lab, "volume backup data"), "is missing on w1");
     assert_fails(&try_run(&lab, "volume move --to m1 data"), "is missing on w1");
-    assert_fails(&try_run(&lab, &format!("volume import --replace data {}", lab.image().display())), "restore --from NEW-NAME data");
+    assert_fails(&try_run(&lab, &format!("volume import --replace --yes data {}", lab.image().display())), "restore --from NEW-NAME data");
     lab.until("the task says why it waits", || run(&lab, "service ps --no-trunc db").out.contains("is missing on w1").then_some(()));
     assert_fails(&docker::script(&lab, "w1", "docker run --rm -v data:/data web touch /data/new"), "is missing on this host");
     assert!(!lab.disk("w1").join("volumes/data").exists());
@@ -176,7 +176,7 @@ fn a_standalone_container_that_outlives_a_restore_is_named_and_its_writes_are_ke
     until_reported(&lab, "a container there may still write to it");
     let (kept, _) = volumes(&lab, "m1").into_iter().find(|(name, _)| name != "data").unwrap();
     let (swap, file) = (format!("volume restore --yes --from {kept} data"), lab.directory().join("kept.tar"));
-    for command in [&format!("volume rm {kept}"), &format!("volume export -o {} {kept}", file.display()), &swap] {
+    for command in [&format!("volume rm --yes {kept}"), &format!("volume export -o {} {kept}", file.display()), &swap] {
         assert_fails(&try_run(&lab, command), "on w1: docker stop import");
     }
     docker::script_ok(&lab, "w1", "docker exec import sh -c 'echo imported >/data/rows' && docker stop -t 0 import");
@@ -198,7 +198,7 @@ fn docker_does_not_delete_a_volume_that_a_service_has_taken_over() {
     assert_eq!(exec(&lab, "m1", "db", "cat /data/rows"), "old\n");
 
     run(&lab, "service rm db");
-    lab.until("the volume is removed", || (try_run(&lab, "volume rm data").code == 0).then_some(()));
+    lab.until("the volume is removed", || (try_run(&lab, "volume rm --yes data").code == 0).then_some(()));
     docker::script_ok(&lab, "w1", "docker volume rm data");
 }
 
@@ -208,9 +208,9 @@ fn prune_keeps_the_volume_that_a_rollback_mounts_and_a_rollback_warns_if_it_was_
     create_db(&lab, "m1", &[], "");
     exec(&lab, "m1", "db", "echo kept >/data/rows");
     run(&lab, "service update --mount-rm /data --mount-add source=other,target=/data db");
-    lab.until("the volume is unused", || run(&lab, "volume prune --yes").err.contains("Kept data,").then_some(()));
+    lab.until("the volume is unused", || run(&lab, "volume prune --all --yes").err.contains("Kept data,").then_some(()));
     assert!(!run(&lab, "service rollback db").err.contains("warning"));
     assert_eq!(exec(&lab, "m1", "db", "cat /data/rows"), "kept\n");
-    lab.until("the volume is removed", || (try_run(&lab, "volume rm other").code == 0).then_some(()));
+    lab.until("the volume is removed", || (try_run(&lab, "volume rm --yes other").code == 0).then_some(()));
     assert!(run(&lab, "service rollback db").err.contains("warning: service db starts with an empty volume other"));
 }

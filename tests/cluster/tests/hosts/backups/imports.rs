@@ -51,7 +51,7 @@ fn scaling_to_zero_waits_for_a_slow_database_but_not_for_a_lost_host() {
         "command: sleep 999, stop_grace_period: 5s, volumes: [data:/data], deploy: {placement: {constraints: [node.hostname==w1]}}",
     );
     project.run_ok(&lab, "m1", "deploy --yes");
-    for words in ["service scale app-db=0", "volume import --replace app_data /run/rows.tar", "service scale app-db=1"] {
+    for words in ["service scale app-db=0", "volume import --replace --yes app_data /run/rows.tar", "service scale app-db=1"] {
         run(&lab, words);
     }
     assert_eq!(exec(&lab, "m1", "app-db", "cat /data/rows"), "imported\n");
@@ -72,8 +72,8 @@ fn an_import_into_a_copy_that_no_task_would_use_is_refused() {
     let (lab, project) = cluster_with_archive("init: true, volumes: [./rows:/rows], deploy: {replicas: 2}");
     project.run_ok(&lab, "m1", "deploy --yes");
     run(&lab, "service scale app-db=0");
-    run(&lab, "volume import --replace app_rows.copy@w1 /run/rows.tar");
-    assert_fails(&try_run(&lab, "volume import --replace app_rows.copy@m1 /run/rows.tar"), "import into app_rows.copy@w1");
+    run(&lab, "volume import --replace --yes app_rows.copy@w1 /run/rows.tar");
+    assert_fails(&try_run(&lab, "volume import --replace --yes app_rows.copy@m1 /run/rows.tar"), "import into app_rows.copy@w1");
     run(&lab, "service scale app-db=1");
     assert_eq!(exec(&lab, "m1", "app-db", "cat /rows"), "imported\n");
 }
@@ -83,7 +83,7 @@ fn an_old_checkout_does_not_replace_imported_data_that_equals_the_last_upload() 
     let (lab, project) = cluster_with_archive("init: true, volumes: [./db:/db]");
     let fills: [&[&str]; 3] = [
         &["volume import app_db.folder /run/rows.tar"],
-        &["deploy --yes", "service scale app-db=0", "volume import --replace app_db.folder /run/rows.tar"],
+        &["deploy --yes", "service scale app-db=0", "volume import --replace --yes app_db.folder /run/rows.tar"],
         &["deploy --yes", "volume import other /run/rows.tar", "volume restore --yes --from other app_db.folder"],
     ];
     for fill in fills {
@@ -96,7 +96,7 @@ fn an_old_checkout_does_not_replace_imported_data_that_equals_the_last_upload() 
         assert_eq!(exec(&lab, "m1", "app-db", "cat /db/rows"), "imported\n");
         run(&lab, "service scale app-db=0");
         project.run_ok(&lab, "m1", "down --yes");
-        run(&lab, "volume rm app_db.folder");
+        run(&lab, "volume rm --yes app_db.folder");
     }
 }
 
@@ -105,14 +105,14 @@ fn bad_archives_change_nothing_and_an_import_is_reported_until_it_is_backed_up()
     let (lab, project) = cluster_with_archive("init: true, volumes: [data:/data]");
     project.run_ok(&lab, "m1", "deploy --yes");
     lab.create_hosts_target("m1", MANUAL);
-    for words in ["volume backup app_data", "service scale app-db=0", "volume import --replace app_data /run/rows.tar"] {
+    for words in ["volume backup app_data", "service scale app-db=0", "volume import --replace --yes app_data /run/rows.tar"] {
         run(&lab, words);
     }
     let is_reported = || try_run(&lab, "status").out.contains("no backup from after its last import");
     assert!(is_reported());
     assert_eq!(lab.shell("m1", "cd /run; mkdir none; tar cf none.tar -C none .; head -c 512 rows.tar >cut.tar").code, 0);
-    assert_fails(&try_run(&lab, "volume import --replace app_data /run/none.tar"), "the archive has no files");
-    let cut = try_run(&lab, "volume import --replace app_data /run/cut.tar");
+    assert_fails(&try_run(&lab, "volume import --replace --yes app_data /run/none.tar"), "the archive has no files");
+    let cut = try_run(&lab, "volume import --replace --yes app_data /run/cut.tar");
     assert!(cut.code != 0 && !cut.err.contains("disconnected"), "{cut:?}");
     run(&lab, "volume backup app_data");
     assert!(!is_reported());
@@ -129,7 +129,7 @@ fn an_import_fails_if_a_restore_overtakes_it_and_is_reported_after_a_swap() {
     run(&lab, "volume import --node m1 app_data /run/rows.tar");
     run(&lab, "volume backup app_data");
     assert_fails(
-        &lab.shell("m1", &paused_import("--replace app_data", "volume restore --yes app_data")),
+        &lab.shell("m1", &paused_import("--replace --yes app_data", "volume restore --yes app_data")),
         "was restored or removed during the import",
     );
 
@@ -146,7 +146,7 @@ fn scaling_up_offers_the_backups_of_a_removed_volume_even_if_an_empty_one_has_it
     project.run_ok(&lab, "m1", "deploy --yes");
     exec(&lab, "m1", "app-db", "echo written >/data/rows");
     run(&lab, "volume backup app_data");
-    let (remove, place) = ("volume rm app_data", "volume create --node w1 app_data");
+    let (remove, place) = ("volume rm --yes app_data", "volume create --node w1 app_data");
     for commands in [&[remove][..], &[remove, "volume create app_data"], &[remove, place], &[remove, place, "volume backup app_data"], &[]]
     {
         for words in ["service scale app-db=0"].iter().chain(commands) {

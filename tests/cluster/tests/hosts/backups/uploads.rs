@@ -112,7 +112,7 @@ fn the_backups_of_a_changed_file_are_found_by_its_name_after_it_was_removed() {
 fn a_stopped_service_follows_data_that_was_imported_or_restored_into_an_unchanged_copy() {
     let (lab, project) = cluster_with_changed_file();
     project.run_ok(&lab, "m1", "volume export -o rows.tar app_rows.copy");
-    for fill in ["volume restore --yes app_rows.copy", "volume import --replace app_rows.copy rows.tar"] {
+    for fill in ["volume restore --yes app_rows.copy", "volume import --replace --yes app_rows.copy rows.tar"] {
         for words in ["down --yes --volumes", "deploy --yes", "service scale app-db=0"] {
             project.run_ok(&lab, "m1", words);
         }
@@ -149,7 +149,7 @@ fn an_import_into_the_volume_of_a_file_takes_one_file_of_any_name() {
     assert_eq!(lab.shell("m1", script).code, 0);
     for (archive, words, expected) in [("two", "holds one uploaded file", "written\n"), ("one", "imported the data", "imported\n")] {
         run(&lab, "service scale app-db=0");
-        let import = format!("volume import --replace app_rows.copy /run/{archive}.tar");
+        let import = format!("volume import --replace --yes app_rows.copy /run/{archive}.tar");
         assert!(try_run(&lab, &import).err.contains(words));
         run(&lab, "service scale app-db=1");
         assert_eq!(exec(&lab, "m1", "app-db", "cat /rows"), expected);
@@ -163,7 +163,7 @@ fn a_deploy_uses_a_changed_file_that_was_restored_while_its_stack_was_down() {
     // The scheduler would choose at most one of these hosts by itself.
     for host in ["m1", "w1"] {
         project.run_ok(&lab, "m1", "down --yes");
-        lab.until("the volume is removed", || (lab.try_run("m1", &["volume", "rm", "app_rows.copy"]).code == 0).then_some(()));
+        lab.until("the volume is removed", || (lab.try_run("m1", &["volume", "rm", "--yes", "app_rows.copy"]).code == 0).then_some(()));
         run(&lab, &format!("volume restore --yes --node {host} app_rows.copy"));
         project.run_ok(&lab, "m1", "deploy --yes");
         assert_eq!(exec(&lab, "m1", "app-db", "cat /rows; echo later >/rows"), "written\n");
@@ -275,7 +275,7 @@ fn a_changed_file_that_was_given_up_is_found_and_can_replace_an_unchanged_copy_o
         run(&lab, words);
     }
     let set_aside = |lab: &Lab| volumes(lab, "m1").into_iter().map(|(name, _)| name).find(|name| name.contains("-replaced-"));
-    lab.until("the replaced data is removed", || (try_run(&lab, &format!("volume rm {}", set_aside(&lab)?)).code == 0).then_some(()));
+    lab.until("the replaced data is removed", || (try_run(&lab, &format!("volume rm --yes {}", set_aside(&lab)?)).code == 0).then_some(()));
     lab.power_off("w1");
     for words in ["node update --availability pause w1", "volume rm --force app_rows.copy", "service scale app-db=1"] {
         run(&lab, words);

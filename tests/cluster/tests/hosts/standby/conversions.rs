@@ -57,7 +57,7 @@ fn a_backup_reads_a_snapshot_and_a_restored_volume_gets_a_new_standby() {
     shop.run("volume backup shop_data");
     assert_eq!(shop.lab.list("m1", &["volume", "backups", "shop_data"])[0]["Method"], "snapshot");
     shop.in_volume(&owner, "echo after >mark");
-    assert!(shop.refused(&format!("volume import --replace shop_data {}", shop.lab.image().display())).contains("restore --from"));
+    assert!(shop.refused(&format!("volume import --replace --yes shop_data {}", shop.lab.image().display())).contains("restore --from"));
 
     shop.run("volume restore --yes shop_data");
     assert_eq!(shop.lab.shell(&owner, &format!("cat /var/lib/cluster/volumes/{}/data/mark", shop.replaced())).out, "after\n");

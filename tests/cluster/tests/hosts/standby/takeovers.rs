@@ -33,8 +33,8 @@ fn the_standby_takes_over_after_a_power_cut_and_a_drain_loses_nothing() {
     assert_nothing_lost(&shop.until_writing(&next));
     assert_eq!(shop.volumes().len(), 4, "a handover leaves no copy behind");
 
-    shop.run("down --volumes");
-    shop.run(&format!("volume rm {}", shop.run("volume ls -q").replace('\n', " ")));
+    shop.run("down --volumes --yes");
+    shop.run(&format!("volume rm --yes {}", shop.run("volume ls -q").replace('\n', " ")));
     shop.lab.until("the pools are removed", || MANAGERS.iter().all(|host| !shop.has_pool(host)).then_some(()));
     assert_eq!(shop.volumes(), [] as [serde_json::Value; 0]);
 }
