@@ -215,7 +215,7 @@ fn read_file(path: &str) -> Result<BTreeMap<String, String>, Failure> {
     let mut values = read_env_file(path, &bytes, &environment).map_err(|problems| failure(&problems))?;
     // These select the files and the stack, so they are needed before the stored variables are known.
     for (name, _) in values.extract_if(.., |name, _| name.starts_with("COMPOSE_")) {
-        print::status(&format!("note: {name} is not stored, because it configures the command itself"));
+        print::status(&format!("note: {name} is not stored, because it configures the command itself; keep that line in .env"));
     }
     if values.is_empty() { Err(Failure::usage(format!("{path} has no variables")).note("Nothing was changed.")) } else { Ok(values) }
 }

@@ -14,7 +14,7 @@ use crate::networking::{allocate, overlay};
 use crate::nodes::encryption;
 use crate::nodes::liveness::{self, Presence};
 use crate::queries::file_copies;
-use crate::services::{enforce, job, migration, orchestrate, prune, reap, rebalance, restart, rollout, sidecar};
+use crate::services::{enforce, host_ties, job, migration, orchestrate, prune, reap, rebalance, restart, rollout, sidecar};
 use crate::{Dirty, schedule};
 
 /// Runs one pass. `seed` is used only for jitter; IDs are derived from the view's index.
@@ -35,6 +35,7 @@ pub fn pass(view: &View, now: Timestamp, seed: u64, dirty: &Dirty, presence: &Pr
     rollout::step(&mut draft);
     allocate::step(&mut draft);
     schedule::step(&mut draft);
+    host_ties::step(&mut draft);
     reap::step(&mut draft);
     prune::step(&mut draft);
     encryption::step(&mut draft);

@@ -9,6 +9,7 @@ pub mod revision;
 pub mod rollout_report;
 pub mod scope;
 pub(crate) mod scratch;
+pub mod second_writers;
 pub mod stack;
 pub mod temporary_stack;
 pub mod what_if;

@@ -7,6 +7,7 @@ pub mod backups;
 pub mod companions;
 pub mod file_copies;
 pub(crate) mod holds;
+pub(crate) mod host_ties;
 pub(crate) mod job_order;
 pub(crate) mod lost_runs;
 pub mod ownership;

@@ -280,7 +280,7 @@ fn recovery_hold(view: &View, spec: &ServiceSpec) -> Option<Obstacle> {
 }
 
 fn has_volumes(spec: &ServiceSpec) -> bool {
-    spec.task.container.volumes().next().is_some()
+    spec.task.container.volumes().next().is_some() || cluster_types::host_use::tying_path(spec).is_some()
 }
 
 /// Returns whether a task's unschedulable reason is specific to it, because it is bound to a node,

@@ -3,6 +3,7 @@
 pub mod autoscale;
 pub mod counts;
 pub(crate) mod enforce;
+pub(crate) mod host_ties;
 pub(crate) mod job;
 pub(crate) mod migration;
 pub(crate) mod orchestrate;

@@ -79,6 +79,13 @@ pub(crate) fn with_volume(name: &str, volume: &str) -> ServiceSpec {
     spec
 }
 
+/// Returns the spec of a service with one replica that writes to a path of its host.
+pub(crate) fn with_host_path(name: &str, path: &str) -> ServiceSpec {
+    let mut spec = with_volume(name, "");
+    spec.task.container.mounts[0].kind = MountKind::Bind { source: path.to_owned() };
+    spec
+}
+
 pub(crate) fn network_id(number: u128) -> NetworkId {
     NetworkId::from_bits(2_000_000 + number)
 }

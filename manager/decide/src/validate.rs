@@ -70,6 +70,7 @@ pub fn service(spec: &ServiceSpec) -> Vec<Problem> {
     labels(&mut problems, &spec.labels);
     check_service_label(spec).unwrap_or_else(|why| problems.add("labels", format!("{POLICY_LABEL}: {why}")));
     crate::validate::alerts::check_policy(spec).unwrap_or_else(|why| problems.add("labels", why));
+    spec.declared_database().map(drop).unwrap_or_else(|why| problems.add("labels", why));
     job::check(&mut problems, spec);
     problems.within("task", |problems| task::check(problems, &spec.task));
     networks::addresses(&mut problems, spec);
@@ -102,6 +103,7 @@ pub fn content(called: &str, content: &NamedContent) -> Vec<Problem> {
         | NamedContent::Alert(_)
         | NamedContent::Silence(_)
         | NamedContent::Release(_)
+        | NamedContent::HostTie(_)
         | NamedContent::Standby(_) => {}
         NamedContent::Token(_)
         | NamedContent::Adoption(_)

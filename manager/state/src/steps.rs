@@ -143,6 +143,7 @@ pub(crate) fn update_named(named: &mut Named, new: &Named) -> Result<(), String>
         | NamedContent::Preview(_)
         | NamedContent::Adoption(_)
         | NamedContent::Standby(_)
+        | NamedContent::HostTie(_)
         | NamedContent::BackupTarget(_)
         | NamedContent::BackupRepository(_) => new.content.clone(),
     };

@@ -62,6 +62,8 @@ pub mod code {
     pub const PRECONDITION: &str = "E0420";
     /// A node failed during a planned move of its volume, so the standby took over without the last writes.
     pub const TAKEN_OVER: &str = "E0421";
+    /// A deploy would stop a running job halfway.
+    pub const JOB_RUNNING: &str = "E0422";
     /// There is no leader, because too few managers are reachable.
     pub const NO_LEADER: &str = "E0501";
     /// The operation would cause a loss of quorum.

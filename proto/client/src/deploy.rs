@@ -16,6 +16,7 @@ mod prune;
 mod remove;
 mod result;
 mod rollback;
+mod running_jobs;
 mod select;
 mod stop_order;
 mod uploads;
@@ -56,6 +57,8 @@ pub enum DeployEvent<'a> {
         /// The source of its mount.
         source: &'a str,
     },
+    /// The deploy waits for the named job, which it would stop halfway.
+    AwaitingJob(&'a str),
     /// A removal is being retried for this reason.
     Waiting(&'a str),
     /// The named volume was kept, with its data, although its stack was removed.

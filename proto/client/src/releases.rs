@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use cluster_api::{FieldError, pb};
 use cluster_compose::stack::{Stack, StackService};
-use cluster_types::release::ReleaseState;
+use cluster_types::release::{LocalInputs, ReleaseState};
 use cluster_types::{Timestamp, stack_of};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
@@ -84,6 +84,14 @@ pub fn current(releases: &[ReleaseView]) -> Option<u64> {
     let is_in_effect = |it: &&ReleaseView| !it.state().is_reverted() && it.state() != ReleaseState::UndoFailed;
     let is_proven = |it: &&ReleaseView| *it == last || it.state() != ReleaseState::Superseded;
     releases.iter().rev().filter(is_in_effect).find(is_proven).map(|release| release.content.number)
+}
+
+/// Returns what the release that a stack runs has taken from environment files.
+pub async fn local_inputs(client: &Client, stack: &str) -> Result<LocalInputs, Failure> {
+    let all = list(&client.waiting_for_leader(), stack).await?;
+    let number = current(&all);
+    let running = all.into_iter().find(|release| Some(release.content.number) == number);
+    Ok(running.and_then(|release| release.content.inputs).unwrap_or_default().into())
 }
 
 /// The variables whose values the managers mask in a plan or a comparison.

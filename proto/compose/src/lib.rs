@@ -19,6 +19,7 @@ mod env_file;
 mod environment;
 mod file_loader;
 mod finalize;
+mod inputs;
 mod interpolate;
 mod limits;
 mod load;

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use crate::check::check;
 use crate::defaults::apply_defaults;
 use crate::diagnostic::{Diagnostic, Diagnostics, Location};
-use crate::environment::read_files;
+use crate::environment::{note_absent_files, read_files};
 use crate::file_loader::FileLoader;
+use crate::inputs::Inputs;
 use crate::model::Project;
 use crate::node::Node;
 use crate::options::ProjectOptions;
@@ -34,6 +35,8 @@ pub struct LoadedProject {
     pub(crate) stored: Stored,
     /// The kinds and keys of the resources that no service of any profile uses.
     pub(crate) unused: Vec<(&'static str, String)>,
+    /// What the project has taken from environment files.
+    pub(crate) inputs: Inputs,
     places: SourceMap,
 }
 
@@ -98,6 +101,9 @@ fn run_passes(request: &LoadRequest, disk: &FileLoader<'_>, report: &mut Report)
     let (stored, name) = (Stored::of(request, &name), request.preview.clone().unwrap_or(name));
     // The `.env` file may have selected the files and the name, but its values are not for previews.
     let mut variables = if preview_of.is_some() && request.env_files.is_empty() { setting.shell } else { setting.variables };
+    if preview_of.is_some() && request.env_files.is_empty() {
+        assembly.report.inputs.interpolated.clear();
+    }
     stored.apply(&mut variables, request, assembly.report);
     variables.insert("COMPOSE_PROJECT_NAME".to_owned(), name.clone());
 
@@ -120,6 +126,7 @@ fn run_passes(request: &LoadRequest, disk: &FileLoader<'_>, report: &mut Report)
     select(&mut project, setting.profiles, &request.services, report);
     check(&project, &places, report);
     restrict(&mut project, &request.services);
+    note_absent_files(&project, disk, report);
     stored.replace_env_file(&mut project, &scope.base.absolute(".env"), preview_of.is_some(), disk);
     read_files(&mut project, &scope.variables, disk, &places, report);
     stored.check_uses(&project, &places, report);
@@ -132,6 +139,7 @@ fn run_passes(request: &LoadRequest, disk: &FileLoader<'_>, report: &mut Report)
         preview_of,
         stored,
         unused,
+        inputs: std::mem::take(&mut report.inputs),
         places,
     })
 }

@@ -3,6 +3,7 @@
 use crate::diagnostic::{Diagnostic, Location};
 use crate::env_file;
 use crate::file_loader::{FileKind, FileLoader};
+use crate::inputs::Selection;
 use crate::model::StringMap;
 use crate::path::{PathBase, parent};
 use crate::report::Report;
@@ -74,7 +75,9 @@ impl ProjectOptions {
 
     fn find_files(&mut self, here: &PathBase, disk: &FileLoader<'_>, report: &mut Report) {
         let separator = self.variables.get("COMPOSE_PATH_SEPARATOR").filter(|text| !text.is_empty()).map_or(":", String::as_str);
+        report.inputs.selection = Selection::Search;
         if let Some(files) = self.variables.get("COMPOSE_FILE") {
+            report.inputs.selection = Selection::Variable;
             self.files = files.split(separator).map(|file| absolute_or_stdin(here, file)).collect();
             return;
         }
@@ -113,10 +116,13 @@ pub(crate) fn with_env_files(
 ) -> StringMap {
     let mut found = StringMap::new();
     for file in files {
+        let known = found.clone();
         match disk.open(file, FileKind::Env) {
             Ok(source) => env_file::read(&source, &mut found, &|name| variables.get(name).cloned(), report),
             Err(problem) => report.error(problem.at(asked.cloned())),
         }
+        let added = found.keys().filter(|name| !known.contains_key(*name) && !variables.contains_key(*name));
+        report.inputs.interpolated.entry(file.clone()).or_default().extend(added.cloned());
     }
     found.extend(variables.clone());
     found

@@ -1,8 +1,10 @@
 //! Collects the errors and warnings of all passes, and enforces project-wide size limits.
 
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 
 use crate::diagnostic::{Diagnostic, Diagnostics};
+use crate::inputs::Inputs;
 use crate::interpolate::{InterpolationError, Interpolator, Lookup};
 use crate::limits::{MAX_DEFAULT_DEPTH, MAX_DIAGNOSTICS, MAX_INTERPOLATED_BYTES, MAX_PROJECT_SIZE, Size};
 use crate::node::Node;
@@ -12,6 +14,7 @@ use crate::node::Node;
 pub(crate) struct Report {
     /// The stored variables whose values are secret, so that only their placeholders are known.
     pub(crate) secret_names: BTreeSet<String>,
+    pub(crate) inputs: Inputs,
     pub(crate) problems: Vec<Diagnostic>,
     pub(crate) warnings: Vec<Diagnostic>,
     /// The number of errors omitted because there were too many.
@@ -75,7 +78,13 @@ impl Report {
         if self.filler.is_exhausted() {
             return None;
         }
-        let filled = self.filler.interpolate(text, lookup);
+        let unset = RefCell::new(&mut self.inputs.unset);
+        let noting = |name: &str| {
+            let value = lookup(name);
+            unset.borrow_mut().extend(value.is_none().then(|| name.to_owned()));
+            value
+        };
+        let filled = self.filler.interpolate(text, &noting);
         for name in std::mem::take(&mut self.filler.unset) {
             if self.warnings.len() < MAX_DIAGNOSTICS && self.unset.insert(name.clone()) {
                 let warning = Diagnostic::new(format!("the variable {name} is not set; using an empty string")).with_path(path);

@@ -118,7 +118,10 @@ impl<'a> Resolver<'a> {
 /// Fills in environment variables that have no value, and the content of secrets and configs that
 /// come from a variable.
 fn resolve_environment(model: &mut Node, variables: &StringMap, report: &mut Report) {
-    let mut lookup = |name: &str, node: &Node| variables.get(name).filter(|value| report.charge(Size::text(value.len()), node));
+    let mut lookup = |name: &str, node: &Node| {
+        report.inputs.unset.extend((!variables.contains_key(name)).then(|| name.to_owned()));
+        variables.get(name).filter(|value| report.charge(Size::text(value.len()), node))
+    };
     for service in model.entry("services").into_iter().flat_map(Map::values_mut) {
         for (name, variable) in service.entry("environment").into_iter().flatten().filter(|(_, variable)| variable.value == Value::Null) {
             variable.value = lookup(name, variable).map_or(Value::Null, |value| Value::Text(value.clone()));

@@ -34,6 +34,10 @@ impl Stored {
         Self { variables: request.stored.get(&stack).cloned().unwrap_or_default(), stack }
     }
 
+    pub(crate) fn has(&self, name: &str) -> bool {
+        self.variables.contains_key(name)
+    }
+
     fn texts(&self) -> impl Iterator<Item = (String, String)> {
         self.variables.iter().map(|(name, value)| (name.clone(), value.clone().unwrap_or_else(|| placeholder(name))))
     }

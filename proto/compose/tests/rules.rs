@@ -8,6 +8,7 @@ mod rules {
     mod extensions;
     mod hosts;
     mod ignored;
+    mod inputs;
     mod limits;
     mod merging;
     mod problems;

@@ -1,5 +1,6 @@
 //! Diagnoses tasks that are waiting for another service, a volume or a node.
 
+use cluster_types::host_use::{tying_path, untying_command};
 use cluster_types::wording::excluded_nodes;
 use cluster_types::{Cause, NodeLossPolicy, NodeState, Task, TaskState};
 
@@ -56,6 +57,15 @@ pub(crate) fn on_unavailable_node(replica: &Replica<'_>) -> Finding {
     let is_mounted = |volume: &&VolumeFacts| task.volumes.contains(&volume.named.id) && volume.volume.node == task.node;
     if let Some(finding) = snapshot.volumes.iter().filter(is_mounted).find_map(|volume| unavailable_volume(replica, volume)) {
         return finding;
+    }
+    if let Some(path) = tying_path(service.spec()).filter(|_| task.life.ran.is_some()) {
+        let summary = format!("{name} is waiting for {host}, which is down and has its data in {path}.");
+        let finding = replica.report(FindingKind::NodeUnavailable, Severity::Failing, summary);
+        let alternative = format!("if {host} is permanently lost, put a copy of {path} on another host, and name that host");
+        return Finding { origin: Some(Origin::NodeDown(host.to_owned())), ..finding }
+            .with_evidence([format!("{host} has been down for {since}.")])
+            .with_guided_step(format!("start {host}, or run this on it if it is up"), "cluster status")
+            .with_guided_step(alternative, untying_command(&service.spec().name));
     }
     let (policy, due) = (service.spec().task.on_node_lost, |policy: NodeLossPolicy| Some(node.status.since.plus(policy.delay()?)));
     let may_be_migration = service.spec().mode.is_job() && service.spec().schedule.is_none() && policy == NodeLossPolicy::default();

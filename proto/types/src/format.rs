@@ -83,8 +83,10 @@ impl FormatVersion {
     pub const ADOPTION: Self = Self(26);
     /// Volumes with a standby.
     pub const STANDBY: Self = Self(27);
+    /// The ties of replicas to their hosts, and the local files from which a release took its settings.
+    pub const DATA_FACTS: Self = Self(29);
     /// The newest format that this binary supports.
-    pub const NEWEST: Self = Self::STANDBY;
+    pub const NEWEST: Self = Self::DATA_FACTS;
 
     /// Returns whether this is the format that all binaries support.
     #[must_use]
@@ -153,6 +155,8 @@ impl Named {
         match &self.content {
             NamedContent::Routing(routing) if !routing.maintenance.is_empty() => FormatVersion::CONFINEMENT,
             NamedContent::Routing(routing) if routing.chains.values().any(Chain::passes_cookies) => FormatVersion::CONFINEMENT,
+            NamedContent::HostTie(_) => FormatVersion::DATA_FACTS,
+            NamedContent::Release(release) if !release.traits.inputs.is_empty() => FormatVersion::DATA_FACTS,
             NamedContent::Release(release) => release.services.values().map(|spec| spec.format()).fold(FormatVersion::RELEASES, Ord::max),
             NamedContent::Standby(_) => FormatVersion::STANDBY,
             NamedContent::Alert(alert) if alert.problem.rule == crate::alert::Rule::Standby => FormatVersion::STANDBY,

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::adoption::Adoption;
 use crate::alert::{Alert, Channel, Silence};
 use crate::backup::{BackupTarget, Repository};
+use crate::host_use::HostTie;
 use crate::release::{Preview, Release};
 use crate::standby::StandbySet;
 use crate::{
@@ -74,6 +75,8 @@ pub enum NamedContent {
     Adoption(Box<Adoption>),
     /// The record of volumes that have a standby. Its name is its ID.
     Standby(Box<StandbySet>),
+    /// The node that has the host paths of a replica.
+    HostTie(HostTie),
 }
 
 /// The kinds of named objects.
@@ -115,6 +118,8 @@ pub enum NamedKind {
     Adoption,
     /// The sets of volumes with a standby.
     Standby,
+    /// The ties of replicas to their hosts.
+    HostTie,
 }
 
 impl NamedContent {
@@ -140,6 +145,7 @@ impl NamedContent {
             Self::Preview(_) => NamedKind::Preview,
             Self::Adoption(_) => NamedKind::Adoption,
             Self::Standby(_) => NamedKind::Standby,
+            Self::HostTie(_) => NamedKind::HostTie,
         }
     }
 }
@@ -178,6 +184,7 @@ only! {
     "Returns the preview" preview Preview(Preview);
     "Returns the adoption" adoption Adoption(Adoption);
     "Returns the set of volumes" standby Standby(StandbySet);
+    "Returns the tie to a host" host_tie HostTie(HostTie);
 }
 
 impl Named {
@@ -217,6 +224,7 @@ impl NamedKind {
             Self::Release => "release",
             Self::Preview => "preview",
             Self::Adoption => "adoption",
+            Self::HostTie => "host-tie",
         }
     }
 }

@@ -73,6 +73,29 @@ pub struct Traits {
     pub background: BTreeSet<String>,
     /// The environment variables whose values a plan may show.
     pub public_variables: BTreeSet<String>,
+    /// What the deploy took from files that another machine may lack.
+    #[serde(default, skip_serializing_if = "LocalInputs::is_empty")]
+    pub inputs: LocalInputs,
+}
+
+/// The settings that a deploy took from environment files, without their values. Paths are relative to the project.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct LocalInputs {
+    /// The Compose files, if `COMPOSE_FILE` selected them.
+    pub compose_files: BTreeSet<String>,
+    /// The variables that each file, such as `.env`, supplied for interpolation.
+    pub interpolated: BTreeMap<String, BTreeSet<String>>,
+    /// The variables that each `env_file` gave to services.
+    pub env_files: BTreeMap<String, BTreeSet<String>>,
+}
+
+impl LocalInputs {
+    /// Returns whether the deploy took nothing from such files.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 /// A service that a release has changed.

@@ -19,6 +19,7 @@ use crate::{
     NetworkId, NodeLossPolicy, Placement, Route, Schedule, UpdateConfig, VolumeMount,
 };
 
+pub use labeled::DATABASE_LABEL;
 pub use node::{Availability, DrainSpec, NodeSpec, Role};
 pub use settings::Settings;
 

@@ -3,13 +3,15 @@
 
 use clap::Args;
 use cluster_api::pb::{self, Resolve};
+use cluster_api::status::code;
 use cluster_client::deploy::{
-    DeployEvent, DeployPlan, PlanOptions, StackBuildEvent, build_images, request_overwrite, upload_images, use_own_image_names,
+    DeployEvent, DeployPlan, Deployment, PlanOptions, StackBuildEvent, build_images, request_overwrite, upload_images, use_own_image_names,
 };
 use cluster_client::releases::{self, StartedRelease};
 use cluster_client::{Client, Failure, ServiceView};
 use cluster_compose::stack::Stack;
 use cluster_types::release::ReleaseState;
+use tokio::time::Instant;
 
 use super::files::ComposeFiles;
 use super::release::{ReleaseFlags, commit_of};
@@ -170,10 +172,7 @@ pub(crate) async fn deploy(client: &Client, mut application: Application, how: &
     let scaled = how.scale.iter().map(|(name, _)| name.clone()).collect();
     let release = pb::ReleaseOptions { commit, scaled, may_undo: how.may_undo, ..how.release.options(&application) };
     let options = PlanOptions { prune, resolve: how.resolve, is_rollback: how.is_rollback, release };
-    let plan = DeployPlan::new(client, stack, options, &show).await.map_err(|failure| application.locate(failure))?;
-    let planned = application.masked(&plan);
-    confirm(client, &stack.name, &planned, &how.overwrite, how.yes)?;
-    let mut deployment = plan.apply(message, &show).await?;
+    let (planned, mut deployment) = plan_and_apply(client, &application, &options, message, how).await?;
     for (name, replicas) in &how.scale {
         deployment.scale(name, *replicas, message).await?;
     }
@@ -197,6 +196,27 @@ pub(crate) async fn deploy(client: &Client, mut application: Application, how: &
         _ if stack.preview_of.is_some() => table::show_urls(client, &stack.name).await,
         true => table::show_problems(client, &stack.name).await,
         false => table::show(client, &stack.name, &ListFlags::default()).await,
+    }
+}
+
+/// Applies the plan that the user has seen. If a job starts in the meantime, the deploy waits and plans again.
+async fn plan_and_apply<'a>(
+    client: &Client,
+    application: &'a Application,
+    options: &PlanOptions,
+    message: &str,
+    how: &Settings,
+) -> Result<(pb::DeployStackResponse, Deployment<'a>), Failure> {
+    let deadline = how.wait.timeout().map(|timeout| Instant::now() + timeout);
+    loop {
+        let plan = DeployPlan::after_jobs(client, &application.stack, options, deadline, &show).await;
+        let plan = plan.map_err(|failure| application.locate(failure))?;
+        let planned = application.masked(&plan);
+        confirm(client, &application.stack.name, &planned, &how.overwrite, how.yes)?;
+        match plan.apply(message, &show).await {
+            Err(failure) if failure.code.as_deref() == Some(code::JOB_RUNNING) => {}
+            applied => return Ok((planned, applied?)),
+        }
     }
 }
 
@@ -282,6 +302,7 @@ pub(crate) fn show(event: DeployEvent<'_>) {
             "warning: your change to {path} was not applied, because it could damage what containers have written to {source}; \
              to apply all of your changes to {source} anyway, deploy the services that write there with `--overwrite {source}`"
         ),
+        DeployEvent::AwaitingJob(job) => format!("waiting for the job {job} to end, which this deploy would stop halfway"),
         DeployEvent::Waiting(reason) => format!("retrying for up to a minute: {reason}"),
         DeployEvent::Removed { noun, name } => format!("removed {noun} {name}"),
         DeployEvent::Kept { noun, name, users } => format!("kept {noun} {name}: it is used by {}", users.join(", ")),

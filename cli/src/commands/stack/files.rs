@@ -126,6 +126,7 @@ impl ComposeFiles {
             let services = project.services.keys().chain(inactive).cloned().collect();
             loaded = files.clone().read(services, &WithoutStdin)?;
         }
+        loaded.check_inputs(&releases::local_inputs(client, &loaded.project.name).await?).map_err(|problems| failure(&problems))?;
         let deployed = if loaded.project.disabled.is_empty() { Vec::new() } else { client.all::<ServiceView>().await? };
         let deployed: Vec<String> = deployed.iter().map(|view| view.name().to_owned()).collect();
         let stack = stack_beside(&loaded, &LocalDisk, &deployed).map_err(|problems| failure(&problems))?;

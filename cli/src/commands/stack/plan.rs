@@ -47,6 +47,9 @@ impl Plan {
         let plan = DeployPlan::new(client, stack, options, &show).await.map_err(|failure| application.locate(failure))?;
         let planned = &application.masked(&plan);
         planned.warnings.iter().for_each(|warning| print::status(&format!("warning: {warning}")));
+        if !planned.awaited_job.is_empty() {
+            print::status(&format!("note: the deploy would wait for the job {} to end", planned.awaited_job));
+        }
         for service in stack.services.iter().filter(|service| service.build.is_some()) {
             print::status(&format!("note: {} would be built first; this plan assumes that its image does not change", service.key));
         }

@@ -21,7 +21,7 @@ use cluster_types::release::{Origin, Release, ReleaseState, Traits};
 use super::stack::Plan;
 
 pub use self::compare::compare;
-pub use self::jobs::{check_no_job_is_stopped, check_no_migration_is_stopped};
+pub use self::jobs::{check_no_job_is_stopped, check_no_migration_is_stopped, check_update_stops_no_migration, interrupted_job};
 pub use self::judge::{Decision, Review, Suspicion, review};
 pub use self::record::{id_of, of_deploy, record};
 

@@ -157,6 +157,7 @@ impl<'v> Scope<'v> {
             NamedContent::Channel(channel) => !channel.stacks.is_empty() && channel.stacks.iter().all(|pattern| self.has_stack(pattern)),
             NamedContent::Token(_)
             | NamedContent::Adoption(_)
+            | NamedContent::HostTie(_)
             | NamedContent::Login(_)
             | NamedContent::Issuer(_)
             | NamedContent::Routing(_)

@@ -88,7 +88,10 @@ pub(crate) fn must_move(draft: &Draft<'_>, task: &Task) -> bool {
 pub(crate) fn finishes_on_drained_node(view: &View, task: &Task) -> bool {
     let is_job = view.spec_of(task).is_some_and(|spec| matches!(spec.mode, ServiceMode::ReplicatedJob { .. }));
     let is_migration = || view.service(task.service).is_some_and(|service| is_migration(view, &service.spec));
-    is_job && is_live(task) && task.status.state >= TaskState::Starting && (view.pinning_volume(task).is_some() || is_migration())
+    is_job
+        && is_live(task)
+        && task.status.state >= TaskState::Starting
+        && (view.pinning_volume(task).is_some() || super::host_ties::is_tied(view, task) || is_migration())
 }
 
 /// Returns whether another service waits for a job to complete. Stopping such a job halfway, or running it twice at

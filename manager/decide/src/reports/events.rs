@@ -135,7 +135,7 @@ impl UserEvent {
                 NamedContent::Login(login) => {
                     (named.name.clone(), Some(EventDetails::new(if is_gone { "removed" } else { "set" }, format!("user {}", login.user))))
                 }
-                NamedContent::Issuer(_) => return None,
+                NamedContent::Issuer(_) | NamedContent::HostTie(_) => return None,
                 NamedContent::Routing(_) => ("maintenance".to_owned(), routing::describe(named, before.and_then(Object::object))),
                 NamedContent::Certificate(it) => {
                     let before = before.and_then(Object::object).and_then(|named| named.content.certificate());

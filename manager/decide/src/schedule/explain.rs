@@ -5,12 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
 use cluster_types::compose::upload::COPY_SUFFIX;
+use cluster_types::host_use::untying_command;
 use cluster_types::{Cause, limits};
 
 use super::address::AddressErrors;
 use super::filters::{FilterFailure, TaskRequirements};
 use super::node_set::{NodeCapacity, NodeSet};
 use super::service_stats::ServiceStats;
+use super::volumes::Storage;
 use crate::base::obstacle::Obstacle;
 
 /// The number of nodes that are listed by name.
@@ -39,8 +41,17 @@ pub(super) fn unschedulable_reason(fleet: &NodeSet, demand: &TaskRequirements, s
 /// Returns the message for a task whose volume binds it to one node, so that the other nodes are
 /// irrelevant.
 fn volume_reason(fleet: &NodeSet, demand: &TaskRequirements, refusal: impl Fn(usize) -> Option<FilterFailure>) -> Option<Obstacle> {
-    let tie = demand.ties.iter().min_by_key(|tie| tie.nodes.len())?;
+    // A host path keeps the task on its node even if the volumes could move.
+    let tie = demand.ties.iter().min_by_key(|tie| (tie.nodes.len(), !matches!(tie.storage, Storage::HostPath(_))))?;
     let (volume, place) = (&tie.volume, &tie.place);
+    if let Storage::HostPath(service) = &tie.storage {
+        let location = match fleet.find(*tie.nodes.first()?) {
+            Some(node) => format!("{place}, which {}", refusal(node)?),
+            None => "a node that was removed".to_owned(),
+        };
+        let advice = format!("to run it on another host, copy that path there and run `{}`", untying_command(service));
+        return Some(Obstacle::new(Cause::Other, format!("its data in {volume} is on {location}; {advice}")));
+    }
     let obstacle = |text: String| Some(Obstacle::new(Cause::Volume(volume.clone()), text));
     let node = match tie.nodes.as_slice() {
         [] => return obstacle(format!("volume {volume} is on {place}")),
@@ -48,7 +59,7 @@ fn volume_reason(fleet: &NodeSet, demand: &TaskRequirements, refusal: impl Fn(us
         _ => return None,
     };
     obstacle(match fleet.find(*node).map(refusal) {
-        Some(refusal) if tie.is_standalone => format!(
+        Some(refusal) if tie.storage == Storage::Standalone => format!(
             "volume {volume} was created for standalone containers on {place}, which {}; to start with an empty volume on \
              another node, run `cluster volume create --node NODE {volume}`",
             refusal?

@@ -10,7 +10,7 @@ use cluster_types::{
 };
 
 use super::node_set::NodeCapacity;
-use super::volumes::VolumeAffinity;
+use super::volumes::{Storage, VolumeAffinity};
 use crate::base::constraint;
 
 /// A host port and its protocol.
@@ -80,6 +80,13 @@ pub enum FilterFailure {
     MaxReplicas(u64),
     /// No address could be allocated, for the given reason.
     Address(String),
+    /// The task's replica has written to a path of another host.
+    HostPath {
+        /// The path.
+        path: String,
+        /// That host, for display.
+        place: String,
+    },
     /// One of the task's volumes is on another node.
     Volume {
         /// The volume's name.
@@ -201,7 +208,7 @@ impl TaskRequirements {
     /// data is already on a node leaves none. Otherwise one `docker run` with a generous limit
     /// could prevent a database from ever restarting.
     fn set_aside(&self, room: &NodeCapacity) -> Reservation {
-        if self.ties.iter().all(|tie| tie.is_standalone) { room.standalone } else { Reservation::default() }
+        if self.ties.iter().all(|tie| tie.storage == Storage::Standalone) { room.standalone } else { Reservation::default() }
     }
 
     /// Checks the node's state and availability. A task that returns to its volumes is admitted
@@ -213,7 +220,10 @@ impl TaskRequirements {
 
     fn check_volumes(&self, node: &Node) -> Option<FilterFailure> {
         let tie = self.ties.iter().find(|tie| !tie.nodes.contains(&node.id))?;
-        Some(FilterFailure::Volume { volume: tie.volume.clone(), place: tie.place.clone() })
+        Some(match tie.storage {
+            Storage::Volume | Storage::Standalone => FilterFailure::Volume { volume: tie.volume.clone(), place: tie.place.clone() },
+            Storage::HostPath(_) => FilterFailure::HostPath { path: tie.volume.clone(), place: tie.place.clone() },
+        })
     }
 
     fn check_cpus(&self, room: &NodeCapacity) -> Option<FilterFailure> {
@@ -273,7 +283,7 @@ impl FilterFailure {
             Self::Constraint(_) => NodeFilter::Constraint,
             Self::Port(..) | Self::StandalonePort(..) => NodeFilter::HostPort,
             Self::MaxReplicas(_) => NodeFilter::MaxReplicas,
-            Self::Address(_) | Self::Volume { .. } => return None,
+            Self::Address(_) | Self::Volume { .. } | Self::HostPath { .. } => return None,
         })
     }
 
@@ -291,6 +301,7 @@ impl FilterFailure {
             Self::Port(..) | Self::StandalonePort(..) => "host port in use",
             Self::MaxReplicas(_) => "max replicas per node reached",
             Self::Address(_) => "no free address",
+            Self::HostPath { .. } => "host path on another node",
             Self::Volume { .. } => "volume on another node",
         }
     }
@@ -316,6 +327,7 @@ impl fmt::Display for FilterFailure {
                 write!(f, "already has port {port}/{} in use by the standalone container {container}", protocol.as_str())
             }
             Self::Address(reason) => write!(f, "cannot get an address: {reason}"),
+            Self::HostPath { path, place } => write!(f, "does not have the data in {path}, which is on {place}"),
             Self::Volume { volume, place } => write!(f, "does not have volume {volume}, which is on {place}"),
             Self::MaxReplicas(most) => write!(f, "has reached the max replicas per node ({most})"),
         }

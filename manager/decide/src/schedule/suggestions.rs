@@ -6,10 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_types::constraint::ConstraintKey;
+use cluster_types::host_use::untying_command;
 use cluster_types::{Constraint, Placement, Platform, Protocol};
 
 use super::filters::{Bytes, Cpus, FilterFailure, TaskRequirements};
 use super::node_set::NodeCapacity;
+use super::volumes::{Storage, VolumeAffinity};
 
 /// The maximum number of nodes that one suggestion names.
 const MAX_LISTED_NODES: usize = 5;
@@ -44,13 +46,18 @@ pub(super) fn suggest(demand: &TaskRequirements, is_empty: bool, refused: &[(&No
     }
     // Skip nodes that lack one of the task's volumes, because no change to the node would bring the
     // data there.
-    let torn = |refusals: &[FilterFailure]| refusals.iter().any(|refusal| matches!(refusal, FilterFailure::Volume { .. }));
+    let torn = |refusals: &[FilterFailure]| {
+        refusals.iter().any(|refusal| matches!(refusal, FilterFailure::Volume { .. } | FilterFailure::HostPath { .. }))
+    };
     let refused: Vec<_> = refused.iter().filter(|(_, refusals)| !torn(refusals)).collect();
     if let Some(tie) = demand.ties.iter().find(|tie| tie.nodes.is_empty()) {
         return vec![format!("wait for volume {} to finish moving", tie.volume)];
     }
-    if let Some(tie) = demand.ties.iter().find(|tie| tie.is_standalone && refused.is_empty()) {
+    if let Some(tie) = demand.ties.iter().find(|tie| tie.storage == Storage::Standalone && refused.is_empty()) {
         return vec![format!("start with an empty volume on another node: `cluster volume create --node NODE {}`", tie.volume)];
+    }
+    if let Some(VolumeAffinity { volume, storage: Storage::HostPath(service), .. }) = demand.ties.last().filter(|_| refused.is_empty()) {
+        return vec![format!("copy {volume} to another host, and run `{}`", untying_command(service))];
     }
     let are_apart = demand.ties.iter().any(|one| demand.ties.iter().any(|other| one.nodes.iter().all(|node| !other.nodes.contains(node))));
     if refused.is_empty() && are_apart {
@@ -112,6 +119,7 @@ fn fix(demand: &TaskRequirements, room: &NodeCapacity, refusal: &FilterFailure) 
         FilterFailure::Port(port, protocol) => Fix::Port(*port, *protocol),
         FilterFailure::StandalonePort(_, _, container) => Fix::Other(format!("run `docker stop {container}` on {}", room.name())),
         FilterFailure::MaxReplicas(most) => Fix::Limit(*most),
+        FilterFailure::HostPath { path, place } => Fix::Other(format!("copy {path} from {place}")),
         FilterFailure::Volume { volume, place } => Fix::Other(format!("move volume {volume}, which is on {place}")),
         FilterFailure::Address(reason) => Fix::Other(format!("free an address: {reason}")),
     }

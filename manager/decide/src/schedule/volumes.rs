@@ -9,6 +9,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use cluster_types::host_use::tying_path;
 use cluster_types::volume::is_node_local;
 use cluster_types::{
     Cause, Change, DesiredState, IdStream, Meta, Named, NamedContent, NamedId, NamedStep, Node, NodeId, NodeLossPolicy, NodeState,
@@ -21,7 +22,7 @@ use crate::base::obstacle::Obstacle;
 use crate::base::template::TemplateContext;
 use crate::base::{constraint, stop_timeout};
 use crate::queries::holds::report_empty_start;
-use crate::queries::{backups, file_copies, standbys, users};
+use crate::queries::{backups, file_copies, host_ties, standbys, users};
 
 /// The volumes that this pass has created or placed, by name and ID.
 pub(super) type PlacedVolumes = BTreeMap<(String, NamedId), Volume>;
@@ -29,7 +30,7 @@ pub(super) type PlacedVolumes = BTreeMap<(String, NamedId), Volume>;
 /// A volume that restricts a task to certain nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct VolumeAffinity {
-    /// The volume's name.
+    /// The volume's name, or the host path.
     pub(super) volume: String,
     /// The nodes that have the volume. Empty while it is being moved.
     pub(super) nodes: Vec<NodeId>,
@@ -38,8 +39,19 @@ pub(super) struct VolumeAffinity {
     /// Whether the task may run on the volume's node even if that node is paused or drained. This
     /// is allowed when the task's predecessor was stopped for a volume move that was then canceled.
     pub(super) returns: bool,
-    /// Whether the volume was created for standalone containers, and no task has used it yet.
-    pub(super) is_standalone: bool,
+    /// What has the data.
+    pub(super) storage: Storage,
+}
+
+/// The kinds of data that restrict a task to certain nodes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Storage {
+    /// A volume of the cluster.
+    Volume,
+    /// A volume that was created for standalone containers, and that no task has used yet.
+    Standalone,
+    /// A path of the host, to which the named service has written.
+    HostPath(String),
 }
 
 /// The volumes of one task, including the changes of this pass.
@@ -55,7 +67,27 @@ impl TaskVolumes<'_> {
     pub(super) fn affinities(&self) -> Vec<VolumeAffinity> {
         let affinity =
             |mount: &VolumeMount| if mount.is_copy() { self.copy_affinity(mount) } else { self.affinity(mount, &self.name(mount)) };
-        self.spec.task.container.volumes().filter_map(affinity).collect()
+        let mut affinities = Vec::from_iter(self.spec.task.container.volumes().filter_map(affinity));
+        affinities.extend(self.host_path_affinity(&affinities));
+        affinities
+    }
+
+    /// Restricts a task to the node that has the data of its host paths. `volumes` are its other affinities.
+    fn host_path_affinity(&self, volumes: &[VolumeAffinity]) -> Option<VolumeAffinity> {
+        let (path, slot) = (tying_path(self.spec)?, self.task.slot);
+        let suits = |node: &NodeId| {
+            let is_eligible = self.draft.node(*node).is_none_or(|node| constraint::is_eligible(node, &self.spec.task.placement));
+            is_eligible && volumes.iter().all(|volume| volume.nodes.contains(node))
+        };
+        let node = host_ties::own_node(self.draft.view, self.spec, slot)
+            .or_else(|| host_ties::node_of_sibling(self.draft, self.spec, slot).filter(suits))?;
+        // Only a restore takes a volume off a lost node, and only a user gives it a standby. Both name the data to run on.
+        let may_fail_over = is_lost(self.draft.node(node)) || !self.spec.settings.standbys.is_empty();
+        if may_fail_over && !volumes.is_empty() {
+            return None;
+        }
+        let storage = Storage::HostPath(self.spec.labels.get(ONE_OFF_LABEL).unwrap_or(&self.spec.name).clone());
+        Some(VolumeAffinity { volume: path.to_owned(), nodes: vec![node], place: self.hostname(&node), returns: false, storage })
     }
 
     /// Returns the nodes that a one-off container prefers if it can write to an uploaded file: those
@@ -65,7 +97,13 @@ impl TaskVolumes<'_> {
         let service = view.service_by_name(self.spec.labels.get(ONE_OFF_LABEL)?)?;
         let volume = file_copies::copies(self.spec).next()?.name.clone();
         let nodes = view.tasks_of_service(service.id).filter(|task| task.should_run()).filter_map(|task| task.node).collect();
-        Some(VolumeAffinity { volume, nodes, place: format!("the nodes of {}", service.spec.name), returns: false, is_standalone: false })
+        Some(VolumeAffinity {
+            volume,
+            nodes,
+            place: format!("the nodes of {}", service.spec.name),
+            returns: false,
+            storage: Storage::Volume,
+        })
     }
 
     /// Restricts a task to the nodes on which containers have changed an uploaded file, if any.
@@ -81,7 +119,7 @@ impl TaskVolumes<'_> {
         }
         let nodes = Some(file_copies::changed_nodes(self.draft, name)).filter(|nodes| !nodes.is_empty() && !self.spec.mode.is_global())?;
         let names: Vec<String> = nodes.iter().map(|node| self.hostname(node)).collect();
-        Some(VolumeAffinity { volume: name.to_owned(), nodes, place: names.join(" and "), returns: false, is_standalone: false })
+        Some(VolumeAffinity { volume: name.to_owned(), nodes, place: names.join(" and "), returns: false, storage: Storage::Volume })
     }
 
     fn hostname(&self, id: &NodeId) -> String {
@@ -96,7 +134,7 @@ impl TaskVolumes<'_> {
             volume.moving.as_ref().map(|moving| moving.to).or(volume.node.filter(is_renaming))
         })?;
         let place = format!("its way to {}", self.hostname(&to));
-        Some(VolumeAffinity { volume: name.to_owned(), nodes: Vec::new(), place, returns: false, is_standalone: false })
+        Some(VolumeAffinity { volume: name.to_owned(), nodes: Vec::new(), place, returns: false, storage: Storage::Volume })
     }
 
     fn affinity(&self, mount: &VolumeMount, name: &str) -> Option<VolumeAffinity> {
@@ -119,7 +157,7 @@ impl TaskVolumes<'_> {
         let nodes: Vec<NodeId> = self.node_of_last_used_copy(name).map_or_else(all, |node| vec![node]);
         let names: Vec<String> = nodes.iter().map(hostname).collect();
         let returns = found.iter().all(|(id, volume)| self.returns_after_canceled_move(*id, volume));
-        Some(VolumeAffinity { volume: name.to_owned(), nodes, place: names.join(" and "), returns, is_standalone: false })
+        Some(VolumeAffinity { volume: name.to_owned(), nodes, place: names.join(" and "), returns, storage: Storage::Volume })
     }
 
     /// Returns where the task's predecessor used one of several copies that a global service has left.
@@ -138,8 +176,8 @@ impl TaskVolumes<'_> {
         let holders: Vec<&Arc<Node>> = self.draft.view.nodes().filter(|node| has_standalone(node) || has_found(node)).collect();
         let nodes: Vec<NodeId> = holders.iter().filter(|_| !self.spec.mode.is_global()).map(|node| node.id).collect();
         let place = nodes.iter().map(|node| self.hostname(node)).collect::<Vec<_>>().join(" and ");
-        let is_standalone = holders.iter().all(|node| has_standalone(node));
-        (!nodes.is_empty()).then(|| VolumeAffinity { volume: name.to_owned(), nodes, place, returns: false, is_standalone })
+        let storage = if holders.iter().all(|node| has_standalone(node)) { Storage::Standalone } else { Storage::Volume };
+        (!nodes.is_empty()).then(|| VolumeAffinity { volume: name.to_owned(), nodes, place, returns: false, storage })
     }
 
     /// Restricts the first user of a Compose volume to the nodes that its other users can run on.
@@ -156,7 +194,7 @@ impl TaskVolumes<'_> {
         let suits =
             |node: &&Arc<Node>| users.iter().copied().chain([self.spec]).all(|spec| constraint::is_eligible(node, &spec.task.placement));
         let nodes: Vec<NodeId> = self.draft.nodes().filter(suits).map(|node| node.id).collect();
-        (!nodes.is_empty()).then(|| VolumeAffinity { volume: self.name(mount), nodes, place, returns: false, is_standalone: false })
+        (!nodes.is_empty()).then(|| VolumeAffinity { volume: self.name(mount), nodes, place, returns: false, storage: Storage::Volume })
     }
 
     /// Returns the reason if the task must wait, although its volumes' node could run it.
@@ -299,11 +337,11 @@ impl TaskVolumes<'_> {
     }
 }
 
-/// Returns whether a task must wait for its node because one of its volumes is there.
+/// Returns whether a task must wait for its node because one of its volumes or host paths is there.
 pub(super) fn binds_to_node(draft: &Draft<'_>, task: &Task) -> bool {
     let is_fresh =
         || draft.service(task.service).is_some_and(|service| matches!(service.spec.task.on_node_lost, NodeLossPolicy::Fresh { .. }));
-    draft.view.pinning_volume(task).is_some() && !is_fresh()
+    (draft.view.pinning_volume(task).is_some() && !is_fresh()) || host_ties::is_tied(draft.view, task)
 }
 
 #[cfg(test)]

@@ -9,7 +9,6 @@ pub mod renames;
 pub mod rollbacks;
 pub mod stale_copies;
 pub mod surveys;
-pub mod warnings;
 
 #[cfg(test)]
 mod tests;

@@ -214,7 +214,7 @@ fn releases_previews_and_limited_tokens_keep_their_stored_encoding() {
         number: 2,
         origin: Origin::Promotion("staging".into(), 5),
         commit: "abc".into(),
-        traits: Traits { own_updates: names.clone(), background: names.clone(), public_variables: names.clone() },
+        traits: Traits { own_updates: names.clone(), background: names.clone(), public_variables: names.clone(), ..Default::default() },
         may_undo: true,
         interrupted: names.clone(),
         completed: names.clone(),
@@ -326,4 +326,20 @@ fn standbys_are_stored_with_format_27() {
     codec::write(&mut bytes, &stored).unwrap();
     assert_eq!(bytes, fs::read(cluster_golden::golden_paths("standby").remove(0)).unwrap());
     assert_eq!((stored.2.format(), &stored), (FormatVersion::STANDBY, &codec::read(&bytes).unwrap()));
+}
+
+#[test]
+fn host_ties_and_local_inputs_are_stored_with_format_29() {
+    use cluster_types::release::{LocalInputs, Traits};
+    use cluster_types::{NamedContent, NodeId, host_use};
+    let tie = host_use::HostTie { node: NodeId::from_bits(1), stack: Some("shop".into()), slot: 2, paths: ["/srv/db".into()].into() };
+    let names = || [(".env".into(), ["KEY".into()].into())].into();
+    let inputs = LocalInputs { compose_files: ["db.yaml".into()].into(), interpolated: names(), env_files: names() };
+    let (stored, mut bytes) = ((NamedContent::HostTie(tie), Traits { inputs, ..Traits::default() }), Vec::new());
+    codec::write(&mut bytes, &stored).unwrap();
+    fs::create_dir_all("/work/main/tests/golden/versions/format-29")
+        .and_then(|()| fs::write("/work/main/tests/golden/versions/format-29/data-facts", &bytes))
+        .unwrap();
+    assert_eq!(bytes, fs::read(cluster_golden::golden_paths("data-facts").remove(0)).unwrap());
+    assert_eq!(stored, codec::read(&bytes).unwrap());
 }

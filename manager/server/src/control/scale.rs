@@ -5,12 +5,14 @@ use std::sync::Arc;
 use cluster_api::pb;
 use cluster_api::status::{ApiError, ApiErrorKind};
 use cluster_decide::planning::influence::Target;
-use cluster_decide::storage::volume::warnings::data_warnings;
+use cluster_decide::planning::second_writers;
+use cluster_decide::storage::volume::rollbacks::removal_warnings;
 use cluster_types::{Change, Object, Service, ServiceSpec, Version};
 
 use super::caller::Requester;
 use super::reference;
 use super::service::{check_spec, current_message};
+use super::stack::outcome::refused;
 use crate::core::Core;
 use crate::request::IdempotencyKey;
 
@@ -71,7 +73,8 @@ pub(super) fn scaled_spec(view: &cluster_state::View, service: &Service, replica
     let mode = service.spec.mode.scaled(replicas).ok_or_else(|| not_scalable(&service.spec.name))?;
     let mut spec = ServiceSpec { mode, ..ServiceSpec::clone(&service.spec) };
     let mut warnings = check_spec(view, &mut spec, Some(service))?;
-    warnings.extend(data_warnings(view, Some(service), &spec));
+    second_writers::check_service(view, &spec).map_err(refused)?;
+    warnings.extend(removal_warnings(view, Some(service), &spec));
     Ok((spec, warnings))
 }
 

@@ -8,12 +8,12 @@ use cluster_api::status::{ApiError, ApiErrorKind, code};
 use cluster_decide::job_progress;
 use cluster_decide::networking::routes::labels;
 use cluster_decide::planning::influence::Target;
-use cluster_decide::planning::release::rollback;
-use cluster_decide::planning::revision;
+use cluster_decide::planning::release::{check_update_stops_no_migration, rollback};
+use cluster_decide::planning::{revision, second_writers};
 use cluster_decide::queries::adopted_hosts;
 use cluster_decide::queries::unproven;
 use cluster_decide::services::{autoscale, counts};
-use cluster_decide::storage::volume::warnings::data_warnings;
+use cluster_decide::storage::volume::rollbacks::removal_warnings;
 use cluster_decide::validate::{self, Problem};
 use cluster_state::View;
 use cluster_types::{
@@ -46,7 +46,8 @@ pub(super) async fn create(
         warnings = prepare_spec(&view, &mut spec, None)?;
         warnings.extend(pin(core, &mut spec, None, request.resolve).await);
         warnings.extend(image_volumes::apply(core, &mut spec, None).await);
-        warnings.extend(data_warnings(&view, None, &spec));
+        second_writers::check_service(&view, &spec).map_err(refused)?;
+        warnings.extend(removal_warnings(&view, None, &spec));
     }
     let service = Service::new(id, spec, by.author(request.message)?);
     let view = core.propose(key, vec![Change::Create(Object::Service(Arc::new(service)))]).await?;
@@ -70,7 +71,8 @@ pub(super) async fn update(
     }
     warnings.extend(pin(core, &mut spec, Some(service), request.resolve).await);
     warnings.extend(image_volumes::apply(core, &mut spec, Some(service)).await);
-    warnings.extend(data_warnings(&view, Some(service), &spec));
+    check_replacement(&view, service, &spec)?;
+    warnings.extend(removal_warnings(&view, Some(service), &spec));
     let expect = if request.expect == 0 { service.meta.version } else { Version(request.expect) };
     let id = service.id;
     let resubmitted =
@@ -96,15 +98,21 @@ pub(super) async fn roll_back(
         let to = find_revision(&view, service, request.to)?;
         by.authorize(&view, [Some(&service.spec), view.spec(id, to)].into_iter().flatten().map(|spec| Target::Service(spec)))?;
         view.spec(id, to).map_or(Ok(()), |earlier| rollback::check_service(&service.spec, earlier)).map_err(refused)?;
+        view.spec(id, to).map_or(Ok(()), |earlier| check_replacement(&view, service, earlier))?;
         check_no_release_waits(&view, service)?;
         check_no_job_blocks(&view, service, to)?;
         let author = by.author(request.message)?;
         let step = ServiceStep::RollBack { from: wake_for(core, &view, service, to).await?, to, author };
-        let warnings = view.spec(id, to).map(|spec| data_warnings(&view, Some(service), spec)).unwrap_or_default();
+        let warnings = view.spec(id, to).map(|spec| removal_warnings(&view, Some(service), spec)).unwrap_or_default();
         let view = core.propose(key, [vec![Change::Service(id, step)], unproven::stop_tasks(&view, service)].concat()).await?;
         return Ok(pb::RollBackServiceResponse { service: Some(current_message(&view, id)?), warnings });
     }
     Ok(pb::RollBackServiceResponse { service: Some(current_message(&view, id)?), warnings: Vec::new() })
+}
+
+/// Checks that another spec for a service puts no data at risk.
+fn check_replacement(view: &View, service: &Arc<Service>, spec: &ServiceSpec) -> Result<(), ApiError> {
+    second_writers::check_service(view, spec).and_then(|()| check_update_stops_no_migration(view, service, spec)).map_err(refused)
 }
 
 /// Gives a sleeping service a replica, so that a rollback to other containers shows whether they work. Returns

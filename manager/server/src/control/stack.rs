@@ -12,13 +12,14 @@ use cluster_api::{FieldError, pb};
 use cluster_decide::base::stack_objects::belongs_to;
 use cluster_decide::planning::influence::Target;
 use cluster_decide::planning::stack::{self, Baseline, StackService, StackSpec};
+use cluster_decide::planning::{release, second_writers};
 use cluster_decide::storage::images;
 use cluster_decide::validate::Problem;
 use cluster_state::View;
 use cluster_types::{FileKind, ImageRef, NamedAttachment, NetworkSpec, STACK_LABEL, Service, Version};
 
 use self::options::Options;
-use self::outcome::{Outcome, step_message};
+use self::outcome::{Outcome, refused, step_message};
 use super::caller::Requester;
 use super::pin::pin_stack;
 use super::volume::standby;
@@ -75,11 +76,26 @@ pub(super) async fn deploy(
         desired.mark_preview_volumes();
     }
     warnings.extend(standby::requests::plan(control, &view, &Vec::from_iter(desired.services.iter().map(|it| &it.spec))).await?);
-    let mut outcome =
-        if request.plan_only { decide(&view, &desired)? } else { apply(core, key, name, |view| decide(view, &desired)).await? };
+    let decide = |view: &View| protect_data(view, &request, decide(view, &desired)?);
+    let mut outcome = if request.plan_only { decide(&view)? } else { apply(core, key, name, decide).await? };
     outcome.steps.splice(0..0, written.iter().map(step_message));
     outcome.warnings.extend(warnings);
     Ok(outcome.into_response(baseline))
+}
+
+/// Refuses a complete plan that puts data at risk. A running job only delays the deploy, so a plan names it instead.
+fn protect_data(view: &View, request: &pb::DeployStackRequest, mut outcome: Outcome) -> Result<Outcome, ApiError> {
+    second_writers::check_plan(view, &outcome.plan).map_err(refused)?;
+    // Removing a whole stack is the way to give its jobs up.
+    if request.services.is_empty() {
+        return Ok(outcome);
+    }
+    if request.plan_only {
+        outcome.awaited_job = release::interrupted_job(view, &outcome.plan).map(|job| job.spec.name.clone());
+    } else if let Err(refusal) = release::check_no_job_is_stopped(view, &outcome.plan) {
+        return Err(ApiError::new(ApiErrorKind::Precondition, code::JOB_RUNNING, refusal.what).hint(refusal.hint));
+    }
+    Ok(outcome)
 }
 
 /// Plans against the latest state and proposes the plan. Returns no steps if the request has already been applied.

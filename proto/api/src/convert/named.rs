@@ -62,6 +62,9 @@ impl From<&NamedContent> for pb::named::Content {
             NamedContent::Release(release) => Self::Release((&**release).into()),
             NamedContent::Preview(preview) => Self::Preview(preview.into()),
             NamedContent::Standby(set) => Self::Standby((&**set).into()),
+            NamedContent::HostTie(tie) => {
+                Self::HostTie(pb::HostTie { node: tie.node.to_string(), paths: tie.paths.iter().cloned().collect() })
+            }
             NamedContent::Adoption(adoption) => Self::Adoption(pb::Adoption { plan: Vec::new(), ..(&**adoption).into() }),
         }
     }
@@ -94,6 +97,7 @@ impl TryFrom<pb::named::Content> for NamedContent {
             | pb::named::Content::Silence(_)
             | pb::named::Content::Release(_)
             | pb::named::Content::Standby(_)
+            | pb::named::Content::HostTie(_)
             | pb::named::Content::Preview(_) => Err(FieldError::new("content", "is only a description of the stored object")),
             pb::named::Content::BackupTarget(_) | pb::named::Content::BackupRepository(_) => {
                 Err(FieldError::new("content", "is incomplete without its keys, which are never sent"))

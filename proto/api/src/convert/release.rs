@@ -1,7 +1,9 @@
 //! Conversions for releases, previews and the limits of tokens.
 
+use std::collections::BTreeSet;
+
 use cluster_types::TokenLimits;
-use cluster_types::release::{Preview, Release};
+use cluster_types::release::{LocalInputs, Preview, Release};
 
 use crate::pb;
 
@@ -20,6 +22,29 @@ impl From<&Release> for pb::Release {
             changed: release.changed.keys().cloned().collect(),
             may_undo: release.may_undo,
             background: release.traits.background.iter().cloned().collect(),
+            inputs: Some(release.traits.inputs.clone().into()),
+        }
+    }
+}
+
+impl From<LocalInputs> for pb::LocalInputs {
+    fn from(LocalInputs { compose_files, interpolated, env_files }: LocalInputs) -> Self {
+        let entry = |(file, names): (String, BTreeSet<String>)| (file, pb::VariableNames { names: names.into_iter().collect() });
+        Self {
+            compose_files: compose_files.into_iter().collect(),
+            interpolated: interpolated.into_iter().map(entry).collect(),
+            env_files: env_files.into_iter().map(entry).collect(),
+        }
+    }
+}
+
+impl From<pb::LocalInputs> for LocalInputs {
+    fn from(pb::LocalInputs { compose_files, interpolated, env_files }: pb::LocalInputs) -> Self {
+        let entry = |(file, variables): (String, pb::VariableNames)| (file, variables.names.into_iter().collect());
+        Self {
+            compose_files: compose_files.into_iter().collect(),
+            interpolated: interpolated.into_iter().map(entry).collect(),
+            env_files: env_files.into_iter().map(entry).collect(),
         }
     }
 }

@@ -45,7 +45,15 @@ impl ContainerSpec {
     }
 }
 
+/// The label by which a user says whether a service is a database.
+pub const DATABASE_LABEL: &str = "cluster.database";
+
 impl ServiceSpec {
+    /// Returns whether the user has declared the service to be a database or not, or why the label is invalid.
+    pub fn declared_database(&self) -> Result<Option<bool>, String> {
+        self.labels.get(DATABASE_LABEL).map(|text| text.parse().map_err(|_| format!("{DATABASE_LABEL} must be true or false"))).transpose()
+    }
+
     /// Returns the autoscaling settings, or why their label is invalid.
     pub fn try_autoscale(&self) -> Result<Option<Autoscale>, String> {
         self.labels.get(AUTOSCALE_LABEL).map(|text| text.parse()).transpose()

@@ -116,6 +116,7 @@ fn objects(view: &View) -> BTreeMap<ObjectKey, Object> {
         NamedKind::Preview,
         NamedKind::Adoption,
         NamedKind::Standby,
+        NamedKind::HostTie,
         NamedKind::Routing,
     ]);
     let named = kinds.flat_map(|kind| view.named_of(kind, "")).cloned().map(Object::Named);

@@ -1,11 +1,13 @@
 //! Keeps releases from running one-time work again, and from stopping it halfway.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cluster_state::View;
-use cluster_types::{Change, ObjectKey, Service, ServiceMode, ServiceSpec, ServiceState};
+use cluster_types::{Change, DesiredState, ObjectKey, Service, ServiceMode, ServiceSpec, ServiceState, Task, TaskState};
 
 use super::Refusal;
+use crate::base::node_loss::is_lost;
 use crate::base::stale::needs_restart;
 use crate::planning::stack::Plan;
 use crate::queries::releases;
@@ -33,12 +35,21 @@ pub(super) fn keep_completed(view: &View, stack: &str, spec: &mut Arc<ServiceSpe
     }
 }
 
-/// Returns whether a job such as a migration is in its first attempt. A job that may never exit does not count.
+/// Returns whether an attempt of a job such as a migration is under way. A job that may never exit does not count.
 pub(super) fn is_at_work(view: &View, service: &Service) -> bool {
     let spec = &service.spec;
     let last = cluster_types::stack_of(&spec.labels).and_then(|stack| releases::latest(view, stack));
     let may_never_exit = last.is_some_and(|(_, release)| release.traits.background.contains(&spec.name));
-    spec.mode.is_job() && spec.schedule.is_none() && !may_never_exit && counts::running_tasks(view, service).any(|task| task.failures == 0)
+    spec.mode.is_job()
+        && spec.schedule.is_none()
+        && !may_never_exit
+        && view.tasks_of_service(service.id).any(|task| may_be_running(view, task))
+}
+
+/// A node starts a container before it reports that, so a task counts from the moment at which it may start.
+fn may_be_running(view: &View, task: &Task) -> bool {
+    let has_node = task.status.state >= TaskState::Assigned && !is_lost(task.node.and_then(|node| view.node(node)));
+    task.desired == DesiredState::Running && has_node && !task.status.state.is_terminal()
 }
 
 /// Describes the scheduled runs that a plan stops by removing their jobs.
@@ -49,15 +60,30 @@ pub(super) fn stopped_runs(view: &View, plan: &Plan) -> Vec<String> {
     plan.changes.iter().filter_map(removed).filter(is_running).map(describe).collect()
 }
 
+/// Returns a job that a plan would stop halfway, by replacing or removing it or a service that it depends on.
+#[must_use]
+pub fn interrupted_job<'v>(view: &'v View, plan: &Plan) -> Option<&'v Arc<Service>> {
+    let touched = plan.changes.iter().filter_map(|change| if let ObjectKey::Service(id) = change.key() { view.service(id) } else { None });
+    let is_kept = |old: &Service| plan.services().any(|new| new.id == old.id && !needs_restart(&old.spec, &new.spec));
+    let stopped = BTreeSet::from_iter(touched.filter(|old| !is_kept(old)).map(|old| old.spec.name.as_str()));
+    let is_affected = |job: &Service| stopped.contains(job.spec.name.as_str()) || job.spec.dependencies().any(|it| stopped.contains(it));
+    view.services().find(|job| is_affected(job) && is_at_work(view, job))
+}
+
 /// Checks that a plan stops no job halfway, which can damage data.
 ///
 /// # Errors
-/// It replaces or removes a job that is at work.
+/// It has an [`interrupted_job`].
 pub fn check_no_job_is_stopped(view: &View, plan: &Plan) -> Result<(), Refusal> {
-    let mut touched =
-        plan.changes.iter().filter_map(|change| if let ObjectKey::Service(id) = change.key() { view.service(id) } else { None });
-    let is_kept = |old: &Service| plan.services().any(|new| new.id == old.id && !needs_restart(&old.spec, &new.spec));
-    touched.find(|service| is_at_work(view, service) && !is_kept(service)).map_or(Ok(()), |job| Err(stopped_halfway(job)))
+    interrupted_job(view, plan).map_or(Ok(()), |job| Err(stopped_halfway(job)))
+}
+
+/// Checks that another spec for a single service does not replace the task of a running migration.
+///
+/// # Errors
+/// It does.
+pub fn check_update_stops_no_migration(view: &View, service: &Arc<Service>, spec: &ServiceSpec) -> Result<(), Refusal> {
+    check_no_migration_is_stopped(view, std::iter::once(service).filter(|old| needs_restart(&old.spec, spec)))
 }
 
 /// Checks that none of the services whose tasks are about to be replaced is a running migration.

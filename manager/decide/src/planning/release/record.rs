@@ -36,6 +36,7 @@ pub fn of_deploy(view: &View, desired: &StackSpec, public_variables: BTreeSet<St
             .filter(|name| desired.keeps_others && !is_set(name))
             .chain(public_variables)
             .collect(),
+        ..Traits::default()
     }
 }
 

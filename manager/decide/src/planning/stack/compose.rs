@@ -38,7 +38,7 @@ impl StackSpec {
                 keep_bind_sources(&old.spec, &mut service.spec);
                 keep_restored_job(old, &mut service.spec);
             }
-            warnings.extend(crate::storage::volume::warnings::data_warnings(view, old.map(|old| &**old), &service.spec));
+            warnings.extend(crate::storage::volume::rollbacks::removal_warnings(view, old.map(|old| &**old), &service.spec));
         }
         let specs = self.specs_with(&kept);
         warnings.extend(uploads::left_behind::warnings(view, &self.name, &specs));

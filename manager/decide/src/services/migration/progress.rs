@@ -45,7 +45,11 @@ fn is_replacement(task: &Task, other: &Arc<Task>) -> bool {
 /// the last replacement failed.
 fn blocking_reason(view: &View, task: &Task, replacement: Option<&Arc<Task>>) -> Option<String> {
     if finishes_on_drained_node(view, task) {
-        let cause = view.pinning_volume(task).map_or("another service waits for".to_owned(), |(volume, _)| format!("uses volume {volume}"));
+        let cause = match view.pinning_volume(task) {
+            Some((volume, _)) => format!("uses volume {volume}"),
+            None if crate::queries::host_ties::is_tied(view, task) => "writes to a path of this host".to_owned(),
+            None => "another service waits for".to_owned(),
+        };
         return Some(format!("it is a job that {cause}, so it stays until it has finished; --deadline stops it earlier"));
     }
     if let Some(reason) = replacement.and_then(|replacement| replacement.unschedulable_reason()) {

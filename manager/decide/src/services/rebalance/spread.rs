@@ -148,6 +148,7 @@ fn can_rebalance(draft: &Draft<'_>, service: &Service) -> bool {
         && placement.affinities.is_empty()
         && service.spec.task.container.volumes().all(cluster_types::VolumeMount::is_copy)
         && crate::queries::file_copies::first_changed(draft, &service.spec).is_none()
+        && cluster_types::host_use::tying_path(&service.spec).is_none()
         && service.spec.task.parent().is_none()
         && service.update.as_ref().is_none_or(|update| !update.state.is_running())
 }

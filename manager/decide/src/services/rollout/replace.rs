@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use cluster_types::host_use::{tying_path, written_paths};
 use cluster_types::{DesiredState, Node, Service, ServiceMode, Task, TaskState, UpdateConfig, UpdateOrder, UpdateStatus};
 
 use super::probation;
@@ -13,6 +14,7 @@ use crate::base::slots::{Slot, SlotKey, Slots};
 use crate::base::stale::Staleness;
 use crate::base::{constraint, stop_timeout};
 use crate::schedule;
+use crate::storage::writers::is_deployed_database;
 
 /// Starts updating a slot. With start-first, the old task stays until the new one serves traffic.
 /// With stop-first, it stays until the new one is prepared, so an unavailable image causes no
@@ -67,6 +69,12 @@ pub(super) fn why_stop_first(draft: &Draft<'_>, service: &Service, config: Updat
     if let Some(volume) = spec.task.container.writable_volumes().next().or_else(|| crate::queries::file_copies::first_changed(draft, spec))
     {
         return Some(format!("only one task at a time can write to volume {}", volume.name));
+    }
+    if let Some(path) = written_paths(spec).next().filter(|_| is_deployed_database(draft.view, spec)) {
+        return Some(format!("only one task at a time can write to {path}"));
+    }
+    if let Some(path) = tying_path(spec).filter(|_| placement.max_per_node > 0) {
+        return Some(format!("the new task must run on the host that has {path}, where the limit of replicas may leave no room"));
     }
     if let Some(other) = spec.task.sidecar_of() {
         return Some(format!("old and new tasks would bind the same ports in the network of service {other}"));

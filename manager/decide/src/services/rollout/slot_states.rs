@@ -289,7 +289,10 @@ fn is_stranded(draft: &Draft<'_>, slot: Slot<'_>, new: &Task) -> bool {
         Some(node) => {
             let is_pinned =
                 || awaited_by(draft.view, new).iter().any(|volume| can_change_node(draft.view, volume) && node_of(volume) == Some(node.id));
-            node.spec.availability != Availability::Active && old.should_run() && old.status.is_serving() && is_pinned()
+            node.spec.availability != Availability::Active
+                && old.should_run()
+                && old.status.is_serving()
+                && (is_pinned() || crate::queries::host_ties::is_tied(draft.view, old))
         }
         None => true,
     };

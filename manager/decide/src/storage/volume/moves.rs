@@ -4,12 +4,13 @@
 use std::sync::Arc;
 
 use cluster_state::View;
+use cluster_types::host_use::{tying_path, untying_command};
 use cluster_types::{Named, NamedContent, NamedId, Node, NodeId, NodeState, ServiceSpec, Task, Timestamp, Volume};
 
 use crate::base::constraint::is_eligible;
-use crate::queries::file_copies;
 use crate::queries::users::{bound_volumes, is_awaiting_start, services_using};
 use crate::queries::volumes::hostname;
+use crate::queries::{file_copies, host_ties};
 use crate::schedule::{FilterFailure, failure_after_volume_move, wait_after_stop};
 
 /// The reason why a move is impossible, and a remedy.
@@ -118,6 +119,7 @@ fn task_blocker(view: &View, now: Timestamp, task: &Task, names: &[&str], to: No
                 format!("move them together: cluster volume move {} {volume} --to {host}", names.join(" "))
             },
         },
+        FilterFailure::HostPath { path, place } => host_path_blocker(spec, &path, &place),
         refusal => MoveBlocker {
             why: format!("{name} uses the volume and cannot move with it: {host} {refusal}"),
             fix: format!("see which nodes could run it: cluster why {name}"),
@@ -134,11 +136,25 @@ fn idle_blocker(view: &View, spec: &ServiceSpec, names: &[&str], to: &Node) -> O
             fix: format!("choose another node, or change the constraints first: cluster service inspect --pretty {name}"),
         });
     }
+    if let Some((path, node)) = tying_path(spec).zip(host_ties::own_node(view, spec, 1))
+        && node != to.id
+        && spec.settings.standbys.is_empty()
+    {
+        return Some(host_path_blocker(spec, path, &hostname(view, node)));
+    }
     let (other, _, node) = bound_volumes(view, spec).find(|(other, _, node)| node.id != to.id && !names.contains(&other.name.as_str()))?;
     Some(MoveBlocker {
         why: format!("{name} also uses volume {}, which is on {}", other.name, node.description.hostname),
         fix: format!("move them together: cluster volume move {} {} --to {host}", names.join(" "), other.name),
     })
+}
+
+fn host_path_blocker(spec: &ServiceSpec, path: &str, place: &str) -> MoveBlocker {
+    let name = &spec.name;
+    MoveBlocker {
+        why: format!("{name} also has data in {path} on {place}, which would stay behind"),
+        fix: format!("scale {name} to 0, copy that path to the other host, run `{}`, and repeat the move", untying_command(name)),
+    }
 }
 
 fn state(state: NodeState) -> &'static str {

@@ -46,7 +46,8 @@ pub fn release_needing<'v>(view: &'v View, name: &str) -> Option<&'v Release> {
 
 /// Returns a warning for each volume that `new` begins to use, and that starts empty because it was removed.
 /// `old` is the service, unless it is being created.
-pub(super) fn removal_warnings(view: &View, old: Option<&Service>, new: &ServiceSpec) -> Vec<String> {
+#[must_use]
+pub fn removal_warnings(view: &View, old: Option<&Service>, new: &ServiceSpec) -> Vec<String> {
     let stores_data = |mount: &&VolumeMount| !mount.name.is_empty() && is_node_local(&mount.options);
     let is_added = |mount: &&VolumeMount| old.is_none_or(|old| !mounts(&old.spec, &mount.name));
     let is_stopped = |spec: &ServiceSpec| spec.mode == ServiceMode::Replicated { replicas: 0 };

@@ -9,7 +9,7 @@ use cluster_decide::planning::stack::{Plan, StackSpec};
 use cluster_decide::planning::temporary_stack::{self, PreviewOptions};
 use cluster_decide::validate;
 use cluster_state::View;
-use cluster_types::release::{Origin, Release};
+use cluster_types::release::{LocalInputs, Origin, Release, Traits};
 use cluster_types::stack::check_pattern;
 use cluster_types::{Author, FormatVersion, Timestamp, limits};
 
@@ -25,6 +25,7 @@ pub(super) struct Options {
     may_undo: bool,
     is_unrecorded: bool,
     public_variables: BTreeSet<String>,
+    inputs: LocalInputs,
     scaled: Vec<String>,
     source: Option<Release>,
     preview: Option<PreviewOptions>,
@@ -32,7 +33,7 @@ pub(super) struct Options {
 
 impl Options {
     pub(super) fn parse(view: &View, request: &pb::DeployStackRequest) -> Result<Self, ApiError> {
-        let pb::ReleaseOptions { commit, may_undo, public_variables, source, preview, is_unrecorded, scaled } =
+        let pb::ReleaseOptions { commit, may_undo, public_variables, source, preview, is_unrecorded, scaled, inputs } =
             request.release.clone().unwrap_or_default();
         if commit.len() > MAX_COMMIT_BYTES || !commit.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Err(FieldError::new("commit", format!("must have at most {MAX_COMMIT_BYTES} ASCII characters, and no spaces")).into());
@@ -43,7 +44,8 @@ impl Options {
         source.iter().try_for_each(|source| scope::check_stack(view, &source.stack))?;
         let source = source.map(|source| promotion::source(view, &source.stack, source.number).cloned()).transpose().map_err(refused)?;
         let preview = preview.map(|preview| parse_preview(&request.name, preview)).transpose()?;
-        Ok(Self { commit, may_undo, is_unrecorded, public_variables: public_variables.into_iter().collect(), scaled, source, preview })
+        let (public_variables, inputs) = (public_variables.into_iter().collect(), inputs.unwrap_or_default().into());
+        Ok(Self { commit, may_undo, is_unrecorded, public_variables, inputs, scaled, source, preview })
     }
 
     pub(super) fn is_preview(&self) -> bool {
@@ -87,12 +89,10 @@ impl Options {
         let release = NewRelease {
             origin: self.source.as_ref().map_or(Origin::Deploy, |source| Origin::Promotion(source.stack.clone(), source.number)),
             commit: self.source.as_ref().map_or(&self.commit, |source| &source.commit).clone(),
-            traits: release::of_deploy(view, desired, self.public_variables.clone()),
+            traits: Traits { inputs: self.inputs.clone(), ..release::of_deploy(view, desired, self.public_variables.clone()) },
             may_undo: self.may_undo,
         };
-        // A deploy must be able to replace a job that hangs.
-        let warnings = Vec::from_iter(release::check_no_job_is_stopped(view, &plan).err().map(|refusal| refusal.what));
-        Outcome::record(view, &desired.name, PlannedRelease { plan, release, warnings, ..PlannedRelease::default() }, author, at)
+        Outcome::record(view, &desired.name, PlannedRelease { plan, release, ..PlannedRelease::default() }, author, at)
     }
 }
 

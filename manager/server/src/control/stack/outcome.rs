@@ -21,6 +21,8 @@ pub(in crate::control) struct Outcome {
     pub(in crate::control) plan: Plan,
     pub(in crate::control) steps: Vec<pb::StackStep>,
     pub(in crate::control) warnings: Vec<String>,
+    /// The running job that the plan would stop halfway.
+    pub(in crate::control) awaited_job: Option<String>,
     notes: Vec<String>,
     /// The number and the origin of the release.
     release: Option<(u64, String)>,
@@ -75,6 +77,7 @@ impl Outcome {
             release,
             origin,
             notes: self.notes,
+            awaited_job: self.awaited_job.unwrap_or_default(),
         }
     }
 }

@@ -102,6 +102,7 @@ pub(super) async fn change(
             .map(Change::key)
             .filter_map(|key| if let ObjectKey::Service(id) = key { view.service(id) } else { None });
         by.authorize(view, touched.chain(planned.plan.services()).map(|service| Target::Service(&service.spec)))?;
+        cluster_decide::planning::second_writers::check_plan(view, &planned.plan).map_err(refused)?;
         let mut public = if request.masks_all { [].into() } else { planned.release.traits.public_variables.clone() };
         public.retain(|name| view.releases_of(stack).last().is_some_and(|(_, last)| last.traits.public_variables.contains(name)));
         Ok(Outcome::record(view, stack, planned, &author, (core.clock.now(), key.request().bits()))?.masked(view, &public))

@@ -1,0 +1,309 @@
+//! Refuses the changes that would give some data a writer that nobody has declared: another stack, or a
+//! second instance of a database. A writer that exists already stays, so that its service can be updated.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use cluster_state::View;
+use cluster_types::adoption::{ADOPTION_LABEL, Step};
+use cluster_types::host_use::written_paths;
+use cluster_types::spec::DATABASE_LABEL;
+use cluster_types::volume::is_node_local;
+use cluster_types::{Change, Mount, MountKind, NamedKind, ONE_OFF_LABEL, ObjectKey, ServiceMode, ServiceSpec, VolumeMount, stack_of};
+
+use super::release::Refusal;
+use super::stack::Plan;
+use crate::base::constraint::is_eligible;
+use crate::base::template::has_field;
+use crate::queries::adoptions;
+use crate::queries::replacements::is_live;
+use crate::queries::users::may_expand_to;
+use crate::storage::writers::{is_database, stores_data};
+
+/// The specs of all services after a change, by name.
+type Specs = BTreeMap<String, Arc<ServiceSpec>>;
+
+/// Checks the services that a plan creates or updates.
+///
+/// # Errors
+/// One of them would be an undeclared second writer.
+pub fn check_plan(view: &View, plan: &Plan) -> Result<(), Refusal> {
+    let mut after = current_specs(view);
+    for change in &plan.changes {
+        if let Change::Remove { key: ObjectKey::Service(id), .. } = change
+            && let Some(removed) = view.service(*id)
+        {
+            after.remove(&removed.spec.name);
+        }
+    }
+    after.extend(plan.services().map(|service| (service.spec.name.clone(), Arc::clone(&service.spec))));
+    plan.services().filter(|service| has_data(&service.spec)).try_for_each(|service| check(view, &after, &service.spec))
+}
+
+/// Checks a service that is created or updated by itself.
+///
+/// # Errors
+/// It would be an undeclared second writer.
+pub fn check_service(view: &View, spec: &ServiceSpec) -> Result<(), Refusal> {
+    if has_data(spec) { check(view, &current_specs(view), spec) } else { Ok(()) }
+}
+
+fn current_specs(view: &View) -> Specs {
+    view.services().map(|service| (service.spec.name.clone(), Arc::clone(&service.spec))).collect()
+}
+
+fn check(view: &View, after: &Specs, new: &ServiceSpec) -> Result<(), Refusal> {
+    // A one-off container may write where its service does.
+    let origin = new.labels.get(ONE_OFF_LABEL);
+    let old = view.service_by_name(origin.unwrap_or(&new.name)).map(|service| &*service.spec);
+    // An adoption continues the writers that Docker has run.
+    if old.is_none() && is_being_adopted(view, new) {
+        return Ok(());
+    }
+    let change = Writer { view, after, old, new };
+    change.check_owners()?;
+    if origin.is_some() {
+        return change.check_one_off();
+    }
+    change.check_replicas()?;
+    change.check_twins()
+}
+
+/// The plan of an adoption precedes its record, and marks its specs instead.
+fn is_being_adopted(view: &View, spec: &ServiceSpec) -> bool {
+    let adoption = stack_of(&spec.labels).and_then(|stack| adoptions::of_stack(view, stack));
+    spec.labels.contains_key(ADOPTION_LABEL) || adoption.is_some_and(|it| it.step != Step::Switched && !it.step.is_final())
+}
+
+/// A service that stores data, before and after a change.
+struct Writer<'w> {
+    view: &'w View,
+    after: &'w Specs,
+    old: Option<&'w ServiceSpec>,
+    new: &'w ServiceSpec,
+}
+
+impl Writer<'_> {
+    /// A stack's mount carries the stack's label, unless the file declares the volume as external.
+    fn check_owners(&self) -> Result<(), Refusal> {
+        let is_known = |name: &str| self.old.is_some_and(|old| written_volumes(old).any(|volume| volume.name == name));
+        for mount in written_volumes(self.new).filter(|mount| !is_known(&mount.name)) {
+            let Some(stack) = stack_of(&mount.labels) else { continue };
+            if let Some((volume, owner)) = self.other_owner(mount, stack) {
+                return Err(Refusal::new(
+                    format!("{} would write to the data of the stack {owner}, to which the volume {volume} belongs", self.new.name),
+                    format!(
+                        "give {stack} a volume of its own: remove the volume's `name`, or put ${{COMPOSE_PROJECT_NAME}} in it; \
+                         to share the data, declare the volume with `external: true`"
+                    ),
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns a volume that a mount stands for and the stack that owns it, unless that is `stack`.
+    fn other_owner(&self, mount: &VolumeMount, stack: &str) -> Option<(String, String)> {
+        let mut is_own = false;
+        for named in self.view.named_of(NamedKind::Volume, "").filter(|it| may_expand_to(self.view, self.new, &mount.name, &it.name)) {
+            match stack_of(&named.labels) {
+                Some(owner) if owner != stack => return Some((named.name.clone(), owner.to_owned())),
+                Some(_) => is_own = true,
+                None => {}
+            }
+        }
+        if is_own || has_field(&mount.name) {
+            return None;
+        }
+        // A volume has no label before its first task, or if a user has created or imported it.
+        let mounts = self.after.values().flat_map(|spec| spec.task.container.volumes()).filter(|other| other.name == mount.name);
+        let owner = mounts.filter_map(|other| stack_of(&other.labels)).find(|owner| *owner != stack)?;
+        Some((mount.name.clone(), owner.to_owned()))
+    }
+
+    fn check_replicas(&self) -> Result<(), Refusal> {
+        let shared_before = self.old.map(|old| self.shared_by_replicas(old)).unwrap_or_default();
+        let Some(data) = self.shared_by_replicas(self.new).into_iter().find(|data| !shared_before.contains(data)) else { return Ok(()) };
+        if !self.is_database(self.new) {
+            return Ok(());
+        }
+        let name = &self.new.name;
+        Err(Refusal::new(
+            format!("several replicas of {name} would write to {data}, which corrupts a database"),
+            format!("keep one replica, or give each its own data with {{{{.Task.Slot}}}} in that name; {}", if_it_is_no_database(self.new)),
+        ))
+    }
+
+    /// Returns the volumes and host paths to which several replicas of a service can write at once.
+    fn shared_by_replicas<'s>(&self, spec: &'s ServiceSpec) -> Vec<&'s str> {
+        let ServiceMode::Replicated { replicas } = spec.mode else { return Vec::new() };
+        if spec.autoscale().map_or(replicas, |policy| policy.max) < 2 {
+            return Vec::new();
+        }
+        let is_alone_on_node = spec.task.placement.max_per_node == 1;
+        let is_per_node = |name: &str| self.view.volumes_named(name).filter_map(|it| it.content.volume()).any(|it| it.each_node);
+        let is_shared = |mount: &&Mount| match &mount.kind {
+            MountKind::Volume(volume) if !is_node_local(&volume.options) => volume.options.get("type").is_none_or(|kind| kind != "tmpfs"),
+            MountKind::Volume(volume) => !is_alone_on_node && !is_per_node(&volume.name),
+            MountKind::Bind { .. } | MountKind::Tmpfs { .. } => !is_alone_on_node,
+        };
+        spec.task.container.mounts.iter().filter(is_shared).filter_map(source).filter(|source| !source.contains(".Task.")).collect()
+    }
+
+    /// A second copy of a stack has the same host paths as the first. Unlike volumes, they have no owner.
+    fn check_twins(&self) -> Result<(), Refusal> {
+        let paths = BTreeSet::from_iter(written_paths(self.new));
+        let is_known = self.old.is_some_and(|old| BTreeSet::from_iter(written_paths(old)) == paths);
+        let has_named_volume = written_volumes(self.new).any(|volume| !volume.is_anonymous());
+        let Some(path) = paths.iter().find(|path| !has_field(path)).filter(|_| !is_known && !has_named_volume) else { return Ok(()) };
+        let may_meet = |other: &ServiceSpec| {
+            self.view.nodes().any(|node| is_eligible(node, &other.task.placement) && is_eligible(node, &self.new.task.placement))
+        };
+        let is_twin = |other: &&Arc<ServiceSpec>| {
+            let is_other_stack = stack_of(&other.labels) != stack_of(&self.new.labels);
+            is_other_stack && BTreeSet::from_iter(written_paths(other)) == paths && may_meet(other) && self.is_database(other)
+        };
+        let Some(twin) = self.after.values().find(is_twin).filter(|_| self.is_database(self.new)) else { return Ok(()) };
+        Err(Refusal::new(
+            format!("{} could write to {path} on the same host as {}, which corrupts a database", self.new.name, twin.name),
+            format!("give it another path, or constrain the two to different hosts; {}", if_it_is_no_database(self.new)),
+        ))
+    }
+
+    /// Without a command of its own, a one-off container starts the server of its service again.
+    fn check_one_off(&self) -> Result<(), Refusal> {
+        let Some(service) = self.old.and_then(|old| self.view.service_by_name(&old.name)) else { return Ok(()) };
+        let (own, theirs) = (&self.new.task.container, &service.spec.task.container);
+        let is_running = self.view.tasks_of_service(service.id).any(|task| is_live(task));
+        if (&own.command, &own.args) != (&theirs.command, &theirs.args) || !is_running || !self.is_database(&service.spec) {
+            return Ok(());
+        }
+        let is_shared = |data: &&str| theirs.mounts.iter().filter_map(source).any(|other| other == *data);
+        let Some(data) = own.mounts.iter().filter_map(source).find(is_shared) else { return Ok(()) };
+        let name = &service.spec.name;
+        Err(Refusal::new(
+            format!("a second instance of {name} would write to {data}, which corrupts a database"),
+            format!("name the command to run, or use the running container: cluster exec {name} COMMAND"),
+        ))
+    }
+
+    fn is_database(&self, spec: &ServiceSpec) -> bool {
+        let stack = self.after.iter().filter(|(_, other)| stack_of(&other.labels) == stack_of(&spec.labels));
+        is_database(self.view, spec, &stack.map(|(name, other)| (name.clone(), Arc::clone(other))).collect())
+    }
+}
+
+fn if_it_is_no_database(spec: &ServiceSpec) -> String {
+    match spec.compose() {
+        Some(_) => format!("if it is no database, add the label {DATABASE_LABEL}=false to its `deploy.labels`"),
+        None => format!("if it is no database, give the service the label {DATABASE_LABEL}=false"),
+    }
+}
+
+fn has_data(spec: &ServiceSpec) -> bool {
+    spec.task.container.mounts.iter().any(stores_data)
+}
+
+/// Returns the volume or the host path in which a mount stores data.
+fn source(mount: &Mount) -> Option<&str> {
+    match &mount.kind {
+        MountKind::Volume(VolumeMount { name, .. }) | MountKind::Bind { source: name } if stores_data(mount) => Some(name),
+        _ => None,
+    }
+}
+
+fn written_volumes(spec: &ServiceSpec) -> impl Iterator<Item = &VolumeMount> {
+    spec.task.container.mounts.iter().filter_map(|mount| match &mount.kind {
+        MountKind::Volume(volume) if stores_data(mount) => Some(volume),
+        _ => None,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use cluster_types::STACK_LABEL;
+
+    use super::*;
+    use crate::testbed::{Testbed, with_host_path, with_volume};
+
+    fn in_stack(stack: &str, mut spec: ServiceSpec) -> ServiceSpec {
+        spec.name = format!("{stack}-{}", spec.name);
+        spec.labels.insert(STACK_LABEL.to_owned(), stack.to_owned());
+        spec
+    }
+
+    fn declaring(stack: &str, volume: &str) -> ServiceSpec {
+        let mut spec = in_stack(stack, with_volume("db", volume));
+        let MountKind::Volume(volume) = &mut spec.task.container.mounts[0].kind else { unreachable!() };
+        volume.labels.insert(STACK_LABEL.to_owned(), stack.to_owned());
+        spec
+    }
+
+    fn refusal(bed: &Testbed, spec: &ServiceSpec) -> String {
+        check_service(&bed.view(), spec).err().map(|refusal| refusal.what).unwrap_or_default()
+    }
+
+    fn scaled(spec: ServiceSpec, replicas: u64) -> ServiceSpec {
+        ServiceSpec { mode: ServiceMode::Replicated { replicas }, ..spec }
+    }
+
+    #[test]
+    fn a_volume_belongs_to_its_stack_before_its_first_task_and_after_its_last() {
+        let mut bed = Testbed::new(1);
+        let production = bed.create(1, declaring("shop", "pgdata"));
+        let expected = "staging-db would write to the data of the stack shop, to which the volume pgdata belongs";
+        assert_eq!(refusal(&bed, &declaring("staging", "pgdata")), expected);
+        bed.settle();
+        bed.remove(ObjectKey::Service(production));
+        bed.settle();
+        assert_eq!(refusal(&bed, &declaring("staging", "pgdata")), expected);
+
+        let mut reader = declaring("staging", "pgdata");
+        reader.task.container.mounts[0].read_only = true;
+        let external = in_stack("staging", with_volume("db", "pgdata"));
+        for allowed in [declaring("shop", "pgdata"), declaring("staging", "other"), external, reader] {
+            assert_eq!(refusal(&bed, &allowed), "");
+        }
+    }
+
+    #[test]
+    fn a_templated_name_does_not_reach_the_volumes_of_another_stack() {
+        let mut bed = Testbed::new(1);
+        bed.create(1, declaring("shop", "pg-{{.Task.Slot}}"));
+        bed.settle();
+        assert!(refusal(&bed, &declaring("staging", "pg-{{.Task.Slot}}")).ends_with("the volume pg-1 belongs"));
+        assert_eq!(refusal(&bed, &declaring("staging", "{{.Service.Name}}-{{.Task.Slot}}")), "");
+    }
+
+    #[test]
+    fn replicas_share_no_database_unless_they_do_so_already() {
+        let mut bed = Testbed::new(2);
+        for spec in [with_volume("db", "data"), with_host_path("db", "/srv/db")] {
+            assert!(refusal(&bed, &scaled(spec.clone(), 2)).starts_with("several replicas of db would write to"));
+            let mut declared = scaled(spec.clone(), 2);
+            declared.labels.insert(DATABASE_LABEL.to_owned(), "false".to_owned());
+            let mut spread = scaled(spec.clone(), 2);
+            spread.task.placement.max_per_node = 1;
+            let site = ServiceSpec { routes: vec!["http://shop.test".parse().unwrap()], ..scaled(spec.clone(), 2) };
+            for allowed in [spec, declared, spread, site] {
+                assert_eq!(refusal(&bed, &allowed), "");
+            }
+        }
+        assert_eq!(refusal(&bed, &scaled(with_volume("db", "data-{{.Task.Slot}}"), 2)), "");
+        bed.create(1, scaled(with_volume("db", "data"), 2));
+        assert_eq!(refusal(&bed, &scaled(with_volume("db", "data"), 3)), "");
+    }
+
+    #[test]
+    fn a_second_stack_runs_no_database_on_the_same_host_path() {
+        let mut bed = Testbed::new(2);
+        let on = |stack: &str, host: &str| {
+            let mut spec = in_stack(stack, with_host_path("db", "/srv/db"));
+            spec.task.placement.constraints.push(format!("node.hostname=={host}").parse().unwrap());
+            spec
+        };
+        bed.create(1, on("shop", "node-1"));
+        assert!(refusal(&bed, &on("staging", "node-1")).starts_with("staging-db could write to /srv/db on the same host as shop-db"));
+        assert_eq!(refusal(&bed, &on("staging", "node-2")), "");
+    }
+}

@@ -1,0 +1,114 @@
+//! Tracks what a project takes from environment files. A later deploy from a machine that lacks one of those files
+//! can then be refused, instead of removing the variables and services that came from it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cluster_types::release::LocalInputs;
+
+use crate::diagnostic::{Diagnostic, Diagnostics};
+use crate::load::LoadedProject;
+use crate::path::relative;
+
+/// The variables of each file, by its absolute path.
+type NamesByFile = BTreeMap<String, BTreeSet<String>>;
+
+/// What the passes have found in environment files, and what they have missed.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Inputs {
+    /// How the Compose files were chosen.
+    pub(crate) selection: Selection,
+    /// The files that were read for interpolation, with the variables that the shell did not override.
+    pub(crate) interpolated: NamesByFile,
+    /// The `env_file`s that were read, with the variables that services got from them.
+    pub(crate) env_files: NamesByFile,
+    /// The `env_file`s that do not exist, each with the keys of the services that name it.
+    pub(crate) absent: NamesByFile,
+    /// The variables that the Compose files refer to, and that are not set.
+    pub(crate) unset: BTreeSet<String>,
+}
+
+/// The ways to choose the Compose files.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) enum Selection {
+    /// The user has named them with `-f`.
+    #[default]
+    Flags,
+    /// `COMPOSE_FILE` lists them.
+    Variable,
+    /// They have the default names.
+    Search,
+}
+
+impl LoadedProject {
+    /// Returns what a release of this project takes from environment files.
+    #[must_use]
+    pub fn local_inputs(&self) -> LocalInputs {
+        let is_selected = self.inputs.selection == Selection::Variable;
+        LocalInputs {
+            compose_files: if is_selected { self.relative_files() } else { BTreeSet::new() },
+            interpolated: self.needed(&self.inputs.interpolated),
+            env_files: self.needed(&self.inputs.env_files),
+        }
+    }
+
+    /// Leaves out the variables that the cluster stores, and the settings of the command itself.
+    fn needed(&self, files: &NamesByFile) -> NamesByFile {
+        let mut needed = NamesByFile::new();
+        for (path, names) in files {
+            for name in names.iter().filter(|name| !self.stored.has(name) && !name.starts_with("COMPOSE_")) {
+                needed.entry(relative(&self.directory, path)).or_default().insert(name.clone());
+            }
+        }
+        needed
+    }
+
+    fn relative_files(&self) -> BTreeSet<String> {
+        self.files.iter().filter(|path| *path != "-").map(|path| relative(&self.directory, path)).collect()
+    }
+
+    /// Checks that nothing that the running release took from an environment file is missing because that file is.
+    ///
+    /// # Errors
+    /// Names the variables and the Compose files that a deploy would drop.
+    pub fn check_inputs(&self, earlier: &LocalInputs) -> Result<(), Diagnostics> {
+        let mut problems = Vec::from_iter(self.lost_files(earlier));
+        problems.extend(earlier.interpolated.iter().filter_map(|(file, names)| self.lost_in_interpolation(file, names)));
+        problems.extend(earlier.env_files.iter().filter_map(|(file, names)| self.lost_in_services(file, names)));
+        if problems.is_empty() { Ok(()) } else { Err(Diagnostics(problems)) }
+    }
+
+    fn lost_files(&self, earlier: &LocalInputs) -> Option<Diagnostic> {
+        let loaded = self.relative_files();
+        let lost = Vec::from_iter(earlier.compose_files.difference(&loaded).map(String::as_str));
+        if self.inputs.selection != Selection::Search || lost.is_empty() {
+            return None;
+        }
+        let what = format!("COMPOSE_FILE is not set, so {} would lose the services and settings of {}", self.project.name, lost.join(", "));
+        Some(Diagnostic::new(what).help("put the line for COMPOSE_FILE back into .env, or name the files that you mean with -f".to_owned()))
+    }
+
+    fn lost_in_interpolation(&self, file: &str, names: &BTreeSet<String>) -> Option<Diagnostic> {
+        let is_read = self.inputs.interpolated.keys().any(|path| relative(&self.directory, path) == file);
+        let lost = Vec::from_iter(names.intersection(&self.inputs.unset).map(String::as_str));
+        if is_read || lost.is_empty() {
+            return None;
+        }
+        let what = format!("{file} is missing or not selected, so {} would lose the values of {}", self.project.name, lost.join(", "));
+        Some(Diagnostic::new(what).help(format!("{}; to deploy without a value, set the variable to an empty one", self.advice(file))))
+    }
+
+    fn lost_in_services(&self, file: &str, names: &BTreeSet<String>) -> Option<Diagnostic> {
+        let (_, keys) = self.inputs.absent.iter().find(|(path, _)| relative(&self.directory, path) == file)?;
+        keys.iter().find_map(|key| {
+            let environment = &self.project.services.get(key)?.environment;
+            let lost = Vec::from_iter(names.iter().filter(|name| !environment.contains_key(*name)).map(String::as_str));
+            let what = format!("file not found: {file}; the service {key} would lose the variables {}", lost.join(", "));
+            let help = format!("{}; to deploy without them, create an empty {file}", self.advice(file));
+            (!lost.is_empty()).then(|| self.diagnostic(&format!("services.{key}.env_file"), what).help(help))
+        })
+    }
+
+    fn advice(&self, file: &str) -> String {
+        format!("provide {file}, or store its variables from a machine that has it: cluster env import -p {} {file}", self.project.name)
+    }
+}

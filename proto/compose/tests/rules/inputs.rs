@@ -1,0 +1,50 @@
+//! What a release takes from environment files, and what a checkout without them would lose.
+
+use cluster_compose::{LoadRequest, load};
+
+use super::{Files, request};
+
+/// Loads a project with and without a file, and returns the refusal.
+fn without(missing: &str, files: &[(&str, &str)], later: &LoadRequest) -> String {
+    let earlier = load(&request(&[]), &Files::new(files)).unwrap().local_inputs();
+    let rest = Vec::from_iter(files.iter().copied().filter(|(name, _)| *name != missing));
+    load(later, &Files::new(&rest)).unwrap().check_inputs(&earlier).err().map(|problems| problems.to_string()).unwrap_or_default()
+}
+
+#[test]
+fn every_use_of_a_variable_notices_that_its_file_is_missing() {
+    let uses = [
+        "environment: ['A=${KEY}']",
+        "environment: ['A=${KEY:-default}']",
+        "environment: [KEY]",
+        "build: {context: ., args: [KEY]}",
+        "env_file: [{path: .env, required: false}]",
+    ];
+    for key in uses {
+        let compose = format!("services: {{web: {{image: web, {key}}}}}");
+        let files = [("compose.yaml", compose.as_str()), (".env", "KEY=1\nUNUSED=1\n")];
+        let refusal = without(".env", &files, &request(&[]));
+        assert!(refusal.contains("would lose") && refusal.contains("KEY"), "{key}: {refusal}");
+        let variables = [("KEY".to_owned(), None), ("UNUSED".to_owned(), None)].into();
+        let stored = LoadRequest { stored: [("project".to_owned(), variables)].into(), ..request(&[]) };
+        assert!(key.starts_with("build") || without(".env", &files, &stored).is_empty(), "{key}");
+    }
+}
+
+#[test]
+fn a_variable_that_is_unused_or_in_the_shell_is_not_missed() {
+    let files = [("compose.yaml", "services: {web: {image: 'web:${TAG}'}}"), (".env", "TAG=1\nUNUSED=1\n")];
+    assert_eq!(without(".env", &files, &LoadRequest { variables: [("TAG".to_owned(), "2".to_owned())].into(), ..request(&[]) }), "");
+}
+
+#[test]
+fn the_files_of_an_included_project_and_optional_files_count_too() {
+    let files = [
+        ("compose.yaml", "include: [db/compose.yaml]\nservices: {web: {image: web, env_file: [{path: web.env, required: false}]}}"),
+        ("db/compose.yaml", "services: {db: {image: 'postgres:${VERSION:-latest}'}}"),
+        ("db/.env", "VERSION=15\n"),
+        ("web.env", "KEY=1\n"),
+    ];
+    assert!(without("db/.env", &files, &request(&[])).contains("would lose the values of VERSION"));
+    assert!(without("web.env", &files, &request(&[])).contains("the service web would lose the variables KEY"));
+}
