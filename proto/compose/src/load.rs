@@ -96,9 +96,10 @@ pub fn outline(request: &LoadRequest, directory: &dyn FileSystem) -> Result<(Str
 fn run_passes(request: &LoadRequest, disk: &FileLoader<'_>, report: &mut Report) -> Option<LoadedProject> {
     let setting = ProjectOptions::find(request, disk, report);
     let mut assembly = Resolver::new(disk, report);
-    let name = assembly.name(request.name.as_deref(), &setting)?;
-    let preview_of = request.preview.as_ref().map(|_| name.clone());
-    let (stored, name) = (Stored::of(request, &name), request.preview.clone().unwrap_or(name));
+    let (name, preview) = request.project_and_preview(assembly.name(request.name.as_deref(), &setting)?);
+    let preview_of = preview.as_ref().map(|_| name.clone());
+    let (stored, name) = (Stored::of(request, &name, preview.is_some()), preview.unwrap_or(name));
+    assembly.withheld_env_file = preview_of.as_ref().map(|_| setting.base.absolute(".env"));
     // The `.env` file may have selected the files and the name, but its values are not for previews.
     let mut variables = if preview_of.is_some() && request.env_files.is_empty() { setting.shell } else { setting.variables };
     if preview_of.is_some() && request.env_files.is_empty() {

@@ -32,6 +32,18 @@ pub struct LoadRequest {
     /// The name of a preview. The project is loaded under that name, with the variables for previews instead of
     /// its `.env`, and with volumes and networks of its own.
     pub preview: Option<String>,
+    /// The project of each preview that exists. A project that has the name of one is loaded as that preview.
+    pub previews: BTreeMap<String, String>,
+}
+
+impl LoadRequest {
+    /// Returns the project that a name stands for, and the preview as which it is loaded.
+    pub(crate) fn project_and_preview(&self, name: String) -> (String, Option<String>) {
+        match self.previews.get(&name) {
+            Some(project) => (project.clone(), self.preview.clone().or(Some(name))),
+            None => (name, self.preview.clone()),
+        }
+    }
 }
 
 /// The stored variables of one stack.

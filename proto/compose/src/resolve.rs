@@ -27,6 +27,8 @@ pub(crate) const FILE_SCHEMA: Schema = Schema::Object(&PROJECT);
 pub(crate) struct Resolver<'a> {
     pub(crate) disk: &'a FileLoader<'a>,
     pub(crate) report: &'a mut Report,
+    /// The project's `.env` file, if an included project must not read it because this is a preview.
+    pub(crate) withheld_env_file: Option<String>,
     /// The parsed documents of each file read so far.
     documents: BTreeMap<String, Arc<Vec<Node>>>,
     /// The number of files opened so far. A file counts again each time it is opened.
@@ -49,7 +51,7 @@ pub(crate) struct Scope {
 
 impl<'a> Resolver<'a> {
     pub(crate) fn new(disk: &'a FileLoader<'a>, report: &'a mut Report) -> Self {
-        Self { disk, report, documents: BTreeMap::new(), files: 0, parsed: Size::default() }
+        Self { disk, report, withheld_env_file: None, documents: BTreeMap::new(), files: 0, parsed: Size::default() }
     }
 
     /// Loads `files` into one tree. Later files override earlier ones.

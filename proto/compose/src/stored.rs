@@ -29,8 +29,8 @@ pub(crate) struct Stored {
 }
 
 impl Stored {
-    pub(crate) fn of(request: &LoadRequest, project: &str) -> Self {
-        let stack = if request.preview.is_some() { Preview::variables_of(project) } else { project.to_owned() };
+    pub(crate) fn of(request: &LoadRequest, project: &str, is_preview: bool) -> Self {
+        let stack = if is_preview { Preview::variables_of(project) } else { project.to_owned() };
         Self { variables: request.stored.get(&stack).cloned().unwrap_or_default(), stack }
     }
 

@@ -41,6 +41,9 @@ pub(crate) struct ComposeFiles {
     /// The variables that the cluster stores, by stack.
     #[arg(skip)]
     stored: BTreeMap<String, StoredVariables>,
+    /// The project of each preview in the cluster.
+    #[arg(skip)]
+    previews: BTreeMap<String, String>,
 }
 
 impl ComposeFiles {
@@ -59,14 +62,11 @@ impl ComposeFiles {
         Self { preview, ..self }
     }
 
-    /// Fetches the stored variables. If `-p` names a preview, the project is loaded as that preview, which must
-    /// never get the project's own variables or volumes.
+    /// Fetches the stored variables. If the project's name is that of a preview, it is loaded as that preview,
+    /// which must never get the project's own variables or volumes.
     pub(crate) async fn in_cluster(mut self, client: &Client) -> Result<Self, Failure> {
         self.stored = variables::for_loading(client).await?;
-        let previews = if self.project_name.is_some() && self.preview.is_none() { releases::previews(client).await? } else { Vec::new() };
-        if let Some(found) = previews.into_iter().find(|preview| Some(&preview.name) == self.project_name.as_ref()) {
-            (self.project_name, self.preview) = (Some(found.content.project), Some(found.name));
-        }
+        self.previews = releases::previews(client).await?.into_iter().map(|preview| (preview.name, preview.content.project)).collect();
         Ok(self)
     }
 
@@ -110,6 +110,7 @@ impl ComposeFiles {
             variables,
             stored: self.stored,
             preview: self.preview,
+            previews: self.previews,
         })
     }
 

@@ -39,7 +39,8 @@ impl Resolver<'_> {
             let Some(first) = files.first() else { continue };
             let directory = include.get("project_directory").and_then(Node::text).map_or_else(|| parent(first), ToOwned::to_owned);
             let beside = Some(scope.base.with_dir(directory.clone()).absolute(".env")).filter(|file| self.disk.exists(file));
-            let env_files = if include.get("env_file").is_some() { texts("env_file") } else { beside.into_iter().collect() };
+            let mut env_files = if include.get("env_file").is_some() { texts("env_file") } else { beside.into_iter().collect() };
+            env_files.retain(|file| Some(file) != self.withheld_env_file.as_ref());
             let asked = Some(include.location());
             let variables = if env_files.is_empty() {
                 scope.variables.clone()

@@ -99,3 +99,20 @@ fn a_secret_variable_is_refused_where_no_node_would_fill_it_in() {
         assert!(with_stored(keys, None).is_ok(), "{keys}");
     }
 }
+
+#[test]
+fn a_preview_is_recognized_wherever_its_name_is_given_and_no_file_of_it_reads_dotenv() {
+    let web = service("environment: ['KEY=${KEY:-none}']\nvolumes: ['data:/data']") + "volumes: {data: {name: orders}}";
+    let found = |shell: &str, dotenv: &str, top: &str| {
+        let mut request = request(&["compose.yaml"]);
+        request.previews = [("pr-1".to_owned(), "shop".to_owned())].into();
+        request.variables.extend(shell.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned())));
+        let (main, dotenv) = (format!("{top}\ninclude: [web.yaml]"), format!("KEY=live\n{dotenv}"));
+        let loaded = load(&request, &Files::new(&[("compose.yaml", &main), ("web.yaml", &web), (".env", &dotenv)])).unwrap();
+        let key = loaded.project.services["web"].environment["KEY"].clone().unwrap();
+        format!("{:?} {} {key}", loaded.preview_of, loaded.project.volumes["data"].name)
+    };
+    let name = "COMPOSE_PROJECT_NAME=pr-1";
+    assert_eq!([found(name, "", ""), found("", name, ""), found("", "", "name: pr-1")], [r#"Some("shop") pr-1_data none"#; 3]);
+    assert_eq!(found("", "", "name: pr-2"), "None orders live");
+}
