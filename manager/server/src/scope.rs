@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use cluster_api::{ApiError, Caller};
+use cluster_decide::planning::release::Refusal;
 use cluster_decide::planning::scope::Scope;
 use cluster_state::View;
 use cluster_types::{Change, TokenLimits};
@@ -43,7 +44,13 @@ pub(crate) fn check_stack(view: &View, stack: &str) -> Result<(), ApiError> {
 
 /// Fails unless all changes are within the scope of the current request.
 pub(crate) fn check_changes(view: &View, changes: &[Change]) -> Result<(), ApiError> {
-    of(view).check_changes(changes).map_err(|reason| denied(&reason))
+    let own = of(view);
+    own.check_changes(changes).map_err(|reason| denied(&reason))
+}
+
+/// Like [`denied`], for a refusal with its own advice.
+pub(crate) fn refused(refusal: Refusal) -> ApiError {
+    denied(&refusal.what).hint(refusal.hint)
 }
 
 /// Returns the error for a request that exceeds the limits of its token.

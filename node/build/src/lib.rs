@@ -64,6 +64,9 @@ pub struct Builder {
 /// Returns the digest that a tag has in the cluster's registry, if it exists there.
 pub type TagLookup = Arc<dyn Fn(ImageRef) -> BoxFuture<'static, Result<Option<String>, String>> + Send + Sync>;
 
+/// Returns whether the user of a build may read the image whose manifest has this digest.
+pub type ImageCheck = Arc<dyn Fn(String) -> BoxFuture<'static, Result<bool, String>> + Send + Sync>;
+
 /// A request to build an image.
 #[derive(Clone, Default)]
 pub struct BuildRequest {
@@ -100,6 +103,8 @@ pub struct BuildRequest {
     pub cache_owner: String,
     /// The repositories whose images the build may not use, by their names in the cluster.
     pub hidden_repositories: Vec<String>,
+    /// Set if the build may not use every image that it can name by a digest or an ID.
+    pub may_read: Option<ImageCheck>,
 }
 
 /// The settings for the containers of a build's `RUN` commands.

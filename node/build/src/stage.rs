@@ -268,11 +268,7 @@ impl Build<'_> {
     /// Finds or pulls an image. Returns its digest and a lease that protects it from removal.
     async fn image(&self, name: &str) -> Result<(String, Lease), ImageError> {
         if name.parse::<ImageRef>().is_ok_and(|image| self.order.hidden_repositories.contains(&image.cluster_repository())) {
-            return Err(ImageError::NotAuthorized {
-                action: "pull",
-                reference: name.to_owned(),
-                reason: "it belongs to another stack; to share it, create the token with --image".to_owned(),
-            });
+            return Err(foreign_image(name));
         }
         let mut reference = name.to_owned();
         match (&self.order.cluster_tags, name.parse::<ImageRef>()) {
@@ -283,13 +279,19 @@ impl Build<'_> {
             _ => {}
         }
         let (image, hold) = self.builder.images.ensure(&reference).await?;
+        // The store finds such an image whatever repository the name has.
+        let is_by_content = name.contains('@') || name.starts_with("sha256:");
+        if let Some(may_read) = self.order.may_read.as_ref().filter(|_| is_by_content)
+            && !may_read(image.digest.clone()).await.map_err(cluster_unreachable)?
+        {
+            return Err(foreign_image(name));
+        }
         Ok((image.digest, hold))
     }
 
     /// Adds the digest that a tag has in the cluster or, with `pull`, in its own registry.
     async fn pin(&self, tags: &TagLookup, image: ImageRef) -> Result<ImageRef, ImageError> {
-        let unreachable = |reason| ImageError::Unreachable { registry: "of the cluster".to_owned(), reason };
-        let digest = match tags(image.clone()).await.map_err(unreachable)? {
+        let digest = match tags(image.clone()).await.map_err(cluster_unreachable)? {
             None if self.order.pull => Some(self.builder.images.resolve_tag(&image).await?),
             digest => digest,
         };
@@ -339,6 +341,15 @@ impl Build<'_> {
         let scope = if self.sandbox.is_some() { CacheScope::Sandbox(self.order.cache_owner.clone()) } else { CacheScope::Host };
         RunMounts::new(run_mounts, &CacheMounts(self.builder.images.cache_mounts(), scope), &self.order.secrets).await
     }
+}
+
+fn foreign_image(name: &str) -> ImageError {
+    let reason = "it belongs to another stack; to share it, create the token with --image".to_owned();
+    ImageError::NotAuthorized { action: "pull", reference: name.to_owned(), reason }
+}
+
+fn cluster_unreachable(reason: String) -> ImageError {
+    ImageError::Unreachable { registry: "of the cluster".to_owned(), reason }
 }
 
 /// Runs `work` on a blocking thread.

@@ -59,7 +59,7 @@ pub(crate) fn start(
     sandbox: Option<(HostNetwork, pb::Build)>,
 ) -> Result<BuildResponses, Status> {
     let (names, offered) = (parse_names(&asked.names)?, parse_names(&asked.offered)?);
-    let (sandbox, pb::Build { cache, hidden_repositories }) =
+    let (sandbox, pb::Build { cache, hidden_repositories, limits: token }) =
         sandbox.map_or_else(Default::default, |(network, limits)| (Some(network), limits));
     if let Some(name) = offered.iter().find(|name| hidden_repositories.contains(&name.cluster_repository())) {
         return Err(ApiError::denied(format!("the image {} belongs to another stack", name.familiar()))
@@ -89,7 +89,8 @@ pub(crate) fn start(
         pull,
         limits,
         labels,
-        cluster_tags: (sandbox.is_some() || !offered.is_empty()).then(|| registry.tag_lookup()),
+        cluster_tags: (sandbox.is_some() || !offered.is_empty()).then(|| registry.tag_lookup(token.clone())),
+        may_read: token.map(|limits| registry.image_check(limits)),
         sandbox,
         cache_owner: cache,
         hidden_repositories,

@@ -87,7 +87,7 @@ pub fn current_images(images: ImageStore, registry: Arc<NodeRegistry>) -> Arc<dy
 impl CurrentImages {
     /// Returns a reference to the image that a tag now stands for, or `None` if that is unknown.
     async fn look_up(&self, tag: &ImageRef) -> Option<String> {
-        if let Some(digest) = tokio::time::timeout(REGISTRY_TIMEOUT, self.registry.resolve_tag(tag)).await.ok()?.ok()? {
+        if let Some(digest) = tokio::time::timeout(REGISTRY_TIMEOUT, self.registry.resolve_tag(tag, None)).await.ok()?.ok()? {
             return Some(ImageRef { digest: Some(digest), ..tag.clone() }.to_string());
         }
         let local = self.images.resolve(&tag.to_string())?;

@@ -1,6 +1,7 @@
 //! What a token that is limited to some stacks may see and change. Every read is filtered by a [`Scope`], and
 //! every change passes [`Scope::check_changes`] before it is proposed.
 
+mod image_access;
 mod references;
 
 use std::collections::BTreeSet;
@@ -9,15 +10,12 @@ use std::sync::{Arc, OnceLock};
 use cluster_state::View;
 use cluster_types::backup::{Repository, Subject};
 use cluster_types::stack::matches_pattern;
-use cluster_types::{
-    Change, FileKind, ImageRef, Named, NamedContent, NamedKind, Network, Object, ObjectKey, ServiceSpec, Task, TokenLimits, stack_of,
-};
+use cluster_types::{Change, FileKind, Named, NamedContent, Network, Object, ObjectKey, ServiceSpec, Task, TokenLimits, stack_of};
 
 use crate::queries::backups::repositories;
 use crate::queries::ownership::{self, is_named_after, stack_of_named, stack_of_spec, strip_start};
 use crate::queries::routes;
 use crate::queries::users::services_using;
-use crate::storage::images;
 
 /// The length of the hash with which the names derived from long paths begin.
 const HASH_DIGITS: usize = 16;
@@ -190,34 +188,6 @@ impl<'v> Scope<'v> {
             "release" | "preview" => self.has_stack(name),
             _ => false,
         }
-    }
-
-    /// Returns whether the caller may read and run the images of a repository. That excludes those that other
-    /// stacks have built or run, unless one of its own stacks does too or its limits name them. Copies of external
-    /// images are shared.
-    #[must_use]
-    pub fn may_read_repository(&self, repository: &str) -> bool {
-        if self.limits.as_ref().is_none_or(|limits| limits.images.iter().any(|name| name == repository)) {
-            return true;
-        }
-        let named = self.named_after_own(repository, None);
-        let builders = Vec::from_iter(images::tags(self.view, repository).filter_map(stack_of_named).map(|stack| self.has_stack(stack)));
-        if named == Some(true) && !builders.contains(&false) {
-            return true;
-        }
-        let runs = |spec: &ServiceSpec| spec.task.container.image.parse::<ImageRef>().is_ok_and(|it| it.cluster_repository() == repository);
-        let users = Vec::from_iter(self.view.services().filter(|it| runs(&it.spec)).map(|it| self.has_spec(&it.spec)));
-        let front = format!("{repository}@");
-        let mut manifests = self.view.named_of(NamedKind::Manifest, &front).take_while(|named| named.name.starts_with(&front));
-        let is_private = manifests.any(|named| named.content.manifest().is_some_and(|manifest| manifest.origin.is_none()));
-        !is_private || users.contains(&true) || builders.contains(&true) || named.is_none() && users.is_empty() && builders.is_empty()
-    }
-
-    /// Returns the cluster's repositories that the caller may not read.
-    #[must_use]
-    pub fn hidden_repositories(&self) -> Vec<String> {
-        let all = BTreeSet::from_iter(self.view.named_of(NamedKind::Manifest, "").map(|named| repository_of(&named.name)));
-        all.into_iter().filter(|repository| !self.may_read_repository(repository)).map(str::to_owned).collect()
     }
 
     /// Checks that changes touch only the caller's objects, and make them refer to no others.

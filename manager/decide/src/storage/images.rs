@@ -10,6 +10,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use cluster_state::View;
+use cluster_types::stack::matches_pattern;
 use cluster_types::{
     Author, Blob, Change, ImageRef, Manifest, Meta, Named, NamedContent, NamedId, NamedKind, Node, NodeId, NodeState, Object, ObjectKey,
     STACK_LABEL, ServiceSpec, Tag, bug, is_blob_holder, stack_of,
@@ -32,6 +33,34 @@ pub struct ManifestPush {
     pub manifest: Manifest,
     /// The stack that has built the image, or empty if none has.
     pub stack: String,
+    /// The stacks to which the token that pushes is limited, as patterns. It is empty for any other user.
+    pub limited_to: Vec<String>,
+}
+
+/// The label of a tag that a limited token has set. It holds that token's stacks, separated by commas.
+const LIMITED_LABEL: &str = "cluster.image.limited-to";
+
+impl ManifestPush {
+    fn tag_labels(&self) -> BTreeMap<String, String> {
+        let labels = [(STACK_LABEL, self.stack.clone()), (LIMITED_LABEL, self.limited_to.join(","))];
+        labels.into_iter().filter(|(_, value)| !value.is_empty()).map(|(key, value)| (key.to_owned(), value)).collect()
+    }
+}
+
+/// Returns whether a limited token has set a tag.
+#[must_use]
+pub fn is_limited(tag: &Named) -> bool {
+    tag.labels.contains_key(LIMITED_LABEL)
+}
+
+/// Returns whether the short name of a tag stands for its image in all of `stacks`, or outside any stack if there
+/// are none. Nobody may choose the image of a stack that they could not deploy.
+fn has_short_name(tag: &Named, stacks: &[&str]) -> bool {
+    let is_within = |patterns: &str, stack: &str| patterns.split(',').any(|pattern| matches_pattern(pattern, stack));
+    match tag.labels.get(LIMITED_LABEL) {
+        None => is_verified(tag),
+        Some(patterns) => !stacks.is_empty() && stacks.iter().all(|stack| is_within(patterns, stack)),
+    }
 }
 
 /// The actor on whose authority an image is changed.
@@ -62,8 +91,8 @@ pub fn publish(
     mut next: impl FnMut() -> NamedId,
 ) -> Result<Vec<Change>, NotOwnerError> {
     let named = |id, name, content: NamedContent| {
-        let builder = (content.tag().is_some() && !asked.stack.is_empty()).then(|| (STACK_LABEL.to_owned(), asked.stack.clone()));
-        Arc::new(Named { meta: Meta::default(), id, name, labels: builder.into_iter().collect(), author: author.clone(), content })
+        let labels = if content.tag().is_some() { asked.tag_labels() } else { BTreeMap::new() };
+        Arc::new(Named { meta: Meta::default(), id, name, labels, author: author.clone(), content })
     };
     let name = format!("{}@{}", asked.repository, asked.digest);
     let node = if let ImageActor::Node(node) = word { Some(node) } else { None };
@@ -112,10 +141,11 @@ fn merge_manifest(known: &Named, said: Manifest, word: ImageActor) -> Option<Man
 }
 
 /// Returns whether a tag needs no update. A user's push of the same digest still updates a node's
-/// tag, to mark it verified.
+/// tag, to mark it verified, and a limited token's tag, to change the stacks in which it applies.
 fn is_tag_current(old: &Named, asked: &ManifestPush, word: ImageActor) -> bool {
     let has_builder = asked.stack.is_empty() || stack_of(&old.labels) == Some(&asked.stack);
-    has_builder && old.content.tag().is_some_and(|tag| tag.digest == asked.digest && (tag.node.is_none() || word != ImageActor::User))
+    let has_reach = is_verified(old) && old.labels.get(LIMITED_LABEL).is_none_or(|stacks| *stacks == asked.limited_to.join(","));
+    has_builder && old.content.tag().is_some_and(|tag| tag.digest == asked.digest) && (has_reach || word != ImageActor::User)
 }
 
 fn may_change(named: &Named, word: ImageActor) -> bool {
@@ -184,14 +214,14 @@ pub fn find<'v>(view: &'v View, repository: &str, wanted: &ManifestRef) -> Optio
     view.named_by_name(NamedKind::Manifest, &format!("{repository}@{digest}")).map(|manifest| &**manifest)
 }
 
-/// Like [`find`], but requires both the tag and the manifest to be verified.
+/// Like [`find`], but requires the manifest to be verified, and the tag to have its short name in `stacks`.
 #[must_use]
-pub fn find_verified<'v>(view: &'v View, repository: &str, wanted: &ManifestRef) -> Option<&'v Named> {
+pub fn find_verified<'v>(view: &'v View, repository: &str, wanted: &ManifestRef, stacks: &[&str]) -> Option<&'v Named> {
     let tag = match wanted {
         ManifestRef::Digest(_) => None,
         ManifestRef::Tag(tag) => Some(&**view.named_by_name(NamedKind::Tag, &format!("{repository}:{tag}"))?),
     };
-    find(view, repository, wanted).filter(|manifest| is_verified(manifest) && tag.is_none_or(is_verified))
+    find(view, repository, wanted).filter(|manifest| is_verified(manifest) && tag.is_none_or(|tag| has_short_name(tag, stacks)))
 }
 
 /// Returns whether a user or a manager has verified the tag or manifest.
@@ -200,21 +230,25 @@ pub fn is_verified(named: &Named) -> bool {
     owner(named).is_none()
 }
 
-/// Resolves a tag of a cluster image to its digest. An unverified tag resolves only if the
-/// reference names the cluster registry explicitly.
+/// Returns the cluster's tag with the name in a reference, whoever has set it.
 #[must_use]
-pub fn resolve_tag(view: &View, image: &ImageRef) -> Option<String> {
-    let name = format!("{}:{}", image.cluster_repository(), image.tag.as_deref()?);
-    let tag = view.named_by_name(NamedKind::Tag, &name)?.content.tag()?;
-    (image.is_cluster_registry() || tag.node.is_none()).then(|| tag.digest.clone())
+pub fn tag_of<'v>(view: &'v View, image: &ImageRef) -> Option<&'v Named> {
+    view.named_by_name(NamedKind::Tag, &format!("{}:{}", image.cluster_repository(), image.tag.as_deref()?)).map(|tag| &**tag)
+}
+
+/// Resolves a tag of a cluster image to its digest, for a service of `stack`. An unverified tag, or that of a
+/// token for other stacks, resolves only if the reference names the cluster registry explicitly.
+#[must_use]
+pub fn resolve_tag(view: &View, image: &ImageRef, stack: Option<&str>) -> Option<String> {
+    let tag = tag_of(view, image).filter(|tag| image.is_cluster_registry() || has_short_name(tag, stack.as_slice()))?;
+    Some(tag.content.tag()?.digest.clone())
 }
 
 /// Returns the node that set the tag, if the reference does not resolve because the tag is
 /// unverified.
 #[must_use]
 pub fn unverified_tag_owner(view: &View, image: &ImageRef) -> Option<NodeId> {
-    let name = format!("{}:{}", image.cluster_repository(), image.tag.as_deref()?);
-    view.named_by_name(NamedKind::Tag, &name)?.content.tag()?.node.filter(|_| !image.is_cluster_registry())
+    tag_of(view, image)?.content.tag()?.node.filter(|_| !image.is_cluster_registry())
 }
 
 /// Returns whether the image with this digest was built, imported or pushed into the cluster, and

@@ -139,7 +139,8 @@ fn limit_to_stacks(view: &View, by: &Requester, relay_request: &mut pb::Errand) 
     let own = crate::scope::of(view);
     match &mut relay_request.what {
         Some(What::Build(build)) if own.is_limited() => {
-            *build = pb::Build { cache: by.name(), hidden_repositories: own.hidden_repositories() }
+            let limits = crate::scope::limits().as_deref().map(Into::into);
+            *build = pb::Build { cache: by.name(), hidden_repositories: own.hidden_repositories(), limits };
         }
         Some(What::ShowDisk(_) | What::Commit(_)) if own.is_limited() => {
             return Err(crate::scope::denied("this request concerns a whole node"));

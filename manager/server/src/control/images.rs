@@ -6,6 +6,7 @@ mod mirror;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use cluster_api::callers::CallerKind;
 use cluster_api::pb::images_server::Images;
@@ -13,11 +14,11 @@ use cluster_api::pb::list_own_images_request::What;
 use cluster_api::status::{ApiError, code};
 use cluster_api::{ApiErrorKind, Caller, FieldError, pb};
 use cluster_decide::planning::influence::Target;
-use cluster_decide::planning::scope::repository_of;
+use cluster_decide::planning::scope::{Scope, repository_of};
 use cluster_decide::storage::images::{self, ImageActor, ManifestPush, ManifestRef, NotOwnerError, TagOverview};
 use cluster_decide::validate;
 use cluster_state::View;
-use cluster_types::{Change, Manifest, Named, NamedKind, NodeId, Object, ObjectKey};
+use cluster_types::{Change, Manifest, Named, NamedKind, NodeId, Object, ObjectKey, TokenLimits};
 use tonic::{Request, Response, Status};
 
 use super::caller::Requester;
@@ -34,12 +35,20 @@ const MAX_MISSING_BLOBS: usize = 2_000;
 #[tonic::async_trait]
 impl Images for ControlService {
     async fn find_image(&self, request: Request<pb::FindImageRequest>) -> Result<Response<pb::FindImageResponse>, Status> {
-        let pb::FindImageRequest { repository, tag, digest, vouched } = request.into_inner();
+        let pb::FindImageRequest { repository, tag, digest, vouched, limits } = request.into_inner();
         let (view, freshness) = self.core.read().await;
         check_readable(&view, &repository)?;
-        let find = if vouched { images::find_verified } else { images::find };
         let is_pinned = !digest.is_empty();
-        let manifest = find(&view, &repository, &tag_or_digest(tag, digest)?).map(Into::into);
+        // A node passes the limits of a build. A limited token could use them to learn which digests exist.
+        let limits = limits.filter(|_| scope::limits().is_none());
+        let of_token = limits.clone().map(|limits| Arc::new(TokenLimits::from(limits)));
+        if is_pinned && Scope::new(&view, of_token).hides_content(&BTreeSet::from([digest.as_str()])) {
+            return Err(ApiError::denied("the image belongs to another stack").into());
+        }
+        let (wanted, stacks) = (tag_or_digest(tag, digest)?, Vec::from_iter(limits.iter().flat_map(|it| &it.stacks).map(String::as_str)));
+        let found =
+            if vouched { images::find_verified(&view, &repository, &wanted, &stacks) } else { images::find(&view, &repository, &wanted) };
+        let manifest = found.map(Into::into);
         // A manager that has just restarted may not know the image yet, but another one may.
         if manifest.is_none() && is_pinned && matches!(freshness, crate::core::Freshness::Stale) {
             return Err(ApiError::unavailable("this manager does not know the image, and has no leader to ask").into());
@@ -85,7 +94,9 @@ impl Images for ControlService {
         let author = by.author(String::new())?;
         propose_with_retry(&self.core, key, |view| {
             let mut ids = (1..).map(|number| key.for_attempt(number).object_id());
-            authorize_tags(&by, view, images::publish(view, &asked, word, &author, || ids.next().unwrap_or_else(|| key.object_id())))
+            let decided = images::publish(view, &asked, word, &author, || ids.next().unwrap_or_else(|| key.object_id()));
+            let changes = authorize_tags(&by, view, decided)?;
+            check_content_received(view, &asked, &changes).map(|()| changes)
         })
         .await?;
         tracing::info!(target: "audit", method = "PublishImage", caller = %by, repository = asked.repository, tags = ?asked.tags, "images");
@@ -165,6 +176,18 @@ fn check_readable(view: &View, repository: &str) -> Result<(), ApiError> {
     if scope::of(view).may_read_repository(repository) { Ok(()) } else { Err(scope::denied("the image belongs to another stack")) }
 }
 
+/// Keeps a limited token from reading another stack's image by listing its digests in a repository of its own.
+fn check_content_received(view: &View, asked: &ManifestPush, changes: &[Change]) -> Result<(), ApiError> {
+    let digests: BTreeSet<&str> = asked.manifest.blobs.iter().map(|blob| blob.digest.as_str()).chain([asked.digest.as_str()]).collect();
+    if !scope::of(view).hides_content(&digests) {
+        return Ok(());
+    }
+    // A registry answers the error below by publishing the content, which it must not do in a foreign repository.
+    scope::check_changes(view, changes)?;
+    Err(ApiError::precondition(format!("no node has received all content of {} for {}", asked.digest, asked.repository))
+        .hint("push the image with its layers to the registry of an upgraded node"))
+}
+
 fn image_summary(kept: &TagOverview<'_>) -> pb::KeptImage {
     let (tag, manifest) = (kept.tag.content.tag(), kept.manifest.content.manifest());
     pb::KeptImage {
@@ -200,6 +223,14 @@ fn authorize_tags(by: &Requester, view: &View, decided: Result<Vec<Change>, NotO
         _ => None,
     });
     by.authorize(view, changed.filter(|named| named.content.tag().is_some()).map(|tag| Target::Tag(&tag.name)))?;
+    let (own, author) = (scope::of(view), by.author(String::new())?);
+    for change in &changes {
+        if let ObjectKey::Named(id) = change.key()
+            && let Some(tag) = view.named(id).filter(|named| named.content.tag().is_some())
+        {
+            own.check_tag_change(tag, &author).map_err(scope::refused)?;
+        }
+    }
     Ok(changes)
 }
 
@@ -254,7 +285,15 @@ fn publication(request: pb::PublishImageRequest) -> Result<ManifestPush, FieldEr
     // Ignore any origin in the request. Managers download content from an image's origin, so only a
     // manager may set it.
     let manifest = Manifest { origin: None, ..manifest };
-    Ok(ManifestPush { repository: request.repository, tags: request.tags, digest: request.digest, manifest, stack: request.stack })
+    let limited_to = scope::limits().map(|limits| limits.stacks.clone()).unwrap_or_default();
+    Ok(ManifestPush {
+        repository: request.repository,
+        tags: request.tags,
+        digest: request.digest,
+        manifest,
+        stack: request.stack,
+        limited_to,
+    })
 }
 
 fn list(view: &View, request: &pb::ListOwnImagesRequest) -> pb::ListOwnImagesResponse {

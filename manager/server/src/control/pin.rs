@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use cluster_api::pb::Resolve;
 use cluster_api::status::{ApiError, ApiErrorKind, code};
+use cluster_decide::queries::ownership::stack_of_spec;
 use cluster_decide::storage::images;
 use cluster_state::View;
 use cluster_types::image::without_pin;
@@ -24,11 +25,22 @@ use crate::tag_resolver::{LookupFailure, TagResolution};
 pub(super) async fn pin(core: &Core, spec: &mut ServiceSpec, of: Option<&Service>, how: i32) -> Option<String> {
     let how = Resolve::try_from(how).unwrap_or_default();
     let is_unchanged = of.is_some_and(|old| image_of(old) == spec.task.container.image);
-    if how == Resolve::Never || (how == Resolve::Changed && is_unchanged) {
+    let is_left_to_nodes = how == Resolve::Never || (how == Resolve::Changed && is_unchanged);
+    if is_left_to_nodes && !has_limited_tag(&core.raft.view(), spec) {
         keep_platforms(spec, of);
         return None;
     }
     Box::pin(async { Resolver::new(core).await.pin(spec, of).await }).await.map(|failed| failed.warning)
+}
+
+/// Returns whether a service names a tag that a limited token has set for its stack. A node does not resolve such
+/// a tag, because it looks names up for all stacks alike.
+fn has_limited_tag(view: &View, spec: &ServiceSpec) -> bool {
+    let Ok(image) = spec.task.container.image.parse::<ImageRef>() else { return false };
+    let is_short_name = image.digest.is_none() && !image.is_cluster_registry();
+    is_short_name
+        && images::tag_of(view, &image).is_some_and(images::is_limited)
+        && images::resolve_tag(view, &image, stack_of_spec(spec)).is_some()
 }
 
 /// Pins the images of a stack's services, looking up each image reference only once. Returns the
@@ -113,7 +125,8 @@ impl<'c> Resolver<'c> {
             named.digest.is_none() && old.is_ok_and(|old| ImageRef { digest: None, ..old } == named)
         };
         let same = of.filter(has_tag);
-        if how == Resolve::Always || (how == Resolve::Changed && same.is_none()) || images::resolve_tag(&self.view, &named).is_some() {
+        let is_in_cluster = images::resolve_tag(&self.view, &named, stack_of_spec(spec)).is_some();
+        if how == Resolve::Always || (how == Resolve::Changed && same.is_none()) || is_in_cluster {
             return self.pin(spec, of).await;
         }
         if let Some(old) = same {
@@ -124,7 +137,8 @@ impl<'c> Resolver<'c> {
     }
 
     async fn pin(&self, spec: &mut ServiceSpec, of: Option<&Service>) -> Option<Unresolved> {
-        let failed = self.resolve(&mut spec.task.container.image, of.map(image_of)).await;
+        let stack = stack_of_spec(spec).map(str::to_owned);
+        let failed = self.resolve(&mut spec.task.container.image, of.map(image_of), stack.as_deref()).await;
         // Record the platforms only if all nodes support them, because older versions cannot read
         // that field.
         if !keep_platforms(spec, of) && failed.is_none() && self.view.nodes().all(|node| node.supports(FormatVersion::SERVERS)) {
@@ -145,10 +159,10 @@ impl<'c> Resolver<'c> {
 
     /// Adds the digest to `image`. If the lookup fails, falls back to the service's current image,
     /// then to the image on the leader's host, and finally to the unpinned tag.
-    async fn resolve(&self, image: &mut String, old: Option<&str>) -> Option<Unresolved> {
+    async fn resolve(&self, image: &mut String, old: Option<&str>, stack: Option<&str>) -> Option<Unresolved> {
         let named: ImageRef = image.parse().ok().filter(|named: &ImageRef| named.digest.is_none())?;
         let pinned = |digest| ImageRef { digest: Some(digest), ..named.clone() }.familiar();
-        let meaning = match images::resolve_tag(&self.view, &named) {
+        let meaning = match images::resolve_tag(&self.view, &named, stack) {
             Some(digest) => TagResolution::Digest(digest),
             None => self.meanings.get(&named, self.core.tags.as_ref()?.resolve(&named)).await,
         };
@@ -178,9 +192,18 @@ impl<'c> Resolver<'c> {
             // and not fatal, for an image that was built in the cluster.
             LookupFailure::Refused => !substitute.is_some_and(|digest| images::is_cluster_built(&self.view, &named, digest)),
         };
+        let is_withheld = images::tag_of(&self.view, &named).is_some_and(images::is_limited);
+        let reason = if is_withheld { format!("{reason}; {}", limited_tag_advice(&tag)) } else { reason };
         let refusal = is_fatal.then(|| format!("cannot resolve image {tag}: {reason}"));
         Some(Unresolved { warning: format!("could not resolve image {tag} ({reason}): {so}"), refusal })
     }
+}
+
+fn limited_tag_advice(tag: &str) -> String {
+    format!(
+        "the cluster's image with that name was set by a token for other stacks, which would choose what this service runs; \
+         if you trust it, use the name localhost:{REGISTRY_PORT}/{tag}"
+    )
 }
 
 fn unverified_warning(tag: &str, host: &str, so: &str) -> String {

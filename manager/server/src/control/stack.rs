@@ -157,7 +157,8 @@ fn existing_service<'v>(view: &'v View, desired: &StackSpec, service: &StackServ
 /// names are private, so they are never looked up in a registry.
 fn unbuilt_images(view: &View, request: &pb::DeployStackRequest, desired: &StackSpec) -> BTreeSet<String> {
     let built = request.services.iter().zip(&desired.services).filter(|(asked, _)| asked.is_built);
-    let is_missing = |image: &&String| image.parse::<ImageRef>().is_ok_and(|image| images::resolve_tag(view, &image).is_none());
+    let is_missing =
+        |image: &&String| image.parse::<ImageRef>().is_ok_and(|image| images::resolve_tag(view, &image, Some(&desired.name)).is_none());
     built.map(|(_, service)| &service.spec.task.container.image).filter(is_missing).cloned().collect()
 }
 

@@ -135,3 +135,24 @@ async fn features_that_an_older_node_cannot_read_are_rejected_until_it_is_gone()
     assert_eq!(error.code, code::PRECONDITION, "{error}");
     join("new", FormatVersion::NEWEST).await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_limited_token_cannot_list_the_content_of_another_stack_in_its_own_repository() {
+    let bed = TestBed::new().await;
+    let limits = Some(pb::TokenLimits { stacks: vec!["staging".into()], ..Default::default() });
+    let request = pb::CreateTokenRequest { name: "ci".into(), access: pb::Access::Deploy.into(), limits, ..Default::default() };
+    let limited = bed.control.clone().create_token(request).await.unwrap().into_inner().text;
+    let unlimited = token(&bed, "all", pb::Access::Deploy, None).await.unwrap();
+    let publish = async |token: &str, stack: &str, digits: [&str; 2]| {
+        let [digest, layer] = digits.map(|digit| format!("sha256:{}", digit.repeat(64)));
+        let manifest = Some(pb::Manifest { size: 7, blobs: vec![pb::Blob { digest: layer, size: 1 }], ..Default::default() });
+        let (repository, tags, stack) = (format!("{stack}/web"), vec!["1".to_owned()], stack.to_owned());
+        let request = pb::PublishImageRequest { repository, tags, digest, manifest, stack, ..Default::default() };
+        let mut images = pb::images_client::ImagesClient::new(channel(&bed, token));
+        images.publish_image(request_with_token(token, request)).await.map_or_else(|status| status.code(), |_| Code::Ok)
+    };
+    assert_eq!(publish(&unlimited, "shop", ["1", "a"]).await, Code::Ok);
+    for (digits, code) in [(["1", "b"], Code::FailedPrecondition), (["2", "a"], Code::FailedPrecondition), (["2", "b"], Code::Ok)] {
+        assert_eq!(publish(&limited, "staging", digits).await, code, "{digits:?}");
+    }
+}

@@ -51,8 +51,8 @@ impl Cluster for ClusterBackend {
             return Ok(None);
         }
         let (tag, digest) = split(wanted);
-        let request =
-            pb::FindImageRequest { repository: cluster_repository(repository), tag, digest, vouched: repository.mirrored.is_some() };
+        let vouched = repository.mirrored.is_some();
+        let request = pb::FindImageRequest { repository: cluster_repository(repository), tag, digest, vouched, limits: None };
         let found = ask!(self.link, None, find_image(request)).map_err(to_cluster_error)?.manifest;
         let found = match (found, &repository.mirrored, wanted) {
             (None, Some(registry), ManifestRef::Digest(digest)) => self.mirror(registry, &repository.name, digest).await?,
@@ -65,7 +65,16 @@ impl Cluster for ClusterBackend {
         let contents: Vec<Digest> = manifest.parts.iter().map(|(digest, _)| digest).chain([&manifest.digest]).cloned().collect();
         self.copies.replicate(&contents).await.map_err(unavailable)?;
         let request = publish_request(cluster_repository(repository), tags.to_vec(), &manifest);
-        ask!(self.link, token(caller)?.as_ref(), publish_image(request)).map_err(to_write_error(caller)).map(drop)
+        let token = token(caller)?;
+        let mut answer = ask!(self.link, token.as_ref(), publish_image(request.clone()));
+        // Another stack has the same content. The managers let a limited token name it once this node has confirmed
+        // that the client has uploaded it too.
+        if token.is_some() && answer.as_ref().is_err_and(|error| error.kind == ApiErrorKind::Precondition) {
+            let received = pb::PublishImageRequest { tags: Vec::new(), ..request.clone() };
+            ask!(self.link, None, publish_image(received)).map_err(to_cluster_error)?;
+            answer = ask!(self.link, token.as_ref(), publish_image(request));
+        }
+        answer.map_err(to_write_error(caller)).map(drop)
     }
 
     async fn delete_manifest(&self, caller: &Caller, repository: &Repository, wanted: &ManifestRef) -> Result<bool, ClusterError> {

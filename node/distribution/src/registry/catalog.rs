@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use cluster_api::{ApiError, pb};
-use cluster_build::TagLookup;
-use cluster_image::{Image, Lease};
+use cluster_api::{ApiError, ApiErrorKind, pb};
+use cluster_build::{ImageCheck, TagLookup};
+use cluster_image::{Image, ImageError, Lease};
 use cluster_types::ImageRef;
 use tonic::Status;
 
@@ -33,7 +33,7 @@ impl NodeRegistry {
     pub(crate) async fn ensure_current(&self, reference: &str) -> Result<(Image, Lease), Status> {
         let named = reference.parse::<ImageRef>().ok();
         let digest = match &named {
-            Some(named) if named.digest.is_none() && self.link.local_node().is_some() => self.resolve_tag(named).await?,
+            Some(named) if named.digest.is_none() && self.link.local_node().is_some() => self.resolve_listed_tag(named).await?,
             _ => None,
         };
         let found = match (digest, named) {
@@ -52,24 +52,54 @@ impl NodeRegistry {
             // A local image is not fetched again.
             _ => match self.images.resolve(reference) {
                 Some(image) => self.images.ensure(&image.digest).await,
-                None => Err(cluster_image::ImageError::Missing(reference.to_owned())),
+                None => Err(ImageError::Missing(reference.to_owned())),
             },
         };
         found.map_err(|error| to_api_error(&error).into())
     }
 
-    /// Returns the function through which a build resolves the cluster's tags.
-    pub(crate) fn tag_lookup(self: &Arc<Self>) -> TagLookup {
+    /// Resolves a tag for an operator who inspects or copies an image. That includes the tags of limited tokens, unless
+    /// this host has pulled an image with the same name.
+    async fn resolve_listed_tag(&self, named: &ImageRef) -> Result<Option<String>, ApiError> {
+        let (shared, name) = (self.resolve_tag(named, None).await?, named.to_string());
+        let is_pulled = || self.images.resolve(&name).is_some() && self.images.local_images().iter().all(|it| !it.names.contains(&name));
+        if shared.is_some() || is_pulled() {
+            return Ok(shared);
+        }
+        let listed = format!("{}:{}", named.cluster_repository(), named.tag.as_deref().unwrap_or_default());
+        Ok(self.cluster_images().await?.into_iter().find(|image| image.name == listed && !image.loose).map(|image| image.digest))
+    }
+
+    /// Returns the function through which a build resolves the cluster's tags, for a token with these limits.
+    pub(crate) fn tag_lookup(self: &Arc<Self>, limits: Option<pb::TokenLimits>) -> TagLookup {
         let registry = Arc::clone(self);
         Arc::new(move |image| {
-            let registry = Arc::clone(&registry);
-            Box::pin(async move { registry.resolve_tag(&image).await.map_err(|error| error.message) })
+            let (registry, limits) = (Arc::clone(&registry), limits.clone());
+            Box::pin(async move { registry.resolve_tag(&image, limits).await.map_err(|error| error.message) })
         })
     }
 
-    pub(crate) async fn resolve_tag(&self, named: &ImageRef) -> Result<Option<String>, ApiError> {
+    /// Returns the function through which a build asks whether a token with these limits may read an image.
+    pub(crate) fn image_check(self: &Arc<Self>, limits: pb::TokenLimits) -> ImageCheck {
+        let registry = Arc::clone(self);
+        Arc::new(move |digest| {
+            let request = pb::FindImageRequest { digest, limits: Some(limits.clone()), ..pb::FindImageRequest::default() };
+            let registry = Arc::clone(&registry);
+            Box::pin(async move { registry.may_read(request).await.map_err(|error| error.message) })
+        })
+    }
+
+    async fn may_read(&self, request: pb::FindImageRequest) -> Result<bool, ApiError> {
+        match ask!(self.link, None, find_image(request)) {
+            Err(error) if error.kind == ApiErrorKind::Denied => Ok(false),
+            answer => answer.map(|_| true),
+        }
+    }
+
+    /// Resolves a tag for a token with these limits, or else for all stacks.
+    pub(crate) async fn resolve_tag(&self, named: &ImageRef, limits: Option<pb::TokenLimits>) -> Result<Option<String>, ApiError> {
         let (repository, tag) = (named.cluster_repository(), named.tag.clone().unwrap_or_default());
-        let request = pb::FindImageRequest { repository, tag, digest: String::new(), vouched: !named.is_cluster_registry() };
+        let request = pb::FindImageRequest { repository, tag, digest: String::new(), vouched: !named.is_cluster_registry(), limits };
         let found = ask!(self.link, None, find_image(request))?.manifest;
         Ok(found.and_then(|manifest| Some(manifest.name.split_once('@')?.1.to_owned())))
     }

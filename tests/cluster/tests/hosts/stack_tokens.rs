@@ -82,6 +82,35 @@ impl Tenants {
         tenants
     }
 
+    /// Returns a cluster, a directory for the project `stack`, and a token for that stack.
+    fn with_token_for(stack: &str) -> Self {
+        let lab = Lab::cluster(&["m1"], &["w1"]);
+        let (own, token) = (Project::new(&lab, stack), token_for(&lab, stack));
+        Self { lab, own, token }
+    }
+
+    /// Copies an image within the registry as a client does, which uploads every layer with the token.
+    fn push(&self, from: &str, to: &str) -> bool {
+        let ([from, to], ip) = ([from, to].map(|name| name.split_once(':').unwrap()), self.lab.ip("m1"));
+        let script = format!(
+            r#"set -e; cd {directory}; from=http://127.0.0.1:4750/v2/{}; to=https://{ip}:4750/v2/{}
+            get() {{ curl -sf --noproxy '*' "$@"; }}
+            type=$(get -o manifest -w '%{{content_type}}' $from/manifests/{})
+            for blob in $(grep -o 'sha256:[0-9a-f]*' manifest); do
+                get -o blob $from/blobs/$blob
+                get -k -u ci:{token} -H 'Content-Type: application/octet-stream' --data-binary @blob "$to/blobs/uploads/?digest=$blob"
+            done
+            get -k -u ci:{token} -X PUT -H "Content-Type: $type" --data-binary @manifest $to/manifests/{}"#,
+            from.0,
+            to.0,
+            from.1,
+            to.1,
+            directory = self.lab.directory().display(),
+            token = self.token
+        );
+        self.lab.shell("m1", &script).code == 0
+    }
+
     fn run(&self, arguments: &str) -> CommandOutput {
         let client = format!("CLUSTER_HOST={} CLUSTER_TOKEN={} timeout 100 {}", self.lab.ip("m1"), self.token, binary().display());
         self.lab.shell("w1", &format!("cd {} && {client} {arguments} </dev/null", self.own.path().display()))
@@ -122,6 +151,15 @@ impl Tenants {
         assert_eq!(output.code, 0, "{}", output.err);
         output.json()
     }
+}
+
+fn token_for(lab: &Lab, stack: &str) -> String {
+    lab.run_ok("m1", &["token", "create", "--role", "deploy", "--stack", stack, stack]).out.trim().to_owned()
+}
+
+/// Returns a Dockerfile for an image that has `word` in `/mark`.
+fn marked(word: &str) -> String {
+    format!("FROM web\nRUN echo {word} >/mark\n")
 }
 
 #[test]
@@ -254,4 +292,116 @@ fn the_data_of_a_removed_stack_does_not_pass_to_a_token_for_a_shorter_name() {
         tenants.expect(command, false);
     }
     assert!(!tenants.expect("volume prune --all --yes", true).contains("wiki"));
+}
+
+#[test]
+fn a_token_does_not_choose_the_image_of_another_stack() {
+    let mut tenants = Tenants::with_token_for("redis");
+    let (lab, shop) = (&tenants.lab, Project::new(&tenants.lab, "shop"));
+    tenants.own.write("Dockerfile", &marked("planted"));
+    tenants.expect("image build -t redis:7 .", true);
+    assert!(tenants.push("redis:7", "redis:8"));
+
+    // Its own stack runs the image and builds on it, even if it asks for no lookup.
+    tenants.own.write("Dockerfile", "FROM redis:8\nRUN cp /mark /copy\n");
+    tenants.own.write("compose.yaml", "services: {db: {image: 'redis:7'}, app: {build: .}}");
+    tenants.expect("deploy --yes", true);
+    assert!(tenants.expect("exec app cat /copy", true).contains("planted"));
+    tenants.expect("service update --no-resolve-image --image redis:8 redis-db", true);
+    assert!(tenants.expect("exec db cat /mark", true).contains("planted"));
+    assert!(cluster(lab, "image inspect redis:7").contains("redis:7"));
+
+    // No external registry is reachable, so all other uses of the name find no image.
+    let mut planted = Vec::new();
+    for tag in ["redis:7", "redis:8"] {
+        shop.write("compose.yaml", &format!("services: {{cache: {{image: '{tag}'}}}}"));
+        shop.run_ok(lab, "m1", "deploy --yes --detach");
+        planted.extend(cluster(lab, "service inspect --format '{{json .Spec}}' shop-cache").contains(&format!("{tag}@")).then_some(tag));
+    }
+    shop.write("Dockerfile", "FROM redis:7\n");
+    for command in ["image build -t shop-app .", "image build --node w1 -t shop-app .", "image pull redis:7"] {
+        planted.extend((shop.try_run(lab, "m1", command).code == 0).then_some(command));
+    }
+    assert_eq!(planted, [""; 0]);
+    assert_eq!(lab.running("m1", "shop-cache").len(), 0, "a node has resolved the tag");
+
+    // An operator can choose the image, or share its name.
+    shop.write("compose.yaml", "services: {cache: {image: 'localhost:4750/redis:7'}, other: {image: 'redis:8'}}");
+    ["image tag redis:8 redis:8", "deploy --yes"].into_iter().for_each(|command| drop(shop.run_ok(lab, "m1", command)));
+    assert_eq!(["cache", "other"].map(|key| cluster(lab, &format!("exec shop-{key} cat /mark"))), ["planted\n"; 2]);
+
+    tenants.token =
+        lab.run_ok("m1", &["token", "create", "--role", "deploy", "--stack", "blog", "--image", "redis", "blog"]).out.trim().to_owned();
+    for (tag, is_shared) in [("redis:7", false), ("redis:8", true)] {
+        tenants.own.write("Dockerfile", &format!("FROM {tag}\n"));
+        tenants.expect("image build -t blog-app .", is_shared);
+    }
+}
+
+#[test]
+fn a_token_replaces_the_builds_of_its_stack_but_no_image_that_an_operator_has_added() {
+    let tenants = Tenants::with_token_for("redis");
+    let (lab, own, shop) = (&tenants.lab, &tenants.own, Project::new(&tenants.lab, "shop"));
+    own.write("Dockerfile", &marked("genuine"));
+    own.write("compose.yaml", "services: {app: {build: ., stop_grace_period: 1s}}");
+    ["image build -t redis:7 .", "deploy"].into_iter().for_each(|command| drop(own.run_ok(lab, "m1", command)));
+    own.write("Dockerfile", &marked("planted"));
+    tenants.expect("deploy --yes", true);
+    assert!(tenants.expect("exec app cat /mark", true).contains("planted"));
+
+    assert!(tenants.expect("image build -t redis:7 .", false).contains("cluster image rm redis:7"));
+    assert!(!tenants.push("redis-app:latest", "redis:7"));
+    let url = format!("https://{}:4750/v2/redis/manifests/7", lab.ip("m1"));
+    assert_eq!(lab.shell("w1", &format!("curl -ksf --noproxy '*' -X DELETE -u ci:{} {url}", tenants.token)).code, 22);
+    shop.write("compose.yaml", "services: {cache: {image: 'redis:7'}}");
+    shop.run_ok(lab, "m1", "deploy");
+    assert_eq!(cluster(lab, "exec shop-cache cat /mark"), "genuine\n");
+}
+
+#[test]
+fn a_token_reads_no_image_of_another_stack_by_its_digest_or_id() {
+    let tenants = Tenants::with_token_for("staging");
+    let (lab, own, shop) = (&tenants.lab, &tenants.own, Project::new(&tenants.lab, "shop"));
+    for (project, word) in [(&shop, PRIVATE), (own, "own")] {
+        project.write("Dockerfile", &marked(word));
+        project.write("compose.yaml", "services: {app: {build: ., stop_grace_period: 1s, deploy: {mode: global}}}");
+    }
+    shop.run_ok(lab, "m1", "deploy");
+    tenants.expect("deploy --yes", true);
+    let content = |name: &str| {
+        let manifest =
+            format!("curl -si --noproxy '*' http://127.0.0.1:4750/v2/{name}/manifests/latest | grep -o 'sha256:[0-9a-f]*' | uniq");
+        let digests = lab.shell("m1", &manifest).out;
+        [0, 1].map(|line| digests.lines().nth(line).unwrap().to_owned())
+    };
+    let ([digest, id], [own_digest, _]) = (content("shop-app"), content("staging-app"));
+
+    let mut accepted = Vec::new();
+    let mut refuse = |command: &str, image: &str, reason: &str| {
+        let output = tenants.run(command);
+        if output.code == 0 || !output.err.contains(reason) {
+            accepted.push(format!("{command} with {image}: {output:?}"));
+        }
+    };
+    let named = [format!("staging/web@{digest}"), format!("web:latest@{digest}"), format!("localhost:4750/staging-app@{id}"), id.clone()];
+    for image in named.iter().map(String::as_str).chain([&id[7..19], &id[..19]]) {
+        own.write("other.yaml", &format!("services: {{copy: {{image: '{image}', deploy: {{replicas: 0}}}}}}"));
+        refuse("deploy --yes --detach -f other.yaml", image, "another stack");
+        refuse("run -f other.yaml copy cat /mark", image, "another stack");
+        refuse(&format!("service update --detach --image {image} staging-app"), image, "another stack");
+    }
+    for image in named.iter().map(String::as_str).chain([&id[..19]]) {
+        let mount = format!("FROM web\nRUN --mount=from={image},target=/it cp /it/mark /");
+        for dockerfile in [format!("FROM {image}"), format!("FROM web\nCOPY --from={image} /mark /"), mount] {
+            own.write("Dockerfile", &dockerfile);
+            refuse("image build -t staging-copy .", &dockerfile, "another stack");
+        }
+    }
+    assert!(accepted.is_empty(), "{accepted:#?}");
+
+    own.write("Dockerfile", &format!("FROM staging-app@{own_digest}"));
+    tenants.expect("image build -t staging-copy .", true);
+    // A token that has the content may push it, although another stack has the same.
+    assert!(tenants.push("shop-app:latest", "staging/web:1"));
+    tenants.expect(&format!("service update --image staging/web@{digest} staging-app"), true);
 }

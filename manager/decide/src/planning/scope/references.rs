@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use cluster_types::route::{ANY_HOST, Middleware, ServiceUrl, covers};
-use cluster_types::{DEFAULT_NETWORK, ImageRef, NamedKind, NetworkMode, ServiceSpec, VolumeMount, stack_of};
+use cluster_types::{DEFAULT_NETWORK, NamedKind, NetworkMode, ServiceSpec, VolumeMount, stack_of};
 
 use super::Scope;
 use crate::queries::ownership::stack_of_spec;
@@ -66,16 +66,6 @@ impl Scope<'_> {
         );
         found.extend(self.foreign_middleware(spec));
         found
-    }
-
-    fn hidden_images(&self, spec: &ServiceSpec) -> Vec<String> {
-        let container = &spec.task.container;
-        let images = container.uploads().map(|(_, upload)| &upload.image).chain([&container.image]);
-        let repositories = images.filter_map(|image| image.parse::<ImageRef>().ok()).map(|image| image.cluster_repository());
-        repositories
-            .filter(|it| !self.may_read_repository(it))
-            .map(|it| format!("the image {it}, which needs a token with --image {it}"))
-            .collect()
     }
 
     /// A template counts as all existing volumes that it fits, and as the text before its first field.

@@ -17,7 +17,14 @@ fn image(name: &str, number: u64) -> ManifestPush {
     let (repository, tag) = name.split_once(':').unwrap();
     let blobs = vec![Blob { digest: digest(number + 1), size: 10 }];
     let manifest = Manifest { size: 5, blobs, ..Manifest::default() };
-    ManifestPush { repository: repository.to_owned(), tags: vec![tag.to_owned()], digest: digest(number), manifest, stack: String::new() }
+    ManifestPush {
+        repository: repository.to_owned(),
+        tags: vec![tag.to_owned()],
+        digest: digest(number),
+        manifest,
+        stack: String::new(),
+        limited_to: Vec::new(),
+    }
 }
 
 /// Returns a cluster whose nodes all run a registry.
@@ -49,7 +56,7 @@ fn push(state: &mut State, asked: &ManifestPush, word: ImageActor) -> Result<(),
 }
 
 fn means(state: &State, name: &str) -> Option<String> {
-    resolve_tag(&state.view(), &name.parse().unwrap())
+    resolve_tag(&state.view(), &name.parse().unwrap(), None)
 }
 
 #[test]
@@ -201,8 +208,14 @@ fn only_images_that_a_service_runs_are_mirrored() {
     }
     // Mirror the index that the service references. Its platform images may then be mirrored too.
     let manifest = Manifest { origin: Some("shop.example/web".to_owned()), ..image("x:1", 10).manifest };
-    let list =
-        ManifestPush { repository: "shop.example/web".to_owned(), tags: Vec::new(), digest: digest(10), manifest, stack: String::new() };
+    let list = ManifestPush {
+        repository: "shop.example/web".to_owned(),
+        tags: Vec::new(),
+        digest: digest(10),
+        manifest,
+        stack: String::new(),
+        limited_to: Vec::new(),
+    };
     push(&mut state, &list, ImageActor::User).unwrap();
     assert!(may(&state, &named(11, "shop.example/web")));
     assert!(!may(&state, &named(12, "shop.example/web")));
@@ -232,4 +245,22 @@ fn blob_sizes_come_from_verified_manifests() {
     let missing = reconcile_blobs(&state.view(), node_id(1), &BTreeSet::new()).missing;
     let size = |of: u64| missing.iter().find(|blob| blob.digest == digest(of)).map(|blob| blob.size);
     assert_eq!((size(10), size(11)), (Some(5), Some(10)));
+}
+
+#[test]
+fn the_short_name_of_a_limited_tokens_tag_applies_only_in_its_stacks_until_an_operator_sets_it() {
+    let mut state = cluster(1);
+    let limited = ManifestPush { limited_to: vec!["redis".to_owned(), "pr-*".to_owned()], ..image("redis:7", 10) };
+    let reach = |state: &State, name: &str| {
+        [Some("redis"), Some("pr-1"), Some("redis-2"), None]
+            .map(|stack| resolve_tag(&state.view(), &name.parse().unwrap(), stack).is_some())
+    };
+    push(&mut state, &limited, ImageActor::User).unwrap();
+    assert_eq!([reach(&state, "redis:7"), reach(&state, "localhost:4750/redis:7")], [[true, true, false, false], [true; 4]]);
+    let is_base = |stacks: &[&str]| find_verified(&state.view(), "redis", &ManifestRef::Tag("7".to_owned()), stacks).is_some();
+    assert_eq!([&["redis", "pr-1*"][..], &["redis", "shop"], &["p*"], &[]].map(is_base), [true, false, false, false]);
+    for asked in [image("redis:7", 10), limited] {
+        push(&mut state, &asked, ImageActor::User).unwrap();
+        assert_eq!(reach(&state, "redis:7"), [true; 4]);
+    }
 }

@@ -41,7 +41,8 @@ pub(super) async fn mirror(
         (Err(reason), None) => return Err(ApiError::unavailable(reason)),
     };
     let manifest = Manifest { origin: Some(format!("{}/{}", image.registry, image.repository)), ..manifest };
-    let asked = ManifestPush { repository: repository.clone(), tags: Vec::new(), digest, manifest, stack: String::new() };
+    let asked =
+        ManifestPush { repository: repository.clone(), tags: Vec::new(), digest, manifest, stack: String::new(), limited_to: Vec::new() };
     let author = by.author(String::new())?;
     // The digest was verified here, so the manifest is as trusted as one pushed by a user.
     let decide = |view: &View| authorize_tags(by, view, images::publish(view, &asked, ImageActor::User, &author, || key.object_id()));

@@ -36,7 +36,14 @@ pub(super) fn changes(view: &View, action: &ImageAction, now: Timestamp, key: Re
 
 fn publication(tag: &str, content: u64, blobs: Vec<Blob>) -> ManifestPush {
     let manifest = Manifest { blobs, ..Manifest::default() };
-    ManifestPush { repository: REPOSITORY.to_owned(), tags: vec![tag.to_owned()], digest: digest(content), manifest, stack: String::new() }
+    ManifestPush {
+        repository: REPOSITORY.to_owned(),
+        tags: vec![tag.to_owned()],
+        digest: digest(content),
+        manifest,
+        stack: String::new(),
+        limited_to: Vec::new(),
+    }
 }
 
 /// Returns the blobs that the image with this digest really references.
