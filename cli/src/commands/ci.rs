@@ -96,7 +96,7 @@ impl Ci {
             return Err(Failure::usage(format!("the project needs a plain name of at most {MAX_PROJECT_LENGTH} characters"))
                 .fix("choose one with -p"));
         }
-        settings::require_releases(client, "previews and limited tokens").await?;
+        settings::require_preview_tokens(client).await?;
         let workflow = init.workflow(template, &project, &init.managers(client).await?);
         let (tokens, mut texts) = (init.tokens(&project), Vec::new());
         let mut result = Ok(());
@@ -149,17 +149,17 @@ impl Init {
 
     /// Returns the requests for two tokens. Anyone who can open a pull request can read the second.
     fn tokens(&self, project: &str) -> [pb::CreateTokenRequest; 2] {
-        let request = |suffix: &str, stacks: [String; 2], domains| pb::CreateTokenRequest {
+        let request = |suffix: &str, stacks: [String; 2], domains, previews_only| pb::CreateTokenRequest {
             name: format!("{project}-{suffix}"),
             access: pb::Access::Deploy.into(),
             life_ms: None,
             request_id: request_id(),
-            limits: Some(pb::TokenLimits { stacks: stacks.into(), domains, images: self.image.clone() }),
+            limits: Some(pb::TokenLimits { stacks: stacks.into(), domains, images: self.image.clone(), previews_only }),
         };
         let domains = self.domain.iter().map(|domain| format!("*.{domain}")).collect();
         [
-            request("ci", [project.to_owned(), format!("{project}-staging")], Vec::new()),
-            request("ci-previews", [format!("{}-pr-*", dns_label(project)), Preview::variables_of(project)], domains),
+            request("ci", [project.to_owned(), format!("{project}-staging")], Vec::new(), false),
+            request("ci-previews", [format!("{}-pr-*", dns_label(project)), Preview::variables_of(project)], domains, true),
         ]
     }
 }

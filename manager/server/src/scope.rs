@@ -6,6 +6,7 @@ use std::sync::Arc;
 use cluster_api::{ApiError, Caller};
 use cluster_decide::planning::release::Refusal;
 use cluster_decide::planning::scope::Scope;
+use cluster_decide::planning::temporary_stack;
 use cluster_state::View;
 use cluster_types::{Change, TokenLimits};
 
@@ -42,10 +43,12 @@ pub(crate) fn check_stack(view: &View, stack: &str) -> Result<(), ApiError> {
     if of(view).has_stack(stack) { Ok(()) } else { Err(denied(&format!("{stack:.70} is not one of its stacks"))) }
 }
 
-/// Fails unless all changes are within the scope of the current request.
+/// Fails unless all changes are within the scope of the current request, and keep the previews isolated.
 pub(crate) fn check_changes(view: &View, changes: &[Change]) -> Result<(), ApiError> {
     let own = of(view);
-    own.check_changes(changes).map_err(|reason| denied(&reason))
+    own.check_changes(changes).map_err(|reason| denied(&reason))?;
+    own.check_previews_only(changes).map_err(refused)?;
+    temporary_stack::check_changes(view, changes).map_err(|refusal| ApiError::precondition(refusal.what).hint(refusal.hint))
 }
 
 /// Like [`denied`], for a refusal with its own advice.

@@ -39,6 +39,12 @@ pub async fn require_releases(client: &Client, feature: &str) -> Result<(), Fail
     if fetch(client).await?.kept_releases > 0 { Ok(()) } else { Err(too_old(feature)) }
 }
 
+/// Fails if the managers would ignore that a token is limited to previews.
+pub async fn require_preview_tokens(client: &Client) -> Result<(), Failure> {
+    let is_supported = fetch(client).await?.format >= cluster_types::FormatVersion::PREVIEW_TOKENS.0;
+    if is_supported { Ok(()) } else { Err(too_old("tokens that are limited to previews")) }
+}
+
 /// Starts a rotation of the CA, unless one is in progress.
 pub async fn begin_ca_rotation(client: &Client) -> Result<(), Failure> {
     require_support(client, "the rotation of the CA").await?;

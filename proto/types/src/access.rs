@@ -85,6 +85,9 @@ pub struct TokenLimits {
     /// The cluster's repositories that the token may read and run, although they belong to other stacks.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub images: Vec<String>,
+    /// Whether the token may use its stacks only as previews.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub previews_only: bool,
 }
 
 /// Omits the digest, which is long and not useful in logs.

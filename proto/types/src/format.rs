@@ -83,6 +83,8 @@ impl FormatVersion {
     pub const ADOPTION: Self = Self(26);
     /// Volumes with a standby.
     pub const STANDBY: Self = Self(27);
+    /// Tokens that are limited to previews.
+    pub const PREVIEW_TOKENS: Self = Self(28);
     /// The ties of replicas to their hosts, and the local files from which a release took its settings.
     pub const DATA_FACTS: Self = Self(29);
     /// The newest format that this binary supports.
@@ -165,6 +167,7 @@ impl Named {
             NamedContent::Alert(alert) if alert.problem.rule == crate::alert::Rule::Adoption => FormatVersion::ADOPTION,
             NamedContent::Silence(silence) if silence.rule == Some(crate::alert::Rule::Adoption) => FormatVersion::ADOPTION,
             NamedContent::Preview(_) => FormatVersion::RELEASES,
+            NamedContent::Token(token) if token.limits.as_ref().is_some_and(|it| it.previews_only) => FormatVersion::PREVIEW_TOKENS,
             NamedContent::Token(token) if token.limits.is_some() => FormatVersion::RELEASES,
             NamedContent::Channel(channel) if channel.has_selection() => FormatVersion::RELEASES,
             NamedContent::Token(_) => FormatVersion::NAMED,

@@ -266,4 +266,10 @@ impl Preview {
     pub fn variables_of(project: &str) -> String {
         format!("{project}-previews")
     }
+
+    /// Returns whether a stack name is reserved for the variables of a project's previews.
+    #[must_use]
+    pub fn is_for_variables(stack: &str) -> bool {
+        stack.ends_with(&Self::variables_of(""))
+    }
 }

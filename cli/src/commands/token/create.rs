@@ -41,6 +41,9 @@ pub(crate) struct Create {
     /// Also let it run this imported or pushed image, and build on it, although another stack runs it
     #[arg(long, value_name = "NAME", requires = "stack")]
     image: Vec<String>,
+    /// Let it deploy its stacks only as previews, which expire and have their own host names
+    #[arg(long, requires = "stack")]
+    previews_only: bool,
 }
 
 impl Create {
@@ -48,8 +51,11 @@ impl Create {
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         let life_ms = self.ttl.map(|ttl| u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX));
         let (name, access) = (self.name, pb::Access::from(self.role).into());
-        let limits = (!self.stack.is_empty()).then_some(pb::TokenLimits { stacks: self.stack, domains: self.domain, images: self.image });
-        if limits.is_some() {
+        let limits = pb::TokenLimits { stacks: self.stack, domains: self.domain, images: self.image, previews_only: self.previews_only };
+        let limits = Some(limits).filter(|limits| !limits.stacks.is_empty());
+        if self.previews_only {
+            settings::require_preview_tokens(client).await?;
+        } else if limits.is_some() {
             settings::require_releases(client, "tokens that are limited to stacks").await?;
         }
         let request = pb::CreateTokenRequest { name, access, life_ms, request_id: request_id(), limits };

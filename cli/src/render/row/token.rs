@@ -22,7 +22,8 @@ impl Row for TokenView {
         let created = age::ago(self.named.meta.created, now);
         let limits = self.permit.limits.clone().unwrap_or_default();
         let cells = [short_id(&self.id(), no_trunc), self.name().to_owned(), self.permit.access.to_string(), created, ends];
-        cells.into_iter().chain([limits.stacks, limits.domains, limits.images].map(|list| list.join(", "))).collect()
+        let stacks = limits.stacks.join(", ") + if limits.previews_only { " (previews only)" } else { "" };
+        cells.into_iter().chain([stacks, limits.domains.join(", "), limits.images.join(", ")]).collect()
     }
 
     fn json(&self) -> Value {
@@ -35,6 +36,7 @@ impl Row for TokenView {
             "Stacks": self.permit.limits.as_ref().map(|limits| &limits.stacks),
             "Domains": self.permit.limits.as_ref().map(|limits| &limits.domains),
             "Images": self.permit.limits.as_ref().map(|limits| &limits.images),
+            "PreviewsOnly": self.permit.limits.as_ref().is_some_and(|limits| limits.previews_only),
         })
     }
 }

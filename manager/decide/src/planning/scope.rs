@@ -2,6 +2,7 @@
 //! every change passes [`Scope::check_changes`] before it is proposed.
 
 mod image_access;
+mod previews_only;
 mod references;
 
 use std::collections::BTreeSet;

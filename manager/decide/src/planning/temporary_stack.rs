@@ -1,6 +1,8 @@
 //! Previews: temporary copies of a project that share nothing with it, and that the leader removes with their
 //! data when they expire.
 
+mod isolation;
+
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -13,16 +15,17 @@ use cluster_types::route::{ANY_HOST, Middleware};
 use cluster_types::scaling::{AUTOSCALE_LABEL, SLEEP_LABEL};
 use cluster_types::{
     Author, Change, FileKind, IdStream, Meta, MountKind, Named, NamedContent, NamedId, NamedKind, NetworkMode, Object, ObjectKey, Protocol,
-    Route, STACK_LABEL, Scheme, ServiceMode, ServiceSpec, Timestamp, TokenLimits, limits, stack_of,
+    Route, STACK_LABEL, Scheme, ServiceMode, ServiceSpec, Timestamp, limits, stack_of,
 };
 
 use super::release::Refusal;
-use super::scope::Scope;
 use super::stack::{Plan, StackSpec};
 use crate::queries::ownership::{stack_of_named, stack_of_spec};
 use crate::queries::releases::preview;
 use crate::queries::users::services_using;
 use crate::storage::writers::stores_data;
+
+pub use isolation::{check_changes, check_service};
 
 /// The most previews that a cluster has at once.
 const MAX_PREVIEWS: usize = 200;
@@ -55,7 +58,7 @@ pub fn check_name(view: &View, stack: &str, options: Option<&PreviewOptions>) ->
         (Some(_), None) => Err(Refusal::new(format!("{stack} is a preview"), format!("update it with: cluster deploy --preview {stack}"))),
         (Some(old), Some(new)) if old.project == new.project => Ok(()),
         (Some(old), Some(_)) => Err(Refusal::new(format!("{stack} is a preview of another project, {}", old.project), other_name())),
-        (None, Some(new)) if stack == new.project || stack.ends_with("-previews") || is_in_use(view, stack) => {
+        (None, Some(new)) if stack == new.project || Preview::is_for_variables(stack) || is_in_use(view, stack) => {
             Err(Refusal::new(format!("{stack} is the name of a stack that is no preview, or of its volumes or variables"), other_name()))
         }
         (None, Some(_)) if view.named_of(NamedKind::Preview, "").count() >= MAX_PREVIEWS => Err(Refusal::new(
@@ -144,16 +147,25 @@ impl StackSpec {
 
     /// Turns the backups of the volumes off, and marks each as the preview's own. Call this after the volumes are named.
     pub fn mark_preview_volumes(&mut self) {
-        for spec in self.services.iter_mut().map(|service| &mut service.spec) {
-            spec.labels.remove(POLICY_LABEL);
-            spec.settings.standbys.clear();
-            for mount in &mut spec.task.container.mounts {
-                if let MountKind::Volume(volume) = &mut mount.kind
-                    && !volume.name.is_empty()
-                {
-                    volume.labels.extend([(POLICY_LABEL.to_owned(), "false".to_owned()), (STACK_LABEL.to_owned(), self.name.clone())]);
-                }
-            }
+        self.services.iter_mut().for_each(|service| mark_volumes(&mut service.spec, &self.name));
+    }
+}
+
+/// Does for a single service what a deploy does for the volumes of a preview, if the service is in one.
+pub fn mark_volumes_if_preview(view: &View, spec: &mut ServiceSpec) {
+    if let Some((named, _)) = stack_of_spec(spec).and_then(|stack| preview(view, stack)) {
+        mark_volumes(spec, &named.name);
+    }
+}
+
+fn mark_volumes(spec: &mut ServiceSpec, preview: &str) {
+    spec.labels.remove(POLICY_LABEL);
+    spec.settings.standbys.clear();
+    for mount in &mut spec.task.container.mounts {
+        if let MountKind::Volume(volume) = &mut mount.kind
+            && !volume.name.is_empty()
+        {
+            volume.labels.extend([(POLICY_LABEL.to_owned(), "false".to_owned()), (STACK_LABEL.to_owned(), preview.to_owned())]);
         }
     }
 }
@@ -194,21 +206,8 @@ pub fn record(
     author: &Author,
     (now, seed): (Timestamp, u128),
 ) -> Result<(), Refusal> {
-    let domains = plan.services().flat_map(|service| &service.spec.routes).map(|route| route.host.clone()).collect();
-    let scope = Scope::new(
-        view,
-        Some(Arc::new(TokenLimits {
-            stacks: vec![stack.to_owned(), Preview::variables_of(&options.project)],
-            domains,
-            images: Vec::new(),
-        })),
-    );
     for spec in plan.services().map(|service| &service.spec) {
-        let mut written = spec.task.container.mounts.iter().filter(|mount| stores_data(mount));
-        let path = written
-            .find_map(|it| if let MountKind::Bind { source } = &it.kind { Some(format!("the host's directory {source}")) } else { None });
-        let network = (spec.task.network == NetworkMode::Host).then(|| "the host's network".to_owned());
-        if let Some(what) = scope.outside(spec).into_iter().chain(path).chain(network).next() {
+        if let Some(what) = isolation::shared(view, stack, &options.project, spec).first() {
             let hint = "a preview shares nothing with other stacks: change that in an override file, and pass it with -f".to_owned();
             return Err(Refusal::new(format!("the preview's service {} may not use {what}", spec.name), hint));
         }

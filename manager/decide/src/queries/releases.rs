@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use cluster_state::View;
 use cluster_types::release::{DEFAULT_KEPT_RELEASES, Preview, Release, ReleaseState, ReleaseStep};
-use cluster_types::{Change, FileKind, Named, NamedId, NamedKind, NamedStep, ObjectKey, Service, stack_of};
+use cluster_types::{Change, FileKind, Named, NamedId, NamedKind, NamedStep, Object, ObjectKey, Service, stack_of};
 
 use crate::base::stack_objects::uses;
 
@@ -46,6 +46,16 @@ pub fn find<'v>(view: &'v View, stack: &str, number: u64) -> Option<Stored<'v>> 
 #[must_use]
 pub fn preview<'v>(view: &'v View, stack: &str) -> Option<(&'v Arc<Named>, &'v Preview)> {
     view.named_by_name(NamedKind::Preview, stack).and_then(|named| Some((named, named.content.preview()?)))
+}
+
+/// Returns the previews whose records some changes write, as a deploy does.
+pub fn previews_recorded_by(changes: &[Change]) -> impl Iterator<Item = &str> {
+    changes.iter().filter_map(|change| match change {
+        Change::Create(Object::Named(named)) | Change::Update { object: Object::Named(named), .. } => {
+            named.content.preview().map(|_| named.name.as_str())
+        }
+        _ => None,
+    })
 }
 
 /// Returns a stack's release in progress, if a failure would undo it.

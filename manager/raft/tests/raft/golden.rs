@@ -232,7 +232,7 @@ fn releases_previews_and_limited_tokens_keep_their_stored_encoding() {
         vec![ReleaseStep::Begin, record, decide, ReleaseStep::Keep(id)],
         vec![Origin::Deploy, Origin::Rollback(1), Origin::Variables(vec!["KEY".into()])],
         ServiceStep::Restored { is_undo: true, runs: false },
-        TokenLimits { stacks: vec!["pr-*".into()], domains: vec!["*.test".into()], images: vec!["postgres".into()] },
+        TokenLimits { stacks: vec!["pr-*".into()], domains: vec!["*.test".into()], images: vec!["postgres".into()], previews_only: false },
     );
     let mut bytes = Vec::new();
     codec::write(&mut bytes, &stored).unwrap();
@@ -326,6 +326,24 @@ fn standbys_are_stored_with_format_27() {
     codec::write(&mut bytes, &stored).unwrap();
     assert_eq!(bytes, fs::read(cluster_golden::golden_paths("standby").remove(0)).unwrap());
     assert_eq!((stored.2.format(), &stored), (FormatVersion::STANDBY, &codec::read(&bytes).unwrap()));
+}
+
+#[test]
+fn a_token_for_previews_is_stored_with_format_28() {
+    use cluster_types::*;
+    let limits = TokenLimits { stacks: vec!["pr-*".into()], previews_only: true, ..TokenLimits::default() };
+    let mut bytes = Vec::new();
+    codec::write(&mut bytes, &limits).unwrap();
+    assert_eq!(bytes, fs::read(cluster_golden::golden_paths("preview-token").remove(0)).unwrap());
+    assert_eq!(limits, codec::read(&bytes).unwrap());
+    let format = |limits| {
+        let content =
+            NamedContent::Token(TokenRecord { access: AccessLevel::Deploy, digest: [0; 32], expires: None, limits: Some(limits) });
+        let (meta, author) = Default::default();
+        Named { meta, id: NamedId::from_bits(1), name: "ci".into(), labels: [].into(), author, content }.format()
+    };
+    assert_eq!(format(TokenLimits { previews_only: false, ..limits.clone() }), FormatVersion::RELEASES);
+    assert_eq!(format(limits), FormatVersion::PREVIEW_TOKENS);
 }
 
 #[test]

@@ -9,7 +9,7 @@ use cluster_decide::job_progress;
 use cluster_decide::networking::routes::labels;
 use cluster_decide::planning::influence::Target;
 use cluster_decide::planning::release::{check_update_stops_no_migration, rollback};
-use cluster_decide::planning::{revision, second_writers};
+use cluster_decide::planning::{revision, second_writers, temporary_stack};
 use cluster_decide::queries::adopted_hosts;
 use cluster_decide::queries::unproven;
 use cluster_decide::services::{autoscale, counts};
@@ -261,6 +261,10 @@ pub(super) fn check_spec(view: &View, spec: &mut ServiceSpec, of: Option<&Servic
     crate::scope::of(view).check_spec(spec).map_err(|reason| crate::scope::denied(&reason))?;
     let has_traefik_labels = spec.labels.keys().chain(spec.task.container.labels.keys()).any(|key| key.starts_with("traefik."));
     let mut notes = if has_traefik_labels { blocking::run(|| labels::apply(view, spec)) } else { labels::apply(view, spec) };
+    temporary_stack::check_service(view, spec).map_err(refused)?;
+    if of.is_none_or(|old| old.spec.task.container.mounts != spec.task.container.mounts) {
+        temporary_stack::mark_volumes_if_preview(view, spec);
+    }
     notes.extend(cluster_decide::planning::older_nodes::remove_ignored_options(view, spec));
     if let Some(stack) = adopted_hosts::stack_or_origin(spec).map(str::to_owned) {
         notes.extend(adopted_hosts::complete(view, &stack, spec).map_err(ApiError::precondition)?);

@@ -57,12 +57,17 @@ impl From<&Preview> for pb::Preview {
 
 impl From<&TokenLimits> for pb::TokenLimits {
     fn from(limits: &TokenLimits) -> Self {
-        Self { stacks: limits.stacks.clone(), domains: limits.domains.clone(), images: limits.images.clone() }
+        Self {
+            stacks: limits.stacks.clone(),
+            domains: limits.domains.clone(),
+            images: limits.images.clone(),
+            previews_only: limits.previews_only,
+        }
     }
 }
 
 impl From<pb::TokenLimits> for TokenLimits {
-    fn from(pb::TokenLimits { stacks, domains, images }: pb::TokenLimits) -> Self {
-        Self { stacks, domains, images }
+    fn from(pb::TokenLimits { stacks, domains, images, previews_only }: pb::TokenLimits) -> Self {
+        Self { stacks, domains, images, previews_only }
     }
 }

@@ -92,3 +92,70 @@ fn each_of_twenty_sleeping_previews_wakes_for_a_request() {
     }
     times.print("the first response of a sleeping preview");
 }
+
+/// Deploys production with a row in its volume, and the preview `pr-1`.
+fn with_preview(lab: &Lab) -> Project {
+    let project = shop(lab);
+    project.write("compose.yaml", &FILE.replace("db: {image: web,", r#"db: {image: web, environment: {KEY: "${KEY:-none}"},"#));
+    project.write(".env", "KEY=live\n");
+    for command in ["deploy", "exec db touch /data/order", "deploy --preview pr-1 --sleep-after off"] {
+        project.run_ok(lab, "m1", command);
+    }
+    project
+}
+
+#[test]
+fn a_command_in_a_preview_is_isolated_however_the_preview_is_named() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    let project = with_preview(&lab);
+    let file = std::fs::read_to_string(project.path().join("compose.yaml")).unwrap();
+    project.write("named.yaml", &format!("name: pr-1\n{file}"));
+    let run = |variable: &str, flags: &str| {
+        let command =
+            format!("{} run {flags} db sh -c 'echo $KEY $(ls /data); touch /data/seed' </dev/null", cluster_lab::binary().display());
+        let output = lab.shell("m1", &format!("cd {} && {variable} {command}", project.path().display()));
+        assert_eq!(output.code, 0, "{output:?}");
+        output.out
+    };
+    assert_eq!(run("", "-p pr-1"), "none\n");
+    let mut seen = vec![run("COMPOSE_PROJECT_NAME=pr-1", ""), run("", "-f named.yaml")];
+    project.write(".env", "KEY=live\nCOMPOSE_PROJECT_NAME=pr-1\n");
+    seen.push(run("", ""));
+    assert_eq!(seen, ["none seed\n"; 3]);
+    assert_eq!(cluster(&lab, "exec shop-db ls /data"), "order\n");
+}
+
+#[test]
+fn the_managers_isolate_every_service_that_is_created_or_updated_in_a_preview() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    let project = with_preview(&lab);
+    project.run_ok(&lab, "m1", "secret create shop_key .env");
+    let labels = ["com.docker.stack.namespace", "cluster.one-off.stack"];
+    let create = |number: usize, label: &str, flags: &str| {
+        format!("service create --detach --name pr-1-x{number} -l {label}=pr-1 --network pr-1-default {flags} web")
+    };
+    let shared = [
+        ("--mount", "source=orders,target=/it"),
+        ("--mount", "type=bind,source=/srv,target=/it"),
+        ("--network", "shop-default"),
+        ("--secret", "shop_key"),
+        ("--publish", "8081:80"),
+        ("--route", "http://www.shop.test"),
+    ];
+    let mut commands = vec!["service update --detach --label-add com.docker.stack.namespace=pr-1 shop-db".to_owned()];
+    for (flag, value) in shared {
+        commands.push(format!("service update --detach {flag}-add {value} pr-1-site"));
+        for label in labels {
+            commands.push(create(commands.len(), label, &format!("{flag} {value}")));
+        }
+    }
+    let outputs = commands.iter().map(|command| (command, project.try_run(&lab, "m1", command)));
+    let accepted = Vec::from_iter(outputs.filter(|(_, output)| output.code == 0 || !output.err.contains("is in the preview pr-1")));
+    assert!(accepted.is_empty(), "{accepted:#?}");
+
+    project.run_ok(&lab, "m1", "service update --env-add A=1 --route-add http://pr-1-admin.shop.test pr-1-site");
+    project.run_ok(&lab, "m1", &create(0, labels[0], "--mount source=pr-1_more,target=/it"));
+    lab.until_running("m1", "pr-1-x0", 1);
+    project.run_ok(&lab, "m1", "down --preview pr-1");
+    assert_eq!(cluster(&lab, "volume ls --format '{{.Name}}'"), "orders\n");
+}

@@ -96,3 +96,39 @@ fn the_workflow_for_gitlab_takes_a_merge_request_to_production() {
         "check-jsonschema --builtin-schema vendor.gitlab-ci --data-transform gitlab-ci",
     );
 }
+
+#[test]
+fn the_token_for_pull_requests_creates_only_previews_under_their_own_host_names() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    let project = Project::new(&lab, "shop");
+    let file =
+        "services: {site: {build: ., stop_grace_period: 1s, x-route: 'http://www.shop.test', volumes: ['data:/data'], secrets: [key]}}";
+    project.write("compose.yaml", &format!("{file}\nvolumes: {{data: }}\nsecrets: {{key: {{file: Dockerfile}}}}"));
+    project.write("Dockerfile", "FROM web\n");
+    let tokens = project.run_ok(&lab, "m1", "ci init github").out;
+    let token = tokens.lines().find_map(|line| line.strip_prefix("CLUSTER_PREVIEW_TOKEN=")).unwrap();
+    let client = format!("CLUSTER_HOST={} CLUSTER_TOKEN={token} {}", lab.ip("m1"), cluster_lab::binary().display());
+    let run = |arguments: &str| lab.shell("m1", &format!("cd {} && {client} {arguments} </dev/null", project.path().display()));
+
+    let deployed = run("deploy --yes -p shop --preview shop-pr-1");
+    assert_eq!(deployed.out, "http://shop-pr-1.www.shop.test\n", "{deployed:?}");
+    let refused = [
+        ("deploy --yes -p shop-pr-7", "only previews"),
+        ("deploy --yes -p shop-previews", "only previews"),
+        ("run -p shop-pr-8 site true", "only previews"),
+        ("volume create shop-pr-9_data", "only previews"),
+        ("env set -p shop-pr-9 A=1", "only previews"),
+        ("service update --detach --label-add com.docker.stack.namespace=shop-pr-9 shop-pr-1-site", "only previews"),
+        ("service update --detach --route-add http://api.shop.test shop-pr-1-site", "is in the preview"),
+        ("service update --detach --publish-add 8080:80 shop-pr-1-site", "is in the preview"),
+    ];
+    let outputs = refused.map(|(command, reason)| (command, reason, run(command)));
+    let accepted = Vec::from_iter(outputs.iter().filter(|(_, reason, output)| output.code == 0 || !output.err.contains(reason)));
+    assert!(accepted.is_empty(), "{accepted:#?}");
+    for command in ["env set --previews A=1", "run -p shop-pr-1 site true", "deploy --yes --preview shop-pr-1", "down --preview shop-pr-1"]
+    {
+        let output = run(command);
+        assert_eq!(output.code, 0, "{command}: {output:?}");
+    }
+    assert!(lab.run_ok("m1", &["token", "ls"]).out.contains("shop-previews (previews only)"));
+}

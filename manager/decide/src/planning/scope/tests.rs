@@ -12,7 +12,7 @@ fn limits(stack: &str, domains: &[&str]) -> Option<Arc<TokenLimits>> {
     Some(Arc::new(TokenLimits {
         stacks: vec![stack.to_owned()],
         domains: domains.iter().map(ToString::to_string).collect(),
-        images: Vec::new(),
+        ..TokenLimits::default()
     }))
 }
 
