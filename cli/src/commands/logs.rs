@@ -116,6 +116,7 @@ impl LogOptions {
             requests: self.requests,
             pattern: self.grep.clone().unwrap_or_default(),
             archives: self.since.is_some() || self.until.is_some() || self.grep.is_some(),
+            masks_secrets: false,
         };
         if self.requests && request.archives {
             print::status(&format!(

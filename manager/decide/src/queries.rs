@@ -15,6 +15,7 @@ pub(crate) mod parents;
 pub mod releases;
 pub(crate) mod replacements;
 pub mod routes;
+pub mod secret_values;
 pub mod standbys;
 pub(crate) mod targets;
 pub mod unproven;

@@ -2,7 +2,8 @@
 
 use std::io;
 
-use cluster_runtime::{Exec, Execution, Runtime as _};
+use cluster_runtime::exec::last_output;
+use cluster_runtime::{Exec, Execution, OutputMask, Runtime as _};
 use cluster_types::backup::COMMAND_FAILED;
 use futures::StreamExt as _;
 use tokio::io::{AsyncBufRead, AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader};
@@ -62,18 +63,21 @@ async fn send_blob(host: &BackupHost, stream: &mut Stream, digest: &str, size: u
 /// Runs a command, which must exit with code 0.
 async fn exec(host: &BackupHost, stream: &mut Stream, task: &str, command: Vec<String>, streams: Streams) -> Result<(), String> {
     let started = match task.parse() {
-        Ok(task) => host.runtime.exec(task, Exec { command, ..Exec::default() }).await.map_err(|error| error.to_string()),
+        Ok(task) => {
+            let execution = host.runtime.exec(task, Exec { command, ..Exec::default() }).await;
+            execution.map(|execution| (execution, host.runtime.output_mask(task))).map_err(|error| error.to_string())
+        }
         Err(_) => Err("the task ID is not valid".to_owned()),
     };
-    let Execution { input, output, errors, ended, .. } = match started {
-        Ok(execution) => execution,
+    let (Execution { input, output, errors, ended, .. }, mask) = match started {
+        Ok(started) => started,
         Err(reason) => {
             let skipped = connect(stream, streams, tokio::io::sink(), tokio::io::empty()).await;
             return skipped.map_err(|error| error.to_string()).and(Err(reason));
         }
     };
     let transfer = connect(stream, streams, input, output);
-    let (transferred, errors, code) = tokio::join!(transfer, tail(errors), ended);
+    let (transferred, errors, code) = tokio::join!(transfer, tail(errors, &mask), ended);
     match code.map_err(|error| error.to_string())? {
         0 => transferred.map_err(|error| error.to_string()),
         code => Err(format!("{COMMAND_FAILED} {code}{}{errors}", if errors.is_empty() { "" } else { ": " })),
@@ -81,9 +85,14 @@ async fn exec(host: &BackupHost, stream: &mut Stream, task: &str, command: Vec<S
 }
 
 /// Passes data between the process and a command, until both have finished.
-async fn connect(stream: &mut Stream, streams: Streams, input: impl AsyncWrite + Unpin, output: impl AsyncRead + Unpin) -> io::Result<()> {
+async fn connect(
+    stream: &mut Stream,
+    streams: Streams,
+    input: impl AsyncWrite + Unpin,
+    mut output: impl AsyncRead + Unpin,
+) -> io::Result<()> {
     match streams {
-        Streams::Input => tokio::join!(feed(stream, input), tail(output)).0,
+        Streams::Input => tokio::join!(feed(stream, input), async { tokio::io::copy(&mut output, &mut tokio::io::sink()).await }).0,
         Streams::Output => {
             drop(input);
             forward(output, stream).await
@@ -129,12 +138,8 @@ async fn forward(mut output: impl AsyncRead + Unpin, stream: &mut (impl AsyncWri
     }
 }
 
-/// Reads a stream to its end and returns its last part, on one line.
-async fn tail(mut stream: impl AsyncRead + Unpin) -> String {
-    let (mut kept, mut chunk) = (Vec::new(), [0; 4096]);
-    while let Ok(length @ 1..) = stream.read(&mut chunk).await {
-        kept.extend_from_slice(&chunk[..length]);
-        kept.drain(..kept.len().saturating_sub(ERROR_TAIL_BYTES));
-    }
-    String::from_utf8_lossy(&kept).split(char::is_control).filter(|line| !line.is_empty()).collect::<Vec<_>>().join(" ")
+/// Reads a stream to its end and returns its last part, on one line and without secrets.
+async fn tail(stream: impl AsyncRead + Unpin, mask: &OutputMask) -> String {
+    let text = last_output(stream, ERROR_TAIL_BYTES, mask).await;
+    text.split(char::is_control).filter(|line| !line.is_empty()).collect::<Vec<_>>().join(" ")
 }

@@ -26,6 +26,7 @@ mod prepare;
 mod probe;
 mod release;
 mod remove;
+mod secrets;
 mod shutdown;
 mod sleep;
 mod spawner;
@@ -67,7 +68,7 @@ use crate::log::archive::LogSearch;
 use crate::log::reader;
 use crate::record::{ContainerDir, boot_id, private_dir};
 use crate::{
-    ContainerConfig, ContainerEvent, Exec, Execution, ImageLease, LogOptions, LogStream, ProbeOutcome, Runtime, RuntimeError,
+    ContainerConfig, ContainerEvent, Exec, Execution, ImageLease, LogOptions, LogStream, OutputMask, ProbeOutcome, Runtime, RuntimeError,
     SearchResults, Usage, VolumeSize,
 };
 use cluster_archive::CopyOperation;
@@ -328,6 +329,14 @@ impl Runtime for EmbeddedRuntime {
 
     async fn import_volume(&self, name: &str, tar: Box<dyn Read + Send>, replace: bool) -> Result<(), RuntimeError> {
         volumes::import(&self.shared, name, tar, replace).await
+    }
+
+    fn output_mask(&self, task: TaskId) -> Arc<OutputMask> {
+        self.shared.find(task).map_or_else(|_| Arc::new(OutputMask::for_unknown_secrets()), |container| container.output_mask())
+    }
+
+    fn hook_output(&self, task: TaskId) -> Option<String> {
+        self.shared.find(task).ok()?.hook_output()
     }
 
     async fn logs(&self, task: TaskId, options: LogOptions) -> Result<LogStream, RuntimeError> {

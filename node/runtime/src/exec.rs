@@ -5,9 +5,9 @@ use std::fmt;
 
 use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
 
-use crate::RuntimeError;
+use crate::{Cut, OutputMask, RuntimeError};
 
 /// A request to run a process in a running container. Anything not set here is the same as for the
 /// container's main process.
@@ -68,4 +68,17 @@ impl fmt::Debug for Execution {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Execution")
     }
+}
+
+/// Reads an output of a process to its end, and returns its last `limit` bytes without secrets.
+pub async fn last_output(mut stream: impl AsyncRead + Unpin, limit: usize, mask: &OutputMask) -> String {
+    let (mut last, mut chunk, mut cut) = (Vec::new(), [0; 4096], Cut::Nowhere);
+    while let Ok(count @ 1..) = stream.read(&mut chunk).await {
+        last.extend(&chunk[..count]);
+        if last.len() > limit {
+            last.drain(..last.len() - limit);
+            cut = Cut::AtStart;
+        }
+    }
+    mask.apply(&String::from_utf8_lossy(&last), cut)
 }

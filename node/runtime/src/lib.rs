@@ -34,6 +34,7 @@ pub mod usage;
 
 pub use cgroup::Freezer;
 pub use cluster_image::remove_tree;
+pub use cluster_trust::reason::{Cut, OutputMask};
 pub use docker_socket::DockerSockets;
 pub use embedded::{
     EmbeddedConfig, EmbeddedRuntime, FrozenContainer, ImageSource, LocalImage, ShimCommand, UPLOAD_RECORD, VolumeDirectories,

@@ -19,10 +19,10 @@ use futures::stream::BoxStream;
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpStream;
 
-use crate::StandaloneOptions;
 use crate::exec::{Exec, Execution};
 use crate::log::archive::{FoundLine, LogSearch};
 use crate::usage::{Usage, VolumeSize};
+use crate::{OutputMask, StandaloneOptions};
 use cluster_archive::CopyOperation;
 
 /// The configuration of a container.
@@ -135,7 +135,8 @@ pub struct LogLine {
     pub partial: bool,
 }
 
-/// The result of a probe. The output combines stdout and stderr, up to `limits::PROBE_BYTES`.
+/// The result of a probe. The output combines stdout and stderr, up to
+/// `limits::MAX_PROBE_OUTPUT_BYTES`, and has no secrets.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ProbeOutcome {
     /// The probe exited.
@@ -318,6 +319,17 @@ pub trait Runtime: Send + Sync + 'static {
     /// volume.
     async fn import_volume(&self, _: &str, _: Box<dyn Read + Send>, _replace: bool) -> Result<(), RuntimeError> {
         Err(RuntimeError::Failed("this runtime does not support volumes".to_owned()))
+    }
+
+    /// Returns the mask through which a container's output must pass before it is reported or stored
+    /// anywhere but in its log.
+    fn output_mask(&self, _: TaskId) -> Arc<OutputMask> {
+        Arc::default()
+    }
+
+    /// Returns the masked output of the `post_start` hook that has failed a container.
+    fn hook_output(&self, _: TaskId) -> Option<String> {
+        None
     }
 
     /// Streams a container's log, which is available until the container is removed.

@@ -61,6 +61,7 @@ pub(crate) use init::START_FAILED_EXIT_CODE;
 pub(crate) use monitor::{UNKNOWN_EXIT_CODE, UNKNOWN_EXIT_REASON};
 pub(crate) use mount::probe_mount_setattr;
 pub use root::accounts;
+pub(crate) use root::read_text;
 
 use empty_mount_ns::EmptyMountNamespace;
 use message::{Received, ShimOperation};

@@ -1,10 +1,12 @@
 //! Finds the reason that a server gives for a failure, and removes secrets from it.
 
 mod mask;
+mod output;
 
 use serde_json::Value;
 
 pub use self::mask::without_secrets;
+pub use self::output::{Cut, OutputMask};
 
 /// The endings of the keys under which servers explain a failure, in the order in which they are shown.
 const REASON_KEYS: [&str; 12] =

@@ -1,6 +1,8 @@
 //! Resolves a log request for stacks, services or tasks into the tasks to read. The log broker
 //! delivers the lines.
 
+mod quote;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -26,11 +28,12 @@ pub(super) async fn open(core: &Arc<Core>, broker: &Arc<LogBroker>, request: &pb
     let view = core.read_current().await?;
     let pb::LogsRequest { follow, tail, since_ms, until_ms, .. } = *request;
     let removed = removed_services(core, &view, request).await;
-    broker.read(
-        core,
-        term,
-        LogQuery { follow, tail, since_ms, until_ms, pattern: request.pattern.clone(), ..sources(&view, request, &removed)? },
-    )
+    let query = LogQuery { follow, tail, since_ms, until_ms, pattern: request.pattern.clone(), ..sources(&view, request, &removed)? };
+    if !request.masks_secrets {
+        return broker.read(core, term, query);
+    }
+    let mask = quote::mask_for(&view, &query);
+    Ok(quote::masked(broker.read(core, term, query)?, mask))
 }
 
 fn asks_for_archives(request: &pb::LogsRequest) -> bool {

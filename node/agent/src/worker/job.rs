@@ -4,7 +4,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_runtime::{ContainerConfig, LogOptions, Runtime, RuntimeError};
+use cluster_runtime::{ContainerConfig, Cut, LogOptions, Runtime, RuntimeError};
 use cluster_task::{Action, Outcome};
 use cluster_types::limits::MAX_TASK_OUTPUT_BYTES;
 use cluster_types::{ContainerPhase, ObservedContainer, Payload, TaskAssignment, TaskId};
@@ -89,18 +89,25 @@ pub(super) async fn inspect(runtime: Arc<dyn Runtime>, permits: ConcurrencyLimit
     JobResult::observe(runtime.as_ref(), task, None, listen).await
 }
 
-/// Returns the last lines of a container's log, truncated at the start if they are too long.
-/// Returns `None` if there are none or they cannot be read in time.
+/// Returns the last lines of a container's log and then the output of its failed hook, without secrets
+/// and truncated at the start if they are too long. Returns `None` if there are none.
 async fn last_lines(runtime: &dyn Runtime, task: TaskId) -> Option<String> {
-    let read = async {
-        let lines = runtime.logs(task, LogOptions { tail: Some(LAST_LINES), ..LogOptions::default() }).await.ok()?;
-        let texts: Vec<String> =
-            lines.filter_map(async |line| Some(String::from_utf8_lossy(&line.ok()?.text).into_owned())).collect().await;
-        Some(texts.join("\n"))
-    };
-    let text = tokio::time::timeout(LOG_READ_TIMEOUT, AssertUnwindSafe(read).catch_unwind()).await.ok()?.ok()??;
+    let read = tokio::time::timeout(LOG_READ_TIMEOUT, catch_panic(read_log_end(runtime, task))).await;
+    let log = read.ok().and_then(Result::ok).unwrap_or_default();
+    let log = runtime.output_mask(task).apply(log.strip_suffix('\n').unwrap_or(&log), Cut::Nowhere);
+    let text = Vec::from_iter([log].into_iter().filter(|log| !log.is_empty()).chain(runtime.hook_output(task))).join("\n");
     let from = text.ceil_char_boundary(text.len().saturating_sub(MAX_TASK_OUTPUT_BYTES));
     (!text.is_empty()).then(|| text[from..].to_owned())
+}
+
+/// Joins the parts of a long line, because a secret may span two of them.
+async fn read_log_end(runtime: &dyn Runtime, task: TaskId) -> Result<String, RuntimeError> {
+    let mut lines = runtime.logs(task, LogOptions { tail: Some(LAST_LINES), ..LogOptions::default() }).await?;
+    let mut bytes = Vec::new();
+    while let Some(Ok(line)) = lines.next().await {
+        bytes.extend(line.text.into_iter().chain((!line.partial).then_some(b'\n')));
+    }
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
 /// The configuration for creating a container, and the volumes, secrets and configs for starting it.

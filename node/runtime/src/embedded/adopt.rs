@@ -12,7 +12,7 @@ use cluster_types::TaskId;
 use tokio::time::timeout;
 
 use super::container::Container;
-use super::{Shared, failed, release, remove, start, watch};
+use super::{Shared, failed, release, remove, secrets, start, watch};
 use crate::RuntimeError;
 use crate::record::{self, ExitRecord, Record, StartRecord};
 use crate::shim::{UNKNOWN_EXIT_CODE, UNKNOWN_EXIT_REASON};
@@ -91,6 +91,7 @@ async fn recover_container(shared: &Arc<Shared>, task: TaskId) -> Option<Arc<Con
             if let Some(Err(error)) = container.record.freezer().map(|freezer| freezer.set_frozen(false)) {
                 tracing::debug!(%error, %task, "failed to thaw a possibly frozen container");
             }
+            container.set_output_mask(secrets::of_running(&container.record, started.init));
             container.set_running(&started);
             watch::spawn(shared, &container);
         }

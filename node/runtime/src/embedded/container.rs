@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use cluster_types::{Cause, ContainerPhase, ContainerStatus, ObservedContainer, PortBinding, Timestamp};
 use tokio::sync::watch;
 
-use crate::ImageLease;
 use crate::record::{ContainerDir, ExitRecord, Record, StartRecord};
+use crate::{ImageLease, OutputMask};
 
 /// A container that was prepared by this agent or a previous one.
 pub(super) struct Container {
@@ -28,6 +28,8 @@ struct RunState {
     image: Option<ImageLease>,
     started: Option<StartRecord>,
     exit_error: Option<(Cause, String)>,
+    hook_output: Option<String>,
+    output_mask: Arc<OutputMask>,
     stopping: bool,
 }
 
@@ -44,7 +46,7 @@ impl Container {
         let awaits_hooks = has_hooks && !directory.hooks_done().exists();
         let observed =
             ObservedContainer { phase: ContainerPhase::Prepared, container, checks, awaits_hooks, ..ObservedContainer::default() };
-        let life = Mutex::new(RunState { image, ..RunState::default() });
+        let life = Mutex::new(RunState { image, output_mask: Arc::new(super::secrets::without_values(&record)), ..RunState::default() });
         Self {
             directory,
             record,
@@ -135,6 +137,22 @@ impl Container {
     /// Records why the command failed to start, or why the node ends it. The error is reported with the container's exit.
     pub(super) fn set_exit_error(&self, cause: Cause, reason: &str) {
         self.run_state().exit_error = Some((cause, reason.to_owned()));
+    }
+
+    pub(super) fn hook_output(&self) -> Option<String> {
+        self.run_state().hook_output.clone()
+    }
+
+    pub(super) fn set_hook_output(&self, output: String) {
+        self.run_state().hook_output = Some(output).filter(|output| !output.is_empty());
+    }
+
+    pub(super) fn output_mask(&self) -> Arc<OutputMask> {
+        Arc::clone(&self.run_state().output_mask)
+    }
+
+    pub(super) fn set_output_mask(&self, mask: OutputMask) {
+        self.run_state().output_mask = Arc::new(mask);
     }
 
     /// Reports an error without changing the container's phase.

@@ -4,17 +4,29 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_types::{Cause, ContainerPhase, Hook};
-use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::time::timeout;
 
 use super::container::Container;
 use super::{Shared, exec, stop};
-use crate::exec::{Exec, Execution};
+use crate::OutputMask;
+use crate::exec::{Exec, Execution, last_output};
 
 /// How much of a failed hook's output is reported.
 const OUTPUT_BYTES: usize = 512;
 /// How long to read output after a hook has exited. Its children may keep the pipes open.
 const OUTPUT_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// Why a hook has failed. Its output is separate, because notifications include it only on request.
+struct HookFailure {
+    reason: String,
+    output: String,
+}
+
+impl HookFailure {
+    fn without_output(reason: impl std::fmt::Display) -> Self {
+        Self { reason: reason.to_string(), output: String::new() }
+    }
+}
 
 /// Starts the `post_start` hooks in the background, unless they have already succeeded. If one
 /// fails, the container is stopped and reports that failure.
@@ -36,7 +48,8 @@ pub(super) fn post_start(shared: &Arc<Shared>, container: &Arc<Container>) {
             }
             // A hook is killed when its container exits, and that exit is the better explanation.
             Err(_) if container.phase() != ContainerPhase::Running || container.started().is_none_or(|it| !it.init.is_alive()) => {}
-            Err(reason) => {
+            Err(HookFailure { reason, output }) => {
+                container.set_hook_output(output);
                 container.set_exit_error(Cause::Hook, &format!("the post_start hook {reason}"));
                 // This fails only if the container has been removed.
                 let _ = stop::stop(&shared, config.task);
@@ -50,47 +63,40 @@ pub(super) async fn pre_stop(shared: &Shared, container: &Container) {
     let config = &container.record.config;
     let hooks = config.spec.container.compose.as_ref().map_or(&[][..], |options| &options.pre_stop);
     let result = timeout(config.spec.container.pre_stop_timeout(), run_all(shared, container, hooks)).await;
-    if let Err(reason) = result.unwrap_or_else(|_| Err("timed out".to_owned())) {
-        tracing::warn!(name = config.name, "the pre_stop hook {reason}");
+    if let Err(HookFailure { reason, output }) = result.unwrap_or_else(|_| Err(HookFailure::without_output("timed out"))) {
+        tracing::warn!(name = config.name, output, "the pre_stop hook {reason}");
     }
 }
 
-async fn run_all(shared: &Shared, container: &Container, hooks: &[Hook]) -> Result<(), String> {
+async fn run_all(shared: &Shared, container: &Container, hooks: &[Hook]) -> Result<(), HookFailure> {
     for Hook { command, env, dir, user } in hooks.iter().cloned() {
         // The arguments are left out of messages, because they may contain secrets.
         let program = command.first().cloned().unwrap_or_default();
         let request = Exec { command, env, dir, user, spares: true, ..Exec::default() };
-        let execution = exec::exec(shared, container.record.config.task, request).map_err(|error| error.to_string());
-        let result = async { wait(execution?).await }.await;
-        result.map_err(|reason| format!("`{program}` failed: {reason}"))?;
+        let result = match exec::exec(shared, container.record.config.task, request) {
+            Ok(execution) => wait(execution, &container.output_mask()).await,
+            Err(error) => Err(HookFailure::without_output(error)),
+        };
+        result.map_err(|failure| HookFailure { reason: format!("`{program}` failed: {}", failure.reason), ..failure })?;
     }
     Ok(())
 }
 
-async fn wait(Execution { input, output, errors, ended, .. }: Execution) -> Result<(), String> {
+async fn wait(Execution { input, output, errors, ended, .. }: Execution, mask: &Arc<OutputMask>) -> Result<(), HookFailure> {
     drop(input);
     // The readers outlive the hook, so that a process that it left running can still write.
-    let readers = [errors, output].map(|stream| cluster_async::spawn(tail(stream)));
-    let code = ended.await.map_err(|error| error.to_string())?;
+    let readers = [output, errors].map(|stream| {
+        let mask = Arc::clone(mask);
+        cluster_async::spawn(async move { last_output(stream, OUTPUT_BYTES, &mask).await })
+    });
+    let code = ended.await.map_err(HookFailure::without_output)?;
     if code == 0 {
         return Ok(());
     }
-    let mut reason = format!("exit code {code}");
+    let mut texts = Vec::new();
     for reader in readers {
         let text = timeout(OUTPUT_TIMEOUT, reader).await.ok().and_then(Result::ok).unwrap_or_default();
-        if !text.trim().is_empty() {
-            reason = format!("{reason}: {}", text.trim());
-        }
+        texts.extend(Some(text.trim().to_owned()).filter(|text| !text.is_empty()));
     }
-    Err(reason)
-}
-
-/// Reads a stream to its end, and returns its last bytes.
-async fn tail(mut stream: Box<dyn AsyncRead + Send + Unpin>) -> String {
-    let (mut last, mut chunk) = (Vec::new(), [0; 4096]);
-    while let Ok(count @ 1..) = stream.read(&mut chunk).await {
-        last.extend(&chunk[..count]);
-        last.drain(..last.len().saturating_sub(OUTPUT_BYTES));
-    }
-    String::from_utf8_lossy(&last).into_owned()
+    Err(HookFailure { reason: format!("exit code {code}"), output: texts.join("\n") })
 }

@@ -1,11 +1,12 @@
 //! Runs a health or readiness check inside a container, through the shim.
 
+use cluster_types::limits::MAX_PROBE_OUTPUT_BYTES;
 use cluster_types::{CheckKind, ContainerPhase, TaskId};
 
 use super::{EmbeddedRuntime, Shared, failed};
 use crate::shim::message::{Reply, Request, ShimOperation};
 use crate::usage::now_ns;
-use crate::{ProbeOutcome, RuntimeError};
+use crate::{Cut, OutputMask, ProbeOutcome, RuntimeError};
 
 /// The number of results that are kept for a slow subscriber.
 pub(super) const CHANNEL_CAPACITY: usize = 256;
@@ -50,6 +51,7 @@ pub(super) async fn probe(shared: &Shared, task: TaskId, check: CheckKind) -> Re
     let request = Request { verb: ShimOperation::Probe(check), dir: container.directory.0.clone() };
     Ok(match shared.spawner.call(&request, &[]).await.map_err(failed("contact the shim"))? {
         Some(Reply::Probed(outcome)) => {
+            let outcome = masked(outcome, &container.output_mask());
             container.sleep.record_probe(check, matches!(outcome, ProbeOutcome::Exited { code: 0, .. }));
             if check == CheckKind::Health && !container.is_standalone() {
                 // There may be no subscriber.
@@ -62,4 +64,14 @@ pub(super) async fn probe(shared: &Shared, task: TaskId, check: CheckKind) -> Re
             ProbeOutcome::NotRun("the process that ran the probe was killed".to_owned())
         }
     })
+}
+
+fn masked(outcome: ProbeOutcome, mask: &OutputMask) -> ProbeOutcome {
+    // The prober cuts at the last complete character within the limit.
+    let cut = |output: &str| if output.len() + char::MAX.len_utf8() > MAX_PROBE_OUTPUT_BYTES { Cut::AtEnd } else { Cut::Nowhere };
+    match outcome {
+        ProbeOutcome::Exited { code, output } => ProbeOutcome::Exited { code, output: mask.apply(&output, cut(&output)) },
+        ProbeOutcome::TimedOut { output } => ProbeOutcome::TimedOut { output: mask.apply(&output, cut(&output)) },
+        ProbeOutcome::NotRun(reason) => ProbeOutcome::NotRun(reason),
+    }
 }

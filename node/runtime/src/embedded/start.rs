@@ -10,11 +10,11 @@ use rustix::fs::{FlockOperation, flock};
 use tokio::time::timeout;
 
 use super::container::Container;
-use super::{Shared, failed, inherit, release, twins, uploads, volume_plugins, volumes, watch};
-use crate::RuntimeError;
+use super::{Shared, failed, inherit, release, secrets, twins, uploads, volume_plugins, volumes, watch};
 use crate::record::{self, ContainerDir, ExitRecord, StartRecord};
 use crate::shim::message::{Reply, Request, ShimOperation};
 use crate::shim::versioned_files;
+use crate::{Cut, OutputMask, RuntimeError};
 
 /// Starts a container. Does nothing if it is running or has exited.
 pub(super) async fn start(shared: &Arc<Shared>, task: TaskId, values: &[Payload]) -> Result<(), RuntimeError> {
@@ -23,6 +23,7 @@ pub(super) async fn start(shared: &Arc<Shared>, task: TaskId, values: &[Payload]
         ContainerPhase::Prepared => {}
         ContainerPhase::Absent | ContainerPhase::Running | ContainerPhase::Exited => return Ok(()),
     }
+    container.set_output_mask(secrets::at_start(&container.record, values));
     inherit::volumes(shared, &container).await?;
     if let Err(reason) = prepare_volumes(&container, values).await {
         record_start_failure(shared, &container, Cause::Other, &reason).await;
@@ -86,16 +87,16 @@ pub(super) async fn launch(
         shared.notify(container.record.config.task);
         return Ok(());
     }
-    let (cause, error) = start_error(reply).split_cause();
+    let (cause, error) = start_error(reply, &container.output_mask()).split_cause();
     record_start_failure(shared, container, cause.clone(), &error.to_string()).await;
     Err(RuntimeError::Caused(cause, Box::new(error)))
 }
 
-fn start_error(reply: Option<Reply>) -> RuntimeError {
+fn start_error(reply: Option<Reply>, mask: &OutputMask) -> RuntimeError {
     match reply {
-        Some(Reply::Rejected(reason)) => RuntimeError::Rejected(reason),
-        Some(Reply::Failed(reason)) => RuntimeError::Failed(reason),
-        Some(Reply::Caused(cause, reply)) => RuntimeError::Caused(cause, Box::new(start_error(Some(*reply)))),
+        Some(Reply::Rejected(reason)) => RuntimeError::Rejected(mask.apply(&reason, Cut::Nowhere)),
+        Some(Reply::Failed(reason)) => RuntimeError::Failed(mask.apply(&reason, Cut::Nowhere)),
+        Some(Reply::Caused(cause, reply)) => RuntimeError::Caused(cause, Box::new(start_error(Some(*reply), mask))),
         Some(Reply::Started(_) | Reply::Probed(_) | Reply::Executed(_)) | None => {
             RuntimeError::Failed("the shim exited before the container was started".to_owned())
         }

@@ -112,7 +112,7 @@ pub fn accounts(root: BorrowedFd<'_>) -> Accounts {
 }
 
 /// Reads a small file of a container. Anything that is not a regular file counts as empty.
-pub(super) fn read_text(root: BorrowedFd<'_>, path: &str) -> String {
+pub(crate) fn read_text(root: BorrowedFd<'_>, path: &str) -> String {
     let open = |flags| {
         cluster_paths::open(root, path, flags, Policy::InRoot)
             .ok()

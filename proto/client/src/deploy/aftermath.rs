@@ -83,6 +83,7 @@ async fn tasks_of_other_releases(client: &Client, service: &str, since_ms: u64) 
 }
 
 async fn read_lines(client: &Client, request: pb::LogsRequest, skipped_tasks: &BTreeSet<String>) -> Option<String> {
+    let request = pb::LogsRequest { masks_secrets: true, ..request };
     let (mut stream, mut lines) = (client.control().logs(request).await.ok()?.into_inner(), String::new());
     while let Ok(Some(response)) = stream.message().await {
         if let Some(pb::logs_response::Item::Line(line)) = response.item

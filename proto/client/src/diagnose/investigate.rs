@@ -147,7 +147,7 @@ async fn add_output(client: &Client, finding: &mut Finding) {
 }
 
 async fn read_last_lines(client: &Client, task: TaskId) -> Option<String> {
-    let request = pb::LogsRequest { reference: task.to_string(), tail: Some(LOG_LINES), ..Default::default() };
+    let request = pb::LogsRequest { reference: task.to_string(), tail: Some(LOG_LINES), masks_secrets: true, ..Default::default() };
     let mut responses = client.control().logs(request).await.ok()?.into_inner();
     let mut output = Vec::new();
     while let Some(response) = responses.message().await.ok()? {

@@ -3,7 +3,7 @@
 //! A server may escape a secret, change its case, shorten it or lose some of its characters. The text is
 //! therefore unescaped first, and only its letters and digits are compared.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::ops::Range;
 
 use base64::Engine as _;
@@ -23,19 +23,20 @@ const ALPHABETS: [fn(char) -> bool; 2] = [char::is_alphanumeric, |character| cha
 const BASE64: GeneralPurpose = GeneralPurpose::new(&STANDARD, NO_PAD.with_decode_allow_trailing_bits(true));
 
 /// The forms in which some secrets are recognized.
-struct Secrets {
-    whole: Vec<String>,
+#[derive(Default)]
+pub(super) struct Secrets {
+    pub(super) whole: Vec<String>,
     pieces: HashSet<Vec<char>>,
 }
 
 /// Unescapes a text and masks the secrets and their parts in it, also within Base64, in which logins send them.
 pub fn without_secrets<'s>(text: &str, secrets: impl IntoIterator<Item = &'s str>) -> String {
-    let (secrets, text) = (Secrets::new(secrets), unescape(text));
-    let words = text.split(|character: char| !character.is_ascii_alphanumeric() && !matches!(character, '+' | '/'));
-    let encoded = words.filter(|word| secrets.are_encoded_in(word));
-    // One pass replaces every occurrence, so no replacement can hide another secret from the search.
-    let mut ranges = secrets.find(&text);
-    ranges.extend(HashSet::<&str>::from_iter(encoded).into_iter().flat_map(|word| occurrences(&text, word)));
+    let text = unescape(text);
+    replace(&text, Secrets::with_pieces(secrets).find_with_base64(&text))
+}
+
+/// Masks all ranges in one pass, so that no replacement can hide another secret from the search.
+pub(super) fn replace(text: &str, mut ranges: Vec<Range<usize>>) -> String {
     ranges.sort_by_key(|range| range.start);
     let (mut masked, mut end) = (String::new(), 0);
     for range in ranges {
@@ -48,19 +49,34 @@ pub fn without_secrets<'s>(text: &str, secrets: impl IntoIterator<Item = &'s str
 }
 
 impl Secrets {
-    fn new<'s>(secrets: impl IntoIterator<Item = &'s str>) -> Self {
-        let spellings = secrets.into_iter().flat_map(|secret| [secret.to_owned(), unescape(secret)]);
-        let whole = Vec::from_iter(spellings.filter(|secret| !secret.is_empty()));
-        let mut pieces = HashSet::new();
+    /// Recognizes only complete secrets.
+    pub(super) fn complete<'s>(secrets: impl IntoIterator<Item = &'s str>) -> Self {
+        let spellings = BTreeSet::from_iter(secrets.into_iter().flat_map(|secret| [secret.to_owned(), unescape(secret)]));
+        Self { whole: spellings.into_iter().filter(|secret| !secret.is_empty()).collect(), pieces: HashSet::new() }
+    }
+
+    fn with_pieces<'s>(secrets: impl IntoIterator<Item = &'s str>) -> Self {
+        let Self { whole, mut pieces } = Self::complete(secrets);
         for (letters, _) in whole.iter().flat_map(|secret| ALPHABETS.map(|alphabet| letters_of(secret, alphabet))) {
             pieces.extend(letters.windows(letters.len().clamp(MIN_LETTERS, PIECE_LETTERS)).map(<[char]>::to_vec));
         }
         Self { whole, pieces }
     }
 
+    /// Like [`Self::find`], but also returns the words that encode a secret.
+    pub(super) fn find_with_base64(&self, text: &str) -> Vec<Range<usize>> {
+        let words = text.split(|character: char| !character.is_ascii_alphanumeric() && !matches!(character, '+' | '/'));
+        let encoded = HashSet::<&str>::from_iter(words).into_iter().filter(|word| self.are_encoded_in(word));
+        self.find(text).into_iter().chain(encoded.flat_map(|word| occurrences(text, word))).collect()
+    }
+
     /// Returns the parts of an unescaped text that belong to a secret. They may overlap.
     fn find(&self, text: &str) -> Vec<Range<usize>> {
-        let mut ranges = Vec::from_iter(self.whole.iter().flat_map(|secret| occurrences(text, secret)));
+        let fitting = self.whole.iter().filter(|secret| secret.len() <= text.len());
+        let mut ranges = Vec::from_iter(fitting.flat_map(|secret| occurrences(text, secret)));
+        if self.pieces.is_empty() {
+            return ranges;
+        }
         for (letters, places) in ALPHABETS.map(|alphabet| letters_of(text, alphabet)) {
             for length in MIN_LETTERS..=PIECE_LETTERS {
                 let found = letters.windows(length).zip(places.windows(length)).filter(|(piece, _)| self.pieces.contains(*piece));
@@ -89,7 +105,7 @@ fn letters_of(text: &str, alphabet: fn(char) -> bool) -> (Vec<char>, Vec<Range<u
 }
 
 /// Undoes the escapes of URLs, HTML and JSON.
-fn unescape(text: &str) -> String {
+pub(super) fn unescape(text: &str) -> String {
     (0..MAX_ESCAPE_LEVELS).fold(text.to_owned(), |text, _| {
         unescape_code_points(&html_escape::decode_html_entities(&percent_decode_str(&text).decode_utf8_lossy()))
     })

@@ -202,7 +202,10 @@ fn local_files_keep_their_metadata_and_nesting_and_edits_arrive_unless_a_contain
 
     shop.write("data/broken", "");
     let failed = shop.try_run("deploy");
-    assert!(failed.code != 0 && failed.err.contains("the post_start hook `sh` failed: exit code 4: no luck"), "{failed:?}");
+    assert!(
+        failed.code != 0 && ["the post_start hook `sh` failed: exit code 4", "| no luck"].iter().all(|part| failed.err.contains(part)),
+        "{failed:?}"
+    );
     shop.run_ok("down --volumes --yes");
     assert_eq!(lab.run_ok("m1", &["volume", "ls", "-q"]).out, "");
 }
