@@ -1,6 +1,7 @@
 //! What a user's request would change, decided before anything is proposed.
 
 pub mod influence;
+pub mod moved_variables;
 pub mod older_nodes;
 pub mod preview;
 pub mod release;

@@ -3,7 +3,10 @@
 //! The managers send a changed list as one text, which cannot be split reliably. The changes of the
 //! environment and of the hooks are therefore computed again from the two specs.
 
+use std::collections::BTreeSet;
+
 use cluster_types::{Hook, ServiceSpec, variable};
+use serde_json::Value;
 
 use crate::pb;
 
@@ -23,11 +26,19 @@ const SECRET_WORDS: [&str; 9] = ["PW", "PWD", "AUTH", "AUTHORIZATION", "COOKIE",
 /// A shorter secret is not searched for in other fields, where it would match by chance.
 const MIN_SEARCHED_LENGTH: usize = 4;
 
+/// The label of a service that lists the fields into which private variables were interpolated, as a JSON array.
+pub const PRIVATE_FIELDS_LABEL: &str = "cluster.stack.private";
+
 /// Masks the changes from `old` to `new`. `is_private` selects further variables by name.
 pub fn mask_fields(fields: &mut [pb::FieldChange], old: Option<&ServiceSpec>, new: &ServiceSpec, is_private: impl Fn(&str) -> bool) {
-    let secrets = secret_values(old.into_iter().chain([new]));
-    let hide =
-        |field: &str, text: &str| mask_urls(&secrets.iter().fold(mask_headers(field, text), |text, secret| text.replace(secret, MASK)));
+    let specs = Vec::from_iter(old.into_iter().chain([new]));
+    let variables = Vec::from_iter(specs.iter().flat_map(|spec| variables(spec)));
+    // What stands in the place of a stored variable on one side may be its value on the other.
+    let is_stored = |name: &str| variables.iter().any(|(other, value)| *other == name && has_placeholder(value));
+    let is_private = |name: &str| is_private(name) || is_stored(name);
+    let secrets = variables.iter().filter(|(name, value)| (is_secret_name(name) || is_stored(name)) && !has_placeholder(value));
+    let secrets = Vec::from_iter(secrets.map(|(_, value)| *value).filter(|value| value.len() >= MIN_SEARCHED_LENGTH));
+    let private_fields = Vec::from_iter(specs.iter().flat_map(|spec| private_fields(spec)));
     for change in fields {
         if change.field == ENV_FIELD {
             let old = old.map_or(&[][..], |old| &old.task.container.env[..]);
@@ -39,24 +50,108 @@ pub fn mask_fields(fields: &mut [pb::FieldChange], old: Option<&ServiceSpec>, ne
             let describe = |spec| describe_hooks(hooks(spec, &change.field), &is_private);
             (change.before, change.after) = (old.and_then(describe), describe(new));
         }
-        if is_hook || FREE_TEXT_FIELDS.iter().any(|part| change.field.contains(part)) {
-            let hide = |text: &Option<String>| text.as_ref().map(|text| hide(&change.field, text));
-            (change.before, change.after) = (hide(&change.before), hide(&change.after));
-            if change.before == change.after {
-                change.after = change.after.take().map(|after| after + " (changed)");
-            }
+        let path = change.field.replace('[', ".").replace(']', "");
+        if private_fields.iter().any(|private| is_within(&path, private) || is_within(private, &path)) {
+            edit_texts(change, |_| MASK.to_owned());
+        } else if is_free_text(&change.field) {
+            let field = change.field.clone();
+            edit_texts(change, |text| mask_urls(&without_values(&mask_headers(&field, text), &secrets)));
+            mask_moved_values(change);
+        } else {
+            continue;
+        }
+        if change.before == change.after {
+            change.after = change.after.take().map(|after| after + " (changed)");
         }
     }
 }
 
-/// Returns the values of the variables with secret names, the longest first.
-fn secret_values<'s>(specs: impl Iterator<Item = &'s ServiceSpec>) -> Vec<&'s str> {
-    let of_hooks = |spec| HOOK_FIELDS.into_iter().flat_map(move |field| hooks(spec, field)).flat_map(|hook| &hook.env);
-    let variables = specs.flat_map(|spec| spec.task.container.env.iter().chain(of_hooks(spec))).filter_map(|it| it.split_once('='));
-    let mut secrets: Vec<&str> =
-        variables.filter(|(name, value)| is_secret_name(name) && value.len() >= MIN_SEARCHED_LENGTH).map(|(_, value)| value).collect();
-    secrets.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
-    secrets
+/// Masks known secret values in the fields in which users write secrets.
+pub fn mask_values(fields: &mut [pb::FieldChange], values: &[&str]) {
+    for change in fields.iter_mut().filter(|change| change.field == ENV_FIELD || is_free_text(&change.field)) {
+        edit_texts(change, |text| without_values(text, values));
+    }
+}
+
+/// Records in a spec which of its fields contain one of `values`, so that every later view of that spec masks them.
+pub fn mark_private_fields(spec: &mut ServiceSpec, values: &[String]) {
+    // A part of the service's name is public, and is also in the names of the stack's volumes and networks.
+    let is_searched = |value: &&str| value.len() >= MIN_SEARCHED_LENGTH && !spec.name.contains(value);
+    let values = Vec::from_iter(values.iter().map(String::as_str).filter(is_searched));
+    let mut paths = BTreeSet::new();
+    find_fields("", &serde_json::json!(spec), &values, &mut paths);
+    // The environment is masked by name, and images are shown everywhere.
+    paths.retain(|path| ![ENV_FIELD, "task.container.image"].contains(&path.as_str()));
+    if !paths.is_empty() {
+        spec.labels.insert(PRIVATE_FIELDS_LABEL.to_owned(), serde_json::json!(paths).to_string());
+    }
+}
+
+/// Adds the paths of the fields that contain one of `values`. A list counts as one field, as it does in a plan.
+fn find_fields(path: &str, field: &Value, values: &[&str], paths: &mut BTreeSet<String>) {
+    match field {
+        Value::Object(members) => {
+            for (key, member) in members {
+                find_fields(format!("{path}.{key}").trim_start_matches('.'), member, values, paths);
+            }
+        }
+        _ => paths.extend(contains_any(field, values).then(|| path.to_owned())),
+    }
+}
+
+fn contains_any(field: &Value, values: &[&str]) -> bool {
+    match field {
+        Value::String(text) => values.iter().any(|value| text.contains(value)),
+        Value::Array(items) => items.iter().any(|item| contains_any(item, values)),
+        Value::Object(members) => members.values().any(|member| contains_any(member, values)),
+        Value::Null | Value::Bool(_) | Value::Number(_) => false,
+    }
+}
+
+fn private_fields(spec: &ServiceSpec) -> Vec<String> {
+    spec.labels.get(PRIVATE_FIELDS_LABEL).and_then(|paths| serde_json::from_str(paths).ok()).unwrap_or_default()
+}
+
+/// Returns whether the field at `inner` is the one at `outer` or a part of it.
+fn is_within(inner: &str, outer: &str) -> bool {
+    inner.strip_prefix(outer).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+}
+
+fn is_free_text(field: &str) -> bool {
+    HOOK_FIELDS.contains(&field) || FREE_TEXT_FIELDS.iter().any(|part| field.contains(part))
+}
+
+fn edit_texts(change: &mut pb::FieldChange, edit: impl Fn(&str) -> String) {
+    [&mut change.before, &mut change.after].into_iter().flatten().for_each(|text| *text = edit(text));
+}
+
+/// Replaces the longest values first, because they may contain the others.
+fn without_values(text: &str, values: &[&str]) -> String {
+    let mut values = values.to_vec();
+    values.sort_by_key(|value| std::cmp::Reverse(value.len()));
+    values.into_iter().fold(text.to_owned(), |text, value| text.replace(value, MASK))
+}
+
+/// Masks the side of a change that lacks a stored variable of the other side, because it may have its value instead.
+fn mask_moved_values(change: &mut pb::FieldChange) {
+    let (Some(before), Some(after)) = (&mut change.before, &mut change.after) else { return };
+    let lacks_variable_of = |text: &str, other: &str| variable::names_in(other).any(|name| variable::names_in(text).all(|own| own != name));
+    let (hides_before, hides_after) = (lacks_variable_of(before, after), lacks_variable_of(after, before));
+    for (text, is_hidden) in [(before, hides_before), (after, hides_after)] {
+        if is_hidden {
+            MASK.clone_into(text);
+        }
+    }
+}
+
+fn has_placeholder(text: &str) -> bool {
+    variable::names_in(text).next().is_some()
+}
+
+/// Returns the names and values in the environments of a container and of its hooks.
+fn variables(spec: &ServiceSpec) -> impl Iterator<Item = (&str, &str)> {
+    let of_hooks = HOOK_FIELDS.into_iter().flat_map(move |field| hooks(spec, field)).flat_map(|hook| &hook.env);
+    spec.task.container.env.iter().chain(of_hooks).filter_map(|entry| entry.split_once('='))
 }
 
 fn hooks<'s>(spec: &'s ServiceSpec, field: &str) -> &'s [Hook] {
@@ -195,6 +290,31 @@ mod tests {
         assert_eq!(masked("routes", &[], &[], [plain, quoted]), expected);
         let label = "labels[traefik.http.middlewares.m.headers.customRequestHeaders.Authorization]";
         assert_eq!(masked(label, &[], &[], ["Bearer one", "Bearer two"]), "*** -> *** (changed)");
+    }
+
+    #[test]
+    fn a_value_is_masked_where_a_stored_variable_takes_its_place_or_leaves_it() {
+        let (clear, stored) = ("LICENSE=ab", "LICENSE=${stored:LICENSE}");
+        let env = |old, new| masked(ENV_FIELD, &["LEVEL=1", old], &["LEVEL=2", new], ["", ""]);
+        assert_eq!(env(clear, stored), "LEVEL=1, LICENSE=*** -> LEVEL=2, LICENSE=${stored:LICENSE}");
+        assert_eq!(env(stored, clear), "LEVEL=1, LICENSE=${stored:LICENSE} -> LEVEL=2, LICENSE=***");
+        assert_eq!(env("URL=db/ab", "URL=db/${stored:X}"), "LEVEL=1, URL=*** -> LEVEL=2, URL=*** (changed)");
+        assert_eq!(masked("task.container.args", &[], &[], ["-p ab", "-p ${stored:X}"]), "*** -> -p ${stored:X}");
+        assert_eq!(masked("task.container.args", &[], &[], ["a ${stored:X}", "b ${stored:X}"]), "a ${stored:X} -> b ${stored:X}");
+    }
+
+    #[test]
+    fn the_fields_that_are_marked_as_private_are_masked_on_both_sides() {
+        let (mut marked, labels) = (ServiceSpec::default(), [("a.b", "x hunter2"), ("plain", "1")]);
+        marked.labels = labels.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+        marked.task.container.user = Some("hunter2".to_owned());
+        mark_private_fields(&mut marked, &["hunter2", "1"].map(str::to_owned));
+        assert_eq!(marked.labels[PRIVATE_FIELDS_LABEL], r#"["labels.a.b","task.container.user"]"#);
+        let change =
+            |field: &str| pb::FieldChange { field: field.to_owned(), before: Some("old".to_owned()), after: Some("new".to_owned()) };
+        let mut fields = ["labels[a.b]", "labels.a.b", "task.container.user", "labels.plain"].map(change);
+        mask_fields(&mut fields, Some(&marked), &ServiceSpec::default(), |_| false);
+        assert_eq!(fields.map(|change| change.before.unwrap()), ["***", "***", "***", "old"]);
     }
 
     #[test]

@@ -184,7 +184,8 @@ impl<'a> DeployPlan<'a> {
             let Some(new) = self.stack.services.iter().find(|service| service.spec.name == step.name) else { continue };
             let old = self.deployed.get(&step.name).map(|view| &**view.spec());
             step.fields.retain(|change| !change.field.contains(DEPLOY_LABEL));
-            mask_fields(&mut step.fields, old, &new.spec, |variable| is_private(&new.spec.name, variable));
+            let was_private = |variable: &str| self.response.private_variables.iter().any(|name| name == variable);
+            mask_fields(&mut step.fields, old, &new.spec, |variable| was_private(variable) || is_private(&new.spec.name, variable));
         }
         response
     }

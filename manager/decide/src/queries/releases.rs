@@ -1,5 +1,6 @@
 //! The releases of a stack, and what they keep from being removed.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cluster_state::View;
@@ -34,6 +35,15 @@ pub fn all_latest(view: &View) -> Vec<Stored<'_>> {
 #[must_use]
 pub fn last_succeeded<'v>(view: &'v View, stack: &str) -> Option<Stored<'v>> {
     view.releases_of(stack).filter(|(_, release)| release.result.state == ReleaseState::Succeeded).last()
+}
+
+/// Returns the environment variables of the release in effect whose values a plan must not show.
+#[must_use]
+pub fn private_variables<'v>(view: &'v View, stack: &str) -> BTreeSet<&'v str> {
+    let in_effect = view.releases_of(stack).map(|(_, release)| release).filter(|release| !release.result.state.is_reverted()).last();
+    let Some(release) = in_effect else { return BTreeSet::new() };
+    let names = release.services.values().flat_map(|spec| &spec.task.container.env).filter_map(|entry| entry.split('=').next());
+    names.filter(|name| !release.traits.public_variables.contains(*name)).collect()
 }
 
 /// Returns a release by its number.

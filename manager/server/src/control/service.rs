@@ -8,6 +8,7 @@ use cluster_api::status::{ApiError, ApiErrorKind, code};
 use cluster_decide::job_progress;
 use cluster_decide::networking::routes::labels;
 use cluster_decide::planning::influence::Target;
+use cluster_decide::planning::moved_variables::with_placeholders;
 use cluster_decide::planning::release::{check_update_stops_no_migration, rollback};
 use cluster_decide::planning::{revision, second_writers, temporary_stack};
 use cluster_decide::queries::adopted_hosts;
@@ -102,9 +103,12 @@ pub(super) async fn roll_back(
         check_no_release_waits(&view, service)?;
         check_no_job_blocks(&view, service, to)?;
         let author = by.author(request.message)?;
-        let step = ServiceStep::RollBack { from: wake_for(core, &view, service, to).await?, to, author };
+        let changes = match spec_with_moved_variables(&view, service, to) {
+            Some(spec) => return_to_spec(service, spec, author)?,
+            None => vec![Change::Service(id, ServiceStep::RollBack { from: wake_for(core, &view, service, to).await?, to, author })],
+        };
         let warnings = view.spec(id, to).map(|spec| removal_warnings(&view, Some(service), spec)).unwrap_or_default();
-        let view = core.propose(key, [vec![Change::Service(id, step)], unproven::stop_tasks(&view, service)].concat()).await?;
+        let view = core.propose(key, [changes, unproven::stop_tasks(&view, service)].concat()).await?;
         return Ok(pb::RollBackServiceResponse { service: Some(current_message(&view, id)?), warnings });
     }
     Ok(pb::RollBackServiceResponse { service: Some(current_message(&view, id)?), warnings: Vec::new() })
@@ -113,6 +117,24 @@ pub(super) async fn roll_back(
 /// Checks that another spec for a service puts no data at risk.
 fn check_replacement(view: &View, service: &Arc<Service>, spec: &ServiceSpec) -> Result<(), ApiError> {
     second_writers::check_service(view, spec).and_then(|()| check_update_stops_no_migration(view, service, spec)).map_err(refused)
+}
+
+/// Returns the spec for a rollback to a revision that has the values of secret variables in clear.
+fn spec_with_moved_variables(view: &View, service: &Service, to: Version) -> Option<ServiceSpec> {
+    let earlier = view.spec(service.id, to)?;
+    Some(with_placeholders(view, earlier)).filter(|spec| *spec != **earlier).map(|spec| ServiceSpec { mode: service.spec.mode, ..spec })
+}
+
+/// Returns the changes of a rollback to a spec that is not in the service's history.
+fn return_to_spec(service: &Service, spec: ServiceSpec, author: Author) -> Result<Vec<Change>, ApiError> {
+    if spec == *service.spec {
+        let name = &spec.name;
+        let what = format!("that revision of `{name}` differs only in that it has the values of secret variables in clear");
+        return Err(ApiError::precondition(what).hint(format!("choose another one with --to; see: cluster service history {name}")));
+    }
+    let object = Object::Service(Arc::new(Service::new(service.id, spec, author)));
+    let mark = ServiceStep::Restored { is_undo: true, runs: true };
+    Ok(vec![Change::Update { object, expect: service.meta.version }, Change::Service(service.id, mark)])
 }
 
 /// Gives a sleeping service a replica, so that a rollback to other containers shows whether they work. Returns
@@ -214,7 +236,7 @@ pub(super) async fn list(core: &Core, request: pb::ListServicesRequest) -> Resul
 fn at_spec_version(view: &View, reference: &str) -> Option<Service> {
     let (id, version) = reference.split_once('@')?;
     let (id, spec_version) = (id.parse().ok()?, Version(version.parse().ok()?));
-    Some(Service { spec_version, ..Service::new(id, ServiceSpec::clone(view.spec(id, spec_version)?), Author::default()) })
+    Some(Service { spec_version, ..Service::new(id, with_placeholders(view, view.spec(id, spec_version)?), Author::default()) })
 }
 
 /// Builds the API message for a service, with its state, task counts, warnings and history.

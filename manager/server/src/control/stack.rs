@@ -80,7 +80,7 @@ pub(super) async fn deploy(
     let mut outcome = if request.plan_only { decide(&view)? } else { apply(core, key, name, decide).await? };
     outcome.steps.splice(0..0, written.iter().map(step_message));
     outcome.warnings.extend(warnings);
-    Ok(outcome.into_response(baseline))
+    Ok(outcome.without_secrets(&view, name).into_response(baseline))
 }
 
 /// Refuses a complete plan that puts data at risk. A running job only delays the deploy, so a plan names it instead.

@@ -13,6 +13,7 @@ use cluster_types::{Author, FileKind, Mount, MountKind, NamedKind, ServiceSpec, 
 use super::jobs::{check_no_job_is_stopped, keep_completed, stopped_runs};
 use super::{NewRelease, PlannedRelease, Refusal, rescaled_by};
 use crate::base::stack_objects::belongs_to;
+use crate::planning::moved_variables::with_placeholders;
 use crate::planning::stack::{Restoration, SecretVersions, restore};
 use crate::queries::lost_runs;
 use crate::queries::releases;
@@ -66,6 +67,7 @@ pub fn plan(view: &View, stack: &str, request: &Rollback, author: &Author, seed:
         None => before_last(view, last)?,
     };
     check_volumes(view, &specs)?;
+    specs.values_mut().flatten().for_each(|spec| *spec = Arc::new(with_placeholders(view, spec)));
     specs.values_mut().flatten().filter(|_| !request.runs_jobs).for_each(|spec| keep_completed(view, stack, spec));
     let (sources, now) = &request.overwrite;
     request_overwrite(specs.values_mut().flatten().map(Arc::make_mut), sources, *now).map_err(|[what, fix]| Refusal::new(what, fix))?;

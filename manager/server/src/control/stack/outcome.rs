@@ -2,11 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use cluster_api::mask::mask_fields;
+use cluster_api::mask::{mask_fields, mask_values};
 use cluster_api::status::code;
 use cluster_api::{ApiError, ApiErrorKind, pb};
+use cluster_decide::planning::moved_variables::MIN_SEARCHED_BYTES;
 use cluster_decide::planning::release::{self, PlannedRelease, Refusal};
 use cluster_decide::planning::stack::{Baseline, Plan, PlanStep, StepAction};
+use cluster_decide::queries::{releases, secret_values};
 use cluster_state::View;
 use cluster_types::stack::DEPLOY_LABEL;
 use cluster_types::{Author, ServiceSpec, Timestamp};
@@ -24,6 +26,7 @@ pub(in crate::control) struct Outcome {
     /// The running job that the plan would stop halfway.
     pub(in crate::control) awaited_job: Option<String>,
     notes: Vec<String>,
+    private_variables: Vec<String>,
     /// The number and the origin of the release.
     release: Option<(u64, String)>,
 }
@@ -65,6 +68,13 @@ impl Outcome {
         self
     }
 
+    /// Masks the values of the stack's secret variables, and names the variables whose deployed values are
+    /// private. A client knows neither.
+    pub(in crate::control) fn without_secrets(mut self, view: &View, stack: &str) -> Self {
+        mask_secret_variables(view, stack, &mut self.steps);
+        Self { private_variables: releases::private_variables(view, stack).into_iter().map(str::to_owned).collect(), ..self }
+    }
+
     pub(in crate::control) fn into_response(self, baseline: Baseline) -> pb::DeployStackResponse {
         let (release, origin) = self.release.unwrap_or_default();
         pb::DeployStackResponse {
@@ -78,6 +88,7 @@ impl Outcome {
             origin,
             notes: self.notes,
             awaited_job: self.awaited_job.unwrap_or_default(),
+            private_variables: self.private_variables,
         }
     }
 }
@@ -86,6 +97,13 @@ impl Outcome {
 pub(in crate::control) fn mask(step: &mut pb::StackStep, old: Option<&ServiceSpec>, new: &ServiceSpec, public: &BTreeSet<String>) {
     step.fields.retain(|change| !change.field.contains(DEPLOY_LABEL));
     mask_fields(&mut step.fields, old, new, |variable| !public.contains(variable));
+}
+
+/// Masks the values of a stack's secret variables, which a spec from before they were stored has in clear.
+pub(in crate::control) fn mask_secret_variables(view: &View, stack: &str, steps: &mut [pb::StackStep]) {
+    let values = secret_values::variables_of(view, stack).into_iter().map(|variable| variable.value);
+    let values = Vec::from_iter(values.filter(|value| value.len() >= MIN_SEARCHED_BYTES));
+    steps.iter_mut().for_each(|step| mask_values(&mut step.fields, &values));
 }
 
 pub(super) fn step_message(step: &PlanStep) -> pb::StackStep {

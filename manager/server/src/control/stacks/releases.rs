@@ -5,12 +5,12 @@ use cluster_decide::planning::influence::Target;
 use cluster_decide::planning::release::rollback::{self, Rollback};
 use cluster_decide::planning::release::{self, PlannedRelease, promotion};
 use cluster_decide::planning::stack::Baseline;
-use cluster_decide::queries::releases::{all_latest, find};
+use cluster_decide::queries::releases::{all_latest, find, private_variables};
 use cluster_state::View;
 use cluster_types::{Author, Change, ObjectKey, Version};
 
 use crate::control::caller::Requester;
-use crate::control::stack::outcome::{Outcome, action_message, mask, refused};
+use crate::control::stack::outcome::{Outcome, action_message, mask, mask_secret_variables, refused};
 use crate::control::stack::{apply, check_unchanged};
 use crate::control::{page, required};
 use crate::core::{Core, Freshness};
@@ -49,7 +49,9 @@ pub(super) async fn compare(
         later.services.get(name).into_iter().for_each(|new| mask(&mut step, old.get(name).map(|spec| &**spec), new, &public));
         (step.deed() != pb::stack_step::Deed::Update || !step.fields.is_empty()).then_some(step)
     });
-    Ok((pb::CompareReleasesResponse { steps: steps.collect() }, freshness))
+    let mut steps = Vec::from_iter(steps);
+    mask_secret_variables(&view, stack, &mut steps);
+    Ok((pb::CompareReleasesResponse { steps }, freshness))
 }
 
 pub(super) async fn roll_back(
@@ -105,8 +107,10 @@ pub(super) async fn change(
         cluster_decide::planning::second_writers::check_plan(view, &planned.plan).map_err(refused)?;
         let mut public = if request.masks_all { [].into() } else { planned.release.traits.public_variables.clone() };
         public.retain(|name| view.releases_of(stack).last().is_some_and(|(_, last)| last.traits.public_variables.contains(name)));
+        let private = private_variables(view, stack);
+        public.retain(|name| !private.contains(name.as_str()));
         Ok(Outcome::record(view, stack, planned, &author, (core.clock.now(), key.request().bits()))?.masked(view, &public))
     };
     let outcome = if request.plan_only { decide(&view)? } else { apply(core, key, stack, decide).await? };
-    Ok(outcome.into_response(Baseline::of(&view, stack)))
+    Ok(outcome.without_secrets(&view, stack).into_response(Baseline::of(&view, stack)))
 }
