@@ -16,6 +16,7 @@ mod plan;
 mod reads;
 mod requests;
 mod revisions;
+mod sessions;
 mod socket;
 mod stacks;
 mod team;

@@ -12,14 +12,28 @@ export class Failure extends Error {
   }
 }
 
+export interface Reason {
+  Message: string;
+  Details: string[];
+}
+
 interface Outcome {
-  Failure?: { Message: string; Details: string[] };
+  Failure?: Reason;
   Done?: true;
 }
 
 export function setSession(session: string | null): void {
   if (session === null) localStorage.removeItem(SESSION_KEY);
   else localStorage.setItem(SESSION_KEY, session);
+}
+
+export function hasSession(): boolean {
+  return localStorage.getItem(SESSION_KEY) !== null;
+}
+
+/** Calls `listener` when another tab logs out. */
+export function onLogout(listener: () => void): void {
+  addEventListener("storage", (event) => event.key === SESSION_KEY && event.newValue === null && listener());
 }
 
 function session(): string {

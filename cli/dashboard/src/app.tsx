@@ -1,6 +1,7 @@
 // The entry point: logs in, connects, and shows the page that the URL selects.
 
 import { render, type VNode } from "preact";
+import { onLogout } from "./api";
 import { Empty } from "./components/basics";
 import { Shell, type Section } from "./components/shell";
 import { AlertsPage } from "./pages/alerts";
@@ -63,6 +64,8 @@ function App(): VNode {
 
 // A new login link can be pasted into a tab that is already open.
 addEventListener("hashchange", () => location.hash.startsWith("#login=") && location.reload());
+// This closes the sockets that other replicas of a published dashboard serve.
+onLogout(() => location.reload());
 await logInFromUrl();
 stayConnected();
 render(<App />, document.body);

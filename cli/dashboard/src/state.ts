@@ -1,11 +1,12 @@
 // The live state of the cluster, and the connection that delivers it.
 
 import { computed, signal } from "@preact/signals";
-import { request, stream, type Failure } from "./api";
+import { Failure, hasSession, request, stream, type Reason } from "./api";
 import type { ClusterState, Role, Task } from "./types";
 
 /** The server sends a state every few seconds, so a longer silence means that it is unreachable. */
 const SILENCE_LIMIT_MS = 30_000;
+const RETRY_INTERVAL_MS = 1000;
 const ROLES: Role[] = ["read", "deploy", "operator"];
 
 export const cluster = signal<ClusterState>({
@@ -26,6 +27,9 @@ export const disconnection = signal<string | null>(null);
 /** The available login methods, while a login is required. */
 export const loginMethods = signal<string[] | null>(null);
 
+/** Why the session has ended, if there was one. */
+export const sessionEnd = signal<Failure>();
+
 export const hostnames = computed(() => new Map(cluster.value.Nodes.map((node) => [node.ID, node.Hostname])));
 
 export const tasksByNode = computed(() => {
@@ -43,15 +47,18 @@ export function hasRole(role: Role): boolean {
 /** Keeps the state current until a login is required. */
 export async function stayConnected(): Promise<void> {
   for (;;) {
+    // A connection that has worked for a while is retried at once, so that a removed token ends the page at once.
+    const pause = new Promise((resolve) => setTimeout(resolve, RETRY_INTERVAL_MS));
     try {
-      const login = await request<{ Methods: string[]; IsRequired: boolean }>("login");
+      const login = await request<{ Methods: string[]; IsRequired: boolean; Reason: Reason | null }>("login");
+      if (login.Reason && hasSession()) sessionEnd.value = new Failure(login.Reason.Message, login.Reason.Details);
       loginMethods.value = login.IsRequired ? login.Methods : null;
       if (login.IsRequired) return;
       await receiveStates();
     } catch (failure) {
       disconnection.value = (failure as Failure).message;
     }
-    await new Promise((resolve) => setTimeout(resolve, 1000));
+    await pause;
   }
 }
 

@@ -89,7 +89,11 @@ export function testAccess(page, link) {
 
   it("ends the session at logout", async () => {
     const authorization = `Bearer ${await page.evaluate("localStorage.session")}`;
+    const otherTab = await page.context().newPage();
+    await otherTab.goto(page.url());
+    await see(otherTab, "Log out");
     await press(page, "Log out");
+    await see(otherTab, "For a new link");
     await see(page, "For a new link");
     assert.equal(await status("/api/list/secrets", { authorization }), 401);
   });

@@ -94,6 +94,7 @@ export function testTeam() {
     }
     await cluster("token rm admin");
     await page.getByLabel("Access token").waitFor();
+    await see(page, "it has expired or was removed");
     await page.close();
   });
 

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use cluster_api::mask::mark_private_fields;
 use cluster_client::Failure;
 use cluster_compose::stack::{LocalEntry, LocalFiles, LocalTree, Stack, stack};
 use cluster_compose::{FileSystem, LoadRequest, StoredVariables, load};
@@ -31,6 +32,7 @@ impl PastedProject {
         if let Some(service) = stack.services.iter().find(|service| service.build.is_some()) {
             return Err(Failure::usage(format!("service {} cannot be built: {NO_FILES}", service.key)));
         }
+        stack.services.iter_mut().for_each(|service| mark_private_fields(&mut service.spec, &loaded.env_file_values));
         stack.notes.extend(loaded.warnings);
         Ok(stack)
     }

@@ -79,11 +79,14 @@ pub(super) async fn list(user: User, Path(resource): Path<String>, Query(selecti
 async fn routes(client: &Client) -> Result<Value, Failure> {
     let (services, certificates) = (client.all::<ServiceView>().await?, client.all::<CertificateView>().await?);
     let traffic = UsagePoller::sample_routes(client, Vec::new()).await;
-    Ok(rows(
-        services
-            .iter()
-            .flat_map(|service| service.spec().routes.iter().map(|route| RouteRow::new(service, route, &certificates, &traffic))),
-    ))
+    let routes = services.iter().flat_map(|service| service.spec().routes.iter().map(move |route| (service, route)));
+    let describe = |(service, route)| {
+        let mut row = RouteRow::new(service, route, &certificates, &traffic).json();
+        // The options of a route can have secrets, such as the value of a header.
+        row["Spec"].take();
+        row
+    };
+    Ok(routes.map(describe).collect())
 }
 
 pub(super) async fn history(user: User, Path(kind): Path<String>, Query(selection): Query<Selection>) -> JsonResult {

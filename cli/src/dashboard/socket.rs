@@ -1,5 +1,5 @@
 //! The WebSocket endpoint. The page sends one request, and the server sends messages that end with
-//! either `Done` or `Failure`. Closing the socket cancels the request.
+//! either `Done` or `Failure`. Closing the socket or logging out cancels the request.
 
 use std::time::Duration;
 
@@ -15,8 +15,9 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use super::actions::Action;
-use super::error::failure_json;
+use super::error::{denied, failure_json};
 use super::live::{self, LogSelection};
+use super::sessions::Logout;
 use super::{User, terminal};
 
 /// The limit for a message from the page, which may hold a Compose file.
@@ -50,15 +51,20 @@ impl Output {
     }
 }
 
-pub(super) async fn open(user: User, upgrade: WebSocketUpgrade) -> Response {
-    upgrade.protocols(["cluster"]).max_message_size(MAX_MESSAGE_BYTES).on_upgrade(|socket| serve(user, socket))
+/// `logout` comes before `user`, so that no logout is missed after the session has been checked.
+pub(super) async fn open(logout: Logout, user: User, upgrade: WebSocketUpgrade) -> Response {
+    upgrade.protocols(["cluster"]).max_message_size(MAX_MESSAGE_BYTES).on_upgrade(|socket| serve(user, logout, socket))
 }
 
-async fn serve(user: User, socket: WebSocket) {
+async fn serve(user: User, logout: Logout, socket: WebSocket) {
     let ((mut sink, mut input), (sender, mut messages)) = (socket.split(), mpsc::channel(4));
     let work = async move {
         let output = Output(sender);
-        let result = handle(&user, &mut input, &output).await;
+        let result = tokio::select! {
+            biased;
+            () = logout.wait() => Err(denied("you have logged out")),
+            result = handle(&user, &mut input, &output) => result,
+        };
         output.json(result.map_or_else(|failure| failure_json(&failure), |()| json!({ "Done": true }))).await;
         drop(output);
         std::future::pending::<()>().await;

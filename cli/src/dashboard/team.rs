@@ -19,7 +19,8 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use super::error::denied;
-use super::login::is_same_secret;
+use super::login::{is_same_secret, random_secret};
+use super::sessions::OpenSessions;
 use super::{OidcSettings, User};
 use crate::render::age;
 
@@ -53,6 +54,7 @@ impl TeamSettings {
 
 pub(crate) struct TeamLogin {
     pub(super) settings: TeamSettings,
+    pub(super) open: OpenSessions,
     users: Mutex<HashMap<String, (User, Instant)>>,
     token_checks: Semaphore,
     sign_ons: Semaphore,
@@ -61,7 +63,7 @@ pub(crate) struct TeamLogin {
 impl TeamLogin {
     pub(crate) fn new(settings: TeamSettings) -> Self {
         let [token_checks, sign_ons] = [MAX_CONCURRENT_LOGINS; 2].map(Semaphore::new);
-        Self { settings, users: Mutex::default(), token_checks, sign_ons }
+        Self { settings, open: OpenSessions::default(), users: Mutex::default(), token_checks, sign_ons }
     }
 
     /// Returns the user of a session, once the manager has accepted its token.
@@ -82,6 +84,12 @@ impl TeamLogin {
         call_with_timeout(user.client.control().get_cluster(pb::GetClusterRequest {})).await?;
         self.users.lock().insert(text.to_owned(), (user.clone(), Instant::now()));
         Ok(user)
+    }
+
+    /// Returns a session for a token. A random part follows it, so that a logout leaves the token's other users alone.
+    pub(super) async fn log_in(&self, token: &str) -> Result<String, Failure> {
+        self.user(token).await?.check_access().await?;
+        Ok(format!("{token}~{}", random_secret()))
     }
 
     pub(super) async fn start_sign_on(&self) -> Result<Value, Failure> {

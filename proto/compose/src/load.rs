@@ -31,6 +31,8 @@ pub struct LoadedProject {
     pub files: Vec<String>,
     /// If the project was loaded as a preview, its own name.
     pub preview_of: Option<String>,
+    /// The values in `.env`, or in the files that replace it.
+    pub env_file_values: Vec<String>,
     /// The stored variables that apply to the project.
     pub(crate) stored: Stored,
     /// The kinds and keys of the resources that no service of any profile uses.
@@ -100,6 +102,8 @@ fn run_passes(request: &LoadRequest, disk: &FileLoader<'_>, report: &mut Report)
     let preview_of = preview.as_ref().map(|_| name.clone());
     let (stored, name) = (Stored::of(request, &name, preview.is_some()), preview.unwrap_or(name));
     assembly.withheld_env_file = preview_of.as_ref().map(|_| setting.base.absolute(".env"));
+    let env_file_values =
+        setting.variables.iter().filter(|(name, _)| !setting.shell.contains_key(*name)).map(|(_, it)| it.clone()).collect();
     // The `.env` file may have selected the files and the name, but its values are not for previews.
     let mut variables = if preview_of.is_some() && request.env_files.is_empty() { setting.shell } else { setting.variables };
     if preview_of.is_some() && request.env_files.is_empty() {
@@ -138,6 +142,7 @@ fn run_passes(request: &LoadRequest, disk: &FileLoader<'_>, report: &mut Report)
         directory: scope.base.directory,
         files: setting.files,
         preview_of,
+        env_file_values,
         stored,
         unused,
         inputs: std::mem::take(&mut report.inputs),

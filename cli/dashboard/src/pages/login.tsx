@@ -5,6 +5,7 @@ import type { VNode } from "preact";
 import { Failure, request, setSession } from "../api";
 import { Command, FailureNotice } from "../components/basics";
 import { path } from "../router";
+import { sessionEnd } from "../state";
 
 const SIGN_ON_KEY = "sign-on";
 
@@ -61,7 +62,7 @@ export function LoginPage({ methods }: { methods: string[] }): VNode {
     <main class="login card">
       <img src="/icon.svg" alt="" width={40} height={40} />
       <h1>Log in</h1>
-      <FailureNotice failure={failure.value} />
+      <FailureNotice failure={failure.value ?? sessionEnd.value} />
       {methods.includes("link") && (
         <>
           <p>Open the link that this command prints. For a new link, press Enter in its terminal.</p>
