@@ -186,6 +186,11 @@ pub fn tls(listener: TcpListener, config: Arc<ServerConfig>) -> ReceiverStream<i
     ReceiverStream::new(incoming)
 }
 
+/// Returns whether a certificate has expired by this host's clock.
+pub(crate) fn has_expired(identity: &Identity) -> bool {
+    identity.expires_at() < Timestamp::from_unix(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default())
+}
+
 async fn handshake(
     acceptor: TlsAcceptor,
     stream: TcpStream,
@@ -196,8 +201,7 @@ async fn handshake(
     let stream = acceptor.accept(stream).await?;
     let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
     let identity = certificate.map(|der| Identity::from_certificate(der)).transpose().map_err(io::Error::other)?;
-    let now = Timestamp::from_unix(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default());
-    let identity = identity.map(|identity| Identity { ended: identity.expires_at() < now, ..identity });
+    let identity = identity.map(|identity| Identity { ended: has_expired(&identity), ..identity });
     let welcome = LastTokenUse::default();
     let stranger = identity.is_none().then(|| AnonymousLimits {
         guest: Some(strangers.admit(address.ip())),

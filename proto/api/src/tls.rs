@@ -195,6 +195,23 @@ impl ResolvesClientCert for CurrentCredentials {
     }
 }
 
+/// Verifies a node certificate at `now`, or at its start if that is later. The cluster's CA never postdates a
+/// certificate, so a later start only shows that the issuer's clock was ahead or that this one is behind. Refusing it
+/// would hide that clock from the leader, and would lock the node out even after the issuer's clock is corrected.
+fn verify_from_issue<T>(
+    leaf: &CertificateDer<'_>,
+    now: UnixTime,
+    verify: impl Fn(UnixTime) -> Result<T, rustls::Error>,
+) -> Result<T, rustls::Error> {
+    match verify(now) {
+        Err(rustls::Error::InvalidCertificate(CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. })) => {
+            let identity = Identity::from_certificate(leaf).map_err(|error| rustls::Error::General(error.to_string()))?;
+            verify(UnixTime::since_unix_epoch(Duration::from_secs(u64::try_from(identity.not_before).unwrap_or_default())))
+        }
+        verdict => verdict,
+    }
+}
+
 /// Accepts expired node certificates, because a node that was offline for a long time could
 /// otherwise never renew its certificate. The authorization layer allows such a caller nothing
 /// except renewal.
@@ -208,7 +225,7 @@ impl ClientCertVerifier for AllowExpired {
         chain: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, rustls::Error> {
-        match self.0.material().trust.clients.verify_client_cert(leaf, chain, now) {
+        match verify_from_issue(leaf, now, |at| self.0.material().trust.clients.verify_client_cert(leaf, chain, at)) {
             Err(rustls::Error::InvalidCertificate(CertificateError::Expired | CertificateError::ExpiredContext { .. })) => {
                 let identity = Identity::from_certificate(leaf).map_err(|error| rustls::Error::General(error.to_string()))?;
                 let last = Duration::from_secs(u64::try_from(identity.not_after).unwrap_or_default());

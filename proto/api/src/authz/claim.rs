@@ -11,7 +11,7 @@ use super::{CallerStatus, SharedIdentityLookup, TokenRef};
 use crate::ApiError;
 use crate::caller::{Caller, FORWARDED_HEADER, TOKEN_HEADER};
 use crate::callers::{CallerKind, is_allowed, is_known_method};
-use crate::incoming::Peer;
+use crate::incoming::{Peer, has_expired};
 use crate::status::{ApiErrorKind, code};
 
 /// The path prefix of the Raft methods. A new manager learns about the cluster's nodes only through
@@ -29,12 +29,12 @@ pub(super) struct Claim {
 impl Claim {
     pub(super) fn from_request<B>(request: &Request<B>) -> Self {
         let header = |name| request.headers().get(name).cloned();
-        Self {
-            peer: request.extensions().get().cloned(),
-            forwarded: header(FORWARDED_HEADER),
-            token: header(TOKEN_HEADER),
-            uri: request.uri().clone(),
+        let mut peer: Option<Peer> = request.extensions().get().cloned();
+        if let Some(Peer::Network { identity: Some(identity), .. }) = &mut peer {
+            // A connection outlasts a clock that was ahead during its handshake.
+            identity.ended = identity.ended && has_expired(identity);
         }
+        Self { peer, forwarded: header(FORWARDED_HEADER), token: header(TOKEN_HEADER), uri: request.uri().clone() }
     }
 
     /// Extends the lifetime of a connection that has no client certificate. This is called whenever

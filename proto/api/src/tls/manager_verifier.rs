@@ -25,7 +25,8 @@ impl ServerCertVerifier for ManagerVerifier {
         stapled: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        let verified = self.credentials.material().trust.servers.verify_server_cert(leaf, chain, name, stapled, now)?;
+        let verify = |at| self.credentials.material().trust.servers.verify_server_cert(leaf, chain, name, stapled, at);
+        let verified = super::verify_from_issue(leaf, now, verify)?;
         let manager = Identity::from_certificate(leaf).map_err(|error| rustls::Error::General(error.to_string()))?;
         if name.to_str() != MANAGER_NAME || self.credentials.is_current_manager(&manager) {
             Ok(verified)

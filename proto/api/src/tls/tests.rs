@@ -51,6 +51,10 @@ impl Authority {
     }
 
     fn credentials_of(&self, node: u128, unit: &str, index: u64, year: i32) -> Credentials {
+        self.credentials_between(node, unit, index, (1975, year))
+    }
+
+    fn credentials_between(&self, node: u128, unit: &str, index: u64, (first, year): (i32, i32)) -> Credentials {
         let names = if unit == MANAGER_UNIT { vec![MANAGER_NAME.to_owned()] } else { vec![] };
         let mut params = CertificateParams::new(names).unwrap();
         params.serial_number = Some(serial(StateVersion { incarnation: 1, index: Version(index) }, 7).to_vec().into());
@@ -59,6 +63,7 @@ impl Authority {
         params.distinguished_name.push(DnType::OrganizationalUnitName, unit);
         params.distinguished_name.push(DnType::OrganizationName, ClusterId::from_bits(1).to_string());
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth, ExtendedKeyUsagePurpose::ServerAuth];
+        params.not_before = rcgen::date_time_ymd(first, 1, 1);
         params.not_after = rcgen::date_time_ymd(year, 1, 1);
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).unwrap();
         let certificate = params.signed_by(&key, &self.0).unwrap();
@@ -174,6 +179,18 @@ async fn expired_certificates_are_limited_for_clients_and_rejected_for_servers()
     );
     let old = serve(&authority.credentials_until(1, MANAGER_UNIT, 2020)).await;
     assert!(observed_caller(&old, &authority.credentials(2, WORKER_UNIT)).await.is_err());
+}
+
+#[tokio::test]
+async fn a_certificate_that_starts_in_the_future_is_accepted_only_from_the_own_cluster() {
+    let (authority, other) = (Authority::new(), Authority::new());
+    let postdated = |issuer: &Authority, node, unit| issuer.credentials_between(node, unit, 1, (4000, 4096));
+    let address = serve(&postdated(&authority, 1, MANAGER_UNIT)).await;
+    assert!(observed_caller(&address, &postdated(&authority, 2, WORKER_UNIT)).await.is_ok());
+    let (own, foreign) = (authority.credentials(2, WORKER_UNIT).material(), postdated(&other, 2, WORKER_UNIT).material());
+    let verify = |at| own.trust.clients.verify_client_cert(&foreign.certified.cert[0], &[], at);
+    assert!(verify_from_issue(&foreign.certified.cert[0], UnixTime::now(), verify).is_err());
+    assert!(observed_caller(&serve(&postdated(&other, 1, MANAGER_UNIT)).await, &authority.credentials(2, WORKER_UNIT)).await.is_err());
 }
 
 #[tokio::test]
