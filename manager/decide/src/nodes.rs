@@ -2,6 +2,7 @@
 
 pub mod admission;
 pub mod assignment;
+pub mod clocks;
 pub(crate) mod encryption;
 pub mod liveness;
 pub mod membership;

@@ -1,5 +1,6 @@
 //! What a user's request would change, decided before anything is proposed.
 
+pub mod future_times;
 pub mod influence;
 pub mod moved_variables;
 pub mod older_nodes;

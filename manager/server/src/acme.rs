@@ -54,7 +54,7 @@ struct CertificateJob<'a> {
 pub(crate) async fn run(core: &Core) {
     let (mut cases, mut busy) = (FuturesUnordered::new(), BTreeSet::new());
     loop {
-        let ((view, mut feed), now) = (core.raft.subscribe(), core.clock.wall());
+        let ((view, mut feed), now) = (core.raft.subscribe(), core.clock.now());
         let mut sleep = MAX_SLEEP;
         for (at, name, action) in certificates::scheduled_actions(&view, now) {
             if at > now {
@@ -105,7 +105,7 @@ impl CertificateJob<'_> {
     }
 
     async fn try_once(&mut self) -> Result<(), ApiError> {
-        let issuer = certificates::issuer(&self.core.raft.view(), &self.certificate, self.core.clock.wall());
+        let issuer = certificates::issuer(&self.core.raft.view(), &self.certificate, self.core.clock.now());
         let tried = tokio::time::timeout(ATTEMPT_TIMEOUT, self.obtain(&issuer)).await;
         match tried.unwrap_or_else(|_| Err(AttemptError::transient("timed out waiting for the ACME server to complete the order"))) {
             Ok(issued) => {
@@ -117,7 +117,7 @@ impl CertificateJob<'_> {
                 if why == client::ACCOUNT_NOT_FOUND {
                     client::discard_account(self.core, &issuer).await?;
                 }
-                certificates::record_failure(&mut self.certificate, &issuer, (fault, &why), self.core.clock.wall());
+                certificates::record_failure(&mut self.certificate, &issuer, (fault, &why), self.core.clock.now());
             }
         }
         self.save().await.map(drop)

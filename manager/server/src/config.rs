@@ -26,7 +26,7 @@ pub struct ManagerConfig {
     pub prober: Option<Arc<dyn Prober>>,
     /// Resolves image tags to digests. If `None`, service images are not pinned.
     pub tags: Option<Arc<dyn TagResolver>>,
-    /// The directory for the history of usage and events. If `None`, no history is stored.
+    /// The directory for the history of usage and events, and for the cluster's last time. If `None`, neither is stored.
     pub history_dir: Option<PathBuf>,
 }
 

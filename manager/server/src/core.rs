@@ -8,6 +8,7 @@ mod no_leader_cache;
 mod proposing;
 mod reconnects;
 mod recovery_check;
+mod time;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -51,6 +52,7 @@ pub(crate) struct Core {
     pub(crate) node: NodeId,
     pub(crate) raft: Raft,
     pub(crate) clock: Arc<dyn Clock>,
+    time_trust: Mutex<time::TimeTrust>,
     pub(crate) credentials: Credentials,
     /// The validity period of new certificates.
     pub(crate) certificate_lifetime: Duration,
@@ -106,6 +108,7 @@ impl Core {
         Self {
             has_met_newer_node: AtomicBool::new(false),
             node: credentials.identity().node,
+            time_trust: time::TimeTrust::start(config.clock.as_ref(), config.history_dir.as_deref(), raft.view().time()),
             raft,
             clock: config.clock,
             credentials,

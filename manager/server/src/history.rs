@@ -90,14 +90,14 @@ async fn store_events(history: &Arc<History>, recent: &EventHistory) {
 async fn copy_from_managers(core: &Core, history: &Arc<History>) {
     for round in 0_u64.. {
         // The leader stores a sample early in each interval.
-        sleep(Duration::from_millis(SAMPLE_INTERVAL_MS - (core.clock.wall().0 + SAMPLE_INTERVAL_MS * 3 / 4) % SAMPLE_INTERVAL_MS)).await;
+        sleep(Duration::from_millis(SAMPLE_INTERVAL_MS - (core.clock.now().0 + SAMPLE_INTERVAL_MS * 3 / 4) % SAMPLE_INTERVAL_MS)).await;
         if let LeaderLocation::At(leader) = core.leader() {
             try_copy_from(core, history, leader).await;
         }
         if round.is_multiple_of(FOLLOWER_ROUNDS) {
             // A manager can compare its records only once it has caught up with the leader.
             sleep(Duration::from_millis(SAMPLE_INTERVAL_MS / 4)).await;
-            let now = core.clock.now();
+            let now = core.earliest_time();
             if let Err(error) = access(history, move |history| history.expire(now)).await {
                 tracing::warn!(%error, "failed to delete expired history");
             }

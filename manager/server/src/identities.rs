@@ -23,7 +23,7 @@ impl IdentityLookup for Core {
             }
         }?;
         let permit = named.content.permit()?;
-        permit.expires.is_none_or(|end| self.clock.wall() < end).then_some((named.id, permit.access))
+        permit.expires.is_none_or(|end| self.latest_time() < end).then_some((named.id, permit.access))
     }
 }
 

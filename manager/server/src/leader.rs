@@ -13,6 +13,7 @@ mod overload;
 mod rebalancing;
 mod sampling;
 mod stall;
+mod timekeeping;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -21,6 +22,7 @@ use cluster_async::boxed;
 use cluster_decide::services::prefetch::PrefetchPlan;
 use cluster_raft::StateUpdate;
 use cluster_state::View;
+use cluster_types::Timestamp;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
@@ -53,8 +55,14 @@ pub(crate) async fn run(control: ControlService, stop: CancellationToken) {
         let end = async {
             if now.is_self_and_ready && may_lead(&core).await && lead(&control, now.term, unled.search_time()).await == TermEnd::GaveUp {
                 await_majority(&core, now.term).await;
-            } else if leadership.changed().await.is_err() {
-                stop.cancel();
+                return;
+            }
+            tokio::select! {
+                biased;
+                changed = leadership.changed() => if changed.is_err() {
+                    stop.cancel();
+                },
+                () = timekeeping::follow(&core) => {}
             }
         };
         tokio::select! {
@@ -123,10 +131,23 @@ enum TermEnd {
     Lost,
     /// One of the leader's tasks exited.
     GaveUp,
+    /// The cluster's time must step to this time. The same manager then begins again.
+    TimeStep(Timestamp),
 }
 
-/// Acts as the leader until the term ends.
+/// Acts as the leader until it loses or gives up the leadership.
 async fn lead(control: &ControlService, number: u64, search: Duration) -> TermEnd {
+    timekeeping::take_over(&control.core).await;
+    loop {
+        timekeeping::correct_stored_times(&control.core).await;
+        match run_term(control, number, search).await {
+            TermEnd::TimeStep(time) => timekeeping::step(&control.core, time),
+            end @ (TermEnd::Lost | TermEnd::GaveUp) => return end,
+        }
+    }
+}
+
+async fn run_term(control: &ControlService, number: u64, search: Duration) -> TermEnd {
     let core = &control.core;
     let term = core.begin_term(number);
     tracing::info!(term = number, "this manager is now the leader");
@@ -134,6 +155,7 @@ async fn lead(control: &ControlService, number: u64, search: Duration) -> TermEn
     let end = tokio::select! {
         () = wait_for_term_end(core, number) => TermEnd::Lost,
         () = core.wait_until_superseded() => TermEnd::Lost,
+        time = timekeeping::until_step(core) => TermEnd::TimeStep(time),
         ended = parts.join_next() => {
             tracing::error!(?ended, "a leader task exited; giving up leadership");
             TermEnd::GaveUp

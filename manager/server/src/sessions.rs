@@ -104,6 +104,11 @@ impl Sessions {
         self.lock().nodes.iter().filter_map(|(node, sessions)| Some((*node, heard(sessions)?))).collect()
     }
 
+    /// Returns the offsets of the connected nodes' clocks from the cluster's time.
+    pub(crate) fn clock_offsets(&self) -> BTreeMap<NodeId, cluster_types::ClockOffset> {
+        self.lock().nodes.iter().filter_map(|(node, sessions)| Some((*node, (*sessions.open.as_ref()?.clock_offset())?))).collect()
+    }
+
     /// Makes the sessions of these nodes re-evaluate the state.
     pub(crate) fn wake(&self, nodes: impl IntoIterator<Item = NodeId>) {
         let table = self.lock();

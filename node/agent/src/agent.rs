@@ -129,6 +129,8 @@ pub struct AgentStatus {
     pub renewals_wanted: u64,
     /// The most recently received manager addresses.
     pub managers: Vec<String>,
+    /// The offset of the host's clock from the cluster's time, if the leader of the open session has measured it.
+    pub clock_offset: Option<cluster_types::ClockOffset>,
 }
 
 impl AgentStatus {
@@ -136,7 +138,7 @@ impl AgentStatus {
     pub(crate) fn leave_session(&mut self) -> bool {
         let was_open = matches!(self.presence, SessionState::Open { .. });
         if was_open {
-            self.presence = SessionState::Connecting;
+            (self.presence, self.clock_offset) = (SessionState::Connecting, None);
         }
         was_open
     }
@@ -179,6 +181,7 @@ impl Agent {
         let connector = Connector {
             view_bytes: Arc::clone(&view_bytes),
             relay_handler,
+            clock: Arc::clone(&config.clock),
             dial: config.dial,
             describe: config.describe,
             standalone: config.standalone,

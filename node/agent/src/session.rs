@@ -34,6 +34,7 @@ pub(crate) use removal::RemovalDetector;
 
 /// Opens sessions and holds the state that outlives them.
 pub(crate) struct Connector {
+    pub(crate) clock: Arc<dyn crate::clock::Clock>,
     pub(crate) dial: Arc<dyn Dial>,
     pub(crate) describe: Arc<dyn Fn() -> NodeDescription + Send + Sync>,
     pub(crate) standalone: watch::Receiver<StandaloneUsage>,

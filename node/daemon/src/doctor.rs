@@ -1,12 +1,12 @@
-//! The checks of `cluster doctor`: the host's requirements, the session with the managers, and the
-//! network.
+//! The checks of `cluster doctor`: the host's requirements, the session with the managers, the clock
+//! and the network.
 
 use cluster_api::pb;
 use cluster_network::health::{Check, Outcome};
 use cluster_runtime::confinement::{self, HostSupport, Support};
 use cluster_types::confinement::DEFAULT_PROFILE;
 use cluster_types::wording::NetworkPart;
-use cluster_types::{NodeNetwork, REGISTRY_PORT};
+use cluster_types::{ClockOffset, NodeNetwork, REGISTRY_PORT, Timestamp};
 
 use crate::containers::Containers;
 use cluster_host::DaemonConfig;
@@ -21,6 +21,7 @@ const MAX_PATHS: usize = 32;
 /// Runs all checks. `status` is the daemon's current status.
 pub(crate) async fn diagnose(config: &DaemonConfig, containers: &Containers, status: pb::StatusResponse) -> pb::DiagnoseResponse {
     let mut checks = vec![session(&status)];
+    checks.extend(clock(&status, Timestamp::from_unix(std::time::UNIX_EPOCH.elapsed().unwrap_or_default())));
     match &containers.network {
         Some(network) => {
             checks.insert(0, host_requirements().await);
@@ -72,6 +73,21 @@ fn session(status: &pb::StatusResponse) -> Check {
     }
     Check::new("session", Outcome::Failed, format!("not connected to a manager: {}", status.trouble))
         .fix(format!("make sure that a majority of the managers is running and reachable: {}", status.manager_addresses.join(", ")))
+}
+
+fn clock(status: &pb::StatusResponse, wall: Timestamp) -> Option<Check> {
+    let failed = |detail: String| Check::new("clock", Outcome::Failed, detail).fix("synchronize the clock: timedatectl set-ntp true");
+    let expired = ClockOffset::between(wall, Timestamp(status.certificate_expires_ms));
+    Some(match status.clock_offset_ms.map(ClockOffset) {
+        _ if status.node_id.is_empty() => return None,
+        Some(offset) if offset.is_significant() => failed(format!("this host's clock is {offset} the cluster's time")),
+        Some(_) => Check::new("clock", Outcome::Passed, "this host's clock agrees with the cluster's time"),
+        // Such a clock prevents the session in which it would be measured.
+        None if status.certificate_expires_ms > 0 && expired.0 > 0 => {
+            failed(format!("this host's clock is {expired} the expiry of its certificate, and may be wrong"))
+        }
+        None => Check::new("clock", Outcome::Skipped, "no leader has compared this host's clock with the cluster's time"),
+    })
 }
 
 /// Describes the encryption and the path to each peer, starting with the peers that have none.

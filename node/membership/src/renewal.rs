@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use cluster_api::Identity;
 use cluster_async::compile_once;
+use cluster_types::{ClockOffset, Timestamp};
 
 use crate::membership::Membership;
 
@@ -13,6 +14,7 @@ use crate::membership::Membership;
 const INITIAL_BACKOFF: Duration = Duration::from_millis(250);
 /// The maximum delay between attempts.
 const MAX_BACKOFF: Duration = Duration::from_secs(10);
+const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Returns the retry delay, given the number of earlier failures. The first delays are short,
 /// because a node whose role changed twice in a row needs a second renewal to catch up.
@@ -49,6 +51,7 @@ pub async fn run(membership: Arc<Membership>) {
             () = tokio::time::sleep(wait) => {}
             () = wanted => {}
             _ = changed.changed() => continue,
+            () = clock_change() => continue,
         }
         let renewed = match membership.member.lock().await.as_mut() {
             Some(member) => member.renew(&membership.host).await,
@@ -64,6 +67,18 @@ pub async fn run(membership: Arc<Membership>) {
                 tokio::time::sleep(backoff(failures)).await;
                 failures += 1;
             }
+        }
+    }
+}
+
+/// Waits until the host's clock has been set, which outdates a delay that was computed from it.
+async fn clock_change() {
+    let wall = || Timestamp::from_unix(std::time::UNIX_EPOCH.elapsed().unwrap_or_default());
+    loop {
+        let (before, begun) = (wall(), std::time::Instant::now());
+        tokio::time::sleep(CLOCK_CHECK_INTERVAL).await;
+        if ClockOffset::between(wall(), before.plus(begun.elapsed())).is_significant() {
+            return;
         }
     }
 }

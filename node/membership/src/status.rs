@@ -49,6 +49,7 @@ pub(crate) fn describe(member: &Member, status: &mut pb::StatusResponse) {
     status.manager_addresses = member.managers();
     status.certificate_expires_ms = u64::try_from(identity.not_after).unwrap_or_default().saturating_mul(1000);
     let agent = member.agent.status();
+    status.clock_offset_ms = agent.clock_offset.map(|offset| offset.0);
     match agent.presence {
         SessionState::Open { manager, .. } => {
             status.session_open = true;

@@ -25,6 +25,8 @@ pub struct Archive {
     services: BTreeMap<String, ServiceState>,
     /// When old files were last deleted, and how much has been written since.
     trimmed: (SystemTime, u64),
+    /// The time at which the ages of files are measured, if that is not the time of the requests.
+    pub(crate) age_time: Option<SystemTime>,
 }
 
 #[derive(Default)]
@@ -60,7 +62,7 @@ impl Archive {
     /// Creates a writer for a directory.
     #[must_use]
     pub fn new(directory: PathBuf) -> Self {
-        Self { directory, services: BTreeMap::new(), trimmed: (UNIX_EPOCH, 0) }
+        Self { directory, services: BTreeMap::new(), trimmed: (UNIX_EPOCH, 0), age_time: None }
     }
 
     /// Appends lines to the files of some services. Those that cannot be written are counted.
@@ -114,7 +116,7 @@ impl Archive {
         self.trimmed = (now, 0);
         let (Ok(entries), Ok(disk)) = (fs::read_dir(&self.directory), DiskSpace::of(&self.directory)) else { return };
         let stored = entries.flatten().flat_map(|entry| files(&entry.path()).unwrap_or_default()).collect();
-        for path in retention::expired(stored, disk, now) {
+        for path in retention::expired(stored, disk, self.age_time.unwrap_or(now)) {
             match fs::remove_file(&path) {
                 // This succeeds only after the last file of a service.
                 Ok(()) => drop(path.parent().map(fs::remove_dir)),

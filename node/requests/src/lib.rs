@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use cluster_age_clock::AgeClock;
 use cluster_api::pb;
 use cluster_async::spawn_blocking;
 use cluster_router::Routers;
@@ -24,7 +25,7 @@ const MAX_CONCURRENT_SEARCHES: usize = 3;
 pub struct RequestHistory {
     directory: PathBuf,
     routers: Arc<Routers>,
-    archive: Arc<Mutex<Archive>>,
+    archive: Arc<Mutex<(Archive, AgeClock)>>,
     searches: Arc<Semaphore>,
 }
 
@@ -32,7 +33,7 @@ impl RequestHistory {
     /// Uses the archive in a directory, which is created with the first request.
     #[must_use]
     pub fn new(directory: PathBuf, routers: Arc<Routers>) -> Self {
-        let archive = Arc::new(Mutex::new(Archive::new(directory.clone())));
+        let archive = Arc::new(Mutex::new((Archive::new(directory.clone()), AgeClock::of_directory(&directory))));
         Self { directory, routers, archive, searches: Arc::new(Semaphore::new(MAX_CONCURRENT_SEARCHES)) }
     }
 
@@ -46,9 +47,14 @@ impl RequestHistory {
     }
 
     async fn collect(&self) {
-        let mut archive = Arc::clone(&self.archive).lock_owned().await;
+        let mut locked = Arc::clone(&self.archive).lock_owned().await;
         let batches = self.routers.collect_requests().await;
-        if let Err(error) = spawn_blocking(move || archive.store(&batches, SystemTime::now())).await {
+        let store = move || {
+            let (archive, clock) = &mut *locked;
+            archive.age_time = Some(clock.read_wall());
+            archive.store(&batches, SystemTime::now());
+        };
+        if let Err(error) = spawn_blocking(store).await {
             tracing::warn!(%error, "failed to archive requests");
         }
     }

@@ -40,7 +40,7 @@ macro_rules! rules {
 rules! {
     NoLeader = "no-leader", "The cluster cannot make changes.";
     NodeDown = "node-down", "A node is down.";
-    NodeNetwork = "node-network", "A node's container network or router is failing.";
+    NodeNetwork = "node-network", "A node's container network or router is failing, or its clock is wrong.";
     DiskFull = "disk-full", "A node is running out of disk space or inodes.";
     DiskFilling = "disk-filling", "A node's disk will be full within hours.";
     NodeMemory = "node-memory", "A node is running out of memory.";

@@ -137,7 +137,7 @@ pub use subnet::{InvalidSubnet, Subnet};
 pub use sync::{SyncItem, SyncSet, SyncUpdate};
 pub use task::{ContainerStatus, Lifetime, PortBinding, Task, TaskStatus};
 pub use task_state::{DesiredState, TaskState};
-pub use time::{ClockReading, MonotonicClock, Timestamp};
+pub use time::{ClockOffset, ClockReading, MonotonicClock, Timestamp};
 pub use token::JoinToken;
 pub use unlock::UnlockKey;
 pub use versioned_file::{FileContent, FileKey, FileKind, FileMount, FileVersion, Payload, VersionedFile};

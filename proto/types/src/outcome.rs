@@ -92,7 +92,7 @@ impl RolloutScope {
         Self {
             version: service.spec_version,
             floor: (service.history.len() > 1).then_some(service.spec_version),
-            reconciled: changed.is_some_and(|changed| now.since(changed) >= RECONCILE_GRACE_PERIOD),
+            reconciled: changed.is_some_and(|changed| now.since(changed.or_long_ago(now)) >= RECONCILE_GRACE_PERIOD),
             ..Self::default()
         }
     }

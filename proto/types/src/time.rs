@@ -2,12 +2,14 @@
 //! pass the time in.
 
 mod monotonic;
+mod offset;
 
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 pub use monotonic::{ClockReading, MonotonicClock};
+pub use offset::ClockOffset;
 
 /// Milliseconds since 1970-01-01T00:00:00Z. Zero means unknown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
@@ -38,5 +40,18 @@ impl Timestamp {
     #[must_use]
     pub fn since(self, earlier: Self) -> Duration {
         Duration::from_millis(self.0.saturating_sub(earlier.0))
+    }
+
+    /// Returns whether this is later than `now` by more than right clocks differ.
+    #[must_use]
+    pub fn is_ahead_of(self, now: Self) -> bool {
+        self.since(now) > ClockOffset::TOLERANCE
+    }
+
+    /// Returns the time of a past event, or the unknown time if a clock that was ahead has dated it. A delay that
+    /// counts from such an event is then over, and does not last until the wrong date.
+    #[must_use]
+    pub fn or_long_ago(self, now: Self) -> Self {
+        if self.is_ahead_of(now) { Self::default() } else { self }
     }
 }

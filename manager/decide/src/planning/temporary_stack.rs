@@ -254,14 +254,30 @@ pub struct Expiry {
     pub wake_at: Option<Timestamp>,
 }
 
+/// What a leader knows about the time that has really passed.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Elapsed {
+    /// The part of the cluster's time that no daemon has counted and no second clock has confirmed.
+    pub unproven: std::time::Duration,
+    /// The start of the term. The cluster's time has not jumped since.
+    pub steady_since: Timestamp,
+}
+
+/// Returns the time at which a preview has certainly had its lifetime.
+fn removal_time(named: &Named, preview: &Preview, now: Timestamp, elapsed: Elapsed) -> Timestamp {
+    let counted = elapsed.steady_since.plus(preview.expires.since(named.meta.updated));
+    if named.meta.updated.is_ahead_of(now) { counted } else { preview.expires.plus(elapsed.unproven).min(counted).max(preview.expires) }
+}
+
 /// Returns the next steps in the removal of expired previews. Only objects with a preview's label are removed,
 /// and a volume that another stack has come to use stays.
 #[must_use]
-pub fn expire(view: &View, now: Timestamp) -> Expiry {
+pub fn expire(view: &View, now: Timestamp, elapsed: Elapsed) -> Expiry {
     let mut expiry = Expiry::default();
     for (named, preview) in view.named_of(NamedKind::Preview, "").filter_map(|named| Some((named, named.content.preview()?))) {
-        if !preview.is_closing && preview.expires > now {
-            expiry.wake_at = expiry.wake_at.into_iter().chain([preview.expires]).min();
+        let due = removal_time(named, preview, now, elapsed);
+        if !preview.is_closing && due > now {
+            expiry.wake_at = expiry.wake_at.into_iter().chain([due]).min();
             continue;
         }
         expiry.is_busy = true;

@@ -113,5 +113,5 @@ fn is_live(task: &Task) -> bool {
 fn is_recent_failure(task: &Task, version: Version, now: Timestamp) -> bool {
     matches!(task.status.state, TaskState::Failed | TaskState::Rejected)
         && task.spec_version == version
-        && now.since(task.meta.updated) < FAILURE_WINDOW
+        && now.since(task.meta.updated.or_long_ago(now)) < FAILURE_WINDOW
 }

@@ -183,7 +183,7 @@ fn cancel_stuck_rebalance(draft: &mut Draft<'_>, task: &Task, replacement: &Task
     let stays = task.node.and_then(|node| draft.node(node)).is_none_or(|node| !is_drained(node));
     let waits = replacement.unschedulable_reason().is_some()
         || draft.service(task.service).is_some_and(|service| service.unschedulable_reason(replacement).is_some());
-    let until = replacement.meta.created.plus(REBALANCE_TIMEOUT);
+    let until = replacement.meta.created.or_long_ago(draft.now).plus(REBALANCE_TIMEOUT);
     if !stays || !waits {
         return false;
     }
@@ -216,7 +216,7 @@ fn start_replacement(draft: &mut Draft<'_>, service: &Service, slot: Slot<'_>, o
     let has_failed = newest.id != old.id && ended && newest.spec_version == spec_version;
     // If the last replacement failed before its own restart delay had elapsed, wait for the rest of
     // that delay. Otherwise a missing image would be retried in a tight loop.
-    let until = newest.meta.created.plus(policy::delay(policy, newest.failures));
+    let until = newest.meta.created.or_long_ago(draft.now).plus(policy::delay(policy, newest.failures));
     if let Some(until) = policy::pending_until(policy, newest.failures, until, draft.now).filter(|_| has_failed) {
         return draft.wake(until, service.id);
     }

@@ -125,7 +125,7 @@ pub(super) async fn update_renewal_info(core: &Core, issued: &mut IssuedCertific
         Some(Err(Error::Unsupported(_))) => None,
         Some(Err(_)) | None => Some(after_failure),
     };
-    renewal.ask_at = pause.map(|pause| core.clock.wall().plus(pause));
+    renewal.ask_at = pause.map(|pause| core.clock.now().plus(pause));
     issued.renewal = Some(renewal);
 }
 

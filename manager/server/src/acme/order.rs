@@ -76,7 +76,7 @@ impl CertificateJob<'_> {
         let kept = AcmeOrder {
             directory: issuer.directory.clone(),
             url: order.url().to_owned(),
-            placed: self.core.clock.wall(),
+            placed: self.core.clock.now(),
             key,
             answer: None,
         };
@@ -135,7 +135,7 @@ impl CertificateJob<'_> {
     }
 
     fn validate_issued(&self, chain: &str, key: &str, issuer: &Issuer) -> Result<IssuedCertificate, String> {
-        let issued = bundle::parse(chain, key, self.core.clock.wall())?;
+        let issued = bundle::parse(chain, key, self.core.clock.now())?;
         if issued.names != [self.name.as_str()] {
             return Err(format!("it was issued for {}", issued.names.join(", ")));
         }

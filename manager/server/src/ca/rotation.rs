@@ -41,7 +41,7 @@ async fn advance(core: &Core) -> Result<(), ApiError> {
         session.send(Item::RenewNow(pb::RenewNow {}));
     }
     if pending.is_empty() {
-        let next = next_phase(cluster, core.clock.wall()).map_err(|error| ApiError::internal(error.to_string()))?;
+        let next = next_phase(cluster, core.clock.now()).map_err(|error| ApiError::internal(error.to_string()))?;
         let change = Change::Update { object: Object::Cluster(Arc::new(next)), expect: cluster.meta.version };
         core.propose(IdempotencyKey::random(), vec![change]).await?;
     }

@@ -139,7 +139,7 @@ async fn admit(core: &Core, id: NodeId, request: &pb::IssueRequest) -> Result<Ar
 pub(super) fn check_token(core: &Core, view: &View, token: &str, address: &str, may_be_used_up: bool) -> Result<JoinToken, ApiError> {
     let invalid = |message: String| ApiError::new(ApiErrorKind::Denied, code::TOKEN, message);
     let wanted: JoinToken = token.parse().map_err(|error: cluster_types::token::InvalidToken| invalid(error.to_string()))?;
-    match token::check(require_cluster(view)?, &wanted, core.clock.wall()) {
+    match token::check(require_cluster(view)?, &wanted, core.latest_time()) {
         Err(refused) if refused != token::JoinTokenError::UsedUp || !may_be_used_up => {
             tracing::warn!(%refused, address, "rejected a join request");
             Err(invalid(refused.to_string()).hint("join again with the new token"))
@@ -191,7 +191,7 @@ fn new_node(id: NodeId, role: Role, request: &pb::IssueRequest) -> Result<Node, 
 impl Core {
     /// Issues a certificate for a node in its current role.
     fn issue_certificate(&self, view: &View, node: &Node, request_pem: &str, from: Option<IpAddr>) -> Result<pb::IssueResponse, ApiError> {
-        let issued = sign(view, (node, from), request_pem, self.clock.wall(), self.certificate_lifetime)?;
+        let issued = sign(view, (node, from), request_pem, self.latest_time(), self.certificate_lifetime)?;
         let raft_member = pb::HeldSeat { raft_id: node.manager.as_ref().map_or(0, |raft_member| raft_member.raft_id) };
         Ok(pb::IssueResponse { seat: Some(raft_member), ..issued })
     }

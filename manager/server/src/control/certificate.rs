@@ -20,7 +20,7 @@ pub(super) async fn import(
     by: &Requester,
     request: pb::ImportCertificateRequest,
 ) -> Result<pb::Named, ApiError> {
-    let issued = bundle::parse(&request.chain, &request.key, core.clock.wall()).map_err(|why| FieldError::new("certificate", why))?;
+    let issued = bundle::parse(&request.chain, &request.key, core.clock.now()).map_err(|why| FieldError::new("certificate", why))?;
     let name = issued.names.first().cloned().unwrap_or_default();
     let content = NamedContent::Certificate(Certificate { issued: Some(issued), ..Certificate::default() }.into());
     named::reject_problems(validate::content(&name, &content))?;
@@ -36,7 +36,7 @@ pub(super) async fn renew(
     by: &Requester,
     request: pb::RenewCertificateRequest,
 ) -> Result<pb::Named, ApiError> {
-    let (view, now) = (core.read_current().await?, core.clock.wall());
+    let (view, now) = (core.read_current().await?, core.clock.now());
     let known = reference::named(&view, NamedKind::Certificate, &request.reference)?;
     let mut certificate = known.content.certificate().cloned().unwrap_or_default();
     if let Some(issued) = &mut certificate.issued {

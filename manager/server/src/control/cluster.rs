@@ -89,7 +89,7 @@ pub(super) async fn update(
     settings::update_overlay(&view, &mut wanted, &request, core.clock.now())?;
     settings::update_manager_policy(&mut wanted, &request)?;
     if request.rotate_ca {
-        settings::begin_ca_rotation(&view, &mut wanted, core.clock.wall())?;
+        settings::begin_ca_rotation(&view, &mut wanted, core.clock.now())?;
     }
     let mut unlock_key = String::new();
     let empty = pb::UpdateClusterRequest { request_id: request.request_id.clone(), ..pb::UpdateClusterRequest::default() };

@@ -31,7 +31,7 @@ pub(super) async fn explain(core: &Arc<Core>, request: pb::ExplainRequest) -> Re
     if freshness != Freshness::Stale {
         activity::refresh(core, &view, service).await;
     }
-    let routes = routes::explain(&view, service, core.clock.wall());
+    let routes = routes::explain(&view, service, core.clock.now());
     let scaling = autoscale::describe(&service.spec, core.readings().scaling.get(&service.id));
     let task = if let Subject::Task(task) = subject { Some(task) } else { None };
     let findings = diagnosis::findings(&diagnosis::snapshot(core, &view, Some(service)), service, task, &request);

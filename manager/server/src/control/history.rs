@@ -17,7 +17,7 @@ impl History for ControlService {
     type QueryStream = BoxStream<'static, Result<pb::Series, Status>>;
 
     async fn query(&self, request: Request<pb::HistoryRequest>) -> Result<Response<Self::QueryStream>, Status> {
-        let (request, now, (view, freshness)) = (request.into_inner(), self.core.clock.wall(), self.core.read().await);
+        let (request, now, (view, freshness)) = (request.into_inner(), self.core.clock.now(), self.core.read().await);
         validate(&request).map_err(ApiError::from)?;
         let limits = crate::scope::limits();
         let series = read_in_background(&self.core, move |history, send| {

@@ -19,7 +19,7 @@ const MAX_ATTEMPTS: u32 = 50;
 
 pub(super) async fn get(core: &Core, key: IdempotencyKey, request: pb::GetJoinTokenRequest) -> Result<pb::GetJoinTokenResponse, ApiError> {
     let (role, mut attempt) = (Role::from(request.role()), 0);
-    let new = new_secret(key, &request, core.clock.wall())?;
+    let new = new_secret(key, &request, core.clock.now())?;
     let view = loop {
         match store(core, key.for_attempt(attempt), &request, new.as_ref()).await {
             Err(error) if error.kind == ApiErrorKind::Conflict && attempt < MAX_ATTEMPTS => attempt += 1,
@@ -68,7 +68,7 @@ async fn store(
         cluster.join.limited.retain(|limited| limited.role != role);
     }
     if let Some(new) = new {
-        make_room(&mut cluster.join.limited, core.clock.wall())?;
+        make_room(&mut cluster.join.limited, core.clock.now())?;
         cluster.join.limited.push(new.clone());
     }
     let expect = cluster.meta.version;

@@ -35,7 +35,7 @@ pub(super) async fn create(
     let authority = &require_cluster(&view)?.ca;
     let secret = derive_secret(&authority.key, key);
     let ca_digest = ca::digest(&authority.certificate).map_err(|error| ApiError::internal(error.to_string()))?;
-    let expires = life.map(|life| Timestamp(core.clock.wall().0.saturating_add(u64::try_from(life.as_millis()).unwrap_or(u64::MAX))));
+    let expires = life.map(|life| Timestamp(core.clock.now().0.saturating_add(u64::try_from(life.as_millis()).unwrap_or(u64::MAX))));
     let permit = TokenRecord { access, digest: identities::digest(secret), expires, limits: parse_limits(access, request.limits)? };
     let token = named::create(core, key, &request.name, by.author(String::new())?, NamedContent::Token(permit)).await?;
     // Run a read barrier. It tells the other managers that the token is committed, before the

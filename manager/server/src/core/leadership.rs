@@ -51,11 +51,9 @@ impl Core {
         self.standbys.with(self.term()?.number, || self.raft.view(), work)
     }
 
-    /// Starts a term as the leader. Advances the clock to at least the timestamp of the last entry,
-    /// because delays and deadlines rely on time never going backward.
+    /// Starts a term as the leader.
     pub(crate) fn begin_term(&self, number: u64) -> LeaderTerm {
         let view = self.raft.view();
-        self.clock.advance_to(view.time());
         let incarnation = view.cluster().map_or(0, |cluster| cluster.incarnation);
         let term = LeaderTerm { number, incarnation, since: self.clock.now(), ended: CancellationToken::new() };
         *self.leading.0.write().unwrap_or_else(PoisonError::into_inner) = Some(term.clone());

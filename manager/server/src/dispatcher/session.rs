@@ -2,6 +2,7 @@
 //! heartbeats and reports. Each session is one async task. It ends when the stream breaks, the
 //! agent stops sending heartbeats, another session replaces it, or this manager stops leading.
 
+mod clock;
 mod description;
 mod network;
 mod report;
@@ -60,6 +61,8 @@ pub(crate) struct Session {
     /// The network status that the node last reported.
     described: Option<NodeNetwork>,
     host: HostDescription,
+    /// The clock offset last sent.
+    sent_offset: Option<cluster_types::ClockOffset>,
     received: u64,
     acknowledged: u64,
 }
@@ -82,6 +85,7 @@ impl Session {
         if let Some(demands) = &hello.demands {
             network::record_demands(&core, handle.node, demands, true);
         }
+        clock::record(&core, &handle, hello.clock_ms);
         Self {
             core,
             term,
@@ -101,6 +105,7 @@ impl Session {
             shown: SentNetworkView::for_agent(hello),
             described: None,
             host: HostDescription::default(),
+            sent_offset: None,
             received: 0,
             acknowledged: 0,
         }
@@ -139,6 +144,7 @@ impl Session {
             self.core.reports.push_change(self.status_change(NodeState::Ready, "connected"));
         }
         self.send(Item::Welcome(super::welcome(&view))).await?;
+        self.send_clock_offset().await?;
         self.flush_pending().await
     }
 
@@ -177,7 +183,9 @@ impl Session {
     async fn handle_message(&mut self, message: pb::AgentMessage) -> SessionResult {
         self.handle.record_message(self.core.clock.now());
         match message.item {
-            Some(pb::agent_message::Item::Heartbeat(pb::Heartbeat {})) => {
+            Some(pb::agent_message::Item::Heartbeat(pb::Heartbeat { clock_ms })) => {
+                clock::record(&self.core, &self.handle, clock_ms);
+                self.send_clock_offset().await?;
                 self.record_withheld_usage();
                 self.send(Item::HeartbeatPeriodMs(self.period_ms())).await
             }

@@ -27,9 +27,9 @@ pub(super) async fn run(core: &Arc<Core>) {
         take_sample(core, &mut sampler).await;
     }
     loop {
-        let wall = core.clock.wall().0;
-        let end = (wall + SAMPLE_INTERVAL_MS / 10).next_multiple_of(SAMPLE_INTERVAL_MS);
-        tokio::time::sleep(Duration::from_millis(end - wall)).await;
+        let now = core.clock.now().0;
+        let end = (now + SAMPLE_INTERVAL_MS / 10).next_multiple_of(SAMPLE_INTERVAL_MS);
+        tokio::time::sleep(Duration::from_millis(end - now)).await;
         let frame = take_sample(core, &mut sampler).await;
         let (start, was_failing) = (Timestamp(end - SAMPLE_INTERVAL_MS), history.failure().is_some());
         if !frame.0.is_empty()

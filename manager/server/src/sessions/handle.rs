@@ -8,7 +8,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use cluster_api::pb;
 use cluster_decide::networking::view_acks::ViewAcks;
 use cluster_decide::nodes::admission::{AgentInstance, CurrentSession};
-use cluster_types::{NodeId, Timestamp, Version};
+use cluster_types::{ClockOffset, NodeId, Timestamp, Version};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
@@ -26,6 +26,8 @@ pub(crate) struct SessionHandle {
     pub(crate) peer: std::sync::OnceLock<(String, Timestamp)>,
     pub(super) arrival: AgentInstance,
     heard: AtomicU64,
+    /// The offset of the node's clock from the cluster's time.
+    clock_offset: Mutex<Option<ClockOffset>>,
     committed: AtomicU64,
     /// Whether a reported status could not be committed. No later status is acknowledged after
     /// that.
@@ -49,6 +51,7 @@ impl SessionHandle {
             node,
             arrival,
             heard: AtomicU64::new(now.0),
+            clock_offset: Mutex::default(),
             committed: AtomicU64::new(0),
             lost: AtomicBool::new(false),
             changed: AtomicBool::new(true),
@@ -72,6 +75,11 @@ impl SessionHandle {
     /// Returns the time of the last received message.
     pub(crate) fn last_heard(&self) -> Timestamp {
         Timestamp(self.heard.load(Ordering::Relaxed))
+    }
+
+    /// Locks the offset of the node's clock, which is known once the node has reported that clock.
+    pub(crate) fn clock_offset(&self) -> MutexGuard<'_, Option<ClockOffset>> {
+        self.clock_offset.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Records that one of the reported statuses cannot be committed.

@@ -89,6 +89,7 @@ impl Agent {
             takes_turnovers: nonce != OLD_AGENT_NONCE,
             takes_packed_endpoints: nonce != OLD_AGENT_NONCE,
             takes_added_blocks: false,
+            clock_ms: 0,
             demands: (nonce != OLD_AGENT_NONCE).then(Default::default),
         };
         up.try_send(pb::AgentMessage { item: Some(Up::Hello(hello)) }).unwrap();
@@ -134,7 +135,7 @@ async fn serve(up: mpsc::Sender<pb::AgentMessage>, mut down: Streaming<pb::Manag
     loop {
         let message = tokio::select! {
             _ = heartbeat.tick() => {
-                drop(up.send(pb::AgentMessage { item: Some(Up::Heartbeat(pb::Heartbeat {})) }).await);
+                drop(up.send(pb::AgentMessage { item: Some(Up::Heartbeat(pb::Heartbeat::default())) }).await);
                 continue;
             }
             message = down.message() => message?.ok_or_else(|| Status::aborted("the stream ended"))?,
@@ -165,7 +166,13 @@ fn handle_message(seen: &mut AgentState, message: pb::ManagerMessage) -> Option<
         Down::Summons(connect_request) => seen.connect_request.push(connect_request),
         Down::UsageWanted(wanted) => seen.usage_wanted.push(wanted),
         Down::RenewNow(pb::RenewNow {}) => seen.renewals += 1,
-        Down::Welcome(_) | Down::Values(_) | Down::Certificates(_) | Down::Ahead(_) | Down::HeartbeatPeriodMs(_) | Down::LogsDone(_) => {}
+        Down::Welcome(_)
+        | Down::Values(_)
+        | Down::Certificates(_)
+        | Down::Ahead(_)
+        | Down::HeartbeatPeriodMs(_)
+        | Down::ClockOffsetMs(_)
+        | Down::LogsDone(_) => {}
     }
     None
 }

@@ -14,7 +14,8 @@ use cluster_async::next_tick;
 use cluster_task::{FenceError, SessionSequence};
 use cluster_types::heartbeat::silence_limit;
 use cluster_types::{
-    FileContent, ImagePrefetch, KnownManagers, NodeDescription, SessionStamp, StateVersion, SyncUpdate, TaskAssignment, Version, ViewUpdate,
+    ClockOffset, FileContent, ImagePrefetch, KnownManagers, NodeDescription, SessionStamp, StateVersion, SyncUpdate, TaskAssignment,
+    Version, ViewUpdate,
 };
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout};
@@ -117,6 +118,7 @@ impl<'a> SessionConnection<'a> {
             takes_turnovers: true,
             takes_packed_endpoints: true,
             takes_added_blocks: false,
+            clock_ms: agent.clock.wall().0,
             demands: Some((&*agent.data_path.demands().borrow()).into()),
         };
         send_message(&outgoing, Say::Hello(hello))?;
@@ -204,7 +206,7 @@ impl<'a> SessionConnection<'a> {
                     return Err(SessionEnd::Lost(format!("no message from the manager for {} ms", silence_limit(self.period).as_millis())));
                 }
                 () = sleep_until(beat_at) => {
-                    send_message(&self.outgoing, Say::Heartbeat(pb::Heartbeat {}))?;
+                    send_message(&self.outgoing, Say::Heartbeat(pb::Heartbeat { clock_ms: self.agent.clock.wall().0 }))?;
                     beat_at = next_tick(self.period);
                 }
                 () = reports.ready(), if self.outgoing.capacity() > 1 => {
@@ -221,7 +223,12 @@ impl<'a> SessionConnection<'a> {
     }
 
     fn report(&self) -> pb::Report {
-        let told = self.agent.reports.take(MAX_STATUSES_PER_REPORT);
+        let mut told = self.agent.reports.take(MAX_STATUSES_PER_REPORT);
+        // The agent's clock keeps an error that the host's clock had at the start, and the leader knows only the latter.
+        let (now, wall) = (self.agent.clock.now(), self.agent.clock.wall());
+        if ClockOffset::between(now, wall).is_significant() {
+            told.iter_mut().for_each(|(_, status)| status.at = status.at.shifted(now, wall));
+        }
         let tasks = told.iter().map(|(task, status)| pb::TaskReport { task: task.to_string(), status: Some(status.into()) });
         pb::Report { tasks: tasks.collect() }
     }
@@ -247,6 +254,7 @@ impl<'a> SessionConnection<'a> {
             Some(Hear::LogsDone(subscription)) => self.logs.close(&subscription),
             Some(Hear::ReportsCommitted(count)) => self.agent.reports.committed(count),
             Some(Hear::HeartbeatPeriodMs(period)) => self.set_period(period),
+            Some(Hear::ClockOffsetMs(offset)) => self.agent.status.send_modify(|status| status.clock_offset = Some(ClockOffset(offset))),
             Some(Hear::RenewNow(pb::RenewNow {})) => self.agent.status.send_modify(|status| status.renewals_wanted += 1),
             // A repeated welcome message means that the set of managers has changed.
             Some(Hear::Welcome(welcome)) => self.apply_welcome(stamp, welcome).await?,

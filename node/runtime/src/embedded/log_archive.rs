@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Weak;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
+use cluster_age_clock::AgeClock;
 use cluster_async::spawn_blocking;
 use futures::StreamExt as _;
 use tokio::sync::{mpsc, oneshot};
@@ -41,6 +42,8 @@ fn live_log(container: &Container) -> Option<LiveLog> {
 /// Links and compacts log files until the runtime is dropped.
 pub(super) async fn maintain(shared: Weak<Shared>) {
     let (mut links, mut compacted) = (BTreeSet::new(), Instant::now());
+    let Some(archive) = shared.upgrade().map(|shared| shared.log_archive()) else { return };
+    let Ok(mut clock) = spawn_blocking(move || archive.clock()).await else { return };
     loop {
         cluster_async::tick(LINK_INTERVAL).await;
         let Some((archive, live)) = shared.upgrade().map(|shared| (shared.log_archive(), shared.live_logs())) else { return };
@@ -51,22 +54,22 @@ pub(super) async fn maintain(shared: Weak<Shared>) {
             // A link that fails is tried again in the next round, and is reported when its container is removed.
             let current: BTreeSet<PathBuf> = live.iter().flat_map(|log| archive.link(log).unwrap_or_default()).collect();
             if links.is_subset(&current) && compacted.elapsed() < IDLE_COMPACTION_INTERVAL {
-                return (current, compacted);
+                return (current, compacted, clock);
             }
-            if let Err(error) = compact_in_background(&archive) {
+            if let Err(error) = compact_in_background(&archive, &mut clock) {
                 tracing::warn!(%error, "failed to compact the log archive");
             }
-            (current, Instant::now())
+            (current, Instant::now(), clock)
         };
         let Ok(next) = spawn_blocking(round).await else { return };
-        (links, compacted) = next;
+        (links, compacted, clock) = next;
     }
 }
 
-fn compact_in_background(archive: &LogArchive) -> io::Result<()> {
+fn compact_in_background(archive: &LogArchive, clock: &mut AgeClock) -> io::Result<()> {
     let work = || {
         lower_priority();
-        archive.compact(SystemTime::now())
+        archive.compact(clock.read_wall())
     };
     std::thread::scope(|scope| {
         std::thread::Builder::new().spawn_scoped(scope, work)?.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))

@@ -85,6 +85,13 @@ impl LogArchive {
         Self(data_dir.join("log-archive"))
     }
 
+    /// Opens the clock by which the files age, and saves it for the next start.
+    pub(crate) fn clock(&self) -> cluster_age_clock::AgeClock {
+        let mut clock = cluster_age_clock::AgeClock::of_directory(&self.0);
+        clock.read_wall();
+        clock
+    }
+
     /// Links the files of a log into the archive, and returns the links.
     pub(crate) fn link(&self, log: &LiveLog) -> io::Result<Vec<PathBuf>> {
         let mut links = Vec::new();

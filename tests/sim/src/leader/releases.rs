@@ -17,7 +17,7 @@ impl Manager {
         leader.next_review = context.now + INTERVAL_MS;
         let view = self.state.view();
         let decisions = release::review(&view, &[].into(), at, u128::from(view.index().0) << 64).decisions;
-        let expiry = temporary_stack::expire(&view, at);
+        let expiry = temporary_stack::expire(&view, at, temporary_stack::Elapsed::default());
         let atomic =
             decisions.into_iter().map(|decision| (false, decision.changes)).chain(expiry.closings.into_iter().map(|it| (true, it)));
         for (is_expiry, changes) in atomic.chain(expiry.removals.into_iter().map(|change| (true, vec![change]))) {

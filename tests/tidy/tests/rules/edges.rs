@@ -15,6 +15,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("cluster-oci", &[]),
     ("cluster-paths", &[]),
     ("cluster-trust", &[]),
+    ("cluster-age-clock", &["cluster-types"]),
     ("cluster-api", &["cluster-types", "cluster-listener"]),
     ("cluster-state", &["cluster-types"]),
     ("cluster-task", &["cluster-types"]),
@@ -42,6 +43,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "cluster-manager",
         &[
             "cluster-types",
+            "cluster-age-clock",
             "cluster-api",
             "cluster-backup-store",
             "cluster-state",
@@ -66,11 +68,11 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "cluster-standby",
         &["cluster-types", "cluster-api", "cluster-agent", "cluster-fencing", "cluster-replicator", "cluster-runtime", "cluster-snapshots"],
     ),
-    ("cluster-requests", &["cluster-types", "cluster-api", "cluster-router", "cluster-runtime"]),
+    ("cluster-requests", &["cluster-types", "cluster-age-clock", "cluster-api", "cluster-router", "cluster-runtime"]),
     ("cluster-network", &["cluster-types", "cluster-wireguard"]),
     // The router receives the network view, and does not need the kernel side of the network.
     ("cluster-router", &["cluster-types", "cluster-listener"]),
-    ("cluster-runtime", &["cluster-types", "cluster-archive", "cluster-image", "cluster-network", "cluster-paths", "cluster-trust"]),
+    ("cluster-runtime", &["cluster-types", "cluster-age-clock", "cluster-archive", "cluster-image", "cluster-network", "cluster-paths", "cluster-trust"]),
     ("cluster-agent", &["cluster-types", "cluster-archive", "cluster-api", "cluster-task", "cluster-runtime"]),
     ("cluster-host", &["cluster-types", "cluster-api", "cluster-image", "cluster-network", "cluster-runtime"]),
     (

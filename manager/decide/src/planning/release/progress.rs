@@ -58,13 +58,14 @@ pub(super) fn is_up(view: &View, stored: Stored<'_>, now: Timestamp) -> bool {
 /// Returns the progress of the services that a release has changed.
 pub(super) fn forward<'v>(view: &View, (named, release): Stored<'v>, now: Timestamp) -> Vec<(&'v str, Progress)> {
     let jobs = release.changed.keys().filter_map(|name| view.service_by_name(name)?.job.as_ref()?.ended);
-    let check = Check { view, release, now, started: jobs.fold(named.meta.created, Timestamp::max) };
+    let created = named.meta.created.or_long_ago(now);
+    let check = Check { view, release, now, started: jobs.fold(created, Timestamp::max) };
     let of = |name: &String, changed: &ChangedService| match (release.services.get(name), view.service_by_name(name)) {
         (None, _) => Progress::Done,
         (Some(_), None) => Progress::Replaced(format!("{name} was removed")),
         (Some(wanted), Some(service)) => check.later_change(service, wanted, changed).unwrap_or_else(|| {
             let is_replaced = changed.before.as_ref().is_none_or(|before| (&before.task, &before.ports) != (&wanted.task, &wanted.ports));
-            let (version, reconciled) = (changed.since, now.since(named.meta.created) >= RECONCILE_GRACE_PERIOD);
+            let (version, reconciled) = (changed.since, now.since(created) >= RECONCILE_GRACE_PERIOD);
             check.of(
                 service,
                 &RolloutScope { version, floor: is_replaced.then_some(version), since: version, reconciled, ..RolloutScope::default() },
@@ -76,7 +77,7 @@ pub(super) fn forward<'v>(view: &View, (named, release): Stored<'v>, now: Timest
 
 /// Returns the progress of the services that the undoing of a release has returned.
 pub(super) fn backward<'v>(view: &View, (named, release): Stored<'v>, now: Timestamp) -> Vec<(&'v str, Progress)> {
-    let (check, (names, since)) = (Check { view, release, now, started: named.meta.updated }, &release.result.returned);
+    let (check, (names, since)) = (Check { view, release, now, started: named.meta.updated.or_long_ago(now) }, &release.result.returned);
     let of = |service: &Arc<Service>| {
         let floor = service.update.as_ref().filter(|update| update.state.is_rollback()).map(|update| update.target);
         check.of(
@@ -147,7 +148,7 @@ impl Check<'_> {
             RolloutOutcome::Unschedulable => {
                 let lacks_room = |task: &&&Task| task.status.cause().is_none_or(|cause| !cause.is_wait() && cause != Cause::NodeDown);
                 let unplaced = wanted.iter().filter(|task| task.status.placement_error().is_some()).filter(lacks_room);
-                let deadline = unplaced.map(|task| task.status.at.max(self.started).plus(SCHEDULING_TIMEOUT)).min();
+                let deadline = unplaced.map(|task| task.status.at.or_long_ago(self.now).max(self.started).plus(SCHEDULING_TIMEOUT)).min();
                 self.until(service, deadline, format!("{name} cannot start{}: {}", self.beside_old_tasks(service, &wanted), report.reason))
             }
             RolloutOutcome::InProgress | RolloutOutcome::Succeeded => self.in_progress(service, &wanted, scope),
@@ -194,7 +195,7 @@ impl Check<'_> {
         }
         let period = if self.release.may_undo { service.spec.update.monitor } else { SHORT_OBSERVATION };
         let new = wanted.iter().filter(|task| task.spec_version >= scope.version && task.status.state == TaskState::Running);
-        self.observed_until(new.filter_map(|task| task.life.ran).max().map(|ran| ran.plus(period)))
+        self.observed_until(new.filter_map(|task| task.life.ran).max().map(|ran| ran.or_long_ago(self.now).plus(period)))
     }
 
     fn observed_until(&self, end: Option<Timestamp>) -> Progress {
@@ -205,7 +206,9 @@ impl Check<'_> {
         let unfinished = Vec::from_iter(wanted.iter().filter(|task| task.status.state != TaskState::Complete));
         let is_running = !unfinished.is_empty() && unfinished.iter().all(|task| task.status.is_serving() && self.is_current(service, task));
         if is_running && self.release.traits.background.contains(&service.spec.name) {
-            return self.observed_until(unfinished.iter().filter_map(|task| task.life.ran).max().map(|ran| ran.plus(BACKGROUND_PERIOD)));
+            return self.observed_until(
+                unfinished.iter().filter_map(|task| task.life.ran).max().map(|ran| ran.or_long_ago(self.now).plus(BACKGROUND_PERIOD)),
+            );
         }
         // An update has its own deadline, and a job may take as long as it needs.
         if service.update.as_ref().is_some_and(|update| !update.state.is_completed()) || is_running && service.spec.mode.is_job() {

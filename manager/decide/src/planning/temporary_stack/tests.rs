@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use cluster_types::{Author, NamedKind, Route, Scheme};
 
-use super::{PreviewOptions, check_name, expire, record};
+use super::{Elapsed, PreviewOptions, check_name, expire, record};
 use crate::planning::release::tests::{begin_deploy, cluster, finish, seed, stack_of_images};
 use crate::planning::stack::{self, StackSpec};
 use crate::testbed::{Testbed, ingress_port};
@@ -62,12 +62,25 @@ fn a_preview_takes_neither_the_name_nor_the_volume_of_a_stack() {
 fn expiry_removes_only_the_preview() {
     let mut bed = with_production();
     deploy_preview(&mut bed, stack_of_images("shop-pr", &[("db", "db:1")])).unwrap();
-    assert!(!expire(&bed.view(), bed.now).is_busy);
+    assert!(!expire(&bed.view(), bed.now, Elapsed::default()).is_busy);
     bed.advance(LIFE);
-    expire(&bed.view(), bed.now).closings.into_iter().for_each(|changes| bed.apply(changes));
+    expire(&bed.view(), bed.now, Elapsed::default()).closings.into_iter().for_each(|changes| bed.apply(changes));
     bed.settle();
-    let (view, expiry) = (bed.view(), expire(&bed.view(), bed.now));
+    let (view, expiry) = (bed.view(), expire(&bed.view(), bed.now, Elapsed::default()));
     assert_eq!(Vec::from_iter(view.services().map(|it| it.spec.name.as_str())), ["shop-db"]);
     assert_eq!(Vec::from_iter(expiry.volumes.iter().map(|id| view.named(*id).unwrap().name.as_str())), ["shop-pr_data"]);
     assert_eq!((expiry.removals.len(), view.named_of(NamedKind::Volume, "").count()), (1, 2));
+}
+
+#[test]
+fn a_jump_of_the_time_neither_removes_a_preview_nor_keeps_it_for_days() {
+    let (mut bed, jump) = (with_production(), 96 * LIFE);
+    let right = bed.now;
+    deploy_preview(&mut bed, stack_of_images("pr-1", &[("db", "db:1")])).unwrap();
+    let ahead = right.plus(jump);
+    assert_eq!(expire(&bed.view(), ahead, Elapsed { unproven: jump, steady_since: ahead }).wake_at, Some(ahead.plus(LIFE)));
+    assert!(expire(&bed.view(), ahead, Elapsed { steady_since: ahead, ..Elapsed::default() }).is_busy, "two clocks agree");
+    bed.now = ahead;
+    deploy_preview(&mut bed, stack_of_images("pr-1", &[("db", "db:1")])).unwrap();
+    assert_eq!(expire(&bed.view(), right, Elapsed { steady_since: right, ..Elapsed::default() }).wake_at, Some(right.plus(LIFE)));
 }

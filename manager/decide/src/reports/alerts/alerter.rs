@@ -52,7 +52,7 @@ impl Alerter {
     /// Evaluates the rules, and returns independent changes. Those that are not applied are returned
     /// again by the next call.
     pub fn step(&mut self, view: &View, readings: &Readings, now: Timestamp, seed: u128) -> Vec<Change> {
-        let mut changes = expired(view, now);
+        let mut changes = expired(view, readings, now);
         if channels(view).next().is_none() {
             *self = Self::default();
             return changes.into_iter().chain(all(view).map(|(named, _)| remove(named))).take(MAX_CHANGES).collect();
@@ -150,10 +150,10 @@ fn open(view: &View, audience: &Audience<'_>, id: NamedId, problem: Problem, now
 }
 
 /// Removes expired silences and old resolved alerts.
-fn expired(view: &View, now: Timestamp) -> Vec<Change> {
+fn expired(view: &View, readings: &Readings, now: Timestamp) -> Vec<Change> {
     let mut resolved: Vec<_> = all(view).filter_map(|(named, alert)| Some((now.since(alert.resolved?), named))).collect();
     resolved.sort_by_key(|(age, _)| *age);
-    let kept = resolved.partition_point(|(age, _)| *age < RESOLVED_RETENTION).min(MAX_RESOLVED);
+    let kept = resolved.partition_point(|(age, _)| age.saturating_sub(readings.unproven_time) < RESOLVED_RETENTION).min(MAX_RESOLVED);
     let silences =
         view.named_of(NamedKind::Silence, "").filter(|named| named.content.silence().is_some_and(|silence| silence.until <= now));
     resolved.into_iter().skip(kept).map(|(_, named)| named).chain(silences).map(|named| remove(named)).collect()

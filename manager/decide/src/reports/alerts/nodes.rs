@@ -1,4 +1,4 @@
-//! The rules for nodes: liveness, network, disk and memory.
+//! The rules for nodes: liveness, clock, network, disk and memory.
 
 use std::collections::BTreeSet;
 
@@ -14,6 +14,7 @@ use crate::base::age::age;
 pub(super) fn conditions(view: &View, readings: &Readings, now: Timestamp) -> Vec<Condition> {
     let mut all = Vec::new();
     for node in view.nodes() {
+        all.extend(clock(node, readings));
         if node.status.state == NodeState::Down {
             all.extend(down(view, node));
             continue;
@@ -67,6 +68,15 @@ fn network(node: &Node) -> Option<Condition> {
     let part = if node.network_fault().is_some() { "network" } else { "router" };
     let condition = about(node, Rule::NodeNetwork, format!("the {part} of node {name} is failing")).details([last_error.clone()]);
     Some(condition.topic("network").after(minutes(2)).next(format!("cluster node inspect --pretty {name}")))
+}
+
+fn clock(node: &Node, readings: &Readings) -> Option<Condition> {
+    let (name, offset) = (&node.description.hostname, readings.clocks.get(&node.id).filter(|offset| offset.is_significant())?);
+    let condition = about(node, Rule::NodeNetwork, format!("the clock of node {name} is {offset} the cluster's time"));
+    let advice = format!("Check `timedatectl` on {name} and on the managers, and synchronize a wrong clock: timedatectl set-ntp true");
+    let is_alone = node.is_manager() && readings.clocks.values().all(|offset| offset.is_significant());
+    let outlook = is_alone.then(|| "No clock agrees with the cluster's time, so it follows a manager's within 5 minutes.".to_owned());
+    Some(condition.topic("clock").details([advice].into_iter().chain(outlook)).next(format!("cluster doctor {name}")))
 }
 
 /// Returns the used share in percent, rounded up as by `df`.

@@ -8,7 +8,7 @@ use cluster_state::View;
 use cluster_types::activity::{Activity, ContainerPort};
 use cluster_types::alert::{Problem, Rule};
 use cluster_types::route::ResponseStats;
-use cluster_types::{NodeId, Protocol, RequestId, ServiceId, TaskId, Timestamp, bug};
+use cluster_types::{ClockOffset, NodeId, Protocol, RequestId, ServiceId, TaskId, Timestamp, bug};
 
 use super::condition::minutes;
 
@@ -100,6 +100,10 @@ pub struct StalledCommand {
 pub struct Readings {
     /// Why the leader cannot write its history, if it cannot.
     pub history_failure: Option<String>,
+    /// The offsets of the nodes' clocks from the cluster's time.
+    pub clocks: BTreeMap<NodeId, ClockOffset>,
+    /// The part of the cluster's time that does not count toward the age of resolved alerts.
+    pub unproven_time: Duration,
     /// The stalled commands, by their operations.
     pub stalls: BTreeMap<RequestId, StalledCommand>,
     /// The autoscaler's last decisions.

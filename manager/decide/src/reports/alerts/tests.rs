@@ -159,6 +159,15 @@ fn a_disk_alert_escalates_is_repeated_and_needs_a_reading_to_be_resolved() {
 }
 
 #[test]
+fn a_wrong_clock_is_an_alert_until_it_is_corrected() {
+    let mut cluster = Watched::new();
+    cluster.readings.clocks = [(node_id(1), ClockOffset(-180_000)), (node_id(2), ClockOffset(9_000))].into();
+    assert_eq!(cluster.run(1), ["warning: the clock of node node-1 is 3 minutes behind the cluster's time"]);
+    cluster.readings.clocks.insert(node_id(1), ClockOffset(0));
+    assert_eq!(cluster.run(3), ["resolved: the clock of node node-1 is 3 minutes behind the cluster's time"]);
+}
+
+#[test]
 fn steady_growth_is_a_trend_and_one_jump_is_not() {
     let mut cluster = Watched::new();
     cluster.run(35);

@@ -75,7 +75,7 @@ pub(crate) fn pending_until(policy: &RestartPolicy, failures: u32, until: Timest
 /// of one spec, in any order.
 pub(crate) fn attempts(window: Duration, now: Timestamp, created: &[Timestamp]) -> u64 {
     let Some(first) = created.iter().min() else { return 0 };
-    let counts = |at: &&Timestamp| window.is_zero() || now.since(**at) < window;
+    let counts = |at: &&Timestamp| window.is_zero() || now.since(at.or_long_ago(now)) < window;
     let counted = created.iter().filter(counts).count() - usize::from(counts(&first));
     u64::try_from(counted).unwrap_or(u64::MAX)
 }

@@ -93,7 +93,7 @@ fn observed_since(draft: &Draft<'_>, task: &Task) -> Option<Timestamp> {
     // A time in the future comes from a leader whose clock was ahead.
     let connected = Some(status.since).filter(|since| *since <= draft.now).unwrap_or_default();
     let changed = Some(task.meta.updated).filter(|updated| *updated <= draft.now).unwrap_or_default();
-    Some(task.life.ran?.max(connected).max(changed).max(draft.measurements.since))
+    Some(task.life.ran?.or_long_ago(draft.now).max(connected).max(changed).max(draft.measurements.since))
 }
 
 /// Returns when a task may take over, or `None` if it cannot be observed. One that was created after the proof
@@ -119,7 +119,7 @@ fn awaits_node(draft: &mut Draft<'_>, task: &Task, end: Timestamp) -> bool {
 /// Returns why `new`, which is ready, must not take over from `old` yet.
 pub(super) fn of(draft: &mut Draft<'_>, (old, new): (&Task, &Task), monitor: Duration, proof: Option<Proof>) -> Option<Probation> {
     draft.spec_of(new).filter(|spec| applies_to(spec))?;
-    let ran = new.life.ran.filter(|_| new.status.state == TaskState::Running)?;
+    let ran = new.life.ran.filter(|_| new.status.state == TaskState::Running)?.or_long_ago(draft.now);
     let closed = closed_port(draft, old, new);
     let until = if closed.is_some() { Some(ran.plus(LISTEN_TIMEOUT)) } else { monitored_until(draft, new, monitor, proof) };
     let Some(until) = until else {
@@ -142,7 +142,7 @@ pub(super) fn after_early_probe(draft: &mut Draft<'_>, task: &Task, config: Upda
     let chosen = |time: Option<Duration>| time.filter(|time| !time.is_zero());
     let first_probe = checks().filter_map(|check| chosen(check.interval)).fold(FIRST_PROBE_DELAY, Duration::min);
     let longest = first_probe.saturating_mul(batches).min(config.progress_deadline / 2).max(first_probe);
-    let until = task.life.ran?.plus(config.monitor.min(longest));
+    let until = task.life.ran?.or_long_ago(draft.now).plus(config.monitor.min(longest));
     if until <= draft.now || checks().any(|check| chosen(check.start_interval).is_some()) {
         return None;
     }
@@ -168,7 +168,7 @@ pub(super) fn failure(task: &Task, probation: Option<&Probation>, now: Timestamp
         return Some("unhealthy".to_owned());
     }
     let Probation::Closed(port) = probation? else { return None };
-    task.life.ran.is_some_and(|ran| now.since(ran) >= LISTEN_TIMEOUT).then(|| {
+    task.life.ran.is_some_and(|ran| now.since(ran.or_long_ago(now)) >= LISTEN_TIMEOUT).then(|| {
         let hint = if task.status.health.is_none() { " (with a health check, it may take longer)" } else { "" };
         format!("not listening on its port {port} after {} s{hint}", LISTEN_TIMEOUT.as_secs())
     })

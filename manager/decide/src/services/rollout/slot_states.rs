@@ -229,7 +229,7 @@ impl<'a> UpdateSlotStates<'a> {
     /// Records the monitor period and start time of a serving task. If the slot has failed before,
     /// the start does not count as progress, because the task may again run only briefly.
     fn record_serving(&mut self, now: Timestamp, task: &Task, of_update: bool, has_failed: bool) {
-        let Some(ran) = task.life.ran.filter(|_| of_update) else { return };
+        let Some(ran) = task.life.ran.filter(|ran| of_update && !ran.is_ahead_of(now)) else { return };
         let until = ran.plus(self.config.monitor);
         if until > now && task.status.state == TaskState::Running {
             self.watched_until = self.watched_until.max(Some(until));

@@ -1,4 +1,6 @@
 //! Lists the work that backups require, each item with the time at which it is due.
+//!
+//! Nothing in the state has happened after the last log entry, so work that follows a later date is due at once.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,7 +25,7 @@ use crate::queries::file_copies::can_change_node;
 use crate::queries::standbys::{copy_holders, set_of};
 use crate::queries::users::loss_policies;
 use crate::queries::volumes::node_of;
-use crate::storage::volume::marks::{leave_time, predates_import};
+use crate::storage::volume::marks::{is_import_misdated, leave_time, predates_import};
 
 /// The delay before the first backup of a new volume, in which its service can initialize it.
 const FIRST_BACKUP_DELAY: Duration = Duration::from_secs(60);
@@ -109,7 +111,7 @@ pub fn agenda(view: &View) -> Agenda {
         let images = repository(view, target.id, &Subject::Images);
         let is_recovering = settings.recovery == Some(Recovery::RestoringImages);
         let due = is_recovering.then(Timestamp::default).or_else(|| lost_images::restore_time(view, images?));
-        agenda.extend(due.map(|at| (at.max(retry_time(images, Operation::Restore)), Job::RestoreImages(target.id))));
+        agenda.extend(due.map(|at| (at.max(retry_time(view, images, Operation::Restore)), Job::RestoreImages(target.id))));
         if recovery.is_none() {
             add_cluster_jobs(&mut agenda, view, target, settings);
         }
@@ -118,10 +120,10 @@ pub fn agenda(view: &View) -> Agenda {
             agenda.extend(has_outdated_lists(view, target.id).then(|| (Timestamp::default(), Job::ReadLists(target.id))));
         }
     }
+    let past = |at: Timestamp| at.or_long_ago(view.time());
     for (_, stored) in repositories(view).filter(|(_, stored)| recovery.is_none() && !stored.expired.is_empty()) {
-        let at =
-            stored.pruned.plus(PRUNE_INTERVAL).max(recovery_time(view).plus(LOCK_LIFETIME)).max(retry_time(Some(stored), Operation::Prune));
-        agenda.push((at, Job::Prune(stored.target, stored.subject.clone())));
+        let at = past(stored.pruned).plus(PRUNE_INTERVAL).max(past(recovery_time(view)).plus(LOCK_LIFETIME));
+        agenda.push((at.max(retry_time(view, Some(stored), Operation::Prune)), Job::Prune(stored.target, stored.subject.clone())));
     }
     agenda.sort();
     agenda
@@ -132,38 +134,41 @@ fn add_volume_jobs(agenda: &mut Agenda, view: &View, target: &Named, named: &Nam
     let subject = Subject::Volume(named.key());
     let stored = repository(view, target.id, &subject);
     let cadence = Cadence::of_backups(policy.schedule.as_deref());
-    let earliest = named.meta.created.plus(FIRST_BACKUP_DELAY);
-    let due = match stored.and_then(|stored| stored.backups_of(named).next_back()) {
+    let past = |at: Timestamp| at.or_long_ago(view.time());
+    let (newest, earliest) =
+        (stored.and_then(|stored| stored.backups_of(named).next_back()), past(named.meta.created).plus(FIRST_BACKUP_DELAY));
+    let due = match newest {
+        Some(last) if last.at.is_ahead_of(view.time()) => cadence.after(view.time()).map(|_| view.time()),
         // After a restore, the newest backup has the data that the user gave up.
         Some(last) if last.generation.zip(volume.generation).is_some_and(|(stored, current)| stored != current) => {
-            cadence.after(last.at).map(|at| at.min(named.meta.updated.plus(FIRST_BACKUP_DELAY)))
+            cadence.after(last.at).map(|at| at.min(past(named.meta.updated).plus(FIRST_BACKUP_DELAY)))
         }
         // The import has ended once a task uses the volume again.
-        Some(last) if predates_import(last, named) => {
+        Some(last) if predates_import(last, named) && !is_import_misdated(named, view.time()) => {
             let soon = view.volume_user(named.id).map(|task| task.meta.created.max(last.at).plus(FIRST_BACKUP_DELAY));
             cadence.after(last.at).map(|at| soon.map_or(at, |soon| soon.min(at)))
         }
         Some(last) => cadence.after(last.at),
-        None => cadence.after(named.meta.created).map(|at| at.min(earliest).max(target.meta.created)),
+        None => cadence.after(past(named.meta.created)).map(|at| at.min(earliest).max(past(target.meta.created))),
     };
     let is_reachable = volume.node.and_then(|node| view.node(node)).is_some_and(|node| node.status.state == NodeState::Ready);
     if let Some(at) = due.filter(|_| is_reachable && volume.moving.is_none() && volume.pending.is_none() && !volume.is_missing) {
-        agenda.push((at.max(retry_time(stored, Operation::Backup)), Job::BackUp(target.id, subject.clone())));
+        agenda.push((at.max(retry_time(view, stored, Operation::Backup)), Job::BackUp(target.id, subject.clone())));
     }
     if let Some(at) = due.and_then(|due| cadence.after(due)).filter(|_| stored.is_none_or(|stored| !stored.is_overdue)) {
         agenda.push((at, Job::MarkOverdue(target.id, subject.clone())));
     }
-    if let Some(at) = stored.and_then(|stored| test_time(stored, named, policy)) {
-        agenda.push((at.max(retry_time(stored, Operation::Verify)), Job::Verify(target.id, subject)));
+    if let Some(at) = stored.and_then(|stored| test_time(view, stored, named, policy)) {
+        agenda.push((at.max(retry_time(view, stored, Operation::Verify)), Job::Verify(target.id, subject)));
     }
 }
 
 /// Returns when the newest backup must be tested. The first backup is tested at once.
-fn test_time(stored: &Repository, volume: &Named, policy: &BackupPolicy) -> Option<Timestamp> {
+fn test_time(view: &View, stored: &Repository, volume: &Named, policy: &BackupPolicy) -> Option<Timestamp> {
     let (newest, cadence) = (stored.backups_of(volume).next_back()?, Cadence::of_tests(policy.verify.as_deref()));
-    match stored.backups_of(volume).filter_map(|backup| backup.verified.as_ref()).map(|test| test.at).max() {
+    match stored.backups_of(volume).filter_map(|backup| backup.verified.as_ref()).map(|test| test.at.or_long_ago(view.time())).max() {
         Some(last) => cadence.after(last),
-        None => cadence.after(newest.at).map(|_| newest.at),
+        None => cadence.after(newest.at).map(|_| newest.at.or_long_ago(view.time())),
     }
 }
 
@@ -172,12 +177,13 @@ fn add_cluster_jobs(agenda: &mut Agenda, view: &View, target: &Named, settings: 
     let subjects = [Some(Subject::State), settings.bucket.as_ref().map(|_| Subject::Images)];
     for subject in subjects.into_iter().flatten() {
         let stored = repository(view, target.id, &subject);
-        let due = match stored.and_then(|stored| stored.backups.last()) {
+        let due = match stored.and_then(|stored| stored.backups.last()).filter(|last| !last.at.is_ahead_of(view.time())) {
             None => Some(Timestamp::default()),
             Some(last) if last.fingerprint != fingerprint(view, &subject) => {
                 // A recovery finds only the backups of the volumes that its state knows.
                 let is_new = |it: &Repository| {
-                    matches!(it.subject, Subject::Volume(_)) && it.backups.first().is_some_and(|first| first.at > last.at)
+                    matches!(it.subject, Subject::Volume(_))
+                        && it.backups.first().is_some_and(|first| first.at.or_long_ago(view.time()) > last.at)
                 };
                 let is_urgent = repositories(view).any(|(_, stored)| stored.target == target.id && is_new(stored));
                 Some(if is_urgent { last.at } else { last.at.plus(CHANGE_INTERVAL) })
@@ -185,7 +191,7 @@ fn add_cluster_jobs(agenda: &mut Agenda, view: &View, target: &Named, settings: 
             Some(last) if subject == Subject::State => Cadence::of_backups(settings.defaults.schedule.as_deref()).after(last.at),
             Some(_) => None,
         };
-        agenda.extend(due.map(|at| (at.max(retry_time(stored, Operation::Backup)), Job::BackUp(target.id, subject))));
+        agenda.extend(due.map(|at| (at.max(retry_time(view, stored, Operation::Backup)), Job::BackUp(target.id, subject))));
     }
 }
 
@@ -209,7 +215,7 @@ fn restore_time(view: &View, named: &Named, policy: &BackupPolicy, recovery: Opt
         let delay = |policy| if let NodeLossPolicy::Restore { after } = policy { Some(after) } else { None };
         policies.filter_map(delay).max()?
     };
-    let retry = repositories_of(view, &subject).map(|stored| retry_time(Some(stored), Operation::Restore)).max().unwrap_or_default();
+    let retry = repositories_of(view, &subject).map(|stored| retry_time(view, Some(stored), Operation::Restore)).max().unwrap_or_default();
     let lost = node.map(|node| node.status.since).or_else(|| leave_time(named));
     // A standby that has failed later gets the same time to return.
     let standby = set_of(view, named.id).and_then(|(_, set)| view.node(set.pair.standby?));
@@ -242,7 +248,7 @@ pub fn unfinished_recovery(view: &View) -> Option<String> {
 }
 
 /// Returns the earliest time for another attempt of an operation.
-fn retry_time(stored: Option<&Repository>, operation: Operation) -> Timestamp {
+fn retry_time(view: &View, stored: Option<&Repository>, operation: Operation) -> Timestamp {
     // A service is down until a restore succeeds, whereas a restore test is expensive.
     let max_doublings = match operation {
         Operation::Restore => 2,
@@ -251,7 +257,9 @@ fn retry_time(stored: Option<&Repository>, operation: Operation) -> Timestamp {
     };
     let failure = stored.and_then(|stored| stored.failure(operation));
     failure
-        .map(|failure| failure.at.plus(FIRST_RETRY_DELAY * (1 << failure.count.saturating_sub(1).min(max_doublings))))
+        .map(|failure| {
+            failure.at.or_long_ago(view.time()).plus(FIRST_RETRY_DELAY * (1 << failure.count.saturating_sub(1).min(max_doublings)))
+        })
         .unwrap_or_default()
 }
 

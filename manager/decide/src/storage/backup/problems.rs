@@ -239,7 +239,9 @@ fn exposed_problem(view: &View, key: &str) -> Option<BackupProblem> {
 /// Describes a volume whose backups all have the data that an import has replaced.
 fn import_problem(view: &View, key: &str) -> Option<BackupProblem> {
     let (named, subject) = (view.named_by_name(NamedKind::Volume, key)?, Subject::Volume(key.to_owned()));
-    let last = repositories_of(view, &subject).filter_map(|stored| stored.backups_of(named).next_back()).max_by_key(|backup| backup.at)?;
+    let last = repositories_of(view, &subject)
+        .filter_map(|stored| stored.backups_of(named).next_back())
+        .max_by_key(|backup| backup.at.or_long_ago(view.time()))?;
     (predates_import(last, named) && !is_on_lost_node(view, named)).then(|| {
         BackupProblem::new(format!("volume {key} has no backup from after its last import"), format!("cluster volume backup {key}"))
     })

@@ -62,7 +62,9 @@ pub(super) fn choose_backup<'v>(
     // A backup whose hosts are all lost is chosen only if there is no other.
     let is_readable = |stored: &Repository| stored.holders.is_empty() || stored.holders.iter().any(|node| !is_lost(view.node(*node)));
     let suspects = if *choice == BackupChoice::Best { counterparts_of_failed(view, subject) } else { BTreeSet::new() };
-    let rank = |(stored, backup): &&(&Repository, &BackupRecord)| (is_readable(stored), !suspects.contains(&backup.id), backup.at);
+    let rank = |(stored, backup): &&(&Repository, &BackupRecord)| {
+        (is_readable(stored), !suspects.contains(&backup.id), !backup.at.is_ahead_of(view.time()), backup.at)
+    };
     match (choice, all.iter().filter(matches).max_by_key(rank)) {
         (BackupChoice::Id(prefix), _) if all.iter().filter(matches).count() > 1 => Err(format!("several backups start with `{prefix}`")),
         (_, Some(found)) => Ok(*found),

@@ -17,11 +17,13 @@ const DAY_MS: u64 = 24 * HOUR_MS;
 type Period = fn(Timestamp) -> u64;
 
 /// Returns the IDs of the backups to drop. Periods are in UTC, and weeks start on Monday. The backups of
-/// removed volumes with the same name as the repository's volume are all kept.
+/// removed volumes with the same name as the repository's volume are all kept. So are those with a date in the future,
+/// whose age is unknown, and they displace no other.
 #[must_use]
 pub fn expired_backups(view: &View, repository: &Repository, retention: Retention) -> BTreeSet<String> {
     let volume = volume_of(view, repository);
-    let newest_first = || repository.backups.iter().rev().filter(|backup| volume.is_none_or(|volume| backup.is_of(volume)));
+    let dated = || repository.backups.iter().filter(|backup| !backup.at.is_ahead_of(view.time()));
+    let newest_first = || dated().rev().filter(|backup| volume.is_none_or(|volume| backup.is_of(volume)));
     let mut kept: BTreeSet<&str> = newest_first().take(retention.last as usize).map(|backup| backup.id.as_str()).collect();
     let periods: [(u32, Period); 5] = [
         (retention.hourly, |at| at.0 / HOUR_MS),

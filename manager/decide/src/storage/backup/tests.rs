@@ -13,6 +13,7 @@ use crate::queries::backups::repository;
 use crate::storage::volume::renames::set_aside;
 use crate::testbed::{Testbed, node_id, spec};
 
+mod future_dates;
 mod given_up_data;
 mod marks;
 mod standbys;
@@ -110,7 +111,10 @@ fn retention_keeps_the_newest_backup_of_each_period_and_the_last_verified_one() 
     stored.backups =
         (0..72).map(|hour| BackupRecord { id: hour.to_string(), at: Timestamp(hour * 3_600_000), ..BackupRecord::default() }).collect();
     stored.backups[5].verified = Some(Verification { at: Timestamp(0), summary: String::new() });
-    let expired = expired_backups(&Testbed::new(1).view(), &stored, "hourly=2,daily=3".parse().unwrap());
+    let mut bed = Testbed::new(1);
+    bed.advance(72 * HOUR);
+    bed.apply(Vec::new());
+    let expired = expired_backups(&bed.view(), &stored, "hourly=2,daily=3".parse().unwrap());
     let kept: Vec<&str> = stored.backups.iter().map(|backup| backup.id.as_str()).filter(|id| !expired.contains(*id)).collect();
     assert_eq!(kept, ["5", "23", "47", "70", "71"]);
 }

@@ -40,6 +40,11 @@ pub(crate) fn predates_import(backup: &BackupRecord, volume: &Named) -> bool {
     volume.labels.get(IMPORTED_LABEL).and_then(|text| parse_time(text)) > Some(backup.at)
 }
 
+/// Returns whether a clock that was ahead has dated the last import, so that every backup seems to predate it.
+pub(crate) fn is_import_misdated(volume: &Named, now: Timestamp) -> bool {
+    volume.labels.get(IMPORTED_LABEL).and_then(|text| parse_time(text)).is_some_and(|at| at.is_ahead_of(now))
+}
+
 /// Returns the changes that start the delays of automatic restores when a host leaves. It may join again.
 #[must_use]
 pub fn before_leave(view: &View, now: Timestamp, node: NodeId) -> Vec<Change> {

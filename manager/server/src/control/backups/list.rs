@@ -108,7 +108,8 @@ pub(crate) async fn problems(
 pub(crate) fn describe_volume(view: &View, policies: &Policies<'_>, named: &Named, message: &mut pb::Volume) {
     let subject = Subject::Volume(named.key());
     let backups = || repositories_of(view, &subject).flat_map(|stored| stored.backups_of(named));
-    message.last_backup_ms = backups().map(|backup| backup.at.0).max();
-    message.last_verified_ms = backups().filter(|backup| backup.verified.is_some()).map(|backup| backup.at.0).max();
+    let rank = |at: &cluster_types::Timestamp| at.or_long_ago(view.time());
+    message.last_backup_ms = backups().map(|backup| backup.at).max_by_key(rank).map(|at| at.0);
+    message.last_verified_ms = backups().filter(|backup| backup.verified.is_some()).map(|backup| backup.at).max_by_key(rank).map(|at| at.0);
     message.is_not_backed_up = !is_eligible(named) || policies.volume(named).settings.enabled == Some(false);
 }

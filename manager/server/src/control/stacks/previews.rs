@@ -5,7 +5,7 @@ use std::time::Duration;
 use cluster_api::{ApiError, ApiErrorKind, pb};
 use cluster_decide::base::stack_objects::belongs_to;
 use cluster_decide::planning::influence::Target;
-use cluster_decide::planning::temporary_stack::{self, Expiry};
+use cluster_decide::planning::temporary_stack::{self, Elapsed, Expiry};
 use cluster_decide::queries::releases::preview;
 use cluster_types::{Event, NamedKind};
 
@@ -50,9 +50,13 @@ pub(super) async fn run_expiry(control: &ControlService) {
     let (core, mut delay) = (&control.core, RETRY_INTERVAL);
     loop {
         let (view, mut feed) = core.raft.subscribe();
-        let expiry = temporary_stack::expire(&view, core.clock.now());
+        let steady_since = core.term().map_or_else(|| core.clock.now(), |term| term.since);
+        let elapsed = Elapsed { unproven: core.time_trust().unproven, steady_since };
+        let expiry = temporary_stack::expire(&view, core.clock.now(), elapsed);
         drop(view);
         let (is_busy, next) = (expiry.is_busy, expiry.wake_at.map(|at| at.since(core.clock.now())));
+        // The removal is due sooner once other clocks confirm the time.
+        let next = next.map(|next| if elapsed.unproven.is_zero() { next } else { next.min(MAX_RETRY_INTERVAL) });
         delay = if remove(control, expiry).await || !is_busy { RETRY_INTERVAL } else { (delay + delay / 8).min(MAX_RETRY_INTERVAL) };
         let is_preview = |event: &Event| event.object.object().is_some_and(|named| named.content.preview().is_some());
         wait_for(&mut feed, is_preview, next.into_iter().chain(is_busy.then_some(delay)).min()).await;

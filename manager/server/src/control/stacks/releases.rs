@@ -61,7 +61,7 @@ pub(super) async fn roll_back(
     request: pb::RollBackStackRequest,
 ) -> Result<pb::DeployStackResponse, ApiError> {
     let (to, restores_secrets, runs_jobs) = (request.to, request.restores_secrets, request.runs_jobs);
-    let wanted = Rollback { to, restores_secrets, runs_jobs, overwrite: (request.overwrite.clone(), core.clock.wall()) };
+    let wanted = Rollback { to, restores_secrets, runs_jobs, overwrite: (request.overwrite.clone(), core.clock.now()) };
     let plan = |view: &View, author: &Author| rollback::plan(view, &request.stack, &wanted, author, key.request().bits()).map_err(refused);
     change(core, key, by, &request.stack, request.change.clone().unwrap_or_default(), plan).await
 }

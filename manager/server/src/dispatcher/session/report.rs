@@ -21,7 +21,9 @@ impl Session {
         let mut statuses = Vec::with_capacity(report.tasks.len());
         for report in report.tasks {
             match parse_report(report) {
-                Ok((id, status)) if view.task(id).is_some_and(|task| task.node == Some(self.handle.node)) => statuses.push((id, status)),
+                Ok((id, status)) if view.task(id).is_some_and(|task| task.node == Some(self.handle.node)) => {
+                    statuses.push((id, TaskStatus { at: self.cluster_time(status.at), ..status }));
+                }
                 Ok((id, _)) => {
                     tracing::debug!(node = %self.handle.node, task = %id, "ignoring a report for a task that is not assigned to this node")
                 }
