@@ -11,7 +11,7 @@ setup() {
     runc:runc crun:crun wrk:wrk sshd:openssh-server ssh:openssh-client pebble:pebble openssl:openssl dockerd:docker.io \
     iptables:iptables ps:procps jq:jq socat:socat script:bsdutils tcpdump:tcpdump conntrack:conntrack getfattr:attr \
     mkfs.btrfs:btrfs-progs dnsmasq:dnsmasq-base ufw:ufw firewalld:firewalld dbus-daemon:dbus-daemon shellcheck:shellcheck \
-    rpmbuild:rpm mkfs.xfs:xfsprogs \
+    rpmbuild:rpm mkfs.xfs:xfsprogs faketime:faketime \
     /usr/x86_64-linux-gnu/include/asm/unistd.h:linux-libc-dev-amd64-cross \
     /usr/aarch64-linux-gnu/include/asm/unistd.h:linux-libc-dev-arm64-cross \
     /usr/arm-linux-gnueabihf/include/asm/unistd.h:linux-libc-dev-armhf-cross

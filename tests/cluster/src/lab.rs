@@ -157,8 +157,8 @@ impl Lab {
     fn launch(&mut self, host: &str, flags: &[&str]) {
         let log = fs::OpenOptions::new().create(true).append(true).open(self.log_path(host)).expect("a log file");
         let errors = log.try_clone().expect("a log file");
-        let mut command = self.script("exec");
-        let shell = format!("echo $$ >/run/daemon.pid; exec '{}' daemon {}", binary().display(), flags.join(" "));
+        let (mut command, clock) = (self.script("exec"), self.clock_setup(host));
+        let shell = format!("echo $$ >/run/daemon.pid; {clock} exec '{}' daemon {}", binary().display(), flags.join(" "));
         command.arg(host).args(["sh", "-c", &shell]).stdin(Stdio::null()).stdout(log).stderr(errors);
         let child = command.spawn().expect("the daemon starts");
         self.daemons.push((host.to_owned(), child));

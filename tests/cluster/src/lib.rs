@@ -7,6 +7,7 @@
 #![expect(clippy::expect_used, clippy::panic, clippy::print_stderr, reason = "a test harness reports failures by panicking with a message")]
 
 pub mod bucket;
+mod clock;
 pub mod container;
 pub mod dashboard;
 pub mod following;

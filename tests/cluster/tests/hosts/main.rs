@@ -11,6 +11,7 @@ mod benchmarks;
 mod canary;
 mod certificates;
 mod churn;
+mod clocks;
 mod compose_compared;
 mod compose_lifecycle;
 mod confirmations;
