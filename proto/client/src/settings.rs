@@ -41,7 +41,7 @@ pub async fn require_releases(client: &Client, feature: &str) -> Result<(), Fail
 
 /// Fails if the managers would ignore that a token is limited to previews.
 pub async fn require_preview_tokens(client: &Client) -> Result<(), Failure> {
-    let is_supported = fetch(client).await?.format >= cluster_types::FormatVersion::PREVIEW_TOKENS.0;
+    let is_supported = fetch(client).await?.format >= cluster_types::FormatVersion::GUARDS.0;
     if is_supported { Ok(()) } else { Err(too_old("tokens that are limited to previews")) }
 }
 

@@ -40,7 +40,7 @@ macro_rules! rules {
 rules! {
     NoLeader = "no-leader", "The cluster cannot make changes.";
     NodeDown = "node-down", "A node is down.";
-    NodeNetwork = "node-network", "A node's container network or router is failing, or its clock is wrong.";
+    NodeNetwork = "node-network", "A node's container network or router is failing.";
     DiskFull = "disk-full", "A node is running out of disk space or inodes.";
     DiskFilling = "disk-filling", "A node's disk will be full within hours.";
     NodeMemory = "node-memory", "A node is running out of memory.";
@@ -60,6 +60,7 @@ rules! {
     Memory = "memory", "A replica exceeds its service's memory threshold.";
     LogPattern = "log-pattern", "A service has logged a line that matches one of its patterns.";
     Standby = "standby", "A volume's standby is missing or too far behind to take over.";
+    NodeClock = "node-clock", "A node's clock differs from the cluster's time.";
     BackupFailed = "backup-failed", "A backup, a restore or a restore test failed.";
     BackupOverdue = "backup-overdue", "Two scheduled backups were missed.";
     Certificate = "certificate", "A certificate is missing or about to expire.";

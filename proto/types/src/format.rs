@@ -83,12 +83,11 @@ impl FormatVersion {
     pub const ADOPTION: Self = Self(26);
     /// Volumes with a standby.
     pub const STANDBY: Self = Self(27);
-    /// Tokens that are limited to previews.
-    pub const PREVIEW_TOKENS: Self = Self(28);
-    /// The ties of replicas to their hosts, and the local files from which a release took its settings.
-    pub const DATA_FACTS: Self = Self(29);
+    /// The ties of replicas to their hosts, the local files from which a release took its settings, tokens that are
+    /// limited to previews, and alerts about clocks.
+    pub const GUARDS: Self = Self(28);
     /// The newest format that this binary supports.
-    pub const NEWEST: Self = Self::DATA_FACTS;
+    pub const NEWEST: Self = Self::GUARDS;
 
     /// Returns whether this is the format that all binaries support.
     #[must_use]
@@ -157,9 +156,11 @@ impl Named {
         match &self.content {
             NamedContent::Routing(routing) if !routing.maintenance.is_empty() => FormatVersion::CONFINEMENT,
             NamedContent::Routing(routing) if routing.chains.values().any(Chain::passes_cookies) => FormatVersion::CONFINEMENT,
-            NamedContent::HostTie(_) => FormatVersion::DATA_FACTS,
-            NamedContent::Release(release) if !release.traits.inputs.is_empty() => FormatVersion::DATA_FACTS,
+            NamedContent::HostTie(_) => FormatVersion::GUARDS,
+            NamedContent::Release(release) if !release.traits.inputs.is_empty() => FormatVersion::GUARDS,
             NamedContent::Release(release) => release.services.values().map(|spec| spec.format()).fold(FormatVersion::RELEASES, Ord::max),
+            NamedContent::Alert(alert) if alert.problem.rule == crate::alert::Rule::NodeClock => FormatVersion::GUARDS,
+            NamedContent::Silence(silence) if silence.rule == Some(crate::alert::Rule::NodeClock) => FormatVersion::GUARDS,
             NamedContent::Standby(_) => FormatVersion::STANDBY,
             NamedContent::Alert(alert) if alert.problem.rule == crate::alert::Rule::Standby => FormatVersion::STANDBY,
             NamedContent::Silence(silence) if silence.rule == Some(crate::alert::Rule::Standby) => FormatVersion::STANDBY,
@@ -167,7 +168,7 @@ impl Named {
             NamedContent::Alert(alert) if alert.problem.rule == crate::alert::Rule::Adoption => FormatVersion::ADOPTION,
             NamedContent::Silence(silence) if silence.rule == Some(crate::alert::Rule::Adoption) => FormatVersion::ADOPTION,
             NamedContent::Preview(_) => FormatVersion::RELEASES,
-            NamedContent::Token(token) if token.limits.as_ref().is_some_and(|it| it.previews_only) => FormatVersion::PREVIEW_TOKENS,
+            NamedContent::Token(token) if token.limits.as_ref().is_some_and(|it| it.previews_only) => FormatVersion::GUARDS,
             NamedContent::Token(token) if token.limits.is_some() => FormatVersion::RELEASES,
             NamedContent::Channel(channel) if channel.has_selection() => FormatVersion::RELEASES,
             NamedContent::Token(_) => FormatVersion::NAMED,

@@ -15,7 +15,7 @@ pub(crate) fn step(draft: &mut Draft<'_>) {
     let view = draft.view;
     for service in draft.services_due().into_iter().filter_map(|id| view.service(id)) {
         let has_paths = written_paths(&service.spec).next().is_some() && !service.spec.mode.is_global();
-        if !has_paths || service.spec.labels.contains_key(ONE_OFF_LABEL) || !view.supports(FormatVersion::DATA_FACTS) {
+        if !has_paths || service.spec.labels.contains_key(ONE_OFF_LABEL) || !view.supports(FormatVersion::GUARDS) {
             continue;
         }
         for slot in BTreeSet::from_iter(view.tasks_of_service(service.id).map(|task| task.slot)) {

@@ -343,21 +343,21 @@ fn a_token_for_previews_is_stored_with_format_28() {
         Named { meta, id: NamedId::from_bits(1), name: "ci".into(), labels: [].into(), author, content }.format()
     };
     assert_eq!(format(TokenLimits { previews_only: false, ..limits.clone() }), FormatVersion::RELEASES);
-    assert_eq!(format(limits), FormatVersion::PREVIEW_TOKENS);
+    assert_eq!(format(limits), FormatVersion::GUARDS);
 }
 
 #[test]
-fn host_ties_and_local_inputs_are_stored_with_format_29() {
+fn host_ties_and_local_inputs_are_stored_with_format_28() {
     use cluster_types::release::{LocalInputs, Traits};
     use cluster_types::{NamedContent, NodeId, host_use};
     let tie = host_use::HostTie { node: NodeId::from_bits(1), stack: Some("shop".into()), slot: 2, paths: ["/srv/db".into()].into() };
     let names = || [(".env".into(), ["KEY".into()].into())].into();
     let inputs = LocalInputs { compose_files: ["db.yaml".into()].into(), interpolated: names(), env_files: names() };
-    let (stored, mut bytes) = ((NamedContent::HostTie(tie), Traits { inputs, ..Traits::default() }), Vec::new());
+    let (stored, mut bytes) = ((NamedContent::HostTie(tie), Traits { inputs, ..Traits::default() }, cluster_types::alert::Rule::NodeClock), Vec::new());
     codec::write(&mut bytes, &stored).unwrap();
-    fs::create_dir_all("/work/main/tests/golden/versions/format-29")
-        .and_then(|()| fs::write("/work/main/tests/golden/versions/format-29/data-facts", &bytes))
+    fs::create_dir_all("/work/main/tests/golden/versions/format-28")
+        .and_then(|()| fs::write("/work/main/tests/golden/versions/format-28/host-ties-and-inputs", &bytes))
         .unwrap();
-    assert_eq!(bytes, fs::read(cluster_golden::golden_paths("data-facts").remove(0)).unwrap());
+    assert_eq!(bytes, fs::read(cluster_golden::golden_paths("host-ties-and-inputs").remove(0)).unwrap());
     assert_eq!(stored, codec::read(&bytes).unwrap());
 }

@@ -72,11 +72,11 @@ fn network(node: &Node) -> Option<Condition> {
 
 fn clock(node: &Node, readings: &Readings) -> Option<Condition> {
     let (name, offset) = (&node.description.hostname, readings.clocks.get(&node.id).filter(|offset| offset.is_significant())?);
-    let condition = about(node, Rule::NodeNetwork, format!("the clock of node {name} is {offset} the cluster's time"));
+    let condition = about(node, Rule::NodeClock, format!("the clock of node {name} is {offset} the cluster's time"));
     let advice = format!("Check `timedatectl` on {name} and on the managers, and synchronize a wrong clock: timedatectl set-ntp true");
     let is_alone = node.is_manager() && readings.clocks.values().all(|offset| offset.is_significant());
     let outlook = is_alone.then(|| "No clock agrees with the cluster's time, so it follows a manager's within 5 minutes.".to_owned());
-    Some(condition.topic("clock").details([advice].into_iter().chain(outlook)).next(format!("cluster doctor {name}")))
+    Some(condition.details([advice].into_iter().chain(outlook)).next(format!("cluster doctor {name}")))
 }
 
 /// Returns the used share in percent, rounded up as by `df`.

@@ -178,8 +178,8 @@ fn commands_that_endanger_an_adopted_stack_say_so() {
     let shop = Shop::swarm();
     let lab = &shop.lab;
     shop.adopt(&[]);
-    let scaled = lab.run_ok("m1", &["service", "scale", "--detach", "shop-db=2"]);
-    assert!(scaled.err.contains("all replicas of shop-db write to the volume shop_data"), "{}", scaled.err);
+    let scaled = lab.try_run("m1", &["service", "scale", "--detach", "shop-db=2"]);
+    assert!(scaled.code == 1 && scaled.err.contains("several replicas of shop-db would write to shop_data"), "{scaled:?}");
     assert!(lab.run_ok("m1", &["adopt"]).out.contains("runs in the cluster"));
     lab.run_ok("m1", &["stack", "rm", "shop"]);
     assert!(lab.run_ok("m1", &["adopt"]).out.contains("has no service in the cluster"));
