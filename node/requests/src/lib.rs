@@ -66,7 +66,7 @@ impl RequestHistory {
             return failed(format!("{MAX_CONCURRENT_SEARCHES} other searches are in progress"));
         };
         self.collect().await;
-        let (directory, failure) = (self.directory.clone(), self.archive.lock().await.failure(&query.service));
+        let (directory, failure) = (self.directory.clone(), self.archive.lock().await.0.failure(&query.service));
         let found = spawn_blocking(move || (search(&directory, &query), permit).0).await;
         let report = found.unwrap_or_else(|error| failed(error.to_string()));
         pb::RequestReport { error: failure.unwrap_or(report.error), ..report }

@@ -137,7 +137,7 @@ impl Writer<'_> {
     /// Returns the volumes and host paths to which several replicas of a service can write at once.
     fn shared_by_replicas<'s>(&self, spec: &'s ServiceSpec) -> Vec<&'s str> {
         let ServiceMode::Replicated { replicas } = spec.mode else { return Vec::new() };
-        if spec.autoscale().map_or(replicas, |policy| policy.max) < 2 {
+        if spec.autoscale().map_or(replicas, |policy| policy.max.into()) < 2 {
             return Vec::new();
         }
         let is_alone_on_node = spec.task.placement.max_per_node == 1;

@@ -353,7 +353,8 @@ fn host_ties_and_local_inputs_are_stored_with_format_28() {
     let tie = host_use::HostTie { node: NodeId::from_bits(1), stack: Some("shop".into()), slot: 2, paths: ["/srv/db".into()].into() };
     let names = || [(".env".into(), ["KEY".into()].into())].into();
     let inputs = LocalInputs { compose_files: ["db.yaml".into()].into(), interpolated: names(), env_files: names() };
-    let (stored, mut bytes) = ((NamedContent::HostTie(tie), Traits { inputs, ..Traits::default() }, cluster_types::alert::Rule::NodeClock), Vec::new());
+    let (stored, mut bytes) =
+        ((NamedContent::HostTie(tie), Traits { inputs, ..Traits::default() }, cluster_types::alert::Rule::NodeClock), Vec::new());
     codec::write(&mut bytes, &stored).unwrap();
     fs::create_dir_all("/work/main/tests/golden/versions/format-28")
         .and_then(|()| fs::write("/work/main/tests/golden/versions/format-28/host-ties-and-inputs", &bytes))

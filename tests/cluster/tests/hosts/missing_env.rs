@@ -1,4 +1,5 @@
 //! A checkout that lacks `.env` does not remove what the running release took from it.
+#![expect(clippy::unwrap_used, reason = "a test should panic on any unexpected result")]
 
 use cluster_lab::{Lab, Project};
 

@@ -72,7 +72,10 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("cluster-network", &["cluster-types", "cluster-wireguard"]),
     // The router receives the network view, and does not need the kernel side of the network.
     ("cluster-router", &["cluster-types", "cluster-listener"]),
-    ("cluster-runtime", &["cluster-types", "cluster-age-clock", "cluster-archive", "cluster-image", "cluster-network", "cluster-paths", "cluster-trust"]),
+    (
+        "cluster-runtime",
+        &["cluster-types", "cluster-age-clock", "cluster-archive", "cluster-image", "cluster-network", "cluster-paths", "cluster-trust"],
+    ),
     ("cluster-agent", &["cluster-types", "cluster-archive", "cluster-api", "cluster-task", "cluster-runtime"]),
     ("cluster-host", &["cluster-types", "cluster-api", "cluster-image", "cluster-network", "cluster-runtime"]),
     (

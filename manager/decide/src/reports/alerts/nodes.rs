@@ -76,7 +76,7 @@ fn clock(node: &Node, readings: &Readings) -> Option<Condition> {
     let advice = format!("Check `timedatectl` on {name} and on the managers, and synchronize a wrong clock: timedatectl set-ntp true");
     let is_alone = node.is_manager() && readings.clocks.values().all(|offset| offset.is_significant());
     let outlook = is_alone.then(|| "No clock agrees with the cluster's time, so it follows a manager's within 5 minutes.".to_owned());
-    Some(condition.details([advice].into_iter().chain(outlook)).next(format!("cluster doctor {name}")))
+    Some(condition.topic("clock").details([advice].into_iter().chain(outlook)).next(format!("cluster doctor {name}")))
 }
 
 /// Returns the used share in percent, rounded up as by `df`.
