@@ -356,9 +356,6 @@ fn host_ties_and_local_inputs_are_stored_with_format_28() {
     let (stored, mut bytes) =
         ((NamedContent::HostTie(tie), Traits { inputs, ..Traits::default() }, cluster_types::alert::Rule::NodeClock), Vec::new());
     codec::write(&mut bytes, &stored).unwrap();
-    fs::create_dir_all("/work/main/tests/golden/versions/format-28")
-        .and_then(|()| fs::write("/work/main/tests/golden/versions/format-28/host-ties-and-inputs", &bytes))
-        .unwrap();
     assert_eq!(bytes, fs::read(cluster_golden::golden_paths("host-ties-and-inputs").remove(0)).unwrap());
     assert_eq!(stored, codec::read(&bytes).unwrap());
 }

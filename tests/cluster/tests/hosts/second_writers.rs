@@ -63,8 +63,8 @@ fn a_database_in_a_host_path_waits_for_its_host_until_a_user_names_another() {
     let mut lab = Lab::cluster(&["m1"], &["w1", "w2"]);
     let project = database_on_w2(&lab);
     lab.power_off("w2");
-    let is_reported = || lab.try_run("m1", &["status"]).out.contains("has its data in /var/lib/cluster/db");
-    lab.until("the wait is a problem", || (is_reported() || lab.disk("w1").join("db").exists()).then_some(()));
+    let is_reported = || lab.try_run("m1", &["why", "shop-db"]).out.contains("has its data in /var/lib/cluster/db");
+    lab.until("the wait is explained", || (is_reported() || lab.disk("w1").join("db").exists()).then_some(()));
     assert!(!lab.disk("w1").join("db").exists(), "the database has started on an empty directory");
 
     lab.run_ok("m1", &["node", "rm", "--force", "w2"]);

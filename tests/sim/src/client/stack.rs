@@ -9,7 +9,7 @@ use std::time::Duration;
 use cluster_decide::planning::release::rollback::Rollback;
 use cluster_decide::planning::release::variables::VariableChange;
 use cluster_decide::planning::stack::{StackService, StackSpec as DesiredStack};
-use cluster_decide::planning::temporary_stack::{PreviewOptions, expire};
+use cluster_decide::planning::temporary_stack::{Elapsed, PreviewOptions, expire};
 use cluster_decide::queries::releases::preview;
 use cluster_seeds::SeededRng;
 use cluster_state::View;
@@ -59,7 +59,7 @@ fn random_variable(chance: &mut SeededRng) -> VariableChange {
 }
 
 fn random_preview(view: &View, chance: &mut SeededRng) -> Operation {
-    if let Some(volume) = expire(view, Timestamp::default()).volumes.first().and_then(|id| view.named(*id)) {
+    if let Some(volume) = expire(view, Timestamp::default(), Elapsed::default()).volumes.first().and_then(|id| view.named(*id)) {
         return Operation::RemoveVolume(volume.name.clone(), false);
     }
     match chance.below(6) {

@@ -10,7 +10,7 @@ use cluster_types::{Availability, FormatVersion, Named, NamedKind, Node, NodeId,
 use crate::base::constraint;
 use crate::queries::users::services_using;
 use crate::queries::volumes::node_of;
-use crate::schedule::failure_after_volume_move;
+use crate::schedule::{FilterFailure, failure_after_volume_move};
 use crate::storage::volume::moves::tasks_using;
 
 /// The number of hosts that store each repository of a `hosts` target.
@@ -34,6 +34,8 @@ pub(crate) struct Placement<'a> {
     pub(crate) only: Option<NodeId>,
     /// The size of the data, and the space of the nodes.
     pub(crate) space: Option<(u64, &'a SpareBytes)>,
+    /// Whether the data is restored for a test, which mounts no host paths.
+    pub(crate) is_test: bool,
 }
 
 impl Placement<'_> {
@@ -52,7 +54,7 @@ impl Placement<'_> {
             .sort_by_key(|it| (!can_run_backups(it), self.shortfall(it.id), self.avoid == Some(it.id), load.get(&it.id).copied(), it.id));
         let mut first_objection = None;
         for node in candidates {
-            let Some(objection) = objection(view, now, self.volumes, node) else { return Ok(node.id) };
+            let Some(objection) = objection(view, now, self, node) else { return Ok(node.id) };
             first_objection.get_or_insert(objection);
         }
         Err(first_objection.unwrap_or_else(|| "the cluster has no such node".to_owned()))
@@ -64,9 +66,9 @@ impl Placement<'_> {
     }
 }
 
-/// Returns the reason why `volumes` cannot be placed on a node.
-fn objection(view: &View, now: Timestamp, volumes: &[Arc<Named>], node: &Node) -> Option<String> {
-    let host = &node.description.hostname;
+/// Returns the reason why the volumes cannot be placed on a node.
+fn objection(view: &View, now: Timestamp, placement: &Placement<'_>, node: &Node) -> Option<String> {
+    let (host, volumes) = (&node.description.hostname, placement.volumes);
     if !can_run_backups(node) {
         return Some(format!("{host} is not ready"));
     }
@@ -91,6 +93,9 @@ fn objection(view: &View, now: Timestamp, volumes: &[Arc<Named>], node: &Node) -
     }
     tasks_using(view, volumes).find_map(|task| {
         let refusal = failure_after_volume_move(view, now, task, &names, node.id)?;
+        if placement.is_test && matches!(refusal, FilterFailure::HostPath { .. }) {
+            return None;
+        }
         Some(format!("{} cannot run there: {host} {refusal}", task.name(&view.spec_of(task)?.name)))
     })
 }

@@ -220,7 +220,7 @@ pub fn plan_restore(view: &View, now: Timestamp, selected: &SelectedBackup, opti
         plan.add_removed(view);
     }
     let space = Some((plan.volumes.iter().map(|volume| volume.source.backup.size).sum(), &options.spare));
-    let node = Placement { volumes: &group, avoid: None, only, space }.choose(view, now);
+    let node = Placement { volumes: &group, only, space, ..Placement::default() }.choose(view, now);
     plan.node = node.map_err(|reason| format!("no node can take the restored volume: {reason}"))?;
     plan.warnings.extend(plan.volumes.iter().flat_map(|volume| volume.source.doubts(view)).collect::<Vec<_>>());
     plan.warnings.extend(missing_disk_warning(view, plan.node));

@@ -76,7 +76,8 @@ fn choose_node(
 ) -> Result<NodeId, String> {
     let size = backups.iter().map(|selected| selected.backup.size).sum();
     let anywhere = Placement { avoid: group.first().and_then(|named| node_of(named)), space: Some((size, spare)), ..Placement::default() };
-    let suitable = Placement { volumes: group, ..anywhere }.choose(view, now).ok().filter(|node| anywhere.shortfall(*node) == 0);
+    let suitable =
+        Placement { volumes: group, is_test: true, ..anywhere }.choose(view, now).ok().filter(|node| anywhere.shortfall(*node) == 0);
     let node = suitable.map_or_else(|| anywhere.choose(view, now), Ok)?;
     // A container writes the data of a dump, so there is no exact check before each write.
     if backups[0].backup.method.is_dump() && anywhere.shortfall(node) > 0 {
