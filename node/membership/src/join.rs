@@ -276,16 +276,16 @@ fn wrong_cluster(address: &str) -> DaemonError {
     DaemonError::Manager(ApiError::new(ApiErrorKind::Denied, code::TOKEN, what).hint(hint))
 }
 
-/// Returns a specific error if the manager's certificate belongs to another cluster or is not valid
+/// Returns a specific error if the manager's certificate belongs to another cluster or has expired
 /// at this host's time. Both cases otherwise appear only as "transport error".
 fn certificate_error(address: &str, status: &Status) -> Option<DaemonError> {
     let deepest = cluster_api::status::root_cause(status);
     if deepest.contains("UnknownIssuer") {
         return Some(wrong_cluster(address));
     }
-    ["NotValidYet", "Expired", "not valid yet", "expired"].iter().any(|word| deepest.contains(word)).then(|| {
+    ["Expired", "expired"].iter().any(|word| deepest.contains(word)).then(|| {
         let what = format!(
-            "the certificate of {address} is expired or not yet valid according to this \
+            "the certificate of {address} has expired according to this \
          host's clock: synchronize the clocks, then join again ({deepest})"
         );
         DaemonError::Manager(ApiError::new(ApiErrorKind::Precondition, code::CLOCK, what))

@@ -14,6 +14,8 @@ use crate::membership::Membership;
 const INITIAL_BACKOFF: Duration = Duration::from_millis(250);
 /// The maximum delay between attempts.
 const MAX_BACKOFF: Duration = Duration::from_secs(10);
+/// The pause between the renewals of a certificate that starts in the future, which go on while this host's clock is behind.
+const POSTDATED_INTERVAL: Duration = Duration::from_secs(10 * 60);
 const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Returns the retry delay, given the number of earlier failures. The first delays are short,
@@ -24,12 +26,16 @@ pub(crate) fn backoff(failures: u32) -> Duration {
 }
 
 /// Returns the time from `now`, in Unix seconds, until the next renewal. `share` is a random number
-/// from 0 to 1.
+/// from 0 to 1, and `is_new` says whether this process has obtained the certificate.
 #[must_use]
-pub(crate) fn renewal_delay(identity: &Identity, now: i64, share: f64) -> Duration {
+pub(crate) fn renewal_delay(identity: &Identity, now: i64, share: f64, is_new: bool) -> Duration {
+    // The issuer's clock may have been ahead. Clients such as Docker's refuse the certificate until it is replaced.
+    if identity.not_before > now {
+        return if is_new { POSTDATED_INTERVAL } else { Duration::ZERO };
+    }
     // Use the remaining lifetime. Certificates are backdated, so most of a short certificate's
     // total lifetime is already over when it is issued.
-    let life = (identity.not_after - identity.not_before.max(now.min(identity.not_after))).max(0);
+    let life = (identity.not_after - now).max(0);
     #[expect(clippy::cast_precision_loss, reason = "a certificate lifetime in seconds is exact in an f64")]
     let life = life as f64;
     Duration::try_from_secs_f64(life * (0.5 + 0.3 * share.clamp(0.0, 1.0))).unwrap_or_default()
@@ -40,10 +46,10 @@ pub(crate) fn renewal_delay(identity: &Identity, now: i64, share: f64) -> Durati
 #[compile_once]
 pub async fn run(membership: Arc<Membership>) {
     let mut changed = membership.changes();
-    let mut failures = 0;
+    let (mut failures, mut is_new) = (0, false);
     loop {
         changed.borrow_and_update();
-        let Some((wait, wanted)) = next_renewal(&membership).await else {
+        let Some((wait, wanted)) = next_renewal(&membership, is_new).await else {
             drop(changed.changed().await);
             continue;
         };
@@ -59,7 +65,7 @@ pub async fn run(membership: Arc<Membership>) {
         };
         match renewed {
             Ok(()) => {
-                failures = 0;
+                (failures, is_new) = (0, true);
                 membership.notify_changed();
             }
             Err(error) => {
@@ -83,12 +89,12 @@ async fn clock_change() {
     }
 }
 
-async fn next_renewal(membership: &Membership) -> Option<(Duration, impl Future<Output = ()> + use<>)> {
+async fn next_renewal(membership: &Membership, is_new: bool) -> Option<(Duration, impl Future<Output = ()> + use<>)> {
     let member = membership.member.lock().await;
     let member = member.as_ref()?;
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
     let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
-    Some((renewal_delay(&member.credentials.identity(), now, rand::random()), member.renewal_requested()))
+    Some((renewal_delay(&member.credentials.identity(), now, rand::random(), is_new), member.renewal_requested()))
 }
 
 #[cfg(test)]
@@ -107,9 +113,10 @@ mod tests {
             not_after: 1000,
             ended: false,
         };
-        assert_eq!(renewal_delay(&identity, 0, 0.0), Duration::from_secs(500));
-        assert_eq!(renewal_delay(&identity, 0, 1.0), Duration::from_secs(800));
-        assert_eq!(renewal_delay(&identity, 500, 0.0), Duration::from_secs(250));
-        assert_eq!(renewal_delay(&identity, 2000, 0.5), Duration::ZERO);
+        assert_eq!(renewal_delay(&identity, 0, 0.0, true), Duration::from_secs(500));
+        assert_eq!(renewal_delay(&identity, 0, 1.0, true), Duration::from_secs(800));
+        assert_eq!(renewal_delay(&identity, 500, 0.0, true), Duration::from_secs(250));
+        assert_eq!(renewal_delay(&identity, 2000, 0.5, true), Duration::ZERO);
+        assert_eq!([false, true].map(|is_new| renewal_delay(&identity, -1, 0.5, is_new)), [Duration::ZERO, POSTDATED_INTERVAL]);
     }
 }

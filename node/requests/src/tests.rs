@@ -88,3 +88,17 @@ fn the_archives_of_earlier_versions_are_read() {
         assert_eq!((report.missed, *status, *duration_us, &**path, &**replica, *revision, *bytes), (7, 502, 1_500, "/pay", "web-1", 3, 42));
     }
 }
+
+#[test]
+fn the_clocks_of_earlier_versions_are_continued() {
+    use cluster_age_clock::AgeClock;
+    use cluster_types::Timestamp;
+    for stored in cluster_golden::golden_paths("archive.clock") {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("archive.clock");
+        std::fs::copy(stored, &path).unwrap();
+        let given = AgeClock::last_given(&path).unwrap();
+        let reading = AgeClock::open(path, given).read(given);
+        assert_eq!((given, reading.0 / 3_600_000), (Timestamp(1_734_560_000_000), 1_700_000_000_000 / 3_600_000));
+    }
+}

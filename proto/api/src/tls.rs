@@ -284,7 +284,7 @@ impl ServerCertVerifier for PinnedRoot {
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
         let trust = Trust::new(trust::pinned_roots(chain, self.digest)).map_err(|_| CertificateError::UnknownIssuer)?;
-        trust.servers.verify_server_cert(leaf, &[], name, stapled, now)
+        verify_from_issue(leaf, now, |at| trust.servers.verify_server_cert(leaf, &[], name, stapled, at))
     }
 
     fn verify_tls12_signature(

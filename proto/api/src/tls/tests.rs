@@ -187,6 +187,11 @@ async fn a_certificate_that_starts_in_the_future_is_accepted_only_from_the_own_c
     let postdated = |issuer: &Authority, node, unit| issuer.credentials_between(node, unit, 1, (4000, 4096));
     let address = serve(&postdated(&authority, 1, MANAGER_UNIT)).await;
     assert!(observed_caller(&address, &postdated(&authority, 2, WORKER_UNIT)).await.is_ok());
+    let with_token_of = async |issuer: &Authority| {
+        let channel = connect_pinned(&address, digest(&certificate_der(&issuer.root()).unwrap())).unwrap();
+        CaClient::new(channel).get_root(GetRootRequest::default()).await.is_ok()
+    };
+    assert_eq!((with_token_of(&authority).await, with_token_of(&other).await), (true, false));
     let (own, foreign) = (authority.credentials(2, WORKER_UNIT).material(), postdated(&other, 2, WORKER_UNIT).material());
     let verify = |at| own.trust.clients.verify_client_cert(&foreign.certified.cert[0], &[], at);
     assert!(verify_from_issue(&foreign.certified.cert[0], UnixTime::now(), verify).is_err());

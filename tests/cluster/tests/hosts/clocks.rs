@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::time::{Duration, UNIX_EPOCH};
 
-use cluster_lab::{Lab, Project};
+use cluster_lab::{Lab, Project, binary};
 
 use crate::diagnosis::cluster;
 
@@ -79,7 +79,7 @@ fn until_time_is_right(lab: &Lab) {
         number += 1;
         let (name, before) = (format!("probe-{}-{number}", real()), real());
         let _ = lab.try_run("m1", &["network", "create", &name]);
-        let created = lab.list("m1", &["network", "inspect", &name]).pop()?["CreatedAt"].as_str()?.to_owned();
+        let created = lab.list("m1", &["network", "inspect", &name]).pop()?["Created"].as_str()?.to_owned();
         let _ = lab.try_run("m1", &["network", "rm", &name]);
         let created: u64 = lab.shell("m1", &format!("date -d {created} +%s")).out.trim().parse().unwrap();
         (before - 30..real() + 30).contains(&created).then_some(())
@@ -143,6 +143,7 @@ fn a_leader_and_a_worker_whose_clocks_stay_wrong_are_reported_and_do_not_give_th
 fn a_sole_manager_that_starts_years_ahead_deletes_nothing_and_recovers() {
     let mut lab = Lab::cluster(&["m1"], &[]);
     deploy_preview(&lab);
+    let token = cluster(&lab, "token create --role deploy laptop");
     cluster(&lab, "service create --name old --route http://old.test web sh -c 'echo remembered; exec /bin/serve'");
     lab.until("the route works", || (lab.shell("m1", "curl -sf -H 'Host: old.test' http://127.0.0.1/").code == 0).then_some(()));
     let list = "cd /var/lib/cluster; find history/events requests runtime/log-archive/old -type f -links 1";
@@ -172,6 +173,11 @@ fn a_sole_manager_that_starts_years_ahead_deletes_nothing_and_recovers() {
     restart_with_clock(&mut lab, "m1", "+0");
     cluster(&lab, "service create --name later web");
     assert!(!cluster(&lab, "status").contains("clock"));
+    let remote = lab.shell("m1", &format!("CLUSTER_HOST=10.77.0.1:4740 CLUSTER_TOKEN={} {} service ls", token.trim(), binary().display()));
+    assert!(remote.out.contains("later"), "{remote:?}");
+    let is_valid_now =
+        "openssl s_client -connect 10.77.0.1:4740 </dev/null 2>/dev/null | openssl x509 -noout -checkend 31536000 | grep 'will expire'";
+    lab.until("the certificate is replaced", || (lab.shell("m1", is_valid_now).code == 0).then_some(()));
 }
 
 #[test]
