@@ -40,15 +40,31 @@ pub(crate) enum Selection {
 }
 
 impl LoadedProject {
-    /// Returns what a release of this project takes from environment files.
+    /// Returns what a release of this project takes from environment files. What the `earlier` release took from a
+    /// file still counts if this one has it from the flags or the shell, because the next deploy may lack those too.
     #[must_use]
-    pub fn local_inputs(&self) -> LocalInputs {
-        let is_selected = self.inputs.selection == Selection::Variable;
+    pub fn local_inputs(&self, earlier: &LocalInputs) -> LocalInputs {
+        let mut compose_files = self.relative_files();
+        compose_files.retain(|file| self.inputs.selection == Selection::Variable || earlier.compose_files.contains(file));
         LocalInputs {
-            compose_files: if is_selected { self.relative_files() } else { BTreeSet::new() },
-            interpolated: self.needed(&self.inputs.interpolated),
-            env_files: self.needed(&self.inputs.env_files),
+            compose_files,
+            interpolated: self.with_unread(&self.inputs.interpolated, &earlier.interpolated),
+            env_files: self.with_unread(&self.inputs.env_files, &earlier.env_files),
         }
+    }
+
+    /// Returns the variables of the files that were read, and those of `earlier` files that nothing has replaced.
+    fn with_unread(&self, read: &NamesByFile, earlier: &NamesByFile) -> NamesByFile {
+        let mut all = self.needed(read);
+        let is_replaced = |name: &String| self.stored.has(name) || read.values().any(|names| names.contains(name));
+        for (file, names) in earlier {
+            let is_read = read.keys().any(|path| relative(&self.directory, path) == *file);
+            let names = BTreeSet::from_iter(names.iter().filter(|name| !is_replaced(name)).cloned());
+            if !is_read && !names.is_empty() {
+                all.insert(file.clone(), names);
+            }
+        }
+        all
     }
 
     /// Leaves out the variables that the cluster stores, and the settings of the command itself.
@@ -94,7 +110,7 @@ impl LoadedProject {
             return None;
         }
         let what = format!("{file} is missing or not selected, so {} would lose the values of {}", self.project.name, lost.join(", "));
-        Some(Diagnostic::new(what).help(format!("{}; to deploy without a value, set the variable to an empty one", self.advice(file))))
+        Some(Diagnostic::new(what).help(format!("{}; to deploy without them, use an empty {file}", self.advice(file))))
     }
 
     fn lost_in_services(&self, file: &str, names: &BTreeSet<String>) -> Option<Diagnostic> {

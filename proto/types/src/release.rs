@@ -82,7 +82,7 @@ pub struct Traits {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LocalInputs {
-    /// The Compose files, if `COMPOSE_FILE` selected them.
+    /// The Compose files, if `COMPOSE_FILE` selected them for this release or an earlier one.
     pub compose_files: BTreeSet<String>,
     /// The variables that each file, such as `.env`, supplied for interpolation.
     pub interpolated: BTreeMap<String, BTreeSet<String>>,

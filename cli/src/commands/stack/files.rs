@@ -127,14 +127,16 @@ impl ComposeFiles {
             let services = project.services.keys().chain(inactive).cloned().collect();
             loaded = files.clone().read(services, &WithoutStdin)?;
         }
-        loaded.check_inputs(&releases::local_inputs(client, &loaded.project.name).await?).map_err(|problems| failure(&problems))?;
+        let earlier = releases::local_inputs(client, &loaded.project.name).await?;
+        loaded.check_inputs(&earlier).map_err(|problems| failure(&problems))?;
         let deployed = if loaded.project.disabled.is_empty() { Vec::new() } else { client.all::<ServiceView>().await? };
         let deployed: Vec<String> = deployed.iter().map(|view| view.name().to_owned()).collect();
         let stack = stack_beside(&loaded, &LocalDisk, &deployed).map_err(|problems| failure(&problems))?;
         stack.notes.iter().filter(|_| !files.is_quiet).for_each(note);
         let services = loaded.project.services.iter();
         let public_variables = services.map(|(key, service)| (service_name(&stack.name, key), inline_variables(service))).collect();
-        Ok(Application { stack, keys, is_partial: false, public_variables, directory: loaded.directory.clone(), source: Some(loaded) })
+        let (directory, inputs) = (loaded.directory.clone(), loaded.local_inputs(&earlier));
+        Ok(Application { stack, keys, is_partial: false, public_variables, directory, inputs, source: Some(loaded) })
     }
 }
 

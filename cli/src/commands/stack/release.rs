@@ -76,7 +76,7 @@ impl ReleaseFlags {
             source: self.from.clone(),
             preview,
             public_variables: application.commonly_public_variables(),
-            inputs: application.source.as_ref().map(|files| files.local_inputs().into()),
+            inputs: Some(application.inputs.clone().into()),
             ..Default::default()
         }
     }

@@ -8,6 +8,7 @@ use cluster_client::deploy::{DeployPlan, retain_services, with_dependencies};
 use cluster_client::{Cause, Client, Exit, Failure, ServiceView, suggest};
 use cluster_compose::LoadedProject;
 use cluster_compose::stack::{Stack, StackService, service_name};
+use cluster_types::release::LocalInputs;
 use cluster_types::{ImageRef, Mount, MountKind, ServiceSpec, stack_of};
 
 use super::files::ComposeFiles;
@@ -36,6 +37,8 @@ pub(crate) struct Application {
     pub(crate) public_variables: BTreeMap<String, BTreeSet<String>>,
     /// The project's directory, or empty if the stack does not come from files.
     pub(crate) directory: String,
+    /// What the stack takes from environment files.
+    pub(crate) inputs: LocalInputs,
     /// The files, if the stack comes from any.
     pub(crate) source: Option<LoadedProject>,
 }
@@ -77,7 +80,15 @@ fn inherited_volume(service: &StackService, earlier: &ServiceSpec) -> Option<Str
 impl Application {
     /// Wraps a stack that does not come from local files.
     pub(crate) fn new(stack: Stack) -> Self {
-        Self { stack, keys: Vec::new(), is_partial: false, public_variables: BTreeMap::new(), directory: String::new(), source: None }
+        Self {
+            stack,
+            keys: Vec::new(),
+            is_partial: false,
+            public_variables: BTreeMap::new(),
+            directory: String::new(),
+            inputs: LocalInputs::default(),
+            source: None,
+        }
     }
 
     /// Replaces the managers' names for invalid fields with the keys of the files and their lines.

@@ -6,7 +6,7 @@ use super::{Files, request};
 
 /// Loads a project with and without a file, and returns the refusal.
 fn without(missing: &str, files: &[(&str, &str)], later: &LoadRequest) -> String {
-    let earlier = load(&request(&[]), &Files::new(files)).unwrap().local_inputs();
+    let earlier = load(&request(&[]), &Files::new(files)).unwrap().local_inputs(&Default::default());
     let rest = Vec::from_iter(files.iter().copied().filter(|(name, _)| *name != missing));
     load(later, &Files::new(&rest)).unwrap().check_inputs(&earlier).err().map(|problems| problems.to_string()).unwrap_or_default()
 }
@@ -47,4 +47,20 @@ fn the_files_of_an_included_project_and_optional_files_count_too() {
     ];
     assert!(without("db/.env", &files, &request(&[])).contains("would lose the values of VERSION"));
     assert!(without("web.env", &files, &request(&[])).contains("the service web would lose the variables KEY"));
+}
+
+#[test]
+fn a_deploy_that_has_the_settings_from_its_flags_or_shell_keeps_the_record() {
+    let files = [
+        ("compose.yaml", "services: {web: {image: 'web:${TAG:-latest}'}}"),
+        ("db.yaml", "services: {db: {image: db}}"),
+        (".env", "COMPOSE_FILE=compose.yaml:db.yaml\nTAG=1\n"),
+    ];
+    let first = load(&request(&[]), &Files::new(&files)).unwrap().local_inputs(&Default::default());
+    let explicit = LoadRequest { variables: [("TAG".to_owned(), "2".to_owned())].into(), ..request(&["compose.yaml", "db.yaml"]) };
+    let second = load(&explicit, &Files::new(&files[..2])).unwrap();
+    second.check_inputs(&first).unwrap();
+    let refusal =
+        load(&request(&[]), &Files::new(&files[..2])).unwrap().check_inputs(&second.local_inputs(&first)).unwrap_err().to_string();
+    assert!(refusal.contains("settings of db.yaml") && refusal.contains("values of TAG"), "{refusal}");
 }

@@ -48,6 +48,9 @@ fn a_lost_compose_file_setting_removes_no_service() {
     project.run_ok(&lab, "m1", "env import .env");
     remove_env(&project);
     assert_refused(&lab, &project, "deploy --yes", "would lose the services and settings of db.yaml");
+    project.write("db.yaml", "services: {db: {image: web, environment: [A=1]}}");
+    project.run_ok(&lab, "m1", "deploy --yes -f compose.yaml -f db.yaml");
+    assert_refused(&lab, &project, "deploy --yes", "would lose the services and settings of db.yaml");
     assert_eq!(lab.running("m1", "shop-db").len(), 1);
     project.run_ok(&lab, "m1", "deploy --yes -f compose.yaml");
     project.run_ok(&lab, "m1", "deploy --yes");
