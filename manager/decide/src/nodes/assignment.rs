@@ -15,9 +15,11 @@ use cluster_types::{
 };
 
 use crate::base::template::{self, TemplateContext};
+use crate::queries::host_ties;
 use crate::queries::standbys::replicated_volumes;
 use crate::queries::volumes::node_of;
 use crate::storage::volume::generations;
+use crate::storage::writers::stores_data;
 
 /// Returns a node's current assignments, which are empty if the node does not exist. The tasks in
 /// `held` are not told to stop yet; see [`crate::networking::drain`].
@@ -37,19 +39,32 @@ pub fn for_node(view: &View, node: NodeId, held: &BTreeSet<TaskId>) -> Assignmen
         };
         let (template, is_filled) = templates.entry((task.service, task.spec_version)).or_insert_with(shared);
         let facts = TemplateContext { service: task.service, spec, task, node: told.map(|node| &**node) };
-        let own = if *is_filled {
+        let mut own = if *is_filled {
             let mut container = facts.container(&template.container);
             resolve_volumes(view, task, &mut container);
             Arc::new(TaskSpec { container, ..TaskSpec::clone(template) })
         } else {
             Arc::clone(template)
         };
+        if host_ties::has_left_its_data(view, task, spec) {
+            require_host_paths(&mut Arc::make_mut(&mut own).container, spec);
+        }
         let desired =
             if waits_for_predecessor(view, task, spec, held) { DesiredState::Ready } else { desired(task, held.contains(&task.id)) };
         let (generations, replicated) = (generations::required_by(view, task), replicated_volumes(view, task));
         Some((task.id, Arc::new(TaskAssignment { generations, replicated, ..assignment(task, desired, spec, own) })))
     };
     if told.is_none() { Assignments::new() } else { sent.filter_map(assign).collect() }
+}
+
+/// Keeps the node from creating the writable host paths, so that it rejects the task unless a user has put them there.
+fn require_host_paths(container: &mut ContainerSpec, spec: &ServiceSpec) {
+    let Some(compose) = &mut container.compose else { return };
+    for mount in spec.task.container.mounts.iter().filter(|mount| stores_data(mount)) {
+        if let Some(options) = compose.mounts.get_mut(&mount.target) {
+            options.creates_source = false;
+        }
+    }
 }
 
 /// Returns the template of a service's tasks, in which containers name their stack, as in Swarm.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use cluster_state::View;
-use cluster_types::host_use::{HostTie, tying_path, written_paths};
+use cluster_types::host_use::{HostTie, needs_host_data, tying_path, written_paths};
 use cluster_types::{Named, NamedKind, NodeId, ONE_OFF_LABEL, ServiceSpec, Task, TaskState, stack_of};
 
 use super::ownership::stack_of_spec;
@@ -46,6 +46,15 @@ pub(crate) fn own_node(view: &View, spec: &ServiceSpec, slot: u64) -> Option<Nod
 pub(crate) fn is_tied(view: &View, task: &Task) -> bool {
     let Some(service) = view.service(task.service).filter(|service| tying_path(&service.spec).is_some()) else { return false };
     task.node.is_some() && own_node(view, &service.spec, task.slot) == task.node
+}
+
+/// Returns whether a constraint has sent a task to another node than the one that has the data of its host paths.
+pub(crate) fn has_left_its_data(view: &View, task: &Task, spec: &ServiceSpec) -> bool {
+    if !needs_host_data(spec) || tying_path(spec).is_some() {
+        return false;
+    }
+    let Some(tie) = record(view, &spec.name, task.slot).and_then(|named| named.content.host_tie()) else { return false };
+    task.node != Some(tie.node) && written_paths(spec).any(|path| tie.paths.contains(path))
 }
 
 /// Returns the node on which another service of the stack has one of the same paths, for the same slot. That service

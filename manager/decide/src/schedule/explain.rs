@@ -49,7 +49,8 @@ fn volume_reason(fleet: &NodeSet, demand: &TaskRequirements, refusal: impl Fn(us
             Some(node) => format!("{place}, which {}", refusal(node)?),
             None => "a node that was removed".to_owned(),
         };
-        let advice = format!("to run it on another host, copy that path there and run `{}`", untying_command(service));
+        let advice =
+            format!("to run it on another host, scale it to 0, copy that path there, run `{}`, and scale it up", untying_command(service));
         return Some(Obstacle::new(Cause::Other, format!("its data in {volume} is on {location}; {advice}")));
     }
     let obstacle = |text: String| Some(Obstacle::new(Cause::Volume(volume.clone()), text));

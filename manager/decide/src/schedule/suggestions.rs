@@ -57,7 +57,7 @@ pub(super) fn suggest(demand: &TaskRequirements, is_empty: bool, refused: &[(&No
         return vec![format!("start with an empty volume on another node: `cluster volume create --node NODE {}`", tie.volume)];
     }
     if let Some(VolumeAffinity { volume, storage: Storage::HostPath(service), .. }) = demand.ties.last().filter(|_| refused.is_empty()) {
-        return vec![format!("copy {volume} to another host, and run `{}`", untying_command(service))];
+        return vec![format!("scale it to 0, copy {volume} to another host, run `{}`, and scale it up", untying_command(service))];
     }
     let are_apart = demand.ties.iter().any(|one| demand.ties.iter().any(|other| one.nodes.iter().all(|node| !other.nodes.contains(node))));
     if refused.is_empty() && are_apart {
