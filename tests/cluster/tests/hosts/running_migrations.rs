@@ -68,7 +68,8 @@ fn a_deploy_waits_for_the_migration_of_the_deploy_before_it() {
 fn a_second_attempt_is_protected_from_every_change_including_one_to_its_database() {
     let shop = Shop::new();
     let migration = shop.begin("mkdir /data/tried && exit 1;");
-    for command in ["rollback --yes", "service restart shop-migrate", "service update --env-add A=1 shop-migrate"] {
+    for command in ["rollback --yes", "service restart shop-migrate", "service update --env-add A=1 shop-migrate", "restart db", "restart"]
+    {
         shop.assert_refused(command);
     }
     shop.write(&migration, 2);
@@ -88,4 +89,22 @@ fn a_migration_that_keeps_failing_can_be_replaced() {
     shop.write("echo fixed >>/data/log", 1);
     shop.project.run_ok(&shop.lab, "m1", "deploy --yes");
     assert!(shop.log().ends_with("failed\nfixed\n"), "{}", shop.log());
+}
+
+#[test]
+fn a_job_that_no_service_waits_for_is_protected_once_it_is_known_to_end() {
+    let shop = Shop::new();
+    let deploy = |script: &str, flags: &str| {
+        let job = format!("seed: {{image: web, restart: 'no', stop_grace_period: 1s, volumes: ['data:/data'], command: sh -c '{script}'}}");
+        shop.project.write("compose.yaml", &format!("services:\n  {job}\nvolumes: {{data: }}\n"));
+        shop.project.try_run(&shop.lab, "m1", &format!("deploy --yes {flags}"))
+    };
+    assert_eq!(deploy("true", "").code, 0);
+    assert_eq!(deploy("echo begin >>/data/log; until test -e /data/go; do sleep 0.1; done; echo end >>/data/log", "--detach").code, 0);
+    shop.lab.until("it has begun", || (shop.log() == "begin\n").then_some(()));
+    let early = deploy("echo next >>/data/log", "--timeout 1s");
+    assert!(early.err.contains("would be stopped halfway"), "{early:?}");
+    shop.release();
+    assert_eq!(deploy("echo next >>/data/log", "").code, 0);
+    assert_eq!(shop.log(), "begin\nend\nnext\n");
 }

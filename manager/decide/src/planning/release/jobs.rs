@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cluster_state::View;
-use cluster_types::{Change, DesiredState, ObjectKey, Service, ServiceMode, ServiceSpec, ServiceState, Task, TaskState};
+use cluster_types::{Change, DesiredState, JobRun, ObjectKey, Service, ServiceMode, ServiceSpec, ServiceState, Task, TaskState};
 
 use super::Refusal;
 use crate::base::node_loss::is_lost;
@@ -35,11 +35,13 @@ pub(super) fn keep_completed(view: &View, stack: &str, spec: &mut Arc<ServiceSpe
     }
 }
 
-/// Returns whether an attempt of a job such as a migration is under way. A job that may never exit does not count.
+/// Returns whether an attempt of a job such as a migration is under way. A job that may be a server does not count
+/// until one of its runs has completed.
 pub(super) fn is_at_work(view: &View, service: &Service) -> bool {
     let spec = &service.spec;
     let last = cluster_types::stack_of(&spec.labels).and_then(|stack| releases::latest(view, stack));
-    let may_never_exit = last.is_some_and(|(_, release)| release.traits.background.contains(&spec.name));
+    let has_exited = service.job.iter().flat_map(|job| &job.runs).any(|run| run.outcome == JobRun::COMPLETED);
+    let may_never_exit = !has_exited && last.is_some_and(|(_, release)| release.traits.background.contains(&spec.name));
     spec.mode.is_job()
         && spec.schedule.is_none()
         && !may_never_exit
@@ -66,8 +68,15 @@ pub fn interrupted_job<'v>(view: &'v View, plan: &Plan) -> Option<&'v Arc<Servic
     let touched = plan.changes.iter().filter_map(|change| if let ObjectKey::Service(id) = change.key() { view.service(id) } else { None });
     let is_kept = |old: &Service| plan.services().any(|new| new.id == old.id && !needs_restart(&old.spec, &new.spec));
     let stopped = BTreeSet::from_iter(touched.filter(|old| !is_kept(old)).map(|old| old.spec.name.as_str()));
-    let is_affected = |job: &Service| stopped.contains(job.spec.name.as_str()) || job.spec.dependencies().any(|it| stopped.contains(it));
-    view.services().find(|job| is_affected(job) && is_at_work(view, job))
+    jobs_stopped_with(view, stopped).next()
+}
+
+/// Returns the jobs at work that are among the stopped services, or depend on one of them.
+fn jobs_stopped_with<'v>(view: &'v View, stopped: BTreeSet<&str>) -> impl Iterator<Item = &'v Arc<Service>> {
+    view.services().filter(move |job| {
+        let is_affected = stopped.contains(job.spec.name.as_str()) || job.spec.dependencies().any(|it| stopped.contains(it));
+        is_affected && is_at_work(view, job)
+    })
 }
 
 /// Checks that a plan stops no job halfway, which can damage data.
@@ -78,7 +87,7 @@ pub fn check_no_job_is_stopped(view: &View, plan: &Plan) -> Result<(), Refusal> 
     interrupted_job(view, plan).map_or(Ok(()), |job| Err(stopped_halfway(job)))
 }
 
-/// Checks that another spec for a single service does not replace the task of a running migration.
+/// Checks that another spec for a single service replaces neither a running migration nor what it depends on.
 ///
 /// # Errors
 /// It does.
@@ -86,12 +95,13 @@ pub fn check_update_stops_no_migration(view: &View, service: &Arc<Service>, spec
     check_no_migration_is_stopped(view, std::iter::once(service).filter(|old| needs_restart(&old.spec, spec)))
 }
 
-/// Checks that none of the services whose tasks are about to be replaced is a running migration.
+/// Checks that none of the services whose tasks are about to be replaced is a running migration or is needed by one.
 ///
 /// # Errors
 /// One of them is.
-pub fn check_no_migration_is_stopped<'v>(view: &View, mut replaced: impl Iterator<Item = &'v Arc<Service>>) -> Result<(), Refusal> {
-    replaced.find(|service| is_at_work(view, service) && is_migration(view, &service.spec)).map_or(Ok(()), |job| Err(stopped_halfway(job)))
+pub fn check_no_migration_is_stopped<'v>(view: &View, replaced: impl Iterator<Item = &'v Arc<Service>>) -> Result<(), Refusal> {
+    let stopped = BTreeSet::from_iter(replaced.map(|service| service.spec.name.as_str()));
+    jobs_stopped_with(view, stopped).find(|job| is_migration(view, &job.spec)).map_or(Ok(()), |job| Err(stopped_halfway(job)))
 }
 
 fn stopped_halfway(job: &Service) -> Refusal {
