@@ -119,6 +119,7 @@ const FLAGS: &[(&str, &str, &str)] = &[
     ("up", "--attach", "follow the output with `cluster logs -f SERVICE`"),
     ("up", "--no-start", "to deploy a service without containers, use `--scale SERVICE=0`"),
     ("up", "--renew-anon-volumes", "anonymous volumes are kept; remove one with `cluster volume rm NAME`"),
+    ("up", "-V", "anonymous volumes are kept; remove one with `cluster volume rm NAME`"),
     ("up", "--timeout", "set `stop_grace_period` in the Compose file, or limit the wait with --wait-timeout"),
     ("up", "--watch", "watching files is not supported: deploy again after a change"),
     ("run", "--service-ports", "a one-off container publishes no ports: start it with --detach, then use `cluster port-forward`"),

@@ -18,6 +18,8 @@ use crate::watch::WaitFlags;
 
 /// Arguments of `cluster up`.
 #[derive(Debug, Args)]
+// Compose's `-V` must not print the version and succeed.
+#[command(disable_version_flag = true)]
 #[command(after_help = "\
 Returns once the services are healthy. To follow their output, run `cluster logs -f`.
 
