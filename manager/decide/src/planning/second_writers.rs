@@ -18,7 +18,7 @@ use crate::base::template::has_field;
 use crate::queries::adoptions;
 use crate::queries::replacements::is_live;
 use crate::queries::users::may_expand_to;
-use crate::storage::writers::{is_database, stores_data};
+use crate::storage::writers::{has_same_program, is_engine_data, is_sole_writer, stores_data};
 
 /// The specs of all services after a change, by name.
 type Specs = BTreeMap<String, Arc<ServiceSpec>>;
@@ -66,6 +66,7 @@ fn check(view: &View, after: &Specs, new: &ServiceSpec) -> Result<(), Refusal> {
         return change.check_one_off();
     }
     change.check_replicas()?;
+    change.check_copies()?;
     change.check_twins()
 }
 
@@ -93,8 +94,8 @@ impl Writer<'_> {
                 return Err(Refusal::new(
                     format!("{} would write to the data of the stack {owner}, to which the volume {volume} belongs", self.new.name),
                     format!(
-                        "give {stack} a volume of its own: remove the volume's `name`, or put ${{COMPOSE_PROJECT_NAME}} in it; \
-                         to share the data, declare the volume with `external: true`"
+                        "to use that data, declare the volume with `external: true`; to give {stack} an empty volume of its own, \
+                         remove the volume's `name`, or put ${{COMPOSE_PROJECT_NAME}} in it"
                     ),
                 ));
             }
@@ -130,7 +131,10 @@ impl Writer<'_> {
         let name = &self.new.name;
         Err(Refusal::new(
             format!("several replicas of {name} would write to {data}, which corrupts a database"),
-            format!("keep one replica, or give each its own data with {{{{.Task.Slot}}}} in that name; {}", if_it_is_no_database(self.new)),
+            format!(
+                "keep one replica, or give each its own volume with {{{{.Task.Slot}}}} in its name; {}",
+                if_it_is_no_database(self.new)
+            ),
         ))
     }
 
@@ -150,18 +154,54 @@ impl Writer<'_> {
         spec.task.container.mounts.iter().filter(is_shared).filter_map(source).filter(|source| !source.contains(".Task.")).collect()
     }
 
+    /// Another service may share a database's files, as for a backup, but may not run the same server on them.
+    fn check_copies(&self) -> Result<(), Refusal> {
+        for other in self.after.values().filter(|other| other.name != self.new.name) {
+            let Some(data) = self.data_served_by_both(self.new, other) else { continue };
+            let earlier = self.old.zip(self.view.service_by_name(&other.name));
+            if earlier.is_none_or(|(old, other)| self.data_served_by_both(old, &other.spec).is_none()) {
+                return Err(Refusal::new(
+                    format!("{} and {} would both write to {data}, which corrupts a database", self.new.name, other.name),
+                    format!("give one of them data of its own, or stop the other first; {}", if_it_is_no_database(self.new)),
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns a volume or host path on which two services would run the same database server.
+    fn data_served_by_both<'s>(&self, one: &'s ServiceSpec, other: &ServiceSpec) -> Option<&'s str> {
+        let (own, theirs) = (&one.task.container, &other.task.container);
+        let is_shared = |data: &&str| theirs.mounts.iter().any(|mount| is_engine_data(other, mount) && source(mount) == Some(*data));
+        let data = own
+            .mounts
+            .iter()
+            .filter(|mount| is_engine_data(one, mount))
+            .filter_map(source)
+            .filter(|data| !has_field(data))
+            .find(is_shared)?;
+        let is_server =
+            |spec: &ServiceSpec| !spec.mode.is_job() && spec.mode.tasks() != Some(0) && !spec.labels.contains_key(ONE_OFF_LABEL);
+        let is_copy = has_same_program(one, other) && (&own.command, &own.args) == (&theirs.command, &theirs.args);
+        (is_copy && is_server(one) && is_server(other) && self.may_meet(one, other)).then_some(data)
+    }
+
+    fn may_meet(&self, one: &ServiceSpec, other: &ServiceSpec) -> bool {
+        self.view.nodes().any(|node| is_eligible(node, &one.task.placement) && is_eligible(node, &other.task.placement))
+    }
+
     /// A second copy of a stack has the same host paths as the first. Unlike volumes, they have no owner.
     fn check_twins(&self) -> Result<(), Refusal> {
         let paths = BTreeSet::from_iter(written_paths(self.new));
         let is_known = self.old.is_some_and(|old| BTreeSet::from_iter(written_paths(old)) == paths);
         let has_named_volume = written_volumes(self.new).any(|volume| !volume.is_anonymous());
         let Some(path) = paths.iter().find(|path| !has_field(path)).filter(|_| !is_known && !has_named_volume) else { return Ok(()) };
-        let may_meet = |other: &ServiceSpec| {
-            self.view.nodes().any(|node| is_eligible(node, &other.task.placement) && is_eligible(node, &self.new.task.placement))
-        };
         let is_twin = |other: &&Arc<ServiceSpec>| {
             let is_other_stack = stack_of(&other.labels) != stack_of(&self.new.labels);
-            is_other_stack && BTreeSet::from_iter(written_paths(other)) == paths && may_meet(other) && self.is_database(other)
+            is_other_stack
+                && BTreeSet::from_iter(written_paths(other)) == paths
+                && self.may_meet(self.new, other)
+                && self.is_database(other)
         };
         let Some(twin) = self.after.values().find(is_twin).filter(|_| self.is_database(self.new)) else { return Ok(()) };
         Err(Refusal::new(
@@ -189,13 +229,13 @@ impl Writer<'_> {
 
     fn is_database(&self, spec: &ServiceSpec) -> bool {
         let stack = self.after.iter().filter(|(_, other)| stack_of(&other.labels) == stack_of(&spec.labels));
-        is_database(self.view, spec, &stack.map(|(name, other)| (name.clone(), Arc::clone(other))).collect())
+        is_sole_writer(self.view, spec, &stack.map(|(name, other)| (name.clone(), Arc::clone(other))).collect())
     }
 }
 
 fn if_it_is_no_database(spec: &ServiceSpec) -> String {
     match spec.compose() {
-        Some(_) => format!("if it is no database, add the label {DATABASE_LABEL}=false to its `deploy.labels`"),
+        Some(_) => format!("if it is no database, add the label {DATABASE_LABEL}=false to its `labels`"),
         None => format!("if it is no database, give the service the label {DATABASE_LABEL}=false"),
     }
 }
@@ -220,90 +260,4 @@ fn written_volumes(spec: &ServiceSpec) -> impl Iterator<Item = &VolumeMount> {
 }
 
 #[cfg(test)]
-mod tests {
-    use cluster_types::STACK_LABEL;
-
-    use super::*;
-    use crate::testbed::{Testbed, with_host_path, with_volume};
-
-    fn in_stack(stack: &str, mut spec: ServiceSpec) -> ServiceSpec {
-        spec.name = format!("{stack}-{}", spec.name);
-        spec.labels.insert(STACK_LABEL.to_owned(), stack.to_owned());
-        spec
-    }
-
-    fn declaring(stack: &str, volume: &str) -> ServiceSpec {
-        let mut spec = in_stack(stack, with_volume("db", volume));
-        let MountKind::Volume(volume) = &mut spec.task.container.mounts[0].kind else { unreachable!() };
-        volume.labels.insert(STACK_LABEL.to_owned(), stack.to_owned());
-        spec
-    }
-
-    fn refusal(bed: &Testbed, spec: &ServiceSpec) -> String {
-        check_service(&bed.view(), spec).err().map(|refusal| refusal.what).unwrap_or_default()
-    }
-
-    fn scaled(spec: ServiceSpec, replicas: u64) -> ServiceSpec {
-        ServiceSpec { mode: ServiceMode::Replicated { replicas }, ..spec }
-    }
-
-    #[test]
-    fn a_volume_belongs_to_its_stack_before_its_first_task_and_after_its_last() {
-        let mut bed = Testbed::new(1);
-        let production = bed.create(1, declaring("shop", "pgdata"));
-        let expected = "staging-db would write to the data of the stack shop, to which the volume pgdata belongs";
-        assert_eq!(refusal(&bed, &declaring("staging", "pgdata")), expected);
-        bed.settle();
-        bed.remove(ObjectKey::Service(production));
-        bed.settle();
-        assert_eq!(refusal(&bed, &declaring("staging", "pgdata")), expected);
-
-        let mut reader = declaring("staging", "pgdata");
-        reader.task.container.mounts[0].read_only = true;
-        let external = in_stack("staging", with_volume("db", "pgdata"));
-        for allowed in [declaring("shop", "pgdata"), declaring("staging", "other"), external, reader] {
-            assert_eq!(refusal(&bed, &allowed), "");
-        }
-    }
-
-    #[test]
-    fn a_templated_name_does_not_reach_the_volumes_of_another_stack() {
-        let mut bed = Testbed::new(1);
-        bed.create(1, declaring("shop", "pg-{{.Task.Slot}}"));
-        bed.settle();
-        assert!(refusal(&bed, &declaring("staging", "pg-{{.Task.Slot}}")).ends_with("the volume pg-1 belongs"));
-        assert_eq!(refusal(&bed, &declaring("staging", "{{.Service.Name}}-{{.Task.Slot}}")), "");
-    }
-
-    #[test]
-    fn replicas_share_no_database_unless_they_do_so_already() {
-        let mut bed = Testbed::new(2);
-        for spec in [with_volume("db", "data"), with_host_path("db", "/srv/db")] {
-            assert!(refusal(&bed, &scaled(spec.clone(), 2)).starts_with("several replicas of db would write to"));
-            let mut declared = scaled(spec.clone(), 2);
-            declared.labels.insert(DATABASE_LABEL.to_owned(), "false".to_owned());
-            let mut spread = scaled(spec.clone(), 2);
-            spread.task.placement.max_per_node = 1;
-            let site = ServiceSpec { routes: vec!["http://shop.test".parse().unwrap()], ..scaled(spec.clone(), 2) };
-            for allowed in [spec, declared, spread, site] {
-                assert_eq!(refusal(&bed, &allowed), "");
-            }
-        }
-        assert_eq!(refusal(&bed, &scaled(with_volume("db", "data-{{.Task.Slot}}"), 2)), "");
-        bed.create(1, scaled(with_volume("db", "data"), 2));
-        assert_eq!(refusal(&bed, &scaled(with_volume("db", "data"), 3)), "");
-    }
-
-    #[test]
-    fn a_second_stack_runs_no_database_on_the_same_host_path() {
-        let mut bed = Testbed::new(2);
-        let on = |stack: &str, host: &str| {
-            let mut spec = in_stack(stack, with_host_path("db", "/srv/db"));
-            spec.task.placement.constraints.push(format!("node.hostname=={host}").parse().unwrap());
-            spec
-        };
-        bed.create(1, on("shop", "node-1"));
-        assert!(refusal(&bed, &on("staging", "node-1")).starts_with("staging-db could write to /srv/db on the same host as shop-db"));
-        assert_eq!(refusal(&bed, &on("staging", "node-2")), "");
-    }
-}
+mod tests;

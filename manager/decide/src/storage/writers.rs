@@ -1,6 +1,7 @@
 //! Recognizes the mounts that store data, and the services that are databases.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
 
 use cluster_state::View;
@@ -8,6 +9,12 @@ use cluster_types::host_use::is_system_path;
 use cluster_types::{ImageRef, Mount, MountKind, ServiceSpec, stack_of};
 
 use super::images::tags;
+
+/// The directories in which the images of PostgreSQL, MySQL, MariaDB and MongoDB keep their data.
+const ENGINE_DIRECTORIES: [&str; 7] =
+    ["/var/lib/postgresql", "/var/lib/mysql", "/data/db", "/bitnami/postgresql", "/bitnami/mysql", "/bitnami/mariadb", "/bitnami/mongodb"];
+/// The ports on which web servers and frameworks listen by default.
+const WEB_PORTS: [u16; 5] = [80, 443, 3000, 8000, 8080];
 
 /// Returns whether a container can leave data in a mount that its successor finds.
 pub(crate) fn stores_data(mount: &Mount) -> bool {
@@ -39,4 +46,29 @@ pub(crate) fn is_database(view: &View, spec: &ServiceSpec, stack: &BTreeMap<Stri
 pub(crate) fn is_deployed_database(view: &View, spec: &ServiceSpec) -> bool {
     let stack = view.services().filter(|service| stack_of(&service.spec.labels) == stack_of(&spec.labels));
     is_database(view, spec, &stack.map(|service| (service.spec.name.clone(), Arc::clone(&service.spec))).collect())
+}
+
+/// Returns whether a mount is known to hold a database's files, by the service's label or by its place in the container.
+pub(crate) fn is_engine_data(spec: &ServiceSpec, mount: &Mount) -> bool {
+    let is_engine_directory = ENGINE_DIRECTORIES.iter().any(|directory| Path::new(&mount.target).starts_with(directory));
+    stores_data(mount) && spec.declared_database().ok().flatten().unwrap_or(is_engine_directory)
+}
+
+/// Returns whether a second instance of a service would damage its data. Unlike [`is_database`], this leaves out web
+/// servers and the clients of other services, which may change their data's format but are made to share it.
+pub(crate) fn is_sole_writer(view: &View, spec: &ServiceSpec, stack: &BTreeMap<String, Arc<ServiceSpec>>) -> bool {
+    if !spec.mode.is_job() && spec.task.container.mounts.iter().any(|mount| is_engine_data(spec, mount)) {
+        return true;
+    }
+    let is_web_server = !spec.ports.is_empty() && spec.ports.iter().all(|port| WEB_PORTS.contains(&port.target));
+    // A database depends at most on a job that prepares it, or on its primary.
+    let is_client =
+        spec.dependencies().filter_map(|name| stack.get(name)).any(|other| !other.mode.is_job() && !has_same_program(spec, other));
+    !is_web_server && !is_client && is_database(view, spec, stack)
+}
+
+/// Returns whether two services run the same image, in any version.
+pub(crate) fn has_same_program(one: &ServiceSpec, other: &ServiceSpec) -> bool {
+    let repository = |spec: &ServiceSpec| spec.task.container.image.parse::<ImageRef>().ok().map(|image| image.repository);
+    repository(one) == repository(other)
 }

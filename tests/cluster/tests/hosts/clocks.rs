@@ -143,7 +143,7 @@ fn a_leader_and_a_worker_whose_clocks_stay_wrong_are_reported_and_do_not_give_th
 fn a_sole_manager_that_starts_years_ahead_deletes_nothing_and_recovers() {
     let mut lab = Lab::cluster(&["m1"], &[]);
     deploy_preview(&lab);
-    let token = cluster(&lab, "token create --role deploy laptop");
+    let token = lab.run_ok("m1", &["token", "create", "--role", "deploy", "laptop"]).out;
     cluster(&lab, "service create --name old --route http://old.test web sh -c 'echo remembered; exec /bin/serve'");
     lab.until("the route works", || (lab.shell("m1", "curl -sf -H 'Host: old.test' http://127.0.0.1/").code == 0).then_some(()));
     let list = "cd /var/lib/cluster; find history/events requests runtime/log-archive/old -type f -links 1";

@@ -92,3 +92,41 @@ fn a_host_path_is_found_again_after_a_drain_a_removal_and_by_a_one_off_container
     project.run_ok(&lab, "m1", "deploy --yes");
     assert_eq!(project.run_ok(&lab, "m1", "exec db ls /data").out, "order\n");
 }
+
+#[test]
+fn a_constraint_does_not_move_a_database_to_a_host_that_lacks_its_path() {
+    let lab = Lab::cluster(&["m1"], &["w1", "w2"]);
+    database_on_w2(&lab);
+    let project = shop(&lab, "volumes: ['/var/lib/cluster/db:/data'], deploy: {placement: {constraints: [node.hostname==w1]}}", "{}");
+    let failed = project.try_run(&lab, "m1", "deploy --yes");
+    assert!(failed.code != 0 && failed.err.contains("/var/lib/cluster/db"), "{failed:?}");
+    assert!(!lab.disk("w1").join("db").exists(), "the database has started on an empty directory");
+    lab.until("it is back on its data", || (project.try_run(&lab, "m1", "exec db ls /data").out == "order\n").then_some(()));
+
+    lab.shell("w1", "mkdir /var/lib/cluster/db && touch /var/lib/cluster/db/copy");
+    project.run_ok(&lab, "m1", "deploy --yes");
+    assert_eq!(project.run_ok(&lab, "m1", "exec db ls /data").out, "copy\n");
+}
+
+#[test]
+fn a_site_scales_on_its_volume_but_a_copy_of_its_database_is_refused() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    let project = Project::new(&lab, "shop");
+    let deploy = |more: &str| {
+        let db = "db: {image: web, volumes: ['pg:/var/lib/postgresql/data']}";
+        project.write("compose.yaml", &format!("services: {{{db}, {more}}}\nvolumes: {{pg: , uploads: }}\n"));
+        project.try_run(&lab, "m1", "deploy --yes")
+    };
+    let site = deploy("site: {image: web, ports: ['8080:80'], volumes: ['uploads:/uploads'], deploy: {replicas: 2}}");
+    assert_eq!(site.code, 0, "{site:?}");
+    let labeled = deploy("worker: {image: web, volumes: ['uploads:/uploads'], scale: 2, labels: [cluster.database=false]}");
+    assert!(labeled.code == 0 && !labeled.err.contains("no effect"), "{labeled:?}");
+    let copy = deploy("db-test: {extends: db}");
+    assert!(copy.code == 1 && copy.err.contains("would both write to shop_pg"), "{copy:?}");
+    assert_refused(
+        &lab,
+        &project,
+        "service create --name twin --mount source=shop_pg,target=/var/lib/postgresql/data web",
+        "would both write",
+    );
+}

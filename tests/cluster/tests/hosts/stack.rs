@@ -28,6 +28,7 @@ services:
     image: web
     networks: [default]
     volumes: ["./state:/state", "./new:/new"]
+    labels: [cluster.database=false]
 secrets:
   db: {file: ./pw}
 volumes: {data: }

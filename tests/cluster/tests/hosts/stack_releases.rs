@@ -128,7 +128,7 @@ fn an_undoing_names_the_uploaded_code_that_it_could_not_restore() {
     project.run_ok(&lab, "m1", "exec web sh -c 'echo \"# edited\" >>/app/run.sh'");
     let partial = project.run_ok(&lab, "m1", "rollback --yes --to 1").err;
     let (_, advice) = partial.lines().find_map(|line| line.split_once("anyway: cluster ")).expect(&partial);
-    assert!(!project.run_ok(&lab, "m1", advice).err.contains("except"));
+    assert!(!project.run_ok(&lab, "m1", &format!("{advice} --yes")).err.contains("except"));
     assert_eq!(cluster(&lab, "exec shop-web cat /app/run.sh"), "exec serve");
 }
 

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use cluster_types::route::EXPOSED_LABEL;
+use cluster_types::spec::DATABASE_LABEL;
 use cluster_types::{DOCKER_ACCESS_LABEL, Dependency, DependencyCondition};
 use serde_json::Value;
 
@@ -41,6 +42,9 @@ pub(super) fn read(target: &mut Target<'_, '_>) -> BTreeMap<&'static str, Settin
     if let Some(label) = labels.remove(DEPENDS_ON) {
         let result = add_dependencies(target, &split(label));
         target.report(result);
+    }
+    if let Some(Setting { content: Content::Text(text), .. }) = labels.remove(DATABASE_LABEL) {
+        target.spec.labels.insert(DATABASE_LABEL.to_owned(), text);
     }
     let mut settings: BTreeMap<&'static str, Setting> = BTreeMap::new();
     for (name, key, entry) in LABELS {
