@@ -13,7 +13,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use cluster_types::{ClockOffset, ClockReading, MonotonicClock, Timestamp};
 
 const SAVE_INTERVAL: Duration = Duration::from_secs(5 * 60);
-/// A time that has differed from this clock for so much running time is believed.
+/// A time that has differed from this clock for so much running time is accepted.
 const MAX_DOUBT: Duration = Duration::from_secs(30 * 86_400);
 
 /// A clock that does not follow a jump, even across restarts.
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn a_jump_is_believed_after_a_month_or_when_it_is_confirmed() {
+    fn a_jump_is_accepted_after_a_month_or_when_it_is_confirmed() {
         let directory = tempfile::tempdir().unwrap();
         let later = START.plus(400 * DAY);
         let after_ten_days =

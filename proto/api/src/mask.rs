@@ -33,7 +33,7 @@ pub const PRIVATE_FIELDS_LABEL: &str = "cluster.stack.private";
 pub fn mask_fields(fields: &mut [pb::FieldChange], old: Option<&ServiceSpec>, new: &ServiceSpec, is_private: impl Fn(&str) -> bool) {
     let specs = Vec::from_iter(old.into_iter().chain([new]));
     let variables = Vec::from_iter(specs.iter().flat_map(|spec| variables(spec)));
-    // What stands in the place of a stored variable on one side may be its value on the other.
+    // Where one side has a stored variable, the other side may have its value.
     let is_stored = |name: &str| variables.iter().any(|(other, value)| *other == name && has_placeholder(value));
     let is_private = |name: &str| is_private(name) || is_stored(name);
     let secrets = variables.iter().filter(|(name, value)| (is_secret_name(name) || is_stored(name)) && !has_placeholder(value));

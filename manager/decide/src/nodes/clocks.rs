@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use cluster_types::{ClockOffset, Timestamp};
 
-/// A manager that starts believes its clock if that shows a shorter downtime than this.
+/// A manager that starts trusts its clock if that shows a shorter downtime than this.
 const MAX_PLAUSIBLE_GAP: Duration = Duration::from_secs(86_400);
 /// How long a single clock must contradict the cluster's time before that follows. NTP corrects it sooner.
 const UNCONFIRMED_DELAY: Duration = Duration::from_secs(5 * 60);

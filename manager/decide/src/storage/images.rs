@@ -230,7 +230,7 @@ pub fn is_verified(named: &Named) -> bool {
     owner(named).is_none()
 }
 
-/// Returns the cluster's tag with the name in a reference, whoever has set it.
+/// Returns the cluster's tag with the name in a reference, regardless of who set it.
 #[must_use]
 pub fn tag_of<'v>(view: &'v View, image: &ImageRef) -> Option<&'v Named> {
     view.named_by_name(NamedKind::Tag, &format!("{}:{}", image.cluster_repository(), image.tag.as_deref()?)).map(|tag| &**tag)

@@ -1,4 +1,4 @@
-//! What the services of a preview may not share with other stacks, whoever writes them and by whichever request.
+//! What the services of a preview may not share with other stacks, for every user and every request.
 
 use std::sync::Arc;
 
