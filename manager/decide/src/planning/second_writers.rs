@@ -151,7 +151,16 @@ impl Writer<'_> {
             MountKind::Volume(volume) => !is_alone_on_node && !is_per_node(&volume.name),
             MountKind::Bind { .. } | MountKind::Tmpfs { .. } => !is_alone_on_node,
         };
-        spec.task.container.mounts.iter().filter(is_shared).filter_map(source).filter(|source| !source.contains(".Task.")).collect()
+        let mounts = spec.task.container.mounts.iter().filter(is_shared).filter(|mount| !self.is_common_directory(spec, mount));
+        mounts.filter_map(source).filter(|source| !source.contains(".Task.")).collect()
+    }
+
+    /// Returns whether another server of the stack writes to the same host path, as for logs or uploads.
+    fn is_common_directory(&self, spec: &ServiceSpec, mount: &Mount) -> bool {
+        let (MountKind::Bind { source }, Some(stack)) = (&mount.kind, stack_of(&spec.labels)) else { return false };
+        let is_sibling = |other: &ServiceSpec| other.name != spec.name && stack_of(&other.labels) == Some(stack) && is_server(other);
+        !is_engine_data(spec, mount)
+            && self.after.values().any(|other| is_sibling(other) && written_paths(other).any(|path| path == source))
     }
 
     /// Another service may share a database's files, as for a backup, but may not run the same server on them.
@@ -180,8 +189,6 @@ impl Writer<'_> {
             .filter_map(source)
             .filter(|data| !has_field(data))
             .find(is_shared)?;
-        let is_server =
-            |spec: &ServiceSpec| !spec.mode.is_job() && spec.mode.tasks() != Some(0) && !spec.labels.contains_key(ONE_OFF_LABEL);
         let is_copy = has_same_program(one, other) && (&own.command, &own.args) == (&theirs.command, &theirs.args);
         (is_copy && is_server(one) && is_server(other) && self.may_meet(one, other)).then_some(data)
     }
@@ -238,6 +245,10 @@ fn if_it_is_no_database(spec: &ServiceSpec) -> String {
         Some(_) => format!("if it is no database, add the label {DATABASE_LABEL}=false to its `labels`"),
         None => format!("if it is no database, give the service the label {DATABASE_LABEL}=false"),
     }
+}
+
+fn is_server(spec: &ServiceSpec) -> bool {
+    !spec.mode.is_job() && spec.mode.tasks() != Some(0) && !spec.labels.contains_key(ONE_OFF_LABEL)
 }
 
 fn has_data(spec: &ServiceSpec) -> bool {

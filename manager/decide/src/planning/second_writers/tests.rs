@@ -126,3 +126,16 @@ fn another_service_may_back_a_database_up_or_succeed_it_but_not_run_beside_it() 
     bed.create(2, postgres("twin"));
     assert!(refusal(&bed, &in_stack("shop", postgres("db"))).starts_with("shop-db and twin would both write"));
 }
+
+#[test]
+fn replicas_may_write_to_a_host_path_that_their_stack_shares_anyway() {
+    let mut bed = Testbed::new(1);
+    bed.create(1, in_stack("shop", with_host_path("site", "/srv/logs")));
+    let worker = |stack, path| in_stack(stack, scaled(with_host_path("worker", path), 2));
+    assert_eq!(refusal(&bed, &worker("shop", "/srv/logs")), "");
+    let mut engine = worker("shop", "/srv/logs");
+    engine.task.container.mounts[0].target = "/var/lib/mysql".to_owned();
+    for refused in [worker("shop", "/srv/own"), worker("other", "/srv/logs"), engine] {
+        assert!(refusal(&bed, &refused).starts_with("several replicas"));
+    }
+}
