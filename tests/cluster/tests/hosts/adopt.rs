@@ -122,7 +122,7 @@ fn a_switch_that_fails_returns_to_docker_by_itself() {
     shop.run("m1", &format!("printf 'services:\\n%s\\n' \"{service}\" >compose.override.yaml; docker compose create; docker cp password shop-gate-1:/ready; docker compose start"));
     shop.start_client();
     let refused = shop.lab.try_run("m1", &["adopt", "shop"]);
-    assert!(refused.code == 1 && refused.err.contains("shop-gate-1 on m1: /ready") && refused.err.contains("--yes"), "{refused:?}");
+    assert!(refused.code == 2 && refused.err.contains("shop-gate-1 on m1: /ready") && refused.err.contains("--yes"), "{refused:?}");
     let failed = shop.lab.try_run("m1", &["adopt", "shop", "--yes", "--timeout", "10s"]);
     assert!(failed.code == 8 && failed.err.contains("runs in Docker") && failed.err.contains("shop-gate"), "{failed:?}");
     shop.await_orders();
