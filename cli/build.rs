@@ -5,13 +5,14 @@ fn main() {
     if std::env::var_os("CARGO_FEATURE_NODE").is_none() {
         return;
     }
-    // Align the segments so that the kernel can map the binary with huge pages. Each container has
-    // two helper processes that are forked from this binary. With huge pages, those processes need
-    // no page tables for the binary's code (see `node/runtime/src/embedded/huge_pages.rs`).
-    println!("cargo:rustc-link-arg-bins=-Wl,-z,max-page-size=2097152");
+    // Generic code has many identical copies. Of the default linkers, only that for amd64 can merge them.
+    let is_debug = std::env::var("PROFILE").is_ok_and(|profile| profile == "debug");
+    if !is_debug && std::env::var("TARGET").is_ok_and(|target| target == "x86_64-unknown-linux-gnu") {
+        println!("cargo:rustc-link-arg-bins=-Wl,--icf=all");
+    }
     // As a position-independent executable, an unoptimized build applies half a million relocations
     // at each start, and the tests start it many thousands of times.
-    if std::env::var("PROFILE").is_ok_and(|profile| profile == "debug") {
+    if is_debug {
         println!("cargo:rustc-link-arg-bins=-no-pie");
     }
 }

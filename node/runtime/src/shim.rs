@@ -59,7 +59,7 @@ use nix::sys::signal::Signal;
 pub(crate) use attach::send_attach_request as call_monitor;
 pub(crate) use init::START_FAILED_EXIT_CODE;
 pub(crate) use monitor::{UNKNOWN_EXIT_CODE, UNKNOWN_EXIT_REASON};
-pub(crate) use mount::probe_mount_setattr;
+pub(crate) use mount::{probe_mount_setattr, read_only_clone};
 pub use root::accounts;
 pub(crate) use root::read_text;
 

@@ -1,27 +1,18 @@
 //! The agent's client for the shim. It keeps one spawner process running and sends requests to it.
 
-use std::collections::BTreeMap;
-use std::fs::File;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::os::unix::process::CommandExt;
-use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use rustix::fs::{MemfdFlags, SealFlags, fcntl_add_seals, memfd_create};
 use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe::Receiver;
 
-use super::{ShimCommand, huge_pages};
+use super::{ShimCommand, executable};
 use crate::cgroup::scope;
 use crate::shim::message::{self, Reply, Request};
-
-/// The number of requests after which the binary is moved into huge pages. That takes about 100 ms
-/// and does not pay off on a host with few containers.
-const HUGE_PAGES_AFTER_REQUESTS: u64 = 20;
 
 /// How many times, and at what interval, joining the scope is retried.
 const SCOPE_RETRIES: usize = 20;
@@ -34,12 +25,10 @@ const CALL_ATTEMPTS: usize = 3;
 
 /// A handle to the spawner process, which starts container monitors on request.
 pub(super) struct Spawner {
-    /// The shim binary, in a sealed memfd.
-    program: Arc<OwnedFd>,
+    /// The shim binary, on a read-only mount.
+    program: OwnedFd,
     args: Vec<std::ffi::OsString>,
     process: Mutex<Option<Process>>,
-    /// The number of requests sent.
-    asked: AtomicU64,
 }
 
 struct Process {
@@ -47,34 +36,10 @@ struct Process {
     child: Child,
 }
 
-/// The sealed in-memory copies of the shim binary that are in use, keyed by the binary's path. Each
-/// build has its own runtime, and this cache lets it share one copy with the node's runtime.
-static SEALED_BINARIES: Mutex<BTreeMap<PathBuf, Weak<OwnedFd>>> = Mutex::new(BTreeMap::new());
-
-fn sealed_copy(program: &Path) -> io::Result<Arc<OwnedFd>> {
-    let mut copies = SEALED_BINARIES.lock().unwrap_or_else(PoisonError::into_inner);
-    if let Some(copy) = copies.get(program).and_then(Weak::upgrade) {
-        return Ok(copy);
-    }
-    // Since Linux 6.3 `vm.memfd_noexec` can make `EXEC` necessary. Older kernels reject that flag.
-    let create = |more| memfd_create("cluster-shim", MemfdFlags::CLOEXEC | MemfdFlags::ALLOW_SEALING | more);
-    let mut copy = File::from(create(MemfdFlags::EXEC).or_else(|_| create(MemfdFlags::empty()))?);
-    io::copy(&mut File::open(program)?, &mut copy)?;
-    let copy = Arc::new(OwnedFd::from(copy));
-    fcntl_add_seals(&copy, SealFlags::WRITE | SealFlags::SHRINK | SealFlags::GROW | SealFlags::SEAL)?;
-    copies.insert(program.to_owned(), Arc::downgrade(&copy));
-    Ok(copy)
-}
-
 impl Spawner {
-    /// Copies the shim binary into memory. The spawner process is started on first use.
+    /// Opens the shim binary. The spawner process is started on first use.
     pub(super) fn new(command: &ShimCommand) -> io::Result<Self> {
-        Ok(Self {
-            program: sealed_copy(&command.program)?,
-            args: command.args.clone(),
-            process: Mutex::new(None),
-            asked: AtomicU64::new(0),
-        })
+        Ok(Self { program: executable::open_protected(&command.program)?, args: command.args.clone(), process: Mutex::new(None) })
     }
 
     /// Ensures that the spawner runs in the containers' systemd scope, and thereby that the scope
@@ -122,13 +87,6 @@ impl Spawner {
         request: &Request,
         streams: &[OwnedFd],
     ) -> io::Result<impl Future<Output = io::Result<Option<Reply>>> + Send + use<>> {
-        if self.asked.fetch_add(1, Ordering::Relaxed) == HUGE_PAGES_AFTER_REQUESTS {
-            let program = Arc::clone(&self.program);
-            cluster_async::spawn_blocking(move || {
-                huge_pages::collapse(&program)
-                    .inspect_err(|error| tracing::debug!(%error, "huge pages are unavailable for the shim binary"))
-            });
-        }
         let (reader, writer) = rustix::pipe::pipe_with(rustix::pipe::PipeFlags::CLOEXEC)?;
         self.send(request, &writer, streams)?;
         rustix::io::ioctl_fionbio(&reader, true)?;
@@ -153,7 +111,7 @@ impl Spawner {
 
     fn spawn(&self) -> io::Result<Process> {
         let (ours, theirs) = message::pair()?;
-        // Executing the memfd through `/proc/self/fd` works despite close-on-exec, because the
+        // Executing the binary through `/proc/self/fd` works despite close-on-exec, because the
         // kernel resolves the path before it closes the descriptor.
         let child = Command::new(format!("/proc/self/fd/{}", self.program.as_raw_fd()))
             .arg0("cluster-shim")

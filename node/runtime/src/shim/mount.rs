@@ -142,6 +142,13 @@ pub(super) fn clone_mount(open: impl AsFd) -> io::Result<OwnedFd> {
     copy(open, Path::new(""), OpenTreeFlags::AT_EMPTY_PATH)
 }
 
+/// Like [`clone_mount`], but read-only.
+pub(crate) fn read_only_clone(open: impl AsFd) -> io::Result<OwnedFd> {
+    let mount = clone_mount(open)?;
+    set_attributes(&mount, MountAttrFlags::MOUNT_ATTR_RDONLY, 0, libc::MS_PRIVATE)?;
+    Ok(mount)
+}
+
 fn copy(from: impl AsFd, path: &Path, how: OpenTreeFlags) -> io::Result<OwnedFd> {
     Ok(open_tree(from, path, OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC | how)?)
 }

@@ -1,5 +1,6 @@
 //! Tests a container's isolation from the host and its privileges.
 
+use cluster_runtime::Runtime as _;
 use cluster_types::{Mount, MountKind, NetworkMode};
 
 use super::fixture::Host;
@@ -92,6 +93,18 @@ async fn the_executable_of_pid_1_is_not_writable() {
     let script = "echo x 2>/dev/null >> /proc/1/exe && echo written || echo refused";
     let (text, _) = host.run(script, |spec| spec.container.cap_add = vec!["SYS_PTRACE".to_owned(), "DAC_READ_SEARCH".to_owned()]).await;
     assert_eq!(text, "refused\n");
+
+    // That write also fails merely because the binary is running, so check what protects it afterward.
+    let task = host.start("exec sleep 1000", |_| {}).await;
+    let init = host.runtime().observe(task).await.unwrap().container.pid.unwrap();
+    let exe = std::fs::File::open(format!("/proc/{init}/exe")).unwrap();
+    assert!(rustix::fs::fstatvfs(&exe).unwrap().f_flag.contains(rustix::fs::StatVfsMountFlags::RDONLY));
+    let path = format!("/proc/self/fd/{}", std::os::fd::AsRawFd::as_raw_fd(&exe));
+    let remount = rustix::mount::mount_remount(&path, rustix::mount::MountFlags::BIND, "");
+    assert_eq!(remount, Err(rustix::io::Errno::INVAL), "not even root on the host can make the mount writable");
+    let inode = |path: &str| rustix::fs::stat(path).map(|stat| (stat.st_dev, stat.st_ino)).unwrap();
+    assert_eq!(inode(&path), inode(env!("CARGO_BIN_EXE_cluster-shim")), "the binary is not copied");
+    host.runtime().remove(task).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -44,9 +44,9 @@ async fn shim_processes_share_memory_across_containers() {
     host.assert_clean();
 }
 
-/// Returns how many KiB of the sealed shim binary a process has resident.
+/// Returns how many KiB of the shim binary and its libraries a process has resident.
 fn mapped(pid: i32) -> u64 {
-    figure(&format!("/proc/{pid}/status"), "RssShmem:")
+    figure(&format!("/proc/{pid}/status"), "RssFile:")
 }
 
 /// The OOM killer picks a container's largest process, and mapped pages count toward the size.
