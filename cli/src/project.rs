@@ -196,8 +196,15 @@ async fn list(client: &Client) -> Vec<ServiceView> {
     client.for_supplementary_reads().all().await.unwrap_or_default()
 }
 
+/// Returns whether there is a Compose file to read, and not only an environment file.
+fn has_compose_file() -> bool {
+    let has_file =
+        |directory: &std::path::Path| MARKER_FILES.iter().filter(|name| **name != ".env").any(|name| directory.join(name).exists());
+    env_var("COMPOSE_FILE").is_some() || std::env::current_dir().is_ok_and(|directory| directory.ancestors().any(has_file))
+}
+
 fn warn_unreadable(reference: &str, failure: &Failure) {
-    if !cluster_types::wording::is_missing_project(&failure.what) && reference.len() < SHORT_ID_LENGTH {
+    if has_compose_file() && reference.len() < SHORT_ID_LENGTH {
         let reason = failure.what.lines().next().unwrap_or_default();
         print::status(&format!("warning: cannot look `{reference}` up in the Compose file: {reason}"));
     }

@@ -133,17 +133,20 @@ robustness() {
   CLUSTER_BIN=$target/debug/cluster unshare --mount "$target/debug/robustness" --seed 1 --seeds 3 --steps 8 --shrink 0 2>&1 | tee -a "$log"
 }
 
+# This test needs the last release, so it belongs to the phase `mixed`.
+upgrade_filter='test(the_last_release_is_upgraded)'
+
 hosts() {
   say "The other tests on several hosts"
   local -x CLUSTER_DEMO_BIN=$target/debug/cluster-demo
-  if selected features; then run_hosts "not ($(feature_filter))"; else run_hosts 'all()'; fi
+  if selected features; then run_hosts "not ($(feature_filter) | $upgrade_filter)"; else run_hosts "not $upgrade_filter"; fi
 }
 
 mixed() {
-  say "An upgrade from the last release and a downgrade under traffic, and an upgrade with volumes and backups"
+  say "An upgrade from the last release under traffic, and one with volumes and backups"
   local previous
   previous=${CLUSTER_PREVIOUS_BIN:-$(tests/last-release)}
-  tests/mixed "$previous" "$target/debug/cluster"
+  CLUSTER_PREVIOUS_BIN=$previous run_hosts "$upgrade_filter"
   CLUSTER_BIN=$target/debug/cluster tests/backups/upgrade "$previous"
 }
 

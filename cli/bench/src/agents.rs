@@ -23,7 +23,7 @@ pub struct Agents {
     #[arg(long, default_value_t = 10_000)]
     tasks: u64,
     /// Timeout for all tasks to start
-    #[arg(long, alias = "patience", value_name = "DURATION", value_parser = cluster_client::spec::value::duration, default_value = "2m")]
+    #[arg(long, value_name = "DURATION", value_parser = cluster_client::spec::value::duration, default_value = "2m")]
     timeout: Duration,
 }
 

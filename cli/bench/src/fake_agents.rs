@@ -185,7 +185,7 @@ async fn start_one(
         data_address: data_address(number),
         generic: std::collections::BTreeMap::new(),
         registry: None,
-        format: cluster_types::FormatVersion::NEWEST,
+        format: cluster_types::FormatVersion::CURRENT,
         standalone: Default::default(),
     };
     // Fake agents receive network views, so they put the same load on the managers as real nodes.

@@ -91,7 +91,7 @@ async fn issue_certificate(mut ca: CaClient<tonic::transport::Channel>, token: S
         data_address: String::new(),
         generic: std::collections::HashMap::new(),
         registry: 0,
-        format: cluster_types::FormatVersion::NEWEST.0,
+        format: cluster_types::FormatVersion::CURRENT.0,
         standalone: None,
     };
     // Nothing connects to a worker, but each one still needs a unique address.

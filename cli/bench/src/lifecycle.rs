@@ -24,7 +24,7 @@ pub struct Lifecycle {
     #[arg(long, default_value_t = 20)]
     rounds: u32,
     /// Timeout for each step
-    #[arg(long, alias = "patience", value_name = "DURATION", value_parser = cluster_client::spec::value::duration, default_value = "30s")]
+    #[arg(long, value_name = "DURATION", value_parser = cluster_client::spec::value::duration, default_value = "30s")]
     timeout: Duration,
 }
 

@@ -38,7 +38,7 @@ pub struct Loss {
     #[arg(long, default_value_t = 10)]
     rounds: u32,
     /// Timeout for each step
-    #[arg(long, alias = "patience", value_name = "DURATION", value_parser = cluster_client::spec::value::duration, default_value = "1m")]
+    #[arg(long, value_name = "DURATION", value_parser = cluster_client::spec::value::duration, default_value = "1m")]
     timeout: Duration,
 }
 

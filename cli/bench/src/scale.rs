@@ -33,7 +33,7 @@ pub struct Scale {
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
     /// Timeout for each step
-    #[arg(long, alias = "patience", value_name = "DURATION", value_parser = cluster_client::spec::value::duration, default_value = "5m")]
+    #[arg(long, value_name = "DURATION", value_parser = cluster_client::spec::value::duration, default_value = "5m")]
     timeout: Duration,
 }
 

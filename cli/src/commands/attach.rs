@@ -2,7 +2,7 @@
 
 use clap::Args;
 use cluster_api::pb;
-use cluster_api::pb::errand::What;
+use cluster_api::pb::relay_request::What;
 use cluster_client::{Client, Failure, RelayStream};
 
 use super::exec::{exit_with_code, forward_output};

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use clap::{Args, Subcommand, ValueEnum};
 use cluster_api::pb;
-use cluster_client::{Client, Exit, Failure, Host, NodeView, call_with_timeout, request_id, settings};
+use cluster_client::{Client, Exit, Failure, Host, NodeView, call_with_timeout, request_id};
 use cluster_types::compose::dns_label;
 use cluster_types::release::Preview;
 
@@ -96,7 +96,6 @@ impl Ci {
             return Err(Failure::usage(format!("the project needs a plain name of at most {MAX_PROJECT_LENGTH} characters"))
                 .fix("choose one with -p"));
         }
-        settings::require_preview_tokens(client).await?;
         let workflow = init.workflow(template, &project, &init.managers(client).await?);
         let (tokens, mut texts) = (init.tokens(&project), Vec::new());
         let mut result = Ok(());

@@ -3,7 +3,7 @@
 use clap::Args;
 use cluster_api::pb;
 use cluster_api::pb::answer::What as Answer;
-use cluster_api::pb::errand::What;
+use cluster_api::pb::relay_request::What;
 use cluster_client::{Client, Failure, RelayStream};
 use cluster_types::ImageRef;
 

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use clap::Args;
 use cluster_api::pb;
-use cluster_api::pb::errand::What;
+use cluster_api::pb::relay_request::What;
 use cluster_archive::{CopySource, pack, unpack};
 use cluster_async::spawn_blocking;
 use cluster_client::{Client, Failure, MAX_CHUNK_BYTES, RelayMessage, RelayStream};

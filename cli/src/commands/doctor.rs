@@ -5,7 +5,6 @@ use clap::Args;
 use cluster_api::pb::{self, CheckOutcome};
 use cluster_client::{Client, Failure};
 use serde_json::{Value, json};
-use tonic::Code;
 
 use crate::print;
 use crate::render::output::Format;
@@ -36,12 +35,7 @@ impl Doctor {
             Some(node) => client.daemon_of(node).await.map_err(|failure| failure.fix("or run `cluster doctor` directly on that host"))?,
             None => client.local()?,
         };
-        let report = match daemon.diagnose(pb::DiagnoseRequest {}).await {
-            Err(status) if status.code() == Code::Unimplemented => {
-                return Err(Failure::new("E0430", "the daemon is too old to support diagnostics").fix("upgrade it: cluster upgrade FILE"));
-            }
-            response => response?.into_inner(),
-        };
+        let report = daemon.diagnose(pb::DiagnoseRequest {}).await?.into_inner();
         print::data(&match self.format {
             Format::Table => report.checks.iter().map(check_text).collect(),
             Format::Json => {

@@ -6,7 +6,7 @@ use std::io::Write as _;
 
 use clap::Args;
 use cluster_api::pb;
-use cluster_api::pb::errand::What;
+use cluster_api::pb::relay_request::What;
 use cluster_api::pb::to_node::Item as Say;
 use cluster_client::{Client, Failure, RelayMessage, RelayStream};
 
@@ -94,7 +94,7 @@ impl Exec {
             return exit_with_code(forward_output(&mut call).await);
         }
         let raw = if self.tty { terminal::RawMode::enable() } else { None };
-        let detached = terminal::send_input(call.sender(), Some(self.detach_keys).filter(|_| self.tty && !call.is_old));
+        let detached = terminal::send_input(call.sender(), Some(self.detach_keys).filter(|_| self.tty));
         let code = tokio::select! {
             code = forward_output(&mut call) => code,
             Ok(()) = detached => {

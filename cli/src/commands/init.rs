@@ -41,7 +41,7 @@ pub(crate) struct Init {
     addr_pool: Option<Subnet>,
     /// Default prefix length of network subnets. Cannot be changed later [default: that of
     /// --addr-pool plus 8; without --addr-pool: 21]
-    #[arg(long = "subnet-prefix", aliases = ["network-size", "default-addr-pool-mask-length"], value_name = "LENGTH")]
+    #[arg(long = "subnet-prefix", alias = "default-addr-pool-mask-length", value_name = "LENGTH")]
     #[arg( value_parser = clap::value_parser!(u8).range(8..=29))]
     network_size: Option<u8>,
     /// UDP port for container traffic between nodes. Encryption also reserves the next two ports.
@@ -70,13 +70,7 @@ impl Init {
         let made = call_without_timeout(client.local()?.init(pb::InitRequest::from(self.first_node_options()))).await?;
         print::status(&local_summary(&made));
         print::status(&unlock_key_message(&made.unlock_key));
-        print::data(&format!("{}\n", made.node_id))?;
-        if [self.overlay_encryption, self.ipv6].contains(&Some(true)) && cluster_client::settings::fetch(client).await?.overlay.is_none() {
-            let failure =
-                Failure::new("E0215", "the cluster was created without overlay encryption and IPv6, because the daemon is too old");
-            return Err(failure.fix("upgrade the daemon, then turn them on with `cluster update`"));
-        }
-        Ok(())
+        print::data(&format!("{}\n", made.node_id))
     }
 
     /// Installs the daemon on a remote host over ssh and creates the cluster there.
@@ -143,7 +137,6 @@ fn remote_summary(to: &Destination, made: &HostState) -> String {
 pub(crate) fn local_summary(made: &pb::InitResponse) -> String {
     let pb::InitResponse { cluster_name, advertise_address, advertise_reason, worker_token, address_pool, .. } = made;
     let reason = if advertise_reason.is_empty() { String::new() } else { format!(" ({advertise_reason})") };
-    // Older daemons do not report their address pool.
     let pool = match address_pool.as_str() {
         "" => String::new(),
         pool => format!("\nContainers get addresses from {pool}, so the hosts cannot reach other machines in that range."),

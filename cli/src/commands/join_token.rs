@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use cluster_api::pb;
-use cluster_client::{Client, Failure, call_with_timeout, request_id, rfc3339, settings};
+use cluster_client::{Client, Failure, call_with_timeout, request_id, rfc3339};
 use cluster_types::Timestamp;
 
 use crate::print;
@@ -56,15 +56,12 @@ impl JoinToken {
             Role::Manager => (pb::Role::ManagerNode, "manager"),
         };
         let has_limits = self.ttl.is_some() || self.uses.is_some();
-        if has_limits && settings::fetch(client).await?.format < cluster_types::FormatVersion::CONFINEMENT.0 {
-            return Err(settings::too_old("join tokens with limits"));
-        }
         let ttl_ms = self.ttl.map(|ttl| u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX));
         let request = pb::GetJoinTokenRequest { role: role.into(), rotate: self.rotate, request_id: request_id(), ttl_ms, uses: self.uses };
         let found = call_with_timeout(client.control().get_join_token(request)).await?;
-        // The leader may have changed since the check.
+        // This request is allowed during an upgrade, so the managers may not know the limits.
         if has_limits && found.expires_ms.is_none() && found.uses.is_none() {
-            return Err(settings::too_old("join tokens with limits"));
+            return Err(cluster_api::versions::upgrade_unfinished("the managers run").into());
         }
         if self.quiet {
             return print::data(&format!("{}\n", found.token));

@@ -64,7 +64,7 @@ pub(crate) struct LogOptions {
     #[arg(short, long)]
     follow: bool,
     /// Show the HTTP access log of the routes, as JSON, instead of the container output
-    #[arg(long = "access-log", alias = "requests")]
+    #[arg(long = "access-log")]
     requests: bool,
     /// Number of lines to show from the end of each task's log, or all
     #[arg(short = 'n', long, value_name = "N", value_parser = parse_tail, default_value = "all")]

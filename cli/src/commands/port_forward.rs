@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 
 use clap::Args;
 use cluster_api::pb;
-use cluster_api::pb::errand::What;
+use cluster_api::pb::relay_request::What;
 use cluster_client::{Client, Failure, RelayStream};
 use futures::future::try_join_all;
 use tokio::net::TcpListener;

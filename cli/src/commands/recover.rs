@@ -76,9 +76,6 @@ impl Recover {
         let target = self.target()?;
         let source = (if target.is_some() { Vec::new() } else { self.read_backup()? }, target);
         let plan = self.send_request(client, &source, false).await?;
-        if source.1.is_some() && !plan.is_from_target {
-            return Err(Failure::new("E0420", "this host's daemon is too old to recover from a backup target").fix("upgrade it first"));
-        }
         print::status(&recovery_summary(&plan, age::now()));
         if !plan.objection.is_empty() && !self.force {
             let failure = Failure::new("E0420", plan.objection).note("Nothing was changed.");

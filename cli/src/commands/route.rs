@@ -18,7 +18,7 @@ pub(crate) enum Route {
     /// labels
     Define(settings::Define),
     /// Remove a named set of route options
-    #[command(visible_alias = "remove", alias = "forget")]
+    #[command(visible_alias = "remove")]
     Rm(settings::Rm),
     /// Set, turn on or list the pages that are shown instead of a service
     Maintenance(maintenance::Maintenance),

@@ -77,7 +77,6 @@ pub(crate) struct Run {
 impl Run {
     /// Runs the command and passes its exit code through.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
-        one_off::check_support(client).await?;
         let (service, stack) = source::service(client, &self).await?;
         let spec = self.spec(&service, stack.as_deref())?;
         // From here on, a signal must not end the process before the job is removed.
@@ -94,11 +93,7 @@ impl Run {
 
     async fn create_and_attach(&self, client: &Client, spec: &ServiceSpec, interrupts: &mut Interrupts) -> Result<u8, Failure> {
         let (job, warnings) = one_off::create(client, spec).await?;
-        // The container's anonymous volumes are meant to be temporary.
-        warnings
-            .iter()
-            .filter(|warning| !cluster_types::wording::is_anonymous_volume_warning(warning))
-            .for_each(|warning| print::status(&format!("warning: {warning}")));
+        warnings.iter().for_each(|warning| print::status(&format!("warning: {warning}")));
         let timeout = Some(self.timeout).filter(|timeout| !timeout.is_zero());
         let task = tokio::select! {
             task = one_off::wait_for_container(client, &job, timeout, |reason| print::status(&format!("{}: {reason}", spec.name))) => task?,

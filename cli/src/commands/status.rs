@@ -69,14 +69,14 @@ pub(crate) fn status_text(host: &pb::StatusResponse, cluster: Option<&Result<pb:
     }
     lines.push(("node", format!("{}, {} at {}", host.node_id, role_name(host.role), host.advertise_address)));
     lines.push(("containers", host.containers.to_string()));
-    let session = match (host.session_open, host.trouble.as_str()) {
+    let session = match (host.session_open, host.last_error.as_str()) {
         (true, _) => "open".to_owned(),
         (false, "") => "not open: this node receives no updates from the managers".to_owned(),
         (false, last_error) => format!("not open: {last_error}"),
     };
     lines.push(("session", session));
-    if !host.network_trouble.is_empty() {
-        lines.push(("network", format!("{}. For the fix, run: cluster doctor", host.network_trouble)));
+    if !host.network_error.is_empty() {
+        lines.push(("network", format!("{}. For the fix, run: cluster doctor", host.network_error)));
     }
     let leader = match (host.is_leader, host.leader_address.as_str()) {
         (true, _) => "this host".to_owned(),
@@ -146,9 +146,9 @@ fn status_json(host: &pb::StatusResponse, cluster: Option<&pb::GetClusterRespons
         object["Role"] = json!(role_name(host.role));
         object["CertificateExpires"] = json!(rfc3339(Timestamp(host.certificate_expires_ms)));
     }
-    if !host.network_trouble.is_empty() {
-        object["NetworkError"] = json!(host.network_trouble);
-        object["NetworkTrouble"] = json!(host.network_trouble);
+    if !host.network_error.is_empty() {
+        object["NetworkError"] = json!(host.network_error);
+        object["NetworkTrouble"] = json!(host.network_error);
     }
     if let Some(cluster) = cluster {
         object["Cluster"] = cluster_json(cluster);

@@ -62,15 +62,6 @@ impl Update {
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let millis = |timeout: Duration| u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
         let node_timeout_ms = self.node_timeout.map(millis);
-        if node_timeout_ms.is_some() && node_timeout(client).await?.is_zero() {
-            return Err(settings::too_old("--node-timeout"));
-        }
-        if self.changes_overlay() || self.changes_managers() || self.ipv6.is_some() {
-            settings::require_support(client, "this setting").await?;
-        }
-        if self.keep_releases.is_some() {
-            settings::require_releases(client, "--keep-releases").await?;
-        }
         let request = pb::UpdateClusterRequest {
             kept_releases: self.keep_releases,
             autolock: self.autolock,
@@ -130,7 +121,7 @@ impl Update {
     }
 }
 
-/// Returns the effective node timeout. Managers that do not support the setting report zero.
+/// Returns the effective node timeout.
 async fn node_timeout(client: &Client) -> Result<Duration, Failure> {
     let cluster = settings::fetch(client).await?;
     Ok(Duration::from_millis(cluster.node_timeout_ms))

@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand};
 use cluster_api::pb;
-use cluster_client::{Client, Failure, settings};
+use cluster_client::{Client, Failure};
 
 use crate::print;
 use crate::render::output::Format;
@@ -58,9 +58,6 @@ Examples:
 impl WhatIf {
     /// Prints the prediction.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
-        if !settings::fetch(client).await?.supports_scaling {
-            return Err(settings::too_old("predictions"));
-        }
         let mut request = pb::WhatIfRequest::default();
         match self.scenario {
             Scenario::Lose { nodes } => request.lose = nodes,

@@ -73,7 +73,7 @@ async fn state(user: &User) -> Result<Value, Failure> {
         "Stacks": stacks,
         "Index": cluster.log_index,
         "IsStale": client.exit() != Exit::Done,
-        "Problems": problems.map(|listed| Vec::from_iter(listed.problems.iter().map(problem_json))),
+        "Problems": Vec::from_iter(problems.problems.iter().map(problem_json)),
         "BackupProblems": Vec::from_iter(backups.problems.iter().filter(|problem| problem.rule.is_empty()).map(|problem| json!({ "Problem": problem.what, "Fix": problem.fix }))),
         "Nodes": Vec::from_iter(nodes.iter().map(node_json)),
         "Services": Vec::from_iter(services.into_iter().map(service_json)),

@@ -1,7 +1,7 @@
 //! Plans and differences as the pages show them: in the words of a Compose file. The callers mask all variables.
 
 use cluster_api::pb;
-use cluster_api::pb::stack_step::Deed;
+use cluster_api::pb::stack_step::Action;
 use cluster_client::Failure;
 use serde_json::{Value, json};
 
@@ -27,10 +27,10 @@ pub(super) async fn is_approved(planned: &pb::DeployStackResponse, approved: Opt
 
 pub(super) fn steps(steps: &[pb::StackStep]) -> Value {
     let describe = |step: &pb::StackStep| {
-        let action = match step.deed() {
-            Deed::Create => "create",
-            Deed::Update => "update",
-            Deed::Remove => "remove",
+        let action = match step.action() {
+            Action::Create => "create",
+            Action::Update => "update",
+            Action::Remove => "remove",
         };
         json!({ "Action": action, "Kind": step.noun, "Name": step.name, "Changes": fields(&step.fields) })
     };

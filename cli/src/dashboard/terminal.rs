@@ -2,7 +2,7 @@
 //! message from the page sets the size.
 
 use axum::extract::ws::Message;
-use cluster_api::pb::{self, errand::What, to_node::Item};
+use cluster_api::pb::{self, relay_request::What, to_node::Item};
 use cluster_client::{Client, Failure, MAX_CHUNK_BYTES, RelayMessage, RelaySender, RelayStream};
 use futures::StreamExt as _;
 use serde::Deserialize;

@@ -1,7 +1,7 @@
 //! Formats the deployment plan of a stack.
 
 use cluster_api::pb;
-use cluster_api::pb::stack_step::Deed;
+use cluster_api::pb::stack_step::Action;
 
 use super::row::short_pin;
 use super::sanitize::sanitize;
@@ -53,8 +53,8 @@ pub(crate) fn plan(name: &str, planned: &pb::DeployStackResponse) -> String {
     if planned.steps.is_empty() {
         return format!("plan  {name}: no changes\n");
     }
-    let count = |action: Deed| planned.steps.iter().filter(|step| step.deed() == action).count();
-    let counts = [("to create", Deed::Create), ("to update", Deed::Update), ("to remove", Deed::Remove)];
+    let count = |action: Action| planned.steps.iter().filter(|step| step.action() == action).count();
+    let counts = [("to create", Action::Create), ("to update", Action::Update), ("to remove", Action::Remove)];
     let counts: Vec<String> = counts
         .into_iter()
         .map(|(what, action)| (count(action), what))
@@ -68,10 +68,10 @@ pub(crate) fn plan(name: &str, planned: &pb::DeployStackResponse) -> String {
 pub(crate) fn steps(steps: &[pb::StackStep]) -> String {
     let mut lines = Vec::new();
     for step in steps {
-        let sign = match step.deed() {
-            Deed::Create => '+',
-            Deed::Update => '~',
-            Deed::Remove => '-',
+        let sign = match step.action() {
+            Action::Create => '+',
+            Action::Update => '~',
+            Action::Remove => '-',
         };
         lines.push(format!("  {sign} {} {}", step.noun, step.name));
         lines.extend(step.fields.iter().filter(|change| !change.field.starts_with(BOOKKEEPING)).map(field));

@@ -104,6 +104,7 @@ pub(crate) fn service(name: &str, mode: ServiceMode, running: u64) -> ServiceVie
         completions: (0, 2),
         images: BTreeMap::new(),
         conflicts: Vec::new(),
+        has_failing_node: false,
         reported_state: None,
         health: None,
     }
@@ -315,6 +316,7 @@ fn inspect_shows_network_errors_and_conflicts_of_services_and_nodes() {
     insta::assert_snapshot!(view.inspect()["Endpoint"].to_string(), @r#"{"Conflicts":["port 30000/tcp is not open on n2: another program has it"],"Error":"no address of back is free","Ports":[{"Protocol":"tcp","PublishMode":"ingress","PublishedPort":30000,"TargetPort":80},{"Protocol":"tcp","PublishMode":"host","PublishedPort":9090,"TargetPort":90}],"Spec":{"Affinity":"client-ip","Mode":"vip","Ports":[{"Protocol":"tcp","PublishMode":"ingress","TargetPort":80},{"Protocol":"tcp","PublishMode":"host","PublishedPort":9090,"TargetPort":90}]},"VirtualIPs":[{"Addr":"10.210.0.2/32","NetworkID":"1omfro7zwmumr3umxudzyj6sc"}]}"#);
     let mut view = node(2, "n2", false, NodeState::Ready);
     view.node.network = NodeNetwork {
+        failing_part: Default::default(),
         conflicts: vec![(8080, Protocol::Tcp), (53, Protocol::Udp)],
         last_error: Some("the kernel has no vxlan".into()),
         repairs: 3,

@@ -39,7 +39,7 @@ pub(crate) struct RolloutFlags {
     canary: Option<Canaries>,
     /// Compare the canaries' HTTP error rate and response time with the other replicas for this
     /// long (default 2m), then promote or roll back automatically
-    #[arg(long = "analyze", alias = "judge", value_name = "DURATION", value_parser = value::duration, requires = "canary")]
+    #[arg(long = "analyze", value_name = "DURATION", value_parser = value::duration, requires = "canary")]
     #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "2m")]
     judge: Option<Duration>,
     #[command(flatten)]

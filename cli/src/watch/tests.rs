@@ -1,9 +1,8 @@
 //! Feeds successive polls of a service to the progress tracker, and checks the output and the
 //! outcome.
 
-use std::time::Duration;
-
 use std::sync::Arc;
+use std::time::Duration;
 
 use cluster_client::{Exit, ServiceView, TaskView};
 use cluster_types::{
@@ -16,6 +15,19 @@ use super::progress::{Progress, ProgressUpdate, WaitGoal, WaitOutcome};
 use crate::render::color::Colors;
 use crate::render::error::error;
 use crate::render::tests::{service, task};
+
+/// Observes a service with the report that the leader would make.
+trait Poll {
+    fn poll(&mut self, service: &ServiceView, tasks: &[TaskView], elapsed: Duration) -> ProgressUpdate;
+}
+
+impl Poll for Progress {
+    fn poll(&mut self, service: &ServiceView, tasks: &[TaskView], elapsed: Duration) -> ProgressUpdate {
+        let stored = Vec::from_iter(tasks.iter().map(|view| &view.task));
+        let report = RolloutReport::of(&service.service, service.counts(), &stored, &self.scope(elapsed));
+        self.observe(service, tasks, &report, elapsed)
+    }
+}
 
 struct Watcher {
     progress: Progress,
@@ -31,7 +43,7 @@ impl Watcher {
 
     fn observe(&mut self, seconds: u64, tasks: &[TaskView]) -> ProgressUpdate {
         let service = service("web", ServiceMode::Replicated { replicas: self.replicas }, 0);
-        let step = self.progress.observe(&service, tasks, Duration::from_secs(seconds));
+        let step = self.progress.poll(&service, tasks, Duration::from_secs(seconds));
         for line in &step.lines {
             self.said.push_str(&format!("{seconds:>3} s  {line}\n"));
         }
@@ -53,7 +65,7 @@ fn exit(step: &ProgressUpdate) -> Option<Exit> {
 fn the_report_of_the_managers_decides_the_outcome() {
     let (view, running) = (service("web", ServiceMode::Replicated { replicas: 1 }, 1), [task(1, 1, TaskState::Running, None)]);
     let report = RolloutReport { outcome: RolloutOutcome::Failing, reason: String::new(), done: 0, goal: 1, old: 0 };
-    assert_eq!(exit(&Watcher::new(1, None).progress.observe_report(&view, &running, &report, Duration::ZERO)), Some(Exit::Tasks));
+    assert_eq!(exit(&Watcher::new(1, None).progress.observe(&view, &running, &report, Duration::ZERO)), Some(Exit::Tasks));
 }
 
 #[test]
@@ -61,7 +73,9 @@ fn a_single_crash_of_every_replica_does_not_fail_the_wait() {
     let all = |state| [1, 2, 3].map(|slot| task(u128::from(slot), slot, state, None));
     let mut follow = Watcher::new(3, None);
     follow.observe(0, &all(TaskState::Running));
-    assert_eq!(follow.observe(1, &all(TaskState::Failed)).verdict, WaitOutcome::InProgress);
+    let mut crashed = all(TaskState::Failed);
+    crashed.iter_mut().for_each(|view| view.task.life.ran = Some(view.task.status.at));
+    assert_eq!(follow.observe(1, &crashed).verdict, WaitOutcome::InProgress);
 }
 
 /// A change may fix a service that was already failing.
@@ -118,10 +132,10 @@ fn a_port_conflict_warns_once_and_does_not_block_the_wait() {
     let running = [task(1, 1, TaskState::Running, None)];
     let mut view = service("web", ServiceMode::Replicated { replicas: 1 }, 1);
     view.service.endpoint.error = Some("left from the spec before".into());
-    let mut looks = vec![follow.progress.observe(&view, &running, Duration::ZERO)];
+    let mut looks = vec![follow.progress.poll(&view, &running, Duration::ZERO)];
     view.service.endpoint.error = None;
     view.conflicts = vec!["port 8080/tcp is not open on w1: another program has it".into()];
-    looks.extend((1..4).map(|seconds| follow.progress.observe(&view, &running, Duration::from_secs(seconds))));
+    looks.extend((1..4).map(|seconds| follow.progress.poll(&view, &running, Duration::from_secs(seconds))));
     assert!(looks.iter().all(|step| step.verdict == WaitOutcome::Reached));
     let warnings: Vec<String> = looks.into_iter().flat_map(|step| step.warnings).collect();
     assert_eq!(warnings, ["warning: web: port 8080/tcp is not open on w1: another program has it"]);
@@ -179,7 +193,7 @@ fn a_rejected_task_that_is_never_restarted_fails_the_wait_immediately() {
     let spec = std::sync::Arc::make_mut(&mut once.service.spec);
     spec.task.restart.condition = cluster_types::RestartCondition::None;
     let rejected = [task(1, 1, TaskState::Rejected, Some("no such image"))];
-    let step = follow.progress.observe(&once, &rejected, Duration::ZERO);
+    let step = follow.progress.poll(&once, &rejected, Duration::ZERO);
     assert_eq!(exit(&step), Some(Exit::Tasks));
 }
 
@@ -257,7 +271,14 @@ fn updated(state: UpdateState, message: &str) -> ServiceView {
     let spec = Arc::make_mut(&mut view.service.spec);
     spec.update.failure_action = FailureAction::Rollback;
     view.service.spec_version = Version(8);
-    view.service.update = Some(UpdateStatus { state, target: Version(8), message: message.into(), places: 2, ..UpdateStatus::default() });
+    view.service.update = Some(UpdateStatus {
+        state,
+        target: Version(8),
+        message: message.into(),
+        addition: message.trim_start_matches("update completed").into(),
+        places: 2,
+        ..UpdateStatus::default()
+    });
     view
 }
 
@@ -288,9 +309,9 @@ fn describe_outcome(step: &ProgressUpdate) -> String {
 fn the_wait_for_an_update_ends_only_when_its_status_is_completed() {
     let mut progress = Progress::new(goal());
     let both = [with_spec_version(8, task(1, 1, TaskState::Running, None)), with_spec_version(8, task(2, 2, TaskState::Running, None))];
-    let step = progress.observe(&updated(UpdateState::Updating, ""), &both, Duration::ZERO);
+    let step = progress.poll(&updated(UpdateState::Updating, ""), &both, Duration::ZERO);
     assert_eq!((step.running, step.verdict), (2, WaitOutcome::InProgress), "the last tasks are still being monitored");
-    let step = progress.observe(&updated(UpdateState::Completed, ""), &both, Duration::from_secs(5));
+    let step = progress.poll(&updated(UpdateState::Completed, ""), &both, Duration::from_secs(5));
     assert_eq!(step.verdict, WaitOutcome::Reached);
 }
 
@@ -304,7 +325,7 @@ fn the_success_message_includes_the_caveats_of_a_completed_update() {
             "web is at 2/2 after 3.0 s; old tasks stopped first, because a node has host port 80 once",
         ),
     ] {
-        let step = Progress::new(goal()).observe(&updated(UpdateState::Completed, message), &both, Duration::ZERO);
+        let step = Progress::new(goal()).poll(&updated(UpdateState::Completed, message), &both, Duration::ZERO);
         assert_eq!(step.success_message("web", Duration::from_secs(3)), end);
     }
 }
@@ -314,7 +335,7 @@ fn the_success_message_mentions_a_superseding_change() {
     let both = [with_spec_version(9, task(1, 1, TaskState::Running, None)), with_spec_version(9, task(2, 2, TaskState::Running, None))];
     let mut view = updated(UpdateState::Completed, "update completed");
     view.service.spec_version = Version(9);
-    let step = Progress::new(goal()).observe(&view, &both, Duration::ZERO);
+    let step = Progress::new(goal()).poll(&view, &both, Duration::ZERO);
     let end = "web is at 2/2 after 3.0 s; another change was made after yours: see cluster service history web";
     assert_eq!(step.success_message("web", Duration::from_secs(3)), end);
 }
@@ -336,16 +357,16 @@ fn a_change_that_replaces_no_tasks_succeeds_after_a_short_delay() {
     let mut progress = Progress::new(goal());
     let old = [task(1, 1, TaskState::Running, None), task(2, 2, TaskState::Running, None)];
     let same = || service("web", ServiceMode::Replicated { replicas: 2 }, 2);
-    assert_eq!(progress.observe(&same(), &old, Duration::ZERO).verdict, WaitOutcome::InProgress);
-    assert_eq!(progress.observe(&same(), &old, Duration::from_secs(1)).verdict, WaitOutcome::InProgress);
-    assert_eq!(progress.observe(&same(), &old, Duration::from_secs(2)).verdict, WaitOutcome::Reached);
+    assert_eq!(progress.poll(&same(), &old, Duration::ZERO).verdict, WaitOutcome::InProgress);
+    assert_eq!(progress.poll(&same(), &old, Duration::from_secs(1)).verdict, WaitOutcome::InProgress);
+    assert_eq!(progress.poll(&same(), &old, Duration::from_secs(2)).verdict, WaitOutcome::Reached);
 }
 
 #[test]
 fn running_canaries_end_the_wait_with_promote_and_rollback_hints() {
     let mut progress = Progress::new(goal());
     let tasks = [with_spec_version(8, task(1, 1, TaskState::Running, None)), task(2, 2, TaskState::Running, None)];
-    let step = progress.observe(&updated(UpdateState::Canary, "1 of 2 places are updated: waiting to be promoted"), &tasks, Duration::ZERO);
+    let step = progress.poll(&updated(UpdateState::Canary, "1 of 2 places are updated: waiting to be promoted"), &tasks, Duration::ZERO);
     insta::assert_snapshot!(describe_outcome(&step), @r#"Finished("the canaries of web are running: 1 of 2 places are updated: waiting to be promoted", Some("continue: cluster rollout promote web     or roll back: cluster service rollback web"))"#);
 }
 
@@ -355,7 +376,7 @@ fn a_paused_update_reports_the_failed_task_and_its_output() {
     let mut view = updated(UpdateState::Paused, "update paused: web.1 on n1 failed: exit code 1");
     view.service.update.as_mut().unwrap().failed = 1;
     let tasks = [failed(1, 1), with_spec_version(8, task(3, 1, TaskState::Ready, None)), task(2, 2, TaskState::Running, None)];
-    let step = progress.observe(&view, &tasks, Duration::ZERO);
+    let step = progress.poll(&view, &tasks, Duration::ZERO);
     insta::assert_snapshot!(describe_outcome(&step), @"
     exit 7
     error[E0306]: web has 0/2 updated, with 1 old task still serving: update paused: web.1 on n1 failed: exit code 1
@@ -371,7 +392,7 @@ fn a_paused_update_reports_the_failed_task_and_its_output() {
 fn an_update_paused_by_a_user_is_not_reported_as_a_task_failure() {
     let mut progress = Progress::new(goal());
     let tasks = [with_spec_version(8, task(1, 1, TaskState::Running, None)), task(2, 2, TaskState::Running, None)];
-    let step = progress.observe(&updated(UpdateState::Paused, "paused by a user"), &tasks, Duration::ZERO);
+    let step = progress.poll(&updated(UpdateState::Paused, "paused by a user"), &tasks, Duration::ZERO);
     insta::assert_snapshot!(describe_outcome(&step), @"
     exit 1
     error[E0306]: web has 1/2 updated, with 1 old task still serving: paused by a user
@@ -384,7 +405,7 @@ fn an_update_paused_by_a_user_is_not_reported_as_a_task_failure() {
 fn a_rolled_back_change_reports_the_cause_and_the_current_state() {
     let mut progress = Progress::new(goal());
     let tasks = [failed(1, 1), with_spec_version(8, task(3, 1, TaskState::Starting, None)), task(2, 2, TaskState::Running, None)];
-    let step = progress.observe(&updated(UpdateState::Updating, ""), &tasks, Duration::ZERO);
+    let step = progress.poll(&updated(UpdateState::Updating, ""), &tasks, Duration::ZERO);
     assert_eq!(step.verdict, WaitOutcome::InProgress, "the update's failure action decides");
     let mut view = updated(UpdateState::RollbackStarted, "web.1 on n1 failed: exit code 1");
     let revision = |number, restores| Revision {
@@ -399,7 +420,7 @@ fn a_rolled_back_change_reports_the_cause_and_the_current_state() {
     view.service.author = Author { by: "rollout".into(), message: "web.1 on n1 failed: exit code 1".into() };
     view.service.update.as_mut().unwrap().target = Version(9);
     let back = [failed(1, 1), with_spec_version(9, task(4, 1, TaskState::Starting, None)), task(2, 2, TaskState::Running, None)];
-    let step = progress.observe(&view, &back, Duration::from_secs(1));
+    let step = progress.poll(&view, &back, Duration::from_secs(1));
     assert_eq!(step.verdict, WaitOutcome::InProgress);
     insta::assert_snapshot!(step.lines.join("\n"), @"
     web.1 on n1: starting
@@ -408,7 +429,7 @@ fn a_rolled_back_change_reports_the_cause_and_the_current_state() {
     ");
     view.service.update.as_mut().unwrap().state = UpdateState::RollbackCompleted;
     let back = [failed(1, 1), with_spec_version(9, task(4, 1, TaskState::Running, None)), task(2, 2, TaskState::Running, None)];
-    insta::assert_snapshot!(describe_outcome(&progress.observe(&view, &back, Duration::from_secs(2))), @"
+    insta::assert_snapshot!(describe_outcome(&progress.poll(&view, &back, Duration::from_secs(2))), @"
     exit 8
     error[E0305]: web was rolled back: web.1 on n1 failed: exit code 1
       cause: web.1 on n1: failed: exit code 1
@@ -418,7 +439,7 @@ fn a_rolled_back_change_reports_the_cause_and_the_current_state() {
       web is at 2/2. Revision 3 was created to restore revision 1.
     ");
     let mut asked = Progress::new(WaitGoal { rollback: true, ..goal() });
-    assert_eq!(asked.observe(&view, &back, Duration::ZERO).verdict, WaitOutcome::Reached);
+    assert_eq!(asked.poll(&view, &back, Duration::ZERO).verdict, WaitOutcome::Reached);
 }
 
 fn job(total: u64, job: JobStatus) -> ServiceView {
@@ -438,7 +459,7 @@ fn of_run(iteration: u64, view: TaskView) -> TaskView {
 fn a_job_is_waited_for_until_its_run_has_ended() {
     let mut progress = Progress::new(WaitGoal { run: Some(2), ..goal() });
     let before = job(2, JobStatus { iteration: 1, ended: Some(Timestamp(5)), ..JobStatus::default() });
-    assert_eq!(progress.observe(&before, &[], Duration::ZERO).verdict, WaitOutcome::InProgress);
+    assert_eq!(progress.poll(&before, &[], Duration::ZERO).verdict, WaitOutcome::InProgress);
     let run = JobStatus { iteration: 2, ..JobStatus::default() };
     let tasks = [
         of_run(1, task(1, 1, TaskState::Complete, None)),
@@ -446,16 +467,16 @@ fn a_job_is_waited_for_until_its_run_has_ended() {
         of_run(2, task(3, 2, TaskState::Running, None)),
     ];
     let with = |completed, job: JobStatus| ServiceView { completions: (completed, 2), ..self::job(2, job) };
-    let step = progress.observe(&with(1, run.clone()), &tasks, Duration::from_secs(1));
+    let step = progress.poll(&with(1, run.clone()), &tasks, Duration::from_secs(1));
     assert_eq!((step.running, step.goal, step.unit, step.verdict), (1, 2, "completed", WaitOutcome::InProgress));
     let tasks = [2, 3].map(|number| of_run(2, task(number, u64::try_from(number).unwrap() - 1, TaskState::Complete, None)));
     let ended = JobStatus { ended: Some(Timestamp(9)), ..run.clone() };
     assert_eq!(
-        progress.observe(&with(2, ended.clone()), &tasks, Duration::from_secs(2)).verdict,
+        progress.poll(&with(2, ended.clone()), &tasks, Duration::from_secs(2)).verdict,
         WaitOutcome::Finished("web has completed 2/2 after 2.0 s".into(), None)
     );
     let tasks = [of_run(2, task(2, 1, TaskState::Complete, None)), of_run(2, task(3, 2, TaskState::Failed, None))];
-    assert_eq!(exit(&progress.observe(&with(1, ended), &tasks, Duration::from_secs(2))), Some(Exit::Tasks));
+    assert_eq!(exit(&progress.poll(&with(1, ended), &tasks, Duration::from_secs(2))), Some(Exit::Tasks));
 }
 
 /// The managers end the run shortly after its last attempt has failed.
@@ -464,12 +485,12 @@ fn the_wait_for_a_job_with_max_attempts_fails_only_when_its_run_ends() {
     let failed = [1, 2, 3].map(|number| with_spec_version(8, of_run(1, task(number, 1, TaskState::Failed, None))));
     let at_work = JobStatus { iteration: 1, ..JobStatus::default() };
     let mut view = job(1, at_work.clone());
-    assert_eq!(exit(&Progress::new(goal()).observe(&view, &failed, Duration::ZERO)), Some(Exit::Tasks), "the job would be retried forever");
+    assert_eq!(exit(&Progress::new(goal()).poll(&view, &failed, Duration::ZERO)), Some(Exit::Tasks), "the job would be retried forever");
     Arc::make_mut(&mut view.service.spec).task.restart.max_attempts = 2;
     let mut progress = Progress::new(goal());
-    assert_eq!(progress.observe(&view, &failed, Duration::ZERO).verdict, WaitOutcome::InProgress);
+    assert_eq!(progress.poll(&view, &failed, Duration::ZERO).verdict, WaitOutcome::InProgress);
     view.service.job = Some(JobStatus { ended: Some(Timestamp(9)), cause: 8, ..at_work });
-    assert_eq!(exit(&progress.observe(&view, &failed, Duration::ZERO)), Some(Exit::Tasks));
+    assert_eq!(exit(&progress.poll(&view, &failed, Duration::ZERO)), Some(Exit::Tasks));
 }
 
 #[test]
@@ -477,8 +498,8 @@ fn a_scheduled_job_reports_its_next_run_instead_of_waiting() {
     let mut view = job(1, JobStatus { next: Some(Timestamp(1_764_000_000_000)), ..JobStatus::default() });
     let schedule = Schedule { cron: "0 3 * * *".into(), time_zone: "UTC".into(), overlap: Default::default() };
     Arc::make_mut(&mut view.service.spec).schedule = Some(schedule);
-    insta::assert_snapshot!(describe_outcome(&Progress::new(goal()).observe(&view, &[], Duration::ZERO)), @r#"Finished("web is next scheduled to run at 2025-11-24T16:00:00Z", Some("run it now: cluster service restart web"))"#);
-    assert_eq!(Progress::new(WaitGoal { run: Some(1), ..goal() }).observe(&view, &[], Duration::ZERO).verdict, WaitOutcome::InProgress);
+    insta::assert_snapshot!(describe_outcome(&Progress::new(goal()).poll(&view, &[], Duration::ZERO)), @r#"Finished("web is next scheduled to run at 2025-11-24T16:00:00Z", Some("run it now: cluster service restart web"))"#);
+    assert_eq!(Progress::new(WaitGoal { run: Some(1), ..goal() }).poll(&view, &[], Duration::ZERO).verdict, WaitOutcome::InProgress);
 }
 
 #[test]
@@ -555,7 +576,7 @@ fn the_wait_for_a_background_job_ends_once_it_has_run_for_a_while() {
     let tasks = [with_spec_version(8, of_run(1, task(1, 1, TaskState::Running, None)))];
     for background in [false, true] {
         let mut progress = Progress::new(WaitGoal { background, ..goal() });
-        let verdicts = [30, 39, 40].map(|seconds| progress.observe(&view, &tasks, Duration::from_secs(seconds)).verdict);
+        let verdicts = [30, 39, 40].map(|seconds| progress.poll(&view, &tasks, Duration::from_secs(seconds)).verdict);
         assert_eq!(verdicts.map(|verdict| matches!(verdict, WaitOutcome::Finished(..))), [false, false, background]);
     }
 }
@@ -565,7 +586,7 @@ fn the_error_for_an_unhealthy_task_quotes_its_health_check() {
     let (view, mut unhealthy) = (service("web", ServiceMode::Replicated { replicas: 1 }, 0), task(1, 1, TaskState::Running, None));
     unhealthy.task.status.health = Some(TaskHealth { state: HealthState::Unhealthy, ready: false, output: "no database".into() });
     let report = RolloutReport { outcome: RolloutOutcome::Failing, reason: String::new(), done: 0, goal: 1, old: 0 };
-    let step = Watcher::new(1, None).progress.observe_report(&view, &[unhealthy], &report, Duration::ZERO);
+    let step = Watcher::new(1, None).progress.observe(&view, &[unhealthy], &report, Duration::ZERO);
     let WaitOutcome::Failed(failure) = step.verdict else { panic!("{step:?}") };
     assert!(error(&failure, Colors(false)).contains("| no database"), "{failure:?}");
 }
@@ -574,6 +595,6 @@ fn the_error_for_an_unhealthy_task_quotes_its_health_check() {
 fn a_service_whose_replicas_have_all_exited_successfully_has_completed() {
     let view = ServiceView { completions: (1, 0), ..service("web", ServiceMode::Replicated { replicas: 1 }, 0) };
     let report = RolloutReport { outcome: RolloutOutcome::Succeeded, reason: String::new(), done: 1, goal: 1, old: 0 };
-    let step = Watcher::new(1, None).progress.observe_report(&view, &[], &report, Duration::ZERO);
+    let step = Watcher::new(1, None).progress.observe(&view, &[], &report, Duration::ZERO);
     assert!(step.success_message("web", Duration::ZERO).starts_with("web has completed 1/1"), "{step:?}");
 }

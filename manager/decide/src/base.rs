@@ -9,7 +9,6 @@ pub(crate) mod draft;
 pub mod measurements;
 pub(crate) mod merge_join;
 pub(crate) mod node_loss;
-pub(crate) mod obstacle;
 pub mod plan;
 pub(crate) mod pools;
 pub(crate) mod slots;

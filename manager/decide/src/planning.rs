@@ -3,7 +3,6 @@
 pub mod future_times;
 pub mod influence;
 pub mod moved_variables;
-pub mod older_nodes;
 pub mod preview;
 pub mod release;
 pub mod resubmission;

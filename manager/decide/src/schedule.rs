@@ -8,7 +8,6 @@
 mod address;
 mod affinity;
 mod capacity;
-mod causes;
 mod dependency;
 mod explain;
 mod filters;
@@ -45,10 +44,9 @@ use self::volumes::TaskVolumes;
 use crate::Dirty;
 use crate::base::draft::Draft;
 use crate::base::node_loss::replacement_time;
-use crate::base::obstacle::Obstacle;
 use crate::queries::parents::parent_task;
+use cluster_types::Obstacle;
 
-pub use causes::TaskExplainer;
 pub use filters::{FilterFailure, TaskRequirements};
 pub use fits::never_fits;
 pub(crate) use generic::RetainedInstances;
@@ -94,7 +92,7 @@ pub(crate) fn step(draft: &mut Draft<'_>) {
                 before.into_iter().for_each(|change| draft.push(change));
                 match (outcome, draft.task(task)) {
                     (Ok(node), _) => draft.push(Change::Task(task, TaskStep::Assign(node, source.take_allocated(task), generic))),
-                    (Err(reason), Some(task)) if has_own_reason(draft, &task) => record_task_reason(draft, &task, &reason.text),
+                    (Err(reason), Some(task)) if has_own_reason(draft, &task) => record_task_reason(draft, &task, &reason),
                     (Err(reason), Some(task)) => {
                         reasons.entry(task.spec_version).or_insert(reason);
                     }
@@ -327,12 +325,12 @@ fn refuse_all(tasks: &[&Task], reason: &Arc<Obstacle>, decisions: &mut Vec<Decis
 
 /// Records on a task why it cannot run on its own node or on the node with its volumes, unless that
 /// is already recorded.
-fn record_task_reason(draft: &mut Draft<'_>, task: &Task, reason: &str) {
+fn record_task_reason(draft: &mut Draft<'_>, task: &Task, reason: &Obstacle) {
     draft.mark_starved(task.service);
     wake_for_fresh(draft, task);
     let told = task.status.error.as_deref().map(|told| (told, task.status.at));
-    if should_update_reason(draft, task.service, told, reason) {
-        draft.push(Change::Task(task.id, TaskStep::Explain(reason.to_owned())));
+    if should_update_reason(draft, task.service, told, &reason.text) {
+        draft.push(Change::Task(task.id, TaskStep::Explain(reason.clone())));
     }
 }
 
@@ -359,7 +357,7 @@ fn record_service_reasons(draft: &mut Draft<'_>, id: ServiceId, reasons: BTreeMa
         let known = service.unplaced.iter().find(|known| known.spec_version == spec_version);
         match known.filter(|known| !should_update_reason(draft, id, Some((&known.reason, known.since)), &reason.text)) {
             Some(known) => known.clone(),
-            None => UnschedulableReason { spec_version, reason: reason.text.clone(), since: draft.now },
+            None => UnschedulableReason { spec_version, reason: reason.text.clone(), cause: reason.cause.clone(), since: draft.now },
         }
     };
     let unplaced: Vec<UnschedulableReason> = reasons.into_iter().map(explain).collect();

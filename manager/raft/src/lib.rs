@@ -34,3 +34,4 @@ pub use raft::leadership::Leadership;
 pub use raft::membership::{Member, Membership};
 pub use raft::propose::Committed;
 pub use raft::status::RaftStatus;
+pub use raft::upgrade::previous_dir;

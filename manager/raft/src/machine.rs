@@ -83,10 +83,8 @@ impl<P: Platform> StateMachine<P> {
         let applied = match &entry.payload {
             EntryPayload::Blank => None,
             EntryPayload::Normal(command) => {
-                let decoded = command.decode().map_err(|error| {
-                    io::Error::other(format!("entry {} was written by another version: {error}; upgrade this manager", entry.log_id.index))
-                })?;
-                Some(self.state.apply(entry.log_id.index, &decoded))
+                let applied = self.state.apply_encoded(entry.log_id.index, command.bytes());
+                Some(applied.map_err(|error| io::Error::other(format!("entry {} cannot be applied: {error}", entry.log_id.index)))?)
             }
             EntryPayload::Membership(membership) => {
                 self.membership = StoredMembership::new(Some(entry.log_id), membership.clone());

@@ -16,6 +16,7 @@ pub mod propose;
 mod quiet;
 mod read_index;
 pub mod status;
+pub mod upgrade;
 mod write_queue;
 
 use std::collections::BTreeMap;
@@ -130,6 +131,12 @@ impl Raft {
         Ok(Self { inner: Arc::new(Inner { raft, log, publisher, first, snapshots, config, leadership, vigil, read_index, writes, tasks }) })
     }
 
+    /// Returns this manager's Raft id.
+    #[must_use]
+    pub fn id(&self) -> u64 {
+        self.inner.config.raft_id
+    }
+
     /// Returns the latest state that this manager has applied, without any I/O. It may be stale on
     /// a follower or on a leader that was just deposed. Call [`Raft::barrier`] first for a
     /// linearizable read.
@@ -190,6 +197,7 @@ impl Storage {
     fn open(config: &RaftConfig) -> Result<Self, StartError> {
         let directory = StartError::directory(&config.dir);
         let disk = Arc::new(Directory::open(&config.dir).map_err(directory)?);
+        upgrade::prepare(&disk, &config.dir, &config.seals)?;
         Identity::of(config).check(&config.dir)?;
         let log = LogStore::open(disk.clone(), config.seals.clone())?;
         let snapshots = SnapshotStore::open(Arc::new(disk.without_lock()), config.seals.clone());

@@ -72,12 +72,10 @@ impl Command {
         Ok(Self(bytes.into_boxed_slice().into()))
     }
 
-    /// Decodes the entry.
-    ///
-    /// # Errors
-    /// Fails if another version wrote something that this version does not support.
-    pub fn decode(&self) -> Result<Entry, cluster_msgpack::Error> {
-        codec::decode_entry(&self.0)
+    /// Returns the encoded entry.
+    #[must_use]
+    pub fn bytes(&self) -> &[u8] {
+        &self.0
     }
 
     /// Returns the encoded size in bytes.

@@ -148,8 +148,8 @@ impl Control for ControlService {
         change_by!(self, service::roll_back, request, "RollBackService")
     }
 
-    async fn steer_update(&self, request: Request<pb::SteerUpdateRequest>) -> Result<Response<pb::SteerUpdateResponse>, Status> {
-        change_by!(self, service::control_update, request, "SteerUpdate")
+    async fn control_update(&self, request: Request<pb::ControlUpdateRequest>) -> Result<Response<pb::ControlUpdateResponse>, Status> {
+        change_by!(self, service::control_update, request, "ControlUpdate")
     }
 
     async fn remove_service(&self, request: Request<pb::RemoveServiceRequest>) -> Result<Response<pb::RemoveServiceResponse>, Status> {
@@ -394,13 +394,13 @@ impl Control for ControlService {
     async fn relay(&self, request: Request<Streaming<pb::ToNode>>) -> Result<Response<Self::RelayStream>, Status> {
         let caller = Caller::from_request(&request)?;
         let request_connection = async |id: &str, relay_request| connect_back::request_via_leader(self, caller, id, relay_request).await;
-        Ok(Response::new(relay::open(&self.core, &self.relay, request.into_inner(), request_connection).await?))
+        Ok(Response::new(relay::open(&self.relay, request.into_inner(), request_connection).await?))
     }
 
     async fn summon(&self, request: Request<pb::SummonRequest>) -> Result<Response<pb::SummonResponse>, Status> {
         let by = Requester::of(&self.core, &request)?;
         let request = request.into_inner();
-        let reference = request.errand.as_ref().map(|relay_request| relay_request.reference.as_str()).unwrap_or_default();
+        let reference = request.request.as_ref().map(|relay_request| relay_request.reference.as_str()).unwrap_or_default();
         tracing::info!(target: "audit", method = "Summon", caller = %by, reference, "control");
         Ok(Response::new(connect_back::request_connect_back(&self.core, &by, request).await?))
     }

@@ -9,6 +9,7 @@ mod proposing;
 mod reconnects;
 mod recovery_check;
 mod time;
+mod versions;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -29,7 +30,7 @@ use tonic::transport::Channel;
 
 pub(crate) use leadership::{LeaderLocation, LeaderTerm};
 pub(crate) use managers::{ManagerPresence, manager_addresses};
-pub(crate) use proposing::check_format_supported;
+pub(crate) use versions::check_peer;
 
 use crate::authors::RequestAuthors;
 use crate::clock::Clock;

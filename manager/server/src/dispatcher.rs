@@ -9,6 +9,7 @@ mod standbys;
 
 use std::sync::Arc;
 
+use cluster_api::envelope::Envelope;
 use cluster_api::pb::dispatcher_server::Dispatcher;
 use cluster_api::{Caller, Peer, pb};
 use cluster_decide::nodes::admission::{AdmissionDecision, AgentInstance};
@@ -53,6 +54,9 @@ impl Dispatcher for DispatcherService {
         let term = self.core.term().ok_or_else(|| self.core.not_leader_error())?;
         let mut inbox = request.into_inner();
         let hello = receive_hello(&mut inbox).await?;
+        hello.description.iter().try_for_each(|description| crate::core::check_peer(cluster_types::FormatVersion(description.format)))?;
+        let envelope =
+            Envelope::from_key(&hello.value_key).ok_or_else(|| Status::invalid_argument("the hello has no valid key for secrets"))?;
         let arrival = AgentInstance { nonce: hello.nonce.clone(), boot: hello.boot_id.clone() };
         let silence = cluster_types::heartbeat::silence_limit(liveness::HeartbeatTiming::of(&self.core.raft.view()).period);
         let handle = self
@@ -64,7 +68,7 @@ impl Dispatcher for DispatcherService {
         // There is no listener for a moment after an election.
         let _ = self.core.arrivals.send(node);
         let (outbox, messages) = mpsc::channel(OUTBOX_CAPACITY);
-        let session = Session::new(Arc::clone(&self.core), term, handle, outbox, peer, &hello);
+        let session = Session::new(Arc::clone(&self.core), term, handle, outbox, peer, envelope, &hello);
         cluster_async::spawn(session.run(hello.description, inbox));
         Ok(Response::new(ReceiverStream::new(messages).boxed()))
     }
@@ -94,23 +98,23 @@ impl Dispatcher for DispatcherService {
         Ok(Response::new(pb::MoveManagerResponse {}))
     }
 
-    async fn borrow(&self, request: Request<pb::BorrowRequest>) -> Result<Response<pb::BorrowResponse>, Status> {
+    async fn lease_block(&self, request: Request<pb::LeaseBlockRequest>) -> Result<Response<pb::LeaseBlockResponse>, Status> {
         let node = Caller::from_request(&request)?.node.ok_or_else(|| Status::unauthenticated("only a node can lease an address block"))?;
         block_leases::acquire(&self.core, node, request.get_ref()).await?;
-        Ok(Response::new(pb::BorrowResponse {}))
+        Ok(Response::new(pb::LeaseBlockResponse {}))
     }
 
-    async fn give_back(&self, request: Request<pb::GiveBackRequest>) -> Result<Response<pb::GiveBackResponse>, Status> {
+    async fn release_blocks(&self, request: Request<pb::ReleaseBlocksRequest>) -> Result<Response<pb::ReleaseBlocksResponse>, Status> {
         let node =
             Caller::from_request(&request)?.node.ok_or_else(|| Status::unauthenticated("only a node can release an address block"))?;
         block_leases::release(&self.core, node, &request.get_ref().loans).await?;
-        Ok(Response::new(pb::GiveBackResponse {}))
+        Ok(Response::new(pb::ReleaseBlocksResponse {}))
     }
 
-    async fn tell_names(&self, request: Request<pb::TellNamesRequest>) -> Result<Response<pb::TellNamesResponse>, Status> {
+    async fn set_leased_names(&self, request: Request<pb::SetLeasedNamesRequest>) -> Result<Response<pb::SetLeasedNamesResponse>, Status> {
         let node = Caller::from_request(&request)?.node.ok_or_else(|| Status::unauthenticated("only a node can report container names"))?;
         block_leases::set_names(&self.core, node, request.into_inner()).await?;
-        Ok(Response::new(pb::TellNamesResponse {}))
+        Ok(Response::new(pb::SetLeasedNamesResponse {}))
     }
 
     async fn sync_standbys(&self, request: Request<pb::StandbyMessage>) -> Result<Response<pb::StandbyMessage>, Status> {

@@ -96,6 +96,9 @@ where
             let refusal = ApiError::denied("this request concerns the whole cluster, and the token is limited to some stacks");
             return Box::pin(std::future::ready(Ok(Status::from(refusal).into_http())));
         }
+        if let Err(refusal) = self.core.check_versions(request.uri().path(), request.headers()) {
+            return Box::pin(std::future::ready(Ok(Status::from(refusal).into_http())));
+        }
         if place == RpcTarget::Here {
             return Box::pin(scope::within(limits, self.inner.call(request)));
         }

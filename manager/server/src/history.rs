@@ -109,7 +109,6 @@ async fn copy_from_managers(core: &Core, history: &Arc<History>) {
 }
 
 async fn try_copy_from(core: &Core, history: &Arc<History>, address: SocketAddr) {
-    // A manager of an older version rejects the request.
     if let Ok(Err(error)) = timeout(COPY_TIMEOUT, copy_from(core, history, address)).await {
         tracing::debug!(%address, %error, "failed to copy history from a manager");
     }

@@ -14,6 +14,7 @@ mod rebalancing;
 mod sampling;
 mod stall;
 mod timekeeping;
+mod upgrade;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -53,7 +54,10 @@ pub(crate) async fn run(control: ControlService, stop: CancellationToken) {
         let now = *leadership.borrow_and_update();
         unled.observe(core.leader());
         let end = async {
-            if now.is_self_and_ready && may_lead(&core).await && lead(&control, now.term, unled.search_time()).await == TermEnd::GaveUp {
+            if now.is_self_and_ready
+                && may_lead(&core, now.term).await
+                && lead(&control, now.term, unled.search_time()).await == TermEnd::GaveUp
+            {
                 await_majority(&core, now.term).await;
                 return;
             }
@@ -118,10 +122,17 @@ impl LeaderlessTimer {
 }
 
 /// Returns whether this manager may lead. It first checks that no later recovery superseded it
-/// while it was down.
-async fn may_lead(core: &Core) -> bool {
+/// while it was down, and that no manager of an earlier version must lead instead.
+async fn may_lead(core: &Core, term: u64) -> bool {
     core.wait_for_recovery_check().await;
-    core.superseded_by().is_none()
+    if core.superseded_by().is_some() {
+        return false;
+    }
+    tokio::select! {
+        biased;
+        () = upgrade::advance_format(core) => true,
+        () = wait_for_term_end(core, term) => false,
+    }
 }
 
 /// How a term ended.

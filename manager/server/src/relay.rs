@@ -15,7 +15,7 @@ use std::time::Duration;
 use cluster_api::pb::from_node::Item as Said;
 use cluster_api::pb::to_node::Item as Asked;
 use cluster_api::{ApiError, pb};
-use cluster_types::{FormatVersion, NodeId, RequestId};
+use cluster_types::{NodeId, RequestId};
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use tokio::sync::{mpsc, oneshot};
@@ -25,8 +25,6 @@ use tonic::{Status, Streaming};
 
 pub(crate) use stream::pump;
 pub(crate) use transfer::transfer;
-
-use crate::core::Core;
 
 /// The maximum number of clients that wait for a node at the same time.
 const MAX_WAITING_CLIENTS: usize = 2_000;
@@ -86,19 +84,19 @@ impl Drop for WaitGuard<'_> {
 
 /// Connects a client to a node. `request_connection` has the leader send a connect-back request with the given
 /// id.
-pub(crate) async fn open<S>(core: &Core, relay: &Relay, mut asked: Streaming<pb::ToNode>, request_connection: S) -> Result<ToCaller, Status>
+pub(crate) async fn open<S>(relay: &Relay, mut asked: Streaming<pb::ToNode>, request_connection: S) -> Result<ToCaller, Status>
 where
-    S: AsyncFnOnce(&str, pb::Errand) -> Result<pb::Reached, Status>,
+    S: AsyncFnOnce(&str, pb::RelayRequest) -> Result<pb::Reached, Status>,
 {
     let first = timeout(FIRST_MESSAGE_TIMEOUT, asked.message())
         .await
         .map_err(|_| Status::deadline_exceeded("timed out waiting for the relay request"))??;
-    let Some(pb::ToNode { item: Some(Asked::Errand(relay_request)) }) = first else {
+    let Some(pb::ToNode { item: Some(Asked::Request(relay_request)) }) = first else {
         return Err(Status::invalid_argument("the first message from a client must be a relay request"));
     };
     let (waiting, met) = relay.register()?;
     let reached = request_connection(&waiting.id, relay_request).await?;
-    let slow = || Status::from(connect_back_error(core, &reached));
+    let slow = || Status::from(connect_back_error(&reached));
     let visit = timeout(CONNECT_BACK_TIMEOUT, met).await.map_err(|_| slow())?.map_err(|_| slow())?;
     if visit.node.to_string() != reached.node {
         return Err(Status::permission_denied("a different node connected than the one that was requested"));
@@ -135,17 +133,10 @@ pub(crate) async fn wait_for_completion(mut visit: NodeConnection) -> Result<(),
 }
 
 /// Returns the error for a node that did not connect back.
-fn connect_back_error(core: &Core, reached: &pb::Reached) -> ApiError {
+fn connect_back_error(reached: &pb::Reached) -> ApiError {
     let host = &reached.node_hostname;
-    let view = core.raft.view();
-    let node = reached.node.parse().ok().and_then(|node| view.node(node));
-    if node.is_some_and(|node| node.supports(FormatVersion::LEASED_NAMES)) {
-        let what = format!("node {host} did not connect within {} s", CONNECT_BACK_TIMEOUT.as_secs());
-        return ApiError::unavailable(what).hint(format!("check the node: cluster node inspect {host}"));
-    }
-    // `cluster upgrade` matches "has an older version of cluster" in this message.
-    ApiError::precondition(format!("{host} has an older version of cluster, which does not support this request"))
-        .hint(format!("upgrade cluster on {host}, then run the command again"))
+    let what = format!("node {host} did not connect within {} s", CONNECT_BACK_TIMEOUT.as_secs());
+    ApiError::unavailable(what).hint(format!("check the node: cluster node inspect {host}"))
 }
 
 /// Accepts a node that connects back, and returns the stream of messages from its client.
@@ -153,7 +144,7 @@ pub(crate) async fn serve(relay: &Relay, node: NodeId, mut said: Streaming<pb::F
     let first = timeout(FIRST_MESSAGE_TIMEOUT, said.message())
         .await
         .map_err(|_| Status::deadline_exceeded("timed out waiting for the relay request id"))??;
-    let Some(pb::FromNode { item: Some(Said::Errand(id)), takes }) = first else {
+    let Some(pb::FromNode { item: Some(Said::Request(id)), takes }) = first else {
         return Err(Status::invalid_argument("the first message from a node must be the relay request id"));
     };
     let (hears, heard) = mpsc::channel(NODE_BUFFER_MESSAGES);

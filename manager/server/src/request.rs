@@ -87,7 +87,7 @@ keyed!(
     ScaleServiceRequest,
     RemoveServiceRequest,
     RollBackServiceRequest,
-    SteerUpdateRequest,
+    ControlUpdateRequest,
     RebalanceRequest,
     TakeOverVolumeRequest,
     CreateNetworkRequest,

@@ -31,9 +31,7 @@ const MAX_PENDING_EVENTS: usize = 20_000;
 pub(crate) struct ViewRound {
     pub(crate) view: Arc<View>,
     pub(crate) fabric: Fabric,
-    pub(crate) packed: EncodeCache,
-    /// The encoded items for older agents.
-    pub(crate) unpacked: EncodeCache,
+    pub(crate) encoded: EncodeCache,
     pub(crate) peer_changes: PeerChanges,
     /// The log index up to which `fabric` is current. `view` may include a few later entries, which
     /// the next round applies to `fabric`.
@@ -156,8 +154,7 @@ fn advance(last: Option<Arc<ViewRound>>, view: Arc<View>, noted: &PendingRound) 
     let Some(last) = last else {
         return ViewRound {
             fabric: Fabric::of(&view),
-            packed: EncodeCache::packed(),
-            unpacked: EncodeCache::default(),
+            encoded: EncodeCache::default(),
             peer_changes: PeerChanges::default(),
             index: view.index(),
             view,
@@ -166,7 +163,7 @@ fn advance(last: Option<Arc<ViewRound>>, view: Arc<View>, noted: &PendingRound) 
     let index = noted.index.max(last.index);
     let mut fabric = Arc::try_unwrap(last).map_or_else(|shared| shared.fabric.clone(), |last| last.fabric);
     fabric.apply_events(&view, &noted.events);
-    ViewRound { view, fabric, packed: EncodeCache::packed(), unpacked: EncodeCache::default(), peer_changes: PeerChanges::default(), index }
+    ViewRound { view, fabric, encoded: EncodeCache::default(), peer_changes: PeerChanges::default(), index }
 }
 
 /// Sends a round to the waiting sessions without waiting for any of them, so that a stuck agent

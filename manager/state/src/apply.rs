@@ -7,8 +7,8 @@
 use std::sync::Arc;
 
 use cluster_types::{
-    Change, Cluster, DesiredState, Endpoint, Entry, EntryMode, Event, Lifetime, Named, Network, Node, Object, ObjectKey, Rejection,
-    Service, ServiceId, ServiceStep, Task, TaskState, TaskStep, Version, bug,
+    Change, Cluster, DesiredState, Endpoint, Entry, EntryMode, Event, FormatVersion, Lifetime, Named, Network, Node, Object, ObjectKey,
+    Rejection, Service, ServiceId, ServiceStep, Task, TaskState, TaskStep, Version, bug,
 };
 
 use crate::dedup::Outcomes;
@@ -16,7 +16,7 @@ use crate::removed_nodes::RemovedNode;
 use crate::service;
 use crate::steps;
 use crate::table::Stamp;
-use crate::{Applied, State};
+use crate::{Applied, DecodeError, State, codec, migrate};
 
 impl State {
     /// Applies the entry at log index `index`. The same entries in the same order produce the same
@@ -25,11 +25,24 @@ impl State {
     /// An entry at or below [`State::index`] has already been applied: it changes nothing and has
     /// no outcomes. A duplicate of an atomic request returns the original outcomes and no events.
     pub fn apply(&mut self, index: u64, entry: &Entry) -> Applied {
+        self.apply_in_format(index, FormatVersion::CURRENT, entry)
+    }
+
+    /// Like [`State::apply`], for an entry as the log stores it.
+    ///
+    /// # Errors
+    /// Fails, and changes nothing, if the entry is corrupt or has a later format.
+    pub fn apply_encoded(&mut self, index: u64, entry: &[u8]) -> Result<Applied, DecodeError> {
+        Ok(self.apply_in_format(index, codec::split_entry(entry).0, &codec::decode_entry(entry)?))
+    }
+
+    fn apply_in_format(&mut self, index: u64, format: FormatVersion, entry: &Entry) -> Applied {
         let stamp = Stamp { index: Version(index), at: entry.at };
         if stamp.index <= self.index {
             return Applied { index: stamp.index, request: entry.request, at: stamp.at, outcomes: Vec::new(), events: Vec::new() };
         }
         (self.index, self.time) = (stamp.index, stamp.at);
+        migrate::advance(self, format, stamp);
         if let Some(outcomes) = self.requests.get(entry.request) {
             return Applied { index: stamp.index, request: entry.request, at: stamp.at, outcomes: outcomes.clone(), events: Vec::new() };
         }

@@ -1,19 +1,27 @@
 //! The encoding of log entries and snapshots: `MessagePack` with named fields.
 //!
-//! Named fields let a later version add a field. An older version can read data that does not use
-//! the new field, and rejects data that does. The requirements for a new field are in
-//! `docs/decisions/0014`. Version 0.1.0 wrote log entries with positional fields, and those can
-//! still be read.
+//! A log entry begins with a marker and the number of its format. [`crate::migrate`] opens earlier formats.
 //!
 //! The functions for entries and specs are not generic, so that their large serializers are compiled
 //! once, in this crate, instead of in every crate that calls them.
 
 use std::io::Write;
 
-use cluster_types::{Entry, RoutingConfig, ServiceSpec};
+use cluster_types::{Entry, FormatVersion, RoutingConfig, ServiceSpec};
 use rmp_serde::{Serializer, encode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+
+use crate::{DecodeError, migrate};
+
+/// The only byte with which no `MessagePack` value begins. Versions that number no entries therefore refuse ours.
+const ENTRY_MARKER: u8 = 0xc1;
+/// The number of the current format, as log entries and snapshots store it.
+#[expect(clippy::cast_possible_truncation, reason = "the assertion checks the range")]
+pub(crate) const FORMAT_BYTE: u8 = {
+    assert!(FormatVersion::CURRENT.0 <= u8::MAX as u32);
+    FormatVersion::CURRENT.0 as u8
+};
 
 /// Enough for most entries.
 const INITIAL_CAPACITY: usize = 1_024;
@@ -29,8 +37,7 @@ pub fn write(out: &mut impl Write, value: &impl Serialize) -> Result<(), encode:
 /// Deserializes a value. Never panics on any input.
 ///
 /// # Errors
-/// Fails if the data is corrupt, or if a later version wrote something that this version does not
-/// support.
+/// Fails if the data does not describe a `T`.
 pub fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, cluster_msgpack::Error> {
     cluster_msgpack::from_slice(bytes)
 }
@@ -41,16 +48,27 @@ pub fn read<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, cluster_msgpack::Err
 /// As for [`write`].
 pub fn encode_entry(entry: &Entry) -> Result<Vec<u8>, encode::Error> {
     let mut bytes = Vec::with_capacity(INITIAL_CAPACITY);
+    bytes.extend([ENTRY_MARKER, FORMAT_BYTE]);
     write(&mut bytes, entry).map(|()| bytes)
 }
 
-/// Decodes an entry.
+/// Returns the format of an encoded entry, and its body.
+#[must_use]
+pub fn split_entry(bytes: &[u8]) -> (FormatVersion, &[u8]) {
+    match bytes {
+        [ENTRY_MARKER, format, body @ ..] => (FormatVersion((*format).into()), body),
+        _ => (migrate::format_of_unnumbered_entry(bytes), bytes),
+    }
+}
+
+/// Decodes an entry of this or an earlier format.
 ///
 /// # Errors
-/// As for [`read`].
+/// Fails if the entry is corrupt or has a later format.
 #[inline(never)]
-pub fn decode_entry(bytes: &[u8]) -> Result<Entry, cluster_msgpack::Error> {
-    read(bytes)
+pub fn decode_entry(bytes: &[u8]) -> Result<Entry, DecodeError> {
+    let (format, body) = split_entry(bytes);
+    migrate::read(format, body)
 }
 
 /// Returns the encoded size of a spec in bytes.

@@ -57,7 +57,7 @@ mod tests {
     use proptest::prelude::*;
 
     fn explain(bytes: usize) -> Change {
-        Change::Task(TaskId::from_bits(1), TaskStep::Explain("x".repeat(bytes)))
+        Change::Task(TaskId::from_bits(1), TaskStep::Explain("x".repeat(bytes).into()))
     }
 
     fn written(changes: &[Change]) -> usize {

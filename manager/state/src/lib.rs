@@ -15,6 +15,7 @@ mod image_locality;
 mod images;
 mod index;
 mod invariants;
+mod migrate;
 mod network;
 mod node_usage;
 mod record;

@@ -63,7 +63,11 @@ impl State {
         (release.services, release.decided) = (services, stamp.index);
     }
 
-    fn networks_of(&self, release: &Release, earlier: Option<&Release>) -> Vec<(cluster_types::NetworkId, cluster_types::NetworkSpec)> {
+    pub(crate) fn networks_of(
+        &self,
+        release: &Release,
+        earlier: Option<&Release>,
+    ) -> Vec<(cluster_types::NetworkId, cluster_types::NetworkSpec)> {
         let remembered = |id| earlier?.networks.iter().find(|(known, _)| *known == id).map(|(_, spec)| spec.clone());
         let ids = release.specs().flat_map(|spec| &spec.task.networks).map(|attachment| attachment.network);
         let found = ids.filter_map(|id| Some((id, self.networks.get(id).map(|network| network.spec.clone()).or_else(|| remembered(id))?)));

@@ -183,12 +183,11 @@ fn skip_run(service: &mut Service, stamp: Stamp) {
 fn start_rollback(service: &mut Service, restores: Option<u64>, (left, config): (Version, UpdateConfig), stamp: Stamp) {
     let why = if service.author.message.is_empty() { String::new() } else { format!(": {}", service.author.message) };
     let target = restores.map_or_else(|| "an earlier release".to_owned(), |number| format!("revision {number}"));
-    service.update = Some(UpdateStatus {
+    let update = service.update.insert(UpdateStatus {
         state: UpdateState::RollbackStarted,
         target: service.spec_version,
         started: stamp.at,
         not_before: Some(stamp.at),
-        message: format!("rolling back to {target}{why}"),
         progressed: stamp.at,
         base: left,
         config: Some(config),
@@ -197,6 +196,7 @@ fn start_rollback(service: &mut Service, restores: Option<u64>, (left, config): 
         last_action: stamp.index,
         ..UpdateStatus::default()
     });
+    update.describe("", &format!("rolling back to {target}{why}"));
 }
 
 fn apply_rollout_action(service: &mut Service, rollout_action: RolloutAction, stamp: Stamp) -> Result<(), String> {
@@ -215,12 +215,11 @@ fn apply_rollout_action(service: &mut Service, rollout_action: RolloutAction, st
             return Err(format!("the update is {}", state.as_str()));
         }
     };
-    update.message = match rollout_action {
-        RolloutAction::Pause => "paused by a user",
-        RolloutAction::Resume => "resumed by a user",
-        RolloutAction::Promote => "promoted by a user",
+    match rollout_action {
+        RolloutAction::Pause => update.describe("paused", " by a user"),
+        RolloutAction::Resume => update.describe("", "resumed by a user"),
+        RolloutAction::Promote => update.describe("", "promoted by a user"),
     }
-    .to_owned();
     update.state = state;
     update.last_action = stamp.index;
     update.promoted |= rollout_action == RolloutAction::Promote;
@@ -243,7 +242,8 @@ fn apply_canary_verdict(service: &mut Service, verdict: &str, promotes: bool, st
         apply_rollout_action(service, RolloutAction::Promote, stamp)?;
     }
     if let Some(update) = &mut service.update {
-        (update.message, update.verdict, update.last_action) = (verdict.to_owned(), Some(verdict.to_owned()), stamp.index);
+        update.describe("", verdict);
+        (update.verdict, update.last_action) = (Some(verdict.to_owned()), stamp.index);
     }
     Ok(())
 }

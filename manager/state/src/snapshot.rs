@@ -7,33 +7,30 @@
 use std::sync::Arc;
 
 use cluster_types::{
-    Author, Cluster, Endpoint, JobStatus, Meta, Named, Network, Node, Object, RequestId, Revision, Service, ServiceId, ServiceSpec, Task,
-    Timestamp, UnschedulableReason, UpdateStatus, Version,
+    Author, Cluster, Endpoint, FormatVersion, JobStatus, Meta, Named, Network, Node, Object, RequestId, Revision, Service, ServiceId,
+    ServiceSpec, Task, Timestamp, UnschedulableReason, UpdateStatus, Version,
 };
 use serde::{Deserialize, Serialize};
 
 use crate::dedup::Outcomes;
 use crate::removed_nodes::RemovedNode;
-use crate::{State, codec};
+use crate::{State, codec, migrate};
 
-/// The supported snapshot formats. `FORMAT_WITH_NAMED` is used if the state has named objects,
-/// because a version that supports only `FORMAT` would silently drop them.
-const FORMAT: u8 = 3;
-const FORMAT_WITH_NAMED: u8 = 4;
 const HEADER_LEN: usize = 5;
 
-/// An error from decoding a snapshot.
+/// An error from decoding a snapshot or a log entry.
 #[derive(Debug, thiserror::Error)]
 pub enum DecodeError {
     /// The data is shorter than the header.
     #[error("the snapshot is truncated after {0} bytes; fetch it again from another manager")]
     Truncated(usize),
-    /// The format version is not supported.
+    /// A later version wrote the data.
     #[error(
-        "the snapshot has format {0}, but this version only supports formats up to \
-         {FORMAT_WITH_NAMED}; use the version of cluster that wrote it, or a newer one"
+        "the data has format {0}, but this version of cluster reads only formats up to {current}; install the version that wrote it, \
+         or a newer one",
+        current = FormatVersion::CURRENT
     )]
-    Format(u8),
+    Newer(FormatVersion),
     /// The data is corrupt or incomplete.
     #[error("the snapshot is corrupt (checksum {found:08x}, expected {expected:08x}); fetch it again from another manager")]
     Checksum {
@@ -43,10 +40,10 @@ pub enum DecodeError {
         found: u32,
     },
     /// The checksum matches, but the body cannot be deserialized.
-    #[error("failed to decode the snapshot: {0}; it may have been written by another version of cluster")]
+    #[error("the data cannot be decoded: {0}")]
     Content(#[from] cluster_msgpack::Error),
     /// The decoded state violates an invariant.
-    #[error("the snapshot is inconsistent: {0}")]
+    #[error("the data is inconsistent: {0}")]
     Inconsistent(String),
 }
 
@@ -54,6 +51,9 @@ pub enum DecodeError {
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct SnapshotBody {
+    /// The format of the last applied entry, which is older than the snapshot's own during an upgrade.
+    #[serde(default)]
+    format: Option<FormatVersion>,
     index: Version,
     #[serde(default)]
     time: Timestamp,
@@ -110,27 +110,31 @@ impl State {
     /// Like [`State::encode`], but appends to a buffer.
     pub fn encode_into(&self, bytes: &mut Vec<u8>) {
         let start = bytes.len();
-        bytes.extend([self.snapshot_format(), 0, 0, 0, 0]);
+        bytes.extend([codec::FORMAT_BYTE, 0, 0, 0, 0]);
         #[expect(clippy::expect_used, reason = "serializing plain data to memory cannot fail; the property tests cover every kind")]
         codec::write(bytes, &self.snapshot_body()).expect("serializing to memory cannot fail");
         let checksum = crc32c::crc32c(&bytes[start + HEADER_LEN..]);
         bytes[start + 1..start + HEADER_LEN].copy_from_slice(&checksum.to_le_bytes());
     }
 
-    /// Decodes a snapshot. Never panics on any input, and the returned state passes
+    /// Returns the format in which a snapshot was written.
+    #[must_use]
+    pub fn format_of(snapshot: &[u8]) -> Option<FormatVersion> {
+        snapshot.first().copied().map(migrate::format_of_snapshot)
+    }
+
+    /// Decodes a snapshot of this or an earlier format. Never panics on any input, and the returned state passes
     /// [`State::check`].
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let [format, c0, c1, c2, c3, content @ ..] = bytes else { return Err(DecodeError::Truncated(bytes.len())) };
-        if !matches!(*format, FORMAT | FORMAT_WITH_NAMED) {
-            return Err(DecodeError::Format(*format));
-        }
+        let format = migrate::format_of_snapshot(*format);
         let (expected, found) = (u32::from_le_bytes([*c0, *c1, *c2, *c3]), crc32c::crc32c(content));
         if expected != found {
             return Err(DecodeError::Checksum { expected, found });
         }
-        let state = Self::restore(codec::read(content)?)?;
-        if *format != state.snapshot_format() {
-            return Err(DecodeError::Inconsistent("its content does not match the format in its header".to_owned()));
+        let mut state = Self::restore(migrate::read(format, content)?)?;
+        if format < FormatVersion::CURRENT {
+            state.format.get_or_insert(format);
         }
         match state.check().into_iter().next() {
             None => Ok(state),
@@ -145,10 +149,6 @@ impl State {
         self.encode().iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3))
     }
 
-    fn snapshot_format(&self) -> u8 {
-        if self.named.len() == 0 { FORMAT } else { FORMAT_WITH_NAMED }
-    }
-
     fn snapshot_body(&self) -> SnapshotBody {
         let revision = |(&(service, version), revision): (&(_, _), &crate::revisions::Revision)| SavedRevision {
             service,
@@ -158,6 +158,7 @@ impl State {
         // Destructure exhaustively, so that a new field cannot be left out and lost on restart. The
         // ignored fields are indexes that are rebuilt from the others.
         let Self {
+            format,
             index,
             time,
             clusters,
@@ -175,6 +176,7 @@ impl State {
             generics: _,
         } = self;
         SnapshotBody {
+            format: *format,
             index: *index,
             time: *time,
             clusters: clusters.rows().cloned().collect(),
@@ -190,7 +192,7 @@ impl State {
     }
 
     fn restore(saved: SnapshotBody) -> Result<Self, DecodeError> {
-        let mut state = Self { index: saved.index, time: saved.time, ..Self::new() };
+        let mut state = Self { format: saved.format, index: saved.index, time: saved.time, ..Self::new() };
         saved.revisions.iter().for_each(|revision| state.revisions.add((revision.service, revision.version), &revision.spec));
         for service in saved.services {
             let service = Arc::new(service.with_spec(&state)?);

@@ -1,6 +1,6 @@
 //! The [`State`] type and the result of applying an entry. The apply logic is in [`crate::apply`].
 
-use cluster_types::{Cluster, Event, Named, Network, Node, Rejection, Service, Task, Timestamp, Version};
+use cluster_types::{Cluster, Event, FormatVersion, Named, Network, Node, Rejection, Service, Task, Timestamp, Version};
 
 use crate::View;
 use crate::addresses::Addresses;
@@ -15,6 +15,8 @@ use crate::table::Table;
 /// All data that the managers replicate. Cloning is cheap, because unchanged data is shared.
 #[derive(Debug, Clone, Default)]
 pub struct State {
+    /// The newest format of the applied entries, if there are any.
+    pub(crate) format: Option<FormatVersion>,
     pub(crate) index: Version,
     pub(crate) time: Timestamp,
     pub(crate) clusters: Table<Cluster>,

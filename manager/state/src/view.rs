@@ -142,7 +142,8 @@ impl View {
         let service = self.service(task.service);
         let Some(unplaced) = service.and_then(|service| service.unschedulable_reason(task)) else { return Arc::clone(task) };
         let (error, message) = (Some(unplaced.reason.clone()), "waits for a node".to_owned());
-        let status = TaskStatus { state: TaskState::Pending, at: unplaced.since, message, error, ..TaskStatus::default() };
+        let cause = Some(unplaced.cause.clone());
+        let status = TaskStatus { state: TaskState::Pending, at: unplaced.since, message, error, cause, ..TaskStatus::default() };
         Arc::new(Task { status, ..Task::clone(task) })
     }
 
@@ -281,20 +282,10 @@ impl View {
         self.state.volume_user(volume)
     }
 
-    /// Returns the storage format that a node must support to read the entire state.
+    /// Returns the format of the cluster. It is older than this binary's until an upgraded manager has led.
     #[must_use]
     pub fn format(&self) -> FormatVersion {
-        let named = self.state.named.rows().map(|named| named.format()).max().unwrap_or_default();
-        let cluster = self.cluster().map_or(FormatVersion::FIRST, |cluster| cluster.format());
-        let networks = self.networks().map(|network| network.format());
-        let nodes = self.nodes().map(|node| node.format());
-        self.services().map(|service| service.format()).chain(networks).chain(nodes).fold(named.max(cluster), FormatVersion::max)
-    }
-
-    /// Returns whether data in `format` may be stored, which requires that every node can read it.
-    #[must_use]
-    pub fn supports(&self, format: FormatVersion) -> bool {
-        self.nodes().all(|node| node.supports(format))
+        self.state.format.unwrap_or_default()
     }
 
     /// Returns the services whose current spec attaches to a network, ordered by id.

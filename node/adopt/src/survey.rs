@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 use cluster_client::{Client, NodeView, ServiceView, VolumeView};
 use cluster_network::hold::Ports;
-use cluster_types::{Availability, FormatVersion, Node, NodeId, Role, stack_of};
+use cluster_types::{Availability, Node, NodeId, Role, stack_of};
 use futures::future::join_all;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::Value;
@@ -161,7 +161,6 @@ impl Survey {
 
 async fn read_host(hosts: &Hosts, node: &Node) -> Result<Host> {
     let (id, name) = (node.id, &node.description.hostname);
-    anyhow::ensure!(node.supports(FormatVersion::ADOPTION), "{name}: it runs an older version; upgrade it with `cluster upgrade`");
     let is_active = node.spec.availability == Availability::Active;
     let mut host = Host { role: node.spec.role, is_active, labels: node.spec.labels.clone(), ..Host::new(id, name) };
     if !hosts.ask::<bool>(id, Operation::HasDocker).await? {

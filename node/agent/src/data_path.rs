@@ -27,6 +27,11 @@ pub trait DataPath: Send + Sync + 'static {
     /// reported to the managers.
     fn report(&self) -> watch::Receiver<NodeNetwork>;
 
+    /// Returns the problems of the DNS server, the health checks and the router, which the report combines.
+    fn problems(&self) -> cluster_types::NetworkProblems {
+        Vec::new()
+    }
+
     /// Returns a receiver for the addresses of draining containers, which get no new requests from
     /// this node but still have requests in flight. If a view removes a container that has requests
     /// in flight, its address is added to the set before `apply` returns. If the sender has been

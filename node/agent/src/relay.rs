@@ -21,8 +21,8 @@ use bytes::{Bytes, BytesMut};
 use cluster_api::pb;
 use cluster_api::pb::answer::What as Answer;
 use cluster_api::pb::dispatcher_client::DispatcherClient;
-use cluster_api::pb::errand::What;
 use cluster_api::pb::from_node::Item as Say;
+use cluster_api::pb::relay_request::What;
 use cluster_runtime::Runtime;
 use cluster_types::TaskId;
 use cluster_types::limits::MAX_MESSAGE_BYTES;
@@ -82,7 +82,7 @@ impl RelayHandler {
     }
 
     /// Handles a connect-back request from the leader in a background task.
-    pub(crate) fn spawn(&self, connect_request: pb::Summons) {
+    pub(crate) fn spawn(&self, connect_request: pb::ConnectBack) {
         let relay_handler = self.clone();
         cluster_async::spawn(async move {
             let (id, manager) = (connect_request.id.clone(), connect_request.manager.clone());
@@ -92,7 +92,7 @@ impl RelayHandler {
         });
     }
 
-    async fn serve(&self, connect_request: pb::Summons) -> Result<(), Status> {
+    async fn serve(&self, connect_request: pb::ConnectBack) -> Result<(), Status> {
         let manager = connect_request.manager.clone();
         let _in_use = self.in_use.mark(&connect_request.task);
         tokio::select! {
@@ -101,16 +101,16 @@ impl RelayHandler {
         }
     }
 
-    async fn connect_back(&self, connect_request: pb::Summons) -> Result<(), Status> {
+    async fn connect_back(&self, connect_request: pb::ConnectBack) -> Result<(), Status> {
         let channel = self.dial.dial(&connect_request.manager).map_err(|error| Status::unavailable(error.to_string()))?;
         let (sender, messages) = mpsc::channel(OUTGOING_QUEUE_CAPACITY);
         let caller = RelaySender(sender);
-        caller.send(pb::FromNode { item: Some(Say::Errand(connect_request.id)), takes: input::INPUT_WINDOW_BYTES }).await;
+        caller.send(pb::FromNode { item: Some(Say::Request(connect_request.id)), takes: input::INPUT_WINDOW_BYTES }).await;
         let mut client = DispatcherClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
         let mut heard = client.serve(ReceiverStream::new(messages)).await?.into_inner();
         let held = self.room.try_acquire();
         let last = match &held {
-            Ok(_) => self.dispatch(&connect_request.task, connect_request.errand, &mut heard, &caller).await,
+            Ok(_) => self.dispatch(&connect_request.task, connect_request.request, &mut heard, &caller).await,
             Err(_) => Err(format!("this node is already serving the maximum of {MAX_RELAY_REQUESTS} relay requests; try again later")),
         };
         caller.send_item(last.map_or_else(Say::Failed, Say::Exited)).await;
@@ -137,7 +137,7 @@ impl RelayHandler {
     async fn dispatch(
         &self,
         task: &str,
-        relay_request: Option<pb::Errand>,
+        relay_request: Option<pb::RelayRequest>,
         heard: &mut Streaming<pb::ToNode>,
         caller: &RelaySender,
     ) -> Result<i32, String> {

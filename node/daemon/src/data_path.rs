@@ -14,7 +14,7 @@ use cluster_router::{AccessLogQuery, Routers};
 use cluster_runtime::{LogLine, LogOptions, LogStream};
 use cluster_types::route::RouteTraffic;
 use cluster_types::scaling::RouterLoad;
-use cluster_types::{Demands, FileContent, NodeNetwork, SyncUpdate, Version, ViewItems};
+use cluster_types::{Demands, FileContent, NetworkPart, NetworkProblems, NodeNetwork, SyncUpdate, Version, ViewItems};
 use futures::StreamExt as _;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
@@ -29,6 +29,7 @@ const MAX_REPORTED_PATHS: usize = 2_000;
 pub(crate) struct HostDataPath {
     network: HostNetwork,
     report: watch::Receiver<NodeNetwork>,
+    sources: ProblemSources,
     routers: Arc<Routers>,
     requests: Arc<RequestHistory>,
     demands: watch::Receiver<Demands>,
@@ -49,9 +50,8 @@ impl HostDataPath {
         let routers = Arc::new(routers);
         let (found, failures) = watch::channel(None);
         let checking = AbortOnDropHandle::new(cluster_async::spawn(network.clone().watch_health(found)));
-        // The router's error must come last, because `Node::network_fault` relies on that order.
-        let others = [names.last_error(), failures, routers.last_error()];
-        let reporting = AbortOnDropHandle::new(cluster_async::spawn(merge_reports(network.report(), others, told)));
+        let sources = ProblemSources { dns: names.last_error(), checks: failures, router: routers.problems() };
+        let reporting = AbortOnDropHandle::new(cluster_async::spawn(merge_reports(network.report(), sources.clone(), told)));
         let following = AbortOnDropHandle::new(cluster_async::spawn(sync_router(network.clone(), Arc::clone(&routers))));
         let requests = Arc::new(RequestHistory::new(archive, Arc::clone(&routers)));
         let archiving = AbortOnDropHandle::new(cluster_async::spawn(Arc::clone(&requests).run()));
@@ -59,6 +59,7 @@ impl HostDataPath {
         let measuring = AbortOnDropHandle::new(cluster_async::spawn(demand::measure(network.clone(), Arc::clone(&routers), measured)));
         Self {
             demands,
+            sources,
             _measuring: measuring,
             network,
             report,
@@ -87,6 +88,10 @@ impl DataPath for HostDataPath {
         };
         let applied = cluster_async::spawn(apply).await;
         applied.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
+    }
+
+    fn problems(&self) -> NetworkProblems {
+        self.sources.clone().read()
     }
 
     fn report(&self) -> watch::Receiver<NodeNetwork> {
@@ -154,25 +159,37 @@ async fn sync_router(network: HostNetwork, routers: Arc<Routers>) {
     tokio::join!(following, routers.supervise());
 }
 
-/// Publishes the network status, combined with the errors of the DNS server, the health checks and
-/// the router.
-async fn merge_reports(
-    mut network: watch::Receiver<NodeNetwork>,
-    mut others: [watch::Receiver<Option<String>>; 3],
-    told: watch::Sender<NodeNetwork>,
-) {
+/// The components other than the network itself that can have a problem.
+#[derive(Clone)]
+struct ProblemSources {
+    dns: watch::Receiver<Option<String>>,
+    checks: watch::Receiver<Option<String>>,
+    router: watch::Receiver<NetworkProblems>,
+}
+
+impl ProblemSources {
+    /// Returns their problems. Those of the router come last, because they affect no container.
+    fn read(&mut self) -> NetworkProblems {
+        let dns = self.dns.borrow_and_update().clone().map(|text| (NetworkPart::Dns, text));
+        let checks = self.checks.borrow_and_update().clone().map(|text| (NetworkPart::DataPath, text));
+        dns.into_iter().chain(checks).chain(self.router.borrow_and_update().clone()).collect()
+    }
+}
+
+/// Publishes the network status, combined with the problems of the other components.
+async fn merge_reports(mut network: watch::Receiver<NodeNetwork>, mut others: ProblemSources, told: watch::Sender<NodeNetwork>) {
     loop {
         let mut now = network.borrow_and_update().clone();
-        let said = others.iter_mut().map(|other| other.borrow_and_update().clone());
-        let problems: Vec<String> = std::iter::once(now.last_error.take()).chain(said).flatten().collect();
-        now.last_error = (!problems.is_empty()).then(|| problems.join("; "));
+        let own = now.last_error.take().map(|text| (NetworkPart::DataPath, text));
+        let (parts, texts): (Vec<NetworkPart>, Vec<String>) = own.into_iter().chain(others.read()).unzip();
+        now.failing_part = parts.first().copied().unwrap_or_default();
+        now.last_error = (!texts.is_empty()).then(|| texts.join("; "));
         told.send_if_modified(|before| std::mem::replace(before, now.clone()) != now);
-        let [names, checks, routers] = &mut others;
         tokio::select! {
             Ok(()) = network.changed() => {}
-            Ok(()) = names.changed() => {}
-            Ok(()) = checks.changed() => {}
-            Ok(()) = routers.changed() => {}
+            Ok(()) = others.dns.changed() => {}
+            Ok(()) = others.checks.changed() => {}
+            Ok(()) = others.router.changed() => {}
             else => return,
         }
     }
@@ -186,13 +203,18 @@ mod tests {
     async fn a_report_combines_the_errors_of_all_sources() {
         let (network, network_said) = watch::channel(NodeNetwork { repairs: 1, ..NodeNetwork::default() });
         let (names, names_said) = watch::channel(None);
-        let (routers, router_said) = watch::channel(None);
+        let (routers, router_said) = watch::channel(Vec::new());
+        let sources = ProblemSources { dns: names_said, checks: watch::channel(None).1, router: router_said };
         let (told, mut report) = watch::channel(NodeNetwork::default());
-        let merging =
-            AbortOnDropHandle::new(tokio::spawn(merge_reports(network_said, [names_said, watch::channel(None).1, router_said], told)));
+        let merging = AbortOnDropHandle::new(tokio::spawn(merge_reports(network_said, sources, told)));
         assert_eq!(report.wait_for(|report| report.repairs == 1).await.unwrap().last_error, None);
         names.send_replace(Some("no names".to_owned()));
-        assert!(report.wait_for(|report| report.last_error.as_deref() == Some("no names")).await.is_ok());
+        assert!(
+            report
+                .wait_for(|report| report.last_error.as_deref() == Some("no names") && report.failing_part == NetworkPart::Dns)
+                .await
+                .is_ok()
+        );
         network.send_modify(|report| report.last_error = Some("no way".to_owned()));
         assert!(report.wait_for(|report| report.last_error.as_deref() == Some("no way; no names")).await.is_ok());
         names.send_replace(None);

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use cluster_network::HostNetwork;
 use cluster_network::dns::{DnsServer, PORT, RESOLVER};
-use cluster_types::wording::DNS_UNAVAILABLE;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -40,7 +39,7 @@ async fn run(network: HostNetwork, said: watch::Sender<Option<String>>) {
         match DnsServer::serve(RESOLVER, PORT, lookup.clone(), upstreams.clone()).await {
             Ok(server) => break server,
             Err(error) => {
-                let text = format!("{DNS_UNAVAILABLE}: {error}");
+                let text = format!("container DNS is unavailable: {error}");
                 if said.borrow().as_ref() != Some(&text) {
                     tracing::error!(%error, "failed to start the DNS server; retrying");
                 }

@@ -4,8 +4,8 @@
 use cluster_api::pb;
 use cluster_network::health::{Check, Outcome};
 use cluster_runtime::confinement::{self, HostSupport, Support};
+use cluster_types::NetworkPart;
 use cluster_types::confinement::DEFAULT_PROFILE;
-use cluster_types::wording::NetworkPart;
 use cluster_types::{ClockOffset, NodeNetwork, REGISTRY_PORT, Timestamp};
 
 use crate::containers::Containers;
@@ -29,7 +29,7 @@ pub(crate) async fn diagnose(config: &DaemonConfig, containers: &Containers, sta
             let ports = [[config.listen.port(), REGISTRY_PORT], ROUTE_PORTS].concat();
             checks.extend(network.diagnose(&ports).await);
             checks.extend(tunnels(network).await);
-            checks.extend(port_conflicts(&containers.data_path.report().borrow()));
+            checks.extend(port_conflicts(&containers.data_path.report().borrow(), &containers.data_path.problems()));
         }
         None => checks.push(Check::new("network", Outcome::Skipped, "this daemon uses the fake runtime")),
     }
@@ -71,7 +71,7 @@ fn session(status: &pb::StatusResponse) -> Check {
     if status.session_open {
         return Check::new("session", Outcome::Passed, format!("connected to the manager at {}", status.leader_address));
     }
-    Check::new("session", Outcome::Failed, format!("not connected to a manager: {}", status.trouble))
+    Check::new("session", Outcome::Failed, format!("not connected to a manager: {}", status.last_error))
         .fix(format!("make sure that a majority of the managers is running and reachable: {}", status.manager_addresses.join(", ")))
 }
 
@@ -114,13 +114,13 @@ async fn tunnels(network: &cluster_network::HostNetwork) -> Vec<Check> {
 }
 
 /// Returns a check result for each required port that another program uses.
-fn port_conflicts(report: &NodeNetwork) -> Vec<Check> {
+fn port_conflicts(report: &NodeNetwork, problems: &[(NetworkPart, String)]) -> Vec<Check> {
     let published =
         report.conflicts.iter().map(|(port, protocol)| format!("another program uses the published port {port}/{}", protocol.as_str()));
-    let problems = || report.last_error.iter().flat_map(|last_error| last_error.split("; ")).map(ToOwned::to_owned);
-    let warnings =
-        published.chain(problems().filter(|problem| NodeNetwork::is_router_problem(problem))).map(|text| (Outcome::Warning, text));
-    let failures = problems().filter(|problem| NetworkPart::of(problem) == NetworkPart::Dns).map(|text| (Outcome::Failed, text));
+    let of =
+        |is_selected: fn(NetworkPart) -> bool| problems.iter().filter(move |(part, _)| is_selected(*part)).map(|(_, text)| text.clone());
+    let warnings = published.chain(of(NetworkPart::is_router)).map(|text| (Outcome::Warning, text));
+    let failures = of(|part| part == NetworkPart::Dns).map(|text| (Outcome::Failed, text));
     let check = |(outcome, detail)| Check::new("ports", outcome, detail).fix("find the program that uses the port: ss -lntup");
     failures.chain(warnings).map(check).collect()
 }
@@ -141,13 +141,9 @@ mod tests {
 
     #[test]
     fn a_taken_dns_port_is_a_failure_and_other_taken_ports_are_warnings() {
-        let last_error = format!(
-            "{}: in use; outbound traffic is dropped; port 80 cannot be opened for routes: in use",
-            cluster_types::wording::DNS_UNAVAILABLE
-        );
-        let report =
-            NodeNetwork { last_error: Some(last_error), conflicts: vec![(8080, cluster_types::Protocol::Tcp)], ..NodeNetwork::default() };
-        let outcomes: Vec<Outcome> = port_conflicts(&report).iter().map(|check| check.outcome).collect();
+        let problems = [NetworkPart::Dns, NetworkPart::DataPath, NetworkPart::RouterPort].map(|part| (part, "in use".to_owned()));
+        let report = NodeNetwork { conflicts: vec![(8080, cluster_types::Protocol::Tcp)], ..NodeNetwork::default() };
+        let outcomes: Vec<Outcome> = port_conflicts(&report, &problems).iter().map(|check| check.outcome).collect();
         assert_eq!(outcomes, [Outcome::Failed, Outcome::Warning, Outcome::Warning]);
     }
 }

@@ -62,7 +62,7 @@ impl pb::local_server::Local for Local {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             containers: u32::try_from(containers).unwrap_or(u32::MAX),
             runtime: format!("{:?}", self.membership.host.config.runtime).to_lowercase(),
-            network_trouble: self.containers.data_path.report().borrow().last_error.clone().unwrap_or_default(),
+            network_error: self.containers.data_path.report().borrow().last_error.clone().unwrap_or_default(),
             ..pb::StatusResponse::default()
         };
         self.membership.describe(&mut status).await;
@@ -141,10 +141,6 @@ impl pb::local_server::Local for Local {
 
     async fn tag_image(&self, request: Request<pb::TagImageRequest>) -> Result<Response<pb::TagImageResponse>, Status> {
         self.images()?.tag_image(request).await
-    }
-
-    async fn push_image(&self, request: Request<pb::PushImageRequest>) -> Result<Response<pb::PushImageResponse>, Status> {
-        self.images()?.push_image(request).await
     }
 
     async fn stream_push_image(&self, request: Request<pb::PushImageRequest>) -> Result<Response<Self::StreamPushImageStream>, Status> {

@@ -109,15 +109,6 @@ impl ImageService {
         Ok(Response::new(pb::TagImageResponse {}))
     }
 
-    /// Pushes an image to the registry in its name.
-    #[compile_once]
-    pub async fn push_image(&self, request: Request<pb::PushImageRequest>) -> Result<Response<pb::PushImageResponse>, Status> {
-        let pb::PushImageRequest { reference, credentials } = request.into_inner();
-        let to = parse_reference("reference", &reference)?;
-        let pushed = self.registry.push(&reference, &to, images::parse_credentials(&credentials), |_| {}).await?;
-        Ok(Response::new(pb::PushImageResponse { digest: pushed.digest }))
-    }
-
     /// Pushes an image, and streams the progress.
     #[compile_once]
     pub async fn stream_push_image(
@@ -180,7 +171,7 @@ impl ImageService {
             Ok(kept) => (kept, String::new()),
             Err(error) => (Vec::new(), error.message),
         };
-        Ok(Response::new(pb::ListImagesResponse { images, kept, trouble: last_error }))
+        Ok(Response::new(pb::ListImagesResponse { images, kept, last_error }))
     }
 
     /// Removes an image from this host and from the cluster.

@@ -26,7 +26,7 @@ pub fn describe(data_address: Option<Ipv4Addr>) -> NodeDescription {
         data_address,
         generic: GenericPools::new(),
         registry: None,
-        format: FormatVersion::NEWEST,
+        format: FormatVersion::CURRENT,
         standalone: Default::default(),
     }
 }

@@ -147,7 +147,7 @@ impl UpgradeSupervisor {
             let runs = file_id(Path::new(&format!("/proc/{}/exe", self.daemon))) == file_id(program);
             match self.status().await {
                 Ok(status) if runs && (status.session_open || !had_session) => return Ok(()),
-                Ok(status) if runs => last_error = format!("the daemon cannot reach a manager: {}", status.trouble),
+                Ok(status) if runs => last_error = format!("the daemon cannot reach a manager: {}", status.last_error),
                 Ok(_) | Err(_) => startup.observe(begun.elapsed(), service::cpu_ticks(self.daemon)),
             }
             sleep(POLL_INTERVAL).await;

@@ -23,7 +23,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(30);
 pub(crate) struct EncryptedStorage {
     pub(crate) keyring: Keyring,
     pub(crate) identities: IdentityStore,
-    /// The directory of the Raft log from before the last recovery.
+    /// The directory of the Raft log from before the last recovery or upgrade.
     pub(crate) replaced: PathBuf,
 }
 

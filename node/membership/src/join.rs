@@ -219,7 +219,6 @@ async fn request_certificate(entrance: JoinTarget, request: &pb::JoinRequest) ->
     let JoinTarget { channel, manager, advertise } = entrance;
     let (key, csr_pem) = cluster_manager::ca::generate_key_and_csr().map_err(DaemonError::host("failed to generate this node's key"))?;
     let issue = pb::IssueRequest {
-        // Older managers do not accept Docker's form of a token.
         token: token(request)?.to_string(),
         csr_pem,
         description: Some(pb::NodeDescription::from(&machine::describe(address::underlay(advertise.address)))),

@@ -226,6 +226,9 @@ fn wrapping_key(key: UnlockKey) -> EncryptionKey {
 }
 
 #[cfg(test)]
+mod released_data;
+
+#[cfg(test)]
 mod tests {
     use std::os::unix::fs::PermissionsExt as _;
 

@@ -12,9 +12,9 @@ pub(crate) fn staged_dir(data_dir: &Path, raft_id: u64) -> PathBuf {
     data_dir.join(format!("raft.{raft_id}"))
 }
 
-/// Returns the directory that keeps the log from before the last recovery.
+/// Returns the directory that keeps the log from before the last recovery or upgrade.
 pub(crate) fn previous_dir(data_dir: &Path) -> PathBuf {
-    data_dir.join("raft.before")
+    cluster_raft::previous_dir(&data_dir.join("raft"))
 }
 
 /// Replaces the current log with the one that a recovery staged for `raft_id`, and keeps the old

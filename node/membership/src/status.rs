@@ -55,8 +55,8 @@ pub(crate) fn describe(member: &Member, status: &mut pb::StatusResponse) {
             status.session_open = true;
             status.leader_address = manager;
         }
-        SessionState::Connecting => status.trouble = agent.last_error.unwrap_or_default(),
-        SessionState::Removed { reason } => status.trouble = reason,
+        SessionState::Connecting => status.last_error = agent.last_error.unwrap_or_default(),
+        SessionState::Removed { reason } => status.last_error = reason,
     }
     if let Some(raft) = member.raft() {
         let leadership = raft.leadership();

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_types::route::RouteTraffic;
-use cluster_types::{FileContent, FileKey, SyncSet, SyncUpdate, ViewItems};
+use cluster_types::{FileContent, FileKey, NetworkProblems, SyncSet, SyncUpdate, ViewItems};
 use futures::{Stream, StreamExt as _, stream};
 use tokio::sync::{Mutex, Notify, watch};
 
@@ -38,7 +38,7 @@ pub struct Routers {
     certificates: watch::Sender<Option<Arc<SyncSet<CertificateBundle>>>>,
     wake: Arc<Notify>,
     answering: watch::Sender<BTreeSet<Ipv4Addr>>,
-    last_error: watch::Sender<Option<String>>,
+    problems: watch::Sender<NetworkProblems>,
     /// The control sockets of the routers, with the active one last.
     sockets: watch::Sender<Vec<PathBuf>>,
     awaited: watch::Sender<Vec<String>>,
@@ -50,8 +50,8 @@ impl Routers {
     pub async fn discover(directory: PathBuf) -> Self {
         let wake = Arc::default();
         let crew = Mutex::new(RouterSupervisor::discover(directory, Arc::clone(&wake)).await);
-        let (certificates, answering, last_error, sockets, awaited) = Default::default();
-        Self { crew, certificates, wake, answering, last_error, sockets, awaited }
+        let (certificates, answering, problems, sockets, awaited) = Default::default();
+        Self { crew, certificates, wake, answering, problems, sockets, awaited }
     }
 
     /// Replaces a router that exits, polls draining replicas and retries ports that could not be
@@ -62,11 +62,8 @@ impl Routers {
 
     async fn keep_running(&self) {
         loop {
-            let pause = if self.answering.borrow().is_empty() {
-                self.last_error.borrow().as_ref().map(|_| RETRY_DELAY)
-            } else {
-                Some(POLL_INTERVAL)
-            };
+            let pause =
+                if self.answering.borrow().is_empty() { self.problems.borrow().first().map(|_| RETRY_DELAY) } else { Some(POLL_INTERVAL) };
             let _ = tokio::time::timeout(pause.unwrap_or(Duration::MAX), self.wake.notified()).await;
             self.reconcile(&mut *self.crew.lock().await).await;
         }
@@ -118,8 +115,8 @@ impl Routers {
     /// Returns a receiver for the reason why this host cannot serve its routes. It holds `None` if
     /// the host serves them or has none.
     #[must_use]
-    pub fn last_error(&self) -> watch::Receiver<Option<String>> {
-        self.last_error.subscribe()
+    pub fn problems(&self) -> watch::Receiver<NetworkProblems> {
+        self.problems.subscribe()
     }
 
     /// Returns the active router's traffic counters for the named services, or for all services if
@@ -151,11 +148,11 @@ impl Routers {
 
     async fn reconcile(&self, crew: &mut RouterSupervisor) {
         let certificates = self.certificates.borrow().clone();
-        let last_error = Some(crew.reconcile(certificates.as_ref()).await.join("; ")).filter(|last_error| !last_error.is_empty());
+        let problems = crew.reconcile(certificates.as_ref()).await;
         self.sockets.send_if_modified(|known| std::mem::replace(known, crew.sockets()) != *known);
         self.answering.send_if_modified(|told| std::mem::replace(told, crew.draining()) != *told);
-        if self.last_error.send_if_modified(|told| std::mem::replace(told, last_error.clone()) != *told) {
-            last_error.inspect(|last_error| tracing::warn!("{last_error}"));
+        if self.problems.send_if_modified(|told| std::mem::replace(told, problems.clone()) != *told) {
+            problems.iter().for_each(|(_, problem)| tracing::warn!("{problem}"));
         }
     }
 }

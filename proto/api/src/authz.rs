@@ -24,6 +24,7 @@ use tower::{BoxError, Layer, Service};
 use crate::caller::{Caller, FORWARDED_HEADER, TOKEN_HEADER};
 use crate::callers::CallerKind;
 use crate::identity::Identity;
+use crate::versions;
 use claim::Claim;
 use stream_recheck::Recheck;
 
@@ -139,6 +140,9 @@ where
         let claim = Claim::from_request(&request);
         let caller = match claim.authorize(&self.admit) {
             Ok(caller) => caller,
+            Err(status) if status.code() == tonic::Code::Unimplemented && versions::is_removed(request.uri().path(), request.headers()) => {
+                return Box::pin(async move { Ok(Status::from(versions::outdated_client()).into_http()) });
+            }
             Err(status) => return Box::pin(async move { Ok(status.into_http()) }),
         };
         request.headers_mut().remove(FORWARDED_HEADER);

@@ -28,8 +28,7 @@ impl Envelope {
         (Self::from_key(&key).expect("the key has the cipher's key length"), key)
     }
 
-    /// Creates an envelope from `key`. Returns `None` if the key is invalid, such as the empty key
-    /// of a node that predates envelopes.
+    /// Creates an envelope from `key`. Returns `None` if the key is invalid.
     #[must_use]
     pub fn from_key(key: &[u8]) -> Option<Self> {
         RandomizedNonceKey::new(&AES_256_GCM, key).ok().map(Self)
@@ -54,7 +53,7 @@ impl Envelope {
     /// # Errors
     /// Fails if the chunk was encrypted with another key or is malformed.
     pub fn decrypt(&self, mut piece: pb::ValuePiece) -> Result<SyncUpdate<FileContent>, FieldError> {
-        for value in piece.put.iter_mut().filter(|value| !value.nonce.is_empty()) {
+        for value in &mut piece.put {
             self.decrypt_item(value).map_err(|_| FieldError::new("put.data", "is encrypted with a different key"))?;
         }
         piece.try_into()
@@ -87,8 +86,8 @@ mod tests {
     }
 
     #[test]
-    fn plaintext_from_older_managers_is_accepted_and_older_nodes_have_no_key() {
-        assert_eq!(Envelope::new().0.decrypt(piece()).unwrap().put[0].data.bytes(), b"hunter2");
+    fn plaintext_and_an_empty_key_are_refused() {
+        assert!(Envelope::new().0.decrypt(piece()).is_err());
         assert!(Envelope::from_key(&[]).is_none());
     }
 }

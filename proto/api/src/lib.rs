@@ -29,6 +29,7 @@ pub mod rpc_routing;
 pub mod status;
 pub mod tls;
 mod unary;
+pub mod versions;
 
 pub use caller::Caller;
 pub use convert::FieldError;

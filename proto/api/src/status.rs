@@ -46,6 +46,8 @@ pub mod code {
     pub const LOCKED: &str = "E0108";
     /// A request or spec has invalid fields.
     pub const INVALID: &str = "E0201";
+    /// A node or a client is too old for this cluster.
+    pub const OUTDATED: &str = "E0215";
     /// No object has that id or name.
     pub const NOT_FOUND: &str = "E0401";
     /// Several objects have that id prefix or name.
@@ -76,6 +78,8 @@ pub mod code {
     pub const DISK_FULL: &str = "E0505";
     /// A limit was exceeded, such as the message size or the number of concurrent calls.
     pub const LIMIT: &str = "E0506";
+    /// The nodes or the client run different versions, and the request must wait until the upgrade is complete.
+    pub const UPGRADING: &str = "E0507";
     /// An image cannot be read, pulled or stored.
     pub const IMAGE: &str = "E0601";
     /// An internal error: a bug or a corrupted disk.
@@ -246,16 +250,6 @@ pub fn is_not_leader(status: &Status) -> bool {
     }
 }
 
-/// Returns whether the server does not implement the method, because it is an older version.
-#[must_use]
-pub fn is_unknown_method(status: &Status) -> bool {
-    match status.code() {
-        Code::Unimplemented => true,
-        Code::PermissionDenied => cluster_types::wording::is_unknown_method(status.message()),
-        _ => false,
-    }
-}
-
 /// Returns the root cause of a failed call: the server's message, or the innermost source of a
 /// transport error.
 #[must_use]
@@ -318,9 +312,8 @@ impl From<&Status> for ApiError {
         if matches!(status.code(), Code::Unknown | Code::Internal) && std::error::Error::source(status).is_some() {
             return Self::unavailable(format!("connection lost: {}", root_cause(status)));
         }
-        if is_unknown_method(status) {
-            return Self::precondition("the daemon runs an older version of cluster that does not support this operation")
-                .hint("upgrade cluster on all hosts, including the managers, then run the command again");
+        if status.code() == Code::Unimplemented {
+            return crate::versions::upgrade_unfinished("the daemon or the managers run");
         }
         let kind = kind(status.code());
         let metadata = status.metadata();

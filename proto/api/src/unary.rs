@@ -20,7 +20,7 @@ use crate::codec::{SmallBufferCodec, WireMessage, buffer_settings, malformed};
 /// Sends a request and waits for the response.
 pub(crate) async fn call<T, Input: WireMessage, Output: WireMessage>(
     client: &mut tonic::client::Grpc<T>,
-    request: Request<Input>,
+    mut request: Request<Input>,
     path: PathAndQuery,
     _: SmallBufferCodec<Input, Output>,
 ) -> Result<Response<Output>, Status>
@@ -29,6 +29,7 @@ where
     T::ResponseBody: Send + 'static,
     <T::ResponseBody as http_body::Body>::Error: Into<StdError>,
 {
+    request.metadata_mut().insert(crate::versions::FORMAT_HEADER, cluster_types::FormatVersion::CURRENT.0.into());
     let response = client.unary(request.map(BoxedMessage::new), path, BoxedCodec::decoding::<Output>()).await?;
     let (metadata, message, extensions) = response.into_parts();
     Ok(Response::from_parts(metadata, message.downcast()?, extensions))

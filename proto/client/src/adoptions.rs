@@ -1,7 +1,6 @@
 //! Reads and writes the records of adoptions, and sends the requests of `cluster adopt`.
 
 use cluster_api::pb;
-use cluster_api::status::is_unknown_method;
 use cluster_types::adoption::Adoption;
 use cluster_types::{Named, NodeState, Role, Timestamp};
 
@@ -34,7 +33,7 @@ impl TryFrom<pb::Named> for AdoptionRecord {
 pub async fn list(client: &Client, name: &str) -> Result<Vec<AdoptionRecord>, Failure> {
     let page =
         |page_token| async move { client.stacks().list_adoptions(pb::ListNamedRequest { reference: name.to_owned(), page_token }).await };
-    client.optional_pages(page, |page: pb::ListNamedResponse| (page.items, page.next_page_token)).await
+    client.pages(page, |page: pb::ListNamedResponse| (page.items, page.next_page_token)).await
 }
 
 /// Stores a record unless another request has changed it, and updates its version.
@@ -53,10 +52,5 @@ pub async fn request(client: &Client, request: pb::AdoptRequest) -> Result<pb::A
         (Err(_), Some(manager)) => client.daemon_of(&manager.node.id.to_string()).await?,
         (local, _) => local?,
     };
-    match daemon.adopt(request).await {
-        Err(status) if is_unknown_method(&status) => {
-            Err(Failure::new("E0420", "the daemon runs a version that cannot adopt stacks").fix("upgrade all nodes: cluster upgrade FILE"))
-        }
-        response => Ok(response?.into_inner()),
-    }
+    Ok(daemon.adopt(request).await?.into_inner())
 }

@@ -6,12 +6,11 @@ use cluster_api::{FieldError, pb};
 use cluster_types::Timestamp;
 use serde_json::{Value, json};
 
-use crate::client::if_supported;
 use crate::{Client, Failure, Resource, rfc3339};
 
-/// Returns what is wrong now, or `None` if the managers are too old to tell.
-pub async fn problems(client: &Client) -> Result<Option<pb::ListProblemsResponse>, Failure> {
-    client.read(if_supported(client.alerting().list_problems(pb::ListProblemsRequest {}))).await
+/// Returns what is wrong now.
+pub async fn problems(client: &Client) -> Result<pb::ListProblemsResponse, Failure> {
+    client.read(client.alerting().list_problems(pb::ListProblemsRequest {})).await
 }
 
 /// Renders a problem as JSON.

@@ -62,14 +62,10 @@ async fn run(
     }
     let mut order = context::complete_request(order, &directory, &file)?;
     order.options.take_if(|options| *options == pb::BuildOptions::default());
-    let (ignored, has_options) = (order.ignored.clone(), order.options.is_some());
+    let ignored = order.ignored.clone();
     let (sender, pieces) = mpsc::channel(MAX_QUEUED_MESSAGES);
     let _ = sender.send(pb::BuildImageRequest { order: Some(order), ..Default::default() }).await;
     let mut said = service.start(ReceiverStream::new(pieces)).await.map_err(explain_rejection)?;
-    if has_options && said.message().await.map_err(Failure::from)?.is_none_or(|first| first.event() != pb::BuildEvent::Accepted) {
-        let what = "the daemon is too old to build with extra hosts, a shared memory size, ulimits or additional contexts";
-        return Err(Failure::usage(what).fix("upgrade it: cluster upgrade FILE"));
-    }
     let (mut sender, mut kept) = (Some(sender), None);
     let mut sending: Option<JoinHandle<Result<(), Failure>>> = None;
     loop {

@@ -11,14 +11,14 @@ use std::time::Duration;
 
 use cluster_api::pb::alerting_client::AlertingClient;
 use cluster_api::pb::control_client::ControlClient;
-use cluster_api::pb::errand::What;
 use cluster_api::pb::history_client::HistoryClient;
 use cluster_api::pb::images_client::ImagesClient;
 use cluster_api::pb::local_client::LocalClient;
 use cluster_api::pb::lock_client::LockClient;
+use cluster_api::pb::relay_request::What;
 use cluster_api::pb::stacks_client::StacksClient;
 use cluster_api::rpc_routing::STALE_HEADER;
-use cluster_api::status::{code, is_unknown_method};
+use cluster_api::status::code;
 use cluster_api::{ApiError, FieldError, pb};
 use cluster_async::compile_once;
 use cluster_types::{IdStream, RequestId, TaskId, TaskState};
@@ -165,19 +165,15 @@ impl Client {
         StacksClient::new(self.connection.clone())
     }
 
-    /// Collects all pages of a list that older managers do not have, and for which they return nothing.
-    pub(crate) async fn optional_pages<M, V, R, F>(
-        &self,
-        call: impl Fn(String) -> F,
-        split: fn(R) -> (Vec<M>, String),
-    ) -> Result<Vec<V>, Failure>
+    /// Collects all pages of a list.
+    pub(crate) async fn pages<M, V, R, F>(&self, call: impl Fn(String) -> F, split: fn(R) -> (Vec<M>, String)) -> Result<Vec<V>, Failure>
     where
         V: TryFrom<M, Error = FieldError>,
         F: Future<Output = Result<Response<R>, Status>>,
     {
         let page = |token| {
             let call = call(token);
-            async move { Ok(self.read(if_supported(call)).await?.map(split).unwrap_or_default()) }
+            async move { Ok(split(self.read(call).await?)) }
         };
         collect_pages(self.leader_timeout, page).await
     }
@@ -187,6 +183,7 @@ impl Client {
         let deadline = Instant::now() + self.leader_timeout;
         loop {
             match call_with_timeout(call()).await {
+                Err(failure) if failure.code.as_deref() == Some(code::UPGRADING) => return Err(failure),
                 Err(failure) if failure.exit == Exit::Unavailable && Instant::now() < deadline => {
                     tokio::time::sleep(RECONNECT_INTERVAL).await
                 }
@@ -361,15 +358,6 @@ pub async fn call_without_timeout<T>(call: impl Future<Output = Result<Response<
     Ok(call.await?.into_inner())
 }
 
-/// Awaits `call`, and returns a response of `None` instead of an error if the manager is too old to
-/// support the method.
-pub(crate) async fn if_supported<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> Result<Response<Option<T>>, Status> {
-    match call.await {
-        Err(status) if is_unknown_method(&status) => Ok(Response::new(None)),
-        response => response.map(|response| response.map(Some)),
-    }
-}
-
 /// Awaits `call` for at most the request timeout.
 async fn with_request_timeout<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> Result<Response<T>, Failure> {
     match tokio::time::timeout(REQUEST_TIMEOUT, call).await {
@@ -412,13 +400,5 @@ mod tests {
         assert_eq!(list(Duration::ZERO, 1).await, (false, 1));
         assert_eq!(list(LEADER_TIMEOUT, 2).await, (true, 3));
         assert!(!list(RECONNECT_INTERVAL, usize::MAX).await.0);
-    }
-
-    #[tokio::test]
-    async fn only_an_unknown_method_selects_the_fallback() {
-        let call = async |result: Result<Response<u8>, Status>| call_with_timeout(if_supported(std::future::ready(result))).await;
-        assert_eq!(call(Ok(Response::new(7))).await, Ok(Some(7)));
-        assert_eq!(call(Err(Status::unimplemented(""))).await, Ok(None));
-        assert_eq!(call(Err(Status::permission_denied("read-only token"))).await.unwrap_err().exit, Exit::Denied);
     }
 }

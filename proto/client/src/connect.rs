@@ -15,11 +15,9 @@ use cluster_types::AccessToken;
 use hyper_util::rt::TokioIo;
 use tokio::io::DuplexStream;
 use tokio::net::{TcpStream, UnixStream};
-use tonic::metadata::AsciiMetadataValue;
-use tonic::service::Interceptor;
-use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint};
 
+pub use crate::connection::Connection;
 use crate::failure::{Exit, Failure};
 use crate::ssh::{self, Destination};
 
@@ -93,32 +91,6 @@ impl Default for Host {
     }
 }
 
-/// An interceptor that adds the header by which a manager identifies the caller.
-#[derive(Debug, Clone, Default)]
-pub struct AuthHeader(Option<(&'static str, AsciiMetadataValue)>);
-
-impl AuthHeader {
-    fn new(header: &'static str, text: &str) -> Self {
-        let value = AsciiMetadataValue::try_from(text).ok();
-        Self(value.map(|mut value| {
-            value.set_sensitive(true);
-            (header, value)
-        }))
-    }
-}
-
-impl Interceptor for AuthHeader {
-    fn call(&mut self, mut request: tonic::Request<()>) -> Result<tonic::Request<()>, tonic::Status> {
-        if let Some((header, value)) = &self.0 {
-            request.metadata_mut().insert(*header, value.clone());
-        }
-        Ok(request)
-    }
-}
-
-/// An open connection to a daemon or manager.
-pub type Connection = InterceptedService<Channel, AuthHeader>;
-
 /// How the client authenticates at a manager's port.
 #[derive(Clone)]
 pub enum Authentication {
@@ -141,23 +113,20 @@ pub struct Target {
 
 /// Connects to `target`.
 pub(crate) async fn connect(target: &Target) -> Result<Connection, Failure> {
-    let (channel, badge) = match (&target.host, &target.proof) {
-        (Host::Socket(path), _) => (connect_socket(path).await?, AuthHeader::default()),
-        (Host::Ssh(to), _) => (ssh::connect(to).await?, AuthHeader::default()),
-        (Host::Manager(address), Some(Authentication::Certificate(credentials))) => (
-            connect_with_certificate(address, credentials).await?,
-            AuthHeader::new(caller::FORWARDED_HEADER, &Caller::OPERATOR.to_forwarded()),
-        ),
+    match (&target.host, &target.proof) {
+        (Host::Socket(path), _) => Ok(Connection::new(connect_socket(path).await?)),
+        (Host::Ssh(to), _) => Ok(Connection::new(ssh::connect(to).await?)),
+        (Host::Manager(address), Some(Authentication::Certificate(credentials))) => {
+            let connection = Connection::new(connect_with_certificate(address, credentials).await?);
+            Ok(connection.with_identity(caller::FORWARDED_HEADER, &Caller::OPERATOR.to_forwarded()))
+        }
         (Host::Manager(address), Some(Authentication::Token(token))) => {
-            (connect_with_token(address, token).await?, AuthHeader::new(caller::TOKEN_HEADER, &token.to_string()))
+            Ok(Connection::new(connect_with_token(address, token).await?).with_identity(caller::TOKEN_HEADER, &token.to_string()))
         }
         (Host::Manager(address), None) => {
-            return Err(
-                Failure::new("E0107", format!("the manager {address} requires a certificate or an access token")).exit(Exit::Denied)
-            );
+            Err(Failure::new("E0107", format!("the manager {address} requires a certificate or an access token")).exit(Exit::Denied))
         }
-    };
-    Ok(InterceptedService::new(channel, badge))
+    }
 }
 
 /// Creates a connection over an existing stream. It cannot reconnect once the stream is closed.
@@ -168,7 +137,7 @@ pub(crate) async fn connect_over_stream(stream: DuplexStream) -> Result<Connecti
     let channel = flow_control::with_large_windows(Endpoint::from_static("http://cluster")).connect_with_connector(dial).await;
     let channel =
         channel.map_err(|error| Failure::new("E0101", format!("cannot connect to the node's daemon: {error}")).exit(Exit::Unavailable))?;
-    Ok(InterceptedService::new(channel, AuthHeader::default()))
+    Ok(Connection::new(channel))
 }
 
 async fn connect_socket(path: &Path) -> Result<Channel, Failure> {

@@ -11,11 +11,9 @@ mod deletions;
 mod files;
 mod health;
 mod live_paths;
-mod old_managers;
 mod prune;
 mod remove;
 mod result;
-mod rollback;
 mod running_jobs;
 mod select;
 mod stop_order;
@@ -30,7 +28,7 @@ use cluster_compose::stack::{Stack, StackFile, StackService};
 use cluster_types::stack::DEPLOY_LABEL;
 use cluster_types::{ServiceSpec, stack_of};
 
-use crate::update::{UpdateOptions, scale, update_spec};
+use crate::update::{UpdateOptions, update_spec};
 use crate::wait::WaitObserver;
 use crate::{Client, Failure, ServiceView, request_id};
 pub use build::{StackBuildEvent, build_images, use_own_image_names};
@@ -38,7 +36,6 @@ pub(crate) use health::{Changed, now};
 use prune::Leftover;
 pub use remove::{plan_removal, remove_services, remove_stack, remove_volumes, volumes_to_remove};
 pub(crate) use result::await_release;
-pub use rollback::{StackRollback, plan_rollback};
 pub use select::{retain_services, with_dependencies};
 pub(crate) use uploads::skipped_edits_of;
 pub use uploads::{request_overwrite, skipped_edits, upload_images};
@@ -99,8 +96,6 @@ pub struct PlanOptions {
     pub prune: bool,
     /// When to resolve image tags in external registries.
     pub resolve: pb::Resolve,
-    /// Whether the stack comes from [`plan_rollback`], and so does not count as a new deploy.
-    pub is_rollback: bool,
     /// The description of the release.
     pub release: pb::ReleaseOptions,
 }
@@ -109,7 +104,7 @@ impl PlanOptions {
     /// Returns the options of a deploy that is not undone if it fails.
     #[must_use]
     pub fn new(prune: bool, resolve: pb::Resolve) -> Self {
-        Self { prune, resolve, is_rollback: false, release: pb::ReleaseOptions::default() }
+        Self { prune, resolve, release: pb::ReleaseOptions::default() }
     }
 }
 
@@ -148,21 +143,11 @@ impl<'a> DeployPlan<'a> {
         let deployed = services.map(|view| (view.name().to_owned(), view)).collect();
         live_paths::check(stack, &deployed)?;
         let client = &client.waiting_for_leader();
-        for service in &stack.services {
-            crate::settings::require_support_for(client, &service.spec).await?;
-        }
-        if options.release.source.is_some() || options.release.preview.is_some() {
-            crate::settings::require_releases(client, "promotions and previews").await?;
-        }
         let files = files::changed(client, stack, &deployed).await?;
         let values = files.iter().map(|(file, _)| file_name(file)).collect();
         let mut plan = Self { client: client.clone(), stack, options, files, response: pb::DeployStackResponse::default(), deployed };
         let request = pb::DeployStackRequest { plan_only: true, values, ..plan.request() };
         plan.response = send(client, &request).await?;
-        old_managers::check_inactive_services(stack, &plan.response)?;
-        if !plan.response.knows_compose_options {
-            plan.response.warnings.push(old_managers::check(stack)?);
-        }
         plan.response.warnings.extend(deletions::warnings(client, stack, &plan.deployed).await?);
         plan.completed().for_each(|name| observer(DeployEvent::NotRunAgain(name)));
         Ok(plan)
@@ -194,7 +179,7 @@ impl<'a> DeployPlan<'a> {
     /// number. A service that is only restarted keeps its number.
     fn request(&self) -> pb::DeployStackRequest {
         let mut request = request(self.stack, &self.options);
-        for spec in request.services.iter_mut().filter_map(|service| service.spec.as_mut()).filter(|_| !self.options.is_rollback) {
+        for spec in request.services.iter_mut().filter_map(|service| service.spec.as_mut()) {
             let step = self.response.steps.iter().find(|step| step.noun == "service" && step.name == spec.name);
             let is_changed = step.is_some_and(|step| !matches!(&step.fields[..], [only] if only.field == "task.force_update"));
             let previous = self.deployed.get(&spec.name).and_then(|view| view.spec().labels.get(DEPLOY_LABEL)).cloned();
@@ -258,15 +243,6 @@ impl Deployment<'_> {
         Ok(())
     }
 
-    /// Sets the number of replicas of a service, even if it was scaled manually before. A deploy does that itself,
-    /// unless the managers are too old.
-    pub async fn scale(&self, name: &str, replicas: u64, message: &str) -> Result<(), Failure> {
-        if self.client.one::<ServiceView>(name).await?.spec().mode.tasks() == Some(replicas) {
-            return Ok(());
-        }
-        scale(&self.client, name, replicas, message, None).await.map(drop)
-    }
-
     /// Returns the number of the release, if the deploy has created one.
     #[must_use]
     pub fn release(&self) -> Option<u64> {
@@ -293,8 +269,7 @@ impl Deployment<'_> {
     }
 
     /// Leaves the rest of the deploy to the managers. If the plan had no steps, no task has to stop
-    /// first, so this prunes right away. That also works with managers that are too old to prune by
-    /// themselves.
+    /// first, so this prunes right away.
     pub async fn detach(self, observer: DeployObserver<'_>) -> Result<(), Failure> {
         if self.has_steps { Ok(()) } else { self.prune(observer).await }
     }

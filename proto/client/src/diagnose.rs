@@ -4,7 +4,6 @@
 mod address;
 mod findings;
 mod investigate;
-mod old_managers;
 
 pub use cluster_diagnosis::{Finding, FindingKind, Focus, Health, NextStep, Severity};
 

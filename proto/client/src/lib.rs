@@ -14,6 +14,7 @@ mod backup;
 pub mod build;
 mod client;
 mod connect;
+mod connection;
 pub mod deploy;
 pub mod diagnose;
 mod elapsed;

@@ -42,7 +42,9 @@ pub struct ServiceView {
     /// Warnings about ingress ports that are not open on some host, and about network failures on
     /// the nodes that run the service's tasks.
     pub conflicts: Vec<String>,
-    /// The state that the managers reported, or `None` if they are too old to report one.
+    /// Whether the service has tasks on a node with a network failure.
+    pub has_failing_node: bool,
+    /// The state, if the service comes from a listing.
     pub reported_state: Option<ServiceState>,
     /// The result of the diagnosis, if the service was listed for display and the managers can make one.
     pub health: Option<pb::ServiceHealth>,
@@ -121,10 +123,10 @@ impl TryFrom<pb::Service> for ServiceView {
         let image = |revision: &mut pb::Revision| (Version(revision.spec_version), std::mem::take(&mut revision.image));
         let images = service.history.iter_mut().map(image).collect();
         let reported_state = service.state.and_then(|state| pb::ServiceState::try_from(state).ok()).map(Into::into);
-        let health = service.health.take();
+        let (health, has_failing_node) = (service.health.take(), service.has_failing_node);
         let service = Service::try_from(service)?;
         let completions = service.completions(progress.completed, progress.wanted);
-        Ok(Self { service, running, wanted, updated, completions, images, conflicts, reported_state, health })
+        Ok(Self { service, running, wanted, updated, completions, images, conflicts, has_failing_node, reported_state, health })
     }
 }
 
@@ -161,8 +163,7 @@ impl TryFrom<pb::Task> for TaskView {
         let (service_name, node_hostname) = (std::mem::take(&mut task.service_name), std::mem::take(&mut task.node_hostname));
         let image = std::mem::take(&mut task.image);
         let ports = std::mem::take(&mut task.ports).into_iter().map(TryInto::try_into).collect::<Result<_, _>>()?;
-        let mut task = Task::try_from(task)?;
-        task.status.cause = task.status.cause();
+        let task = Task::try_from(task)?;
         Ok(Self { task, service_name, node_hostname, image, ports, is_unreachable: false })
     }
 }
@@ -196,7 +197,7 @@ impl ServiceView {
 
     /// Returns the task counts that the service's state depends on.
     pub fn counts(&self) -> ServiceCounts {
-        let has_failing_node = self.has_failing_node();
+        let has_failing_node = self.has_failing_node;
         ServiceCounts { running: self.running, desired: self.desired_tasks(), completions: self.completions, has_failing_node }
     }
 
@@ -220,11 +221,6 @@ impl ServiceView {
     /// allocated, and hosts on which a port is not open.
     pub fn warnings(&self) -> impl Iterator<Item = &str> {
         self.service.endpoint.error.iter().chain(&self.conflicts).map(String::as_str)
-    }
-
-    /// Returns whether the service has tasks on a node with a network failure.
-    pub fn has_failing_node(&self) -> bool {
-        self.conflicts.iter().any(|warning| cluster_types::wording::is_network_warning(warning))
     }
 
     /// Returns the service's spec.

@@ -8,14 +8,14 @@ use std::time::Duration;
 use cluster_api::pb;
 use cluster_types::stack::ONE_OFF_STACK_LABEL;
 use cluster_types::{
-    Cause, FormatVersion, HealthSpec, HealthTest, MountKind, NodeLossPolicy, NodeState, ONE_OFF_LABEL, RestartCondition, RestartPolicy,
-    ServiceMode, ServiceSpec, TaskState, VolumeMount, limits,
+    Cause, HealthSpec, HealthTest, MountKind, NodeLossPolicy, ONE_OFF_LABEL, RestartCondition, RestartPolicy, ServiceMode, ServiceSpec,
+    TaskState, VolumeMount, limits,
 };
 use tokio::time::Instant;
 
 use crate::diagnose::{Finding, FindingKind, Severity, findings_of};
 use crate::wait::{ChangeWatcher, POLL_INTERVAL};
-use crate::{Client, Exit, Failure, NodeView, ServiceView, TaskView, call_with_timeout, request_id, service_from_response};
+use crate::{Client, Exit, Failure, ServiceView, TaskView, call_with_timeout, request_id, service_from_response};
 
 /// The label of a one-off job that is not needed once it has ended.
 const REMOVE_LABEL: &str = "cluster.one-off.remove";
@@ -72,15 +72,6 @@ pub fn spec(service: &ServiceSpec, stack: Option<&str>, suffix: &str, auto_remov
 /// Returns the stack that a one-off job was started from.
 pub fn stack_of(view: &ServiceView) -> Option<&str> {
     view.spec().labels.get(ONE_OFF_STACK_LABEL).map(String::as_str)
-}
-
-/// Fails if a node is too old to hold a command back until its client has attached.
-pub async fn check_support(client: &Client) -> Result<(), Failure> {
-    let nodes = client.all::<NodeView>().await?;
-    let is_old = |view: &&NodeView| view.node.status.state != NodeState::Down && !view.node.supports(FormatVersion::COMPOSE);
-    let Some(old) = nodes.iter().find(is_old) else { return Ok(()) };
-    let failure = Failure::new("E0215", format!("node {} is too old to run one-off containers", old.name()));
-    Err(failure.fix("upgrade the nodes: cluster upgrade FILE").note("Nothing was changed."))
 }
 
 /// Creates the job, and removes the ended ones that their clients have left behind.

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use bytes::{Bytes, BytesMut};
 use cluster_api::pb;
 use cluster_api::pb::answer::What as Answer;
-use cluster_api::pb::errand::What;
 use cluster_api::pb::from_node::Item as Said;
+use cluster_api::pb::relay_request::What;
 use cluster_api::pb::to_node::Item as Say;
 use cluster_async::compile_once;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, split};
@@ -31,9 +31,6 @@ pub const MAX_CHUNK_BYTES: usize = 64 << 10;
 pub struct RelayStream {
     /// The task and node at the other end.
     pub reached: pb::Reached,
-    /// Whether the node or the manager runs an older version that supports only input and resize
-    /// messages.
-    pub is_old: bool,
     /// Describes what happens on the remote side if the connection is lost. It is used in the error
     /// message.
     aftermath: &'static str,
@@ -93,9 +90,9 @@ impl RelayStream {
             _ => "the remote command was terminated",
         };
         let is_of_node = matches!(what, What::Upgrade(_) | What::ShowDisk(_) | What::Talk(_));
-        let relay_request = pb::Errand { reference: reference.to_owned(), what: Some(what) };
+        let relay_request = pb::RelayRequest { reference: reference.to_owned(), what: Some(what) };
         let mut control = client.control();
-        let (_, answer) = tokio::join!(speaker.send(Say::Errand(relay_request)), control.relay(ReceiverStream::new(sent)));
+        let (_, answer) = tokio::join!(speaker.send(Say::Request(relay_request)), control.relay(ReceiverStream::new(sent)));
         let mut said = match answer {
             Ok(said) => said.into_inner(),
             Err(status) if is_of_node => return Err(client.suggest::<NodeView>(reference, status.into()).await),
@@ -103,10 +100,8 @@ impl RelayStream {
         };
         match said.message().await? {
             Some(pb::FromNode { item: Some(Said::Reached(reached)), takes }) => {
-                // An older node or manager does not advertise a window, so input is not
-                // flow-controlled.
-                speaker.add_credit(if takes == 0 { usize::MAX } else { takes as usize });
-                Ok(Self { reached, is_old: takes == 0, aftermath, speaker, said, answer: None })
+                speaker.add_credit(takes as usize);
+                Ok(Self { reached, aftermath, speaker, said, answer: None })
             }
             Some(_) | None => {
                 Err(Failure::new("E0901", "unexpected first message from the manager")
@@ -143,7 +138,7 @@ impl RelayStream {
                 Some(Said::Exited(code)) => Ok(RelayMessage::Exited(u8::try_from(code).unwrap_or(u8::MAX))),
                 Some(Said::Failed(reason)) => Err(Failure::new("E0420", reason)),
                 // A newer node may send messages that this version does not recognize.
-                Some(Said::Errand(_) | Said::Reached(_)) | None => continue,
+                Some(Said::Request(_) | Said::Reached(_)) | None => continue,
             };
         }
     }

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use crate::deploy::{Changed, await_release, skipped_edits_of};
 use crate::wait::WaitObserver;
-use crate::{Client, Exit, Failure, ServiceView, request_id, rfc3339, settings};
+use crate::{Client, Exit, Failure, ServiceView, request_id, rfc3339};
 
 /// The longest name of a preview, which leaves room for the names of its services.
 const MAX_PREVIEW_NAME: usize = 40;
@@ -74,7 +74,7 @@ impl ReleaseView {
 pub async fn list(client: &Client, stack: &str) -> Result<Vec<ReleaseView>, Failure> {
     let call =
         |page_token| async move { client.stacks().list_releases(pb::ListReleasesRequest { stack: stack.to_owned(), page_token }).await };
-    client.optional_pages(call, |page: pb::ListNamedResponse| (page.items, page.next_page_token)).await
+    client.pages(call, |page: pb::ListNamedResponse| (page.items, page.next_page_token)).await
 }
 
 /// Returns the number of the release that a stack runs, among all of its releases.
@@ -130,7 +130,6 @@ pub enum Derivation {
 impl Derivation {
     /// Returns the plan.
     pub async fn plan(&self, client: &Client, stack: &str, masked: Masked) -> Result<pb::DeployStackResponse, Failure> {
-        settings::require_releases(client, "releases").await?;
         self.send(client, stack, pb::ReleaseChange { plan_only: true, masks_all: masked == Masked::All, ..pb::ReleaseChange::default() })
             .await
     }
@@ -237,7 +236,7 @@ impl TryFrom<pb::Named> for PreviewView {
 pub async fn previews(client: &Client) -> Result<Vec<PreviewView>, Failure> {
     let call =
         |page_token| async move { client.stacks().list_previews(pb::ListNamedRequest { reference: String::new(), page_token }).await };
-    client.optional_pages(call, |page: pb::ListNamedResponse| (page.items, page.next_page_token)).await
+    client.pages(call, |page: pb::ListNamedResponse| (page.items, page.next_page_token)).await
 }
 
 /// Returns the stack name for a preview of any text, such as a branch. A text that is not a valid name gets a

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use cluster_api::pb;
 
-use crate::{Client, Failure, call_with_timeout, settings};
+use crate::{Client, Failure, call_with_timeout};
 
 /// What all nodes have found.
 #[derive(Debug, Default)]
@@ -17,15 +17,12 @@ pub struct FoundRequests {
 
 /// Runs a search. Its limit applies to the groups too.
 pub async fn search(client: &Client, search: pb::RequestSearch) -> Result<FoundRequests, Failure> {
-    if settings::fetch(client).await?.format < cluster_types::FormatVersion::RUN_TIMEOUT.0 {
-        return Err(settings::too_old("the history of requests"));
-    }
     let (limit, request) = (search.limit as usize, pb::UsageRequest { requests: Some(search), ..Default::default() });
     let mut responses = call_with_timeout(client.control().usage(request)).await?;
     let (mut sum, mut gaps, mut groups) = (pb::RequestReport::default(), Vec::new(), BTreeMap::new());
     while let Some(pb::UsageResponse { node_hostname: host, silent, requests, .. }) = responses.message().await? {
         let Some(report) = requests else {
-            gaps.push(format!("{host} {}", if silent.is_empty() { "runs a version that archives no requests" } else { &silent }));
+            gaps.push(format!("{host} {silent}"));
             continue;
         };
         gaps.extend((!report.error.is_empty()).then(|| format!("{host}: {}", report.error)));

@@ -16,46 +16,10 @@ pub async fn fetch(client: &Client) -> Result<pb::GetClusterResponse, Failure> {
     client.read(client.control().get_cluster(pb::GetClusterRequest {})).await
 }
 
-/// Fails if the managers predate overlay encryption, the replacement of managers and the rotation of
-/// the CA. They would ignore such a request and report success.
-pub async fn require_support(client: &Client, feature: &str) -> Result<(), Failure> {
-    fetch(client).await?.overlay.map(drop).ok_or_else(|| too_old(feature))
-}
-
-/// Fails if a spec has settings that the managers would ignore.
-pub async fn require_support_for(client: &Client, spec: &cluster_types::ServiceSpec) -> Result<(), Failure> {
-    if !spec.settings.is_empty() && fetch(client).await?.format < spec.settings.format().0 {
-        return Err(too_old(&format!("the settings of {}", spec.name)));
-    }
-    if spec.task.container.isolation.confinement.is_required() && fetch(client).await?.format < cluster_types::FormatVersion::CONFINEMENT.0
-    {
-        return Err(too_old(&format!("the AppArmor profile or SELinux label of {}", spec.name)));
-    }
-    if !spec.is_elastic() || fetch(client).await?.supports_scaling { Ok(()) } else { Err(too_old("autoscaling and sleep")) }
-}
-
-/// Fails if the managers predate releases, and everything that is limited to stacks.
-pub async fn require_releases(client: &Client, feature: &str) -> Result<(), Failure> {
-    if fetch(client).await?.kept_releases > 0 { Ok(()) } else { Err(too_old(feature)) }
-}
-
-/// Fails if the managers would ignore that a token is limited to previews.
-pub async fn require_preview_tokens(client: &Client) -> Result<(), Failure> {
-    let is_supported = fetch(client).await?.format >= cluster_types::FormatVersion::GUARDS.0;
-    if is_supported { Ok(()) } else { Err(too_old("tokens that are limited to previews")) }
-}
-
 /// Starts a rotation of the CA, unless one is in progress.
 pub async fn begin_ca_rotation(client: &Client) -> Result<(), Failure> {
-    require_support(client, "the rotation of the CA").await?;
     let request = pb::UpdateClusterRequest { rotate_ca: true, request_id: request_id(), ..pb::UpdateClusterRequest::default() };
     call_with_timeout(client.control().update_cluster(request)).await.map(drop)
-}
-
-/// Returns the error for managers that do not support a feature.
-pub fn too_old(feature: &str) -> Failure {
-    let failure = Failure::new("E0215", format!("the managers are too old to support {feature}"));
-    failure.fix("upgrade them first: cluster upgrade FILE").note("Nothing was changed.")
 }
 
 /// Waits until `progress` is empty, also through a change of leader, and returns the settings at that

@@ -5,7 +5,6 @@
 use cluster_api::pb;
 use cluster_types::{Revision, Service, ServiceMode, ServiceSpec, TaskSpec, Version};
 
-use crate::client::if_supported;
 use crate::wait::progress::WaitGoal;
 use crate::{Client, Exit, Failure, ServiceView, call_with_timeout, request_id, service_from_response};
 
@@ -63,7 +62,6 @@ pub async fn update_spec(
         let ended = client.ended_task_ids(&service).await?;
         let spec = edit(service.spec())?;
         keep_canaries(&service.service, &spec)?;
-        crate::settings::require_support_for(client, &spec).await?;
         let request = pb::UpdateServiceRequest {
             reference: service.service.id.to_string(),
             expect: how.check.unwrap_or(service.service.meta.version.0),
@@ -106,7 +104,7 @@ fn goal_of_change(before: &ServiceView, after: &ServiceView) -> WaitGoal {
     WaitGoal { name: after.name().to_owned(), version, floor: replaces_tasks.then_some(version), ..WaitGoal::default() }
 }
 
-/// Sets the number of replicas in one request. With older managers, updates the whole spec instead.
+/// Sets the number of replicas in one request.
 /// `check` is the version that the service must still have.
 pub async fn scale(client: &Client, reference: &str, replicas: u64, message: &str, check: Option<u64>) -> Result<Accepted, Failure> {
     let request = pb::ScaleServiceRequest {
@@ -116,16 +114,12 @@ pub async fn scale(client: &Client, reference: &str, replicas: u64, message: &st
         message: message.to_owned(),
         request_id: request_id(),
     };
-    match call_with_timeout(if_supported(client.control().scale_service(request))).await {
-        Ok(Some(response)) => {
+    match call_with_timeout(client.control().scale_service(request)).await {
+        Ok(response) => {
             let view = service_from_response(response.service)?;
             let (version, since) = (view.service.spec_version, Version(response.index));
             let goal = WaitGoal { name: view.name().to_owned(), version, since, ..WaitGoal::default() };
             Ok(Accepted { goal, previous_replicas: response.previous_replicas, warnings: response.warnings })
-        }
-        Ok(None) => {
-            let how = UpdateOptions { message, check, resolve: pb::Resolve::Changed };
-            update_spec(client, reference, how, |old| Ok(ServiceSpec { mode: scaled(old, replicas)?, ..old.clone() })).await
         }
         Err(failure) => Err(client.suggest::<ServiceView>(reference, failure).await),
     }
@@ -153,8 +147,8 @@ pub async fn roll_back(client: &Client, reference: &str, to: Option<u64>, messag
 
 /// Pauses, resumes or promotes the update in progress.
 pub async fn control_update(client: &Client, reference: &str, how: pb::Steer) -> Result<ServiceView, Failure> {
-    let request = pb::SteerUpdateRequest { reference: reference.to_owned(), steer: how.into(), request_id: request_id() };
-    match call_with_timeout(client.control().steer_update(request)).await {
+    let request = pb::ControlUpdateRequest { reference: reference.to_owned(), steer: how.into(), request_id: request_id() };
+    match call_with_timeout(client.control().control_update(request)).await {
         Ok(last_action) => service_from_response(last_action.service),
         Err(failure) => Err(client.suggest::<ServiceView>(reference, failure).await),
     }

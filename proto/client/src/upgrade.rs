@@ -7,7 +7,8 @@ mod host;
 
 use std::time::Duration;
 
-use cluster_types::NodeState;
+use cluster_api::status::code;
+use cluster_types::{FormatVersion, NodeState};
 
 use crate::{Client, Failure, NodeView};
 pub use binaries::Binaries;
@@ -79,6 +80,11 @@ fn upgrade_order(view: &NodeView) -> (bool, bool, String) {
 /// binary matches its architecture.
 fn choose_binaries<'b>(nodes: &[NodeView], builds: &'b Binaries) -> Result<Vec<&'b Binary>, Failure> {
     let name = |view: &NodeView| view.node.description.hostname.clone();
+    let too_old = Vec::from_iter(nodes.iter().filter(|view| view.node.description.format < FormatVersion::OLDEST_PEER).map(name));
+    if !too_old.is_empty() {
+        let what = format!("these nodes are too old to share a cluster with this version: {}", too_old.join(", "));
+        return Err(Failure::new(code::OUTDATED, what).fix(FormatVersion::UPGRADE_OVER_SSH).note("Nothing was changed."));
+    }
     let missing: Vec<String> = nodes.iter().filter(|view| view.node.status.state != NodeState::Ready).map(name).collect();
     if !missing.is_empty() {
         let failure = Failure::new("E0213", format!("cannot upgrade nodes that are not ready: {}", missing.join(", ")));

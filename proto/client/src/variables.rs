@@ -9,7 +9,7 @@ use cluster_types::release::Preview;
 use serde_json::{Value, json};
 
 use crate::releases::{self, StartedRelease};
-use crate::{Client, Failure, request_id, rfc3339, settings};
+use crate::{Client, Failure, request_id, rfc3339};
 
 /// A variable, as the managers list it. Only a plain one has its value.
 #[derive(Debug, Clone, PartialEq)]
@@ -45,7 +45,7 @@ impl VariableView {
 pub async fn list(client: &Client, stack: &str) -> Result<Vec<VariableView>, Failure> {
     let call =
         |page_token| async move { client.stacks().list_variables(pb::ListVariablesRequest { stack: stack.to_owned(), page_token }).await };
-    client.optional_pages(call, |page: pb::ListVariablesResponse| (page.variables, page.next_page_token)).await
+    client.pages(call, |page: pb::ListVariablesResponse| (page.variables, page.next_page_token)).await
 }
 
 /// Returns the variables of all stacks, for loading a Compose file. That a value is empty is no secret, and
@@ -60,7 +60,6 @@ pub async fn for_loading(client: &Client) -> Result<BTreeMap<String, StoredVaria
 
 /// Sets and removes variables. Returns the response, and the release that updates the services that use them.
 pub async fn set(client: &Client, request: pb::SetVariablesRequest) -> Result<(pb::SetVariablesResponse, StartedRelease), Failure> {
-    settings::require_releases(client, "stored variables").await?;
     let (started, request) =
         (StartedRelease::prepare(client, &request.stack).await?, pb::SetVariablesRequest { request_id: request_id(), ..request });
     let response = client.waiting_for_leader().repeat(|| async { client.stacks().set_variables(request.clone()).await }).await?;

@@ -16,7 +16,6 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tokio::time::{Instant, timeout_at};
 
-use crate::client::if_supported;
 use crate::{Cause, Client, Exit, Failure, NodeView, ServiceView, TaskView, service_from_response};
 use final_check::FinalCheck;
 use progress::{Progress, ProgressUpdate, WaitGoal, WaitOutcome};
@@ -170,10 +169,7 @@ impl Waiter<'_> {
                 let stopping = stopping_volume_user(self.client, &service, &tasks).await;
                 let is_awaited = |name: &String| self.awaited.lock().unwrap_or_else(PoisonError::into_inner).contains(name);
                 self.progress.set_waiting_on_dependency(service.spec().depends_on.iter().any(|other| is_awaited(&other.service)));
-                let step = match report {
-                    Some(report) => self.progress.observe_report(&service, &tasks, &report, elapsed),
-                    None => self.progress.observe(&service, &tasks, elapsed),
-                };
+                let step = self.progress.observe(&service, &tasks, &report, elapsed);
                 Ok(match stopping.filter(|_| step.verdict == WaitOutcome::Reached) {
                     Some(task) => ProgressUpdate { verdict: WaitOutcome::InProgress, now: format!("{}: stopping", task.name()), ..step },
                     None => self.check.apply(self.client, &service, &tasks, step).await,
@@ -185,17 +181,13 @@ impl Waiter<'_> {
         }
     }
 
-    /// Fetches the service, its tasks and the rollout report. Older managers provide no report. The
+    /// Fetches the service, its tasks and the rollout report. The
     /// tasks are fetched last, so that the list includes every task that the report is based on.
-    async fn fetch(&self, name: &str, elapsed: Duration) -> Result<(ServiceView, Vec<TaskView>, Option<RolloutReport>), Failure> {
+    async fn fetch(&self, name: &str, elapsed: Duration) -> Result<(ServiceView, Vec<TaskView>, RolloutReport), Failure> {
         let request = pb::GetRolloutRequest { reference: name.to_owned(), scope: Some((&self.progress.scope(elapsed)).into()) };
-        let (service, report) = match self.client.read(if_supported(self.client.control().get_rollout(request))).await? {
-            Some(response) => {
-                let report = response.report.ok_or_else(|| FieldError::new("report", "is missing"))?;
-                (service_from_response(response.service)?, Some(report.try_into()?))
-            }
-            None => (self.client.one::<ServiceView>(name).await?, None),
-        };
+        let response = self.client.read(self.client.control().get_rollout(request)).await?;
+        let report = response.report.ok_or_else(|| FieldError::new("report", "is missing"))?.try_into()?;
+        let service = service_from_response(response.service)?;
         let tasks = self.client.tasks_of(&service).await?;
         Ok((service, tasks, report))
     }

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use cluster_types::alert::Rule;
-use cluster_types::wording::without_output;
 use cluster_types::{HealthState, NodeState, ServiceState, Task, TaskState, UpdateCause, UpdateStatus};
 
 use crate::crashes::{MEMORY, MIN_STABLE_TIME, is_recent_crash};
@@ -94,7 +93,7 @@ pub(crate) fn healthy(snapshot: &Snapshot, service: &ServiceFacts, focus: &Focus
 pub(crate) fn update(snapshot: &Snapshot, service: &ServiceFacts) -> Option<Finding> {
     let (name, update) = (service.name(), service.service.update.as_ref()?);
     let report = |kind, severity, summary: String| Finding::new(kind, severity, name, summary);
-    let (noun, detail) = (if update.state.is_rollback() { "rollback" } else { "update" }, snapshot.quote(without_output(update.detail())));
+    let (noun, detail) = (if update.state.is_rollback() { "rollback" } else { "update" }, snapshot.quote(update.detail()));
     let progress = format!("{} of {} run the target revision.", service.updated, count(service.counts.desired, "replica"));
     let (rollback, resume) = (service.rollback_command(), format!("cluster rollout resume {name}"));
     let is_by_user = service.service.update_cause() == Some(UpdateCause::User);
@@ -146,7 +145,7 @@ pub(crate) fn update(snapshot: &Snapshot, service: &ServiceFacts) -> Option<Find
 fn rolled_back(snapshot: &Snapshot, service: &ServiceFacts, update: &UpdateStatus) -> Finding {
     let (name, stored) = (service.name(), &service.service);
     let revision = stored.history.iter().rfind(|revision| revision.restores.is_some());
-    let reason = revision.map(|revision| snapshot.quote(without_output(&revision.author.message))).filter(|reason| !reason.is_empty());
+    let reason = revision.map(|revision| snapshot.quote(&revision.author.message)).filter(|reason| !reason.is_empty());
     let reason = reason.map(|reason| format!(": {reason}")).unwrap_or_default();
     let summary = format!("The last update of {name} was rolled back {} ago{reason}.", snapshot.since(update.started));
     let restored =

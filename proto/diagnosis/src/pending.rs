@@ -1,7 +1,6 @@
 //! Diagnoses tasks that are waiting for another service, a volume or a node.
 
 use cluster_types::host_use::{tying_path, untying_command};
-use cluster_types::wording::excluded_nodes;
 use cluster_types::{Cause, NodeLossPolicy, NodeState, Task, TaskState};
 
 use crate::dependencies::awaited;
@@ -25,13 +24,13 @@ pub(crate) fn unassigned(replica: &Replica<'_>) -> Option<Finding> {
     }
     let (reason, starting) = (snapshot.quote(reason), |summary| replica.report(FindingKind::Starting, Severity::Waiting, summary));
     let is_stopping = |old: &&Task| !old.should_run() && old.holds_resources() && snapshot.is_up(old.node);
-    let summary = match excluded_nodes(&reason) {
+    let summary = match &cause {
         _ if cause.is_wait() => return Some(starting(format!("{name} has not started: {reason}.")).with_tasks_step()),
         _ if earlier.iter().any(is_stopping) => {
             return Some(starting(format!("{name} has no node until the task that it replaces has stopped.")).with_tasks_step());
         }
-        Some(nodes) => format!("{name} cannot be scheduled, because no node is suitable: {nodes}."),
-        None => format!("{name} cannot be scheduled: {reason}."),
+        Cause::NoNode { nodes, .. } => format!("{name} cannot be scheduled, because no node is suitable: {}.", snapshot.quote(nodes)),
+        _ => format!("{name} cannot be scheduled: {reason}."),
     };
     let interrupted = earlier.iter().filter(|old| old.holds_resources() || old.status.state == TaskState::Orphaned);
     let lost = interrupted.filter_map(|old| snapshot.node(old.node)).find(|node| node.status.state == NodeState::Down);

@@ -85,16 +85,21 @@ impl Snapshot {
         Arc::make_mut(tasks.push_mut(Arc::new(task)))
     }
 
-    fn add_pending(&mut self, service: usize, reason: &str) -> &mut Task {
+    fn add_pending(&mut self, service: usize, cause: Cause, reason: &str) -> &mut Task {
         let task = self.add_task(service, TaskState::Pending);
-        task.status.error = Some(reason.to_owned());
+        (task.status.cause, task.status.error) = (Some(cause), Some(reason.to_owned()));
         task
+    }
+
+    fn add_dependent(&mut self, service: usize, on: &str, condition: cluster_types::DependencyCondition) -> &mut Task {
+        let cause = Cause::Dependency(cluster_types::Dependency { service: on.to_owned(), condition });
+        self.add_pending(service, cause, "waits for a dependency")
     }
 
     fn add_crash(&mut self, service: usize, code: i32) -> &mut Task {
         let task = self.add_task(service, TaskState::Failed);
         task.desired = DesiredState::Shutdown;
-        task.status.error = Some(format!("exit code {code}"));
+        (task.status.cause, task.status.error) = (Some(Cause::Exit), Some(format!("exit code {code}")));
         task.status.output = Some("boom\n".to_owned());
         task.status.container = Some(ContainerStatus { exit_code: Some(code), ..ContainerStatus::default() });
         task
@@ -161,12 +166,12 @@ fn a_service_that_has_recovered_is_healthy() {
 #[test]
 fn a_dependency_chain_is_followed_to_its_root_cause() {
     let mut cluster = cluster();
-    cluster.add_pending(0, "waits for a task of service api to be healthy");
+    cluster.add_dependent(0, "api", cluster_types::DependencyCondition::Healthy);
     cluster
         .assert_cause(FindingKind::Dependency, "web.1 has not started: it is waiting for api to become healthy, but api does not exist.");
     cluster.add_service("api");
     cluster.add_service("migrate");
-    cluster.add_pending(1, "waits for service migrate to complete");
+    cluster.add_dependent(1, "migrate", cluster_types::DependencyCondition::Completed);
     cluster.end_job(2, 0, None);
     cluster.add_crash(2, 3).iteration = 1;
     let summary = "web.1 has not started: it is waiting for api to become healthy, which in turn needs migrate, but migrate has failed.";
@@ -189,7 +194,7 @@ fn a_replica_that_has_run_is_down_while_it_waits_for_a_running_job() {
     cluster.node_mut(1).status.state = NodeState::Down;
     Arc::make_mut(&mut cluster.services[1].tasks[0]).node = Some(node_id(2));
     cluster.add_task(0, TaskState::Running).desired = DesiredState::Shutdown;
-    cluster.add_pending(0, "waits for service migrate to complete");
+    cluster.add_dependent(0, "migrate", cluster_types::DependencyCondition::Completed);
     assert_eq!(cluster.diagnosis().health, Health::Starting);
     Arc::make_mut(&mut cluster.services[0].tasks[0]).life.ran = Some(ago(400));
     assert_eq!((cluster.diagnosis().health, cluster.findings()[0].attention), (Health::Down, Attention::Alert));
@@ -213,8 +218,8 @@ fn a_sleeping_service_cannot_start_while_a_dependency_that_must_be_healthy_is_do
 fn a_dependency_cycle_ends_the_chain() {
     let mut cluster = cluster();
     cluster.add_service("api");
-    cluster.add_pending(0, "waits for a task of service api to run");
-    cluster.add_pending(1, "waits for a task of service web to run");
+    cluster.add_dependent(0, "api", cluster_types::DependencyCondition::Started);
+    cluster.add_dependent(1, "web", cluster_types::DependencyCondition::Started);
     assert_eq!(cluster.findings().remove(0).root_cause.unwrap().summary, "The dependencies form a cycle: web -> api -> web.");
 }
 
@@ -275,13 +280,14 @@ fn a_failing_check_is_reported_with_its_output() {
 
 #[test]
 fn a_rejection_comes_with_advice_for_its_kind() {
-    for (error, flag) in [
-        ("image shop:1: not found", "--image"),
-        ("invalid mount: the bind source path does not exist: /data", "--mount-add"),
-        ("unable to find user app: no matching entries in passwd file", "--user"),
+    for (cause, error, flag) in [
+        (Cause::Image, "image shop:1: not found", "--image"),
+        (Cause::Mount, "invalid mount: the bind source path does not exist: /data", "--mount-add"),
+        (Cause::User, "unable to find user app: no matching entries in passwd file", "--user"),
     ] {
         let mut cluster = cluster();
-        cluster.add_task(0, TaskState::Rejected).status.error = Some(error.to_owned());
+        let status = &mut cluster.add_task(0, TaskState::Rejected).status;
+        (status.cause, status.error) = (Some(cause), Some(error.to_owned()));
         let finding = cluster.assert_cause(FindingKind::Rejected, &format!("web.1 cannot start on n1: {error}."));
         assert!(finding.next[0].command.contains(flag), "{:?}", finding.next);
     }
@@ -293,7 +299,7 @@ fn tasks_with_the_same_problem_share_a_finding() {
     (1..=3).for_each(|slot| cluster.add_task(0, TaskState::Preparing).slot = slot);
     let summary = "web.1 has not started: n1 is still pulling the image shop:1 or preparing the container.";
     assert_evidence(&cluster.assert_cause(FindingKind::Starting, summary), "This also affects web.2 and web.3.");
-    cluster.add_pending(0, "no suitable node: n1 is drained").slot = 4;
+    cluster.add_pending(0, Cause::NoNode { counts: [].into(), nodes: "n1 is drained".into() }, "no suitable node: n1 is drained").slot = 4;
     cluster.assert_cause(FindingKind::Unschedulable, "web.4 cannot be scheduled, because no node is suitable: n1 is drained.");
     assert_eq!(cluster.findings().len(), 2);
     let one = diagnose(&cluster, &cluster.services[0], &Focus::Task(TaskId::from_bits(2))).findings;
@@ -316,7 +322,7 @@ fn a_task_on_a_node_that_is_down_names_the_volume_that_keeps_it_there() {
 fn a_lost_or_moving_volume_is_reported_instead_of_an_old_failure() {
     let mut cluster = cluster();
     cluster.add_crash(0, 1);
-    cluster.add_pending(0, "volume data is on a node that was removed").failures = 1;
+    cluster.add_pending(0, Cause::Volume("data".into()), "volume data is on a node that was removed").failures = 1;
     cluster.add_volume(Volume { node: Some(node_id(7)), ..Volume::default() });
     cluster.assert_cause(FindingKind::VolumeUnavailable, "web.1 cannot start: its volume data is on a node that was removed.");
     assert_eq!(cluster.findings().len(), 1);
@@ -327,14 +333,14 @@ fn a_lost_or_moving_volume_is_reported_instead_of_an_old_failure() {
 
 #[test]
 fn an_update_that_has_not_completed_is_reported() {
-    let paused = format!("update paused: web.{} failed: exit code 1", node_id(2));
+    let paused = format!(": web.{} failed: exit code 1", node_id(2));
     for (state, message, kind, summary, command) in [
         (UpdateState::Paused, paused.as_str(), FindingKind::UpdatePaused, "is paused: web.n2 failed: exit code 1.", "rollback"),
-        (UpdateState::Paused, "paused by a user", FindingKind::UpdatePaused, "was paused by a user.", "resume"),
+        (UpdateState::Paused, " by a user", FindingKind::UpdatePaused, "was paused by a user.", "resume"),
         (UpdateState::Canary, "1 of 3 tasks updated", FindingKind::Canary, "canary phase: 1 of 3 tasks updated.", "promote"),
         (UpdateState::Canary, "none is left", FindingKind::Canary, "has removed its canaries.", "scale web=2"),
-        (UpdateState::Updating, "update in progress", FindingKind::Updating, "in progress for 30 seconds.", "status"),
-        (UpdateState::RollbackCompleted, "rollback completed", FindingKind::RolledBack, "was rolled back 30 seconds ago.", "history"),
+        (UpdateState::Updating, "", FindingKind::Updating, "in progress for 30 seconds.", "status"),
+        (UpdateState::RollbackCompleted, "", FindingKind::RolledBack, "was rolled back 30 seconds ago.", "history"),
     ] {
         let mut cluster = cluster();
         cluster.add_task(0, TaskState::Running).spec_version = Version(u64::from(command == "promote"));
@@ -342,7 +348,7 @@ fn an_update_that_has_not_completed_is_reported() {
         let failed = u64::from(message == paused);
         cluster.services[0].outdated.insert(Version(0));
         cluster.stored(0).update =
-            Some(UpdateStatus { state, failed, message: message.to_owned(), started: ago(30), ..UpdateStatus::default() });
+            Some(UpdateStatus { state, failed, addition: message.to_owned(), started: ago(30), ..UpdateStatus::default() });
         let finding = cluster.findings().remove(0);
         assert!(finding.kind == kind && finding.summary.ends_with(summary) && finding.next[0].command.contains(command), "{finding:?}");
     }
@@ -487,8 +493,8 @@ fn every_wait_of_a_task_becomes_a_problem_and_then_an_alert() {
     let waits: [fn(&mut Snapshot) -> &mut Task; 4] = [
         |cluster| cluster.add_task(0, TaskState::Preparing),
         |cluster| cluster.add_task(0, TaskState::Starting),
-        |cluster| cluster.add_pending(0, "waiting for db.1 to stop, because it uses volume data"),
-        |cluster| cluster.add_pending(0, "waits for a task of service db to run"),
+        |cluster| cluster.add_pending(0, Cause::VolumeInUse, "waiting for db.1 to stop, because it uses volume data"),
+        |cluster| cluster.add_dependent(0, "db", cluster_types::DependencyCondition::Started),
     ];
     for wait in waits {
         let attention = [5, 45, 700].map(|age| {
@@ -546,7 +552,7 @@ fn neither_a_brief_run_nor_a_deleted_task_restarts_the_clock_of_an_outage() {
         let mut cluster = cluster();
         let crash = cluster.add_crash(0, 1);
         (crash.life.ran, crash.life.ended, crash.status.at, crash.status.cause) = (Some(ago(ran)), Some(ago(2)), ago(exited), Some(cause));
-        cluster.add_pending(0, "waiting for db.1 to stop, because it uses volume data").meta.created = ago(1);
+        cluster.add_pending(0, Cause::VolumeInUse, "waiting for db.1 to stop, because it uses volume data").meta.created = ago(1);
         assert_eq!(cluster.diagnosis().problems().count(), problems);
     }
     for (scaled, problems) in [(None, 1), (Some(ago(1)), 0)] {

@@ -3,10 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cluster_types::NetworkPart;
 use cluster_types::alert::Rule;
 use cluster_types::route::MaintenanceScope;
-use cluster_types::wording::{NetworkPart, RouteObstacle};
-use cluster_types::{Node, NodeNetwork, NodeState, Protocol, PublishMode, PublishedPort, Route, Service, Task};
+use cluster_types::route::RouteObstacle;
+use cluster_types::{Node, NodeState, Protocol, PublishMode, PublishedPort, Route, Service, Task};
 
 use crate::phrases::list;
 use crate::{Attention, Finding, FindingKind, Focus, Origin, ServiceFacts, Severity, Snapshot};
@@ -86,22 +87,21 @@ fn node_problems(snapshot: &Snapshot, service: &ServiceFacts, focus: &Focus, ent
     let only_task = if let Focus::Task(id) = focus { Some(*id) } else { None };
     let is_placed = |task: &&Task| task.should_run() && task.holds_resources() && only_task.is_none_or(|id| id == task.id);
     let has_routes = only_task.is_none() && entrances.iter().any(|entrance| matches!(entrance, Entrance::Route(_)));
-    let mut problems: BTreeMap<(FindingKind, &str), Vec<&str>> = BTreeMap::new();
+    let mut problems: BTreeMap<((FindingKind, &str), bool), Vec<&str>> = BTreeMap::new();
     for node in live_nodes(snapshot) {
         let problem = match (node.network_fault(), node.network.last_error.as_deref()) {
             (Some(fault), _) if service.tasks().filter(is_placed).any(|task| task.node == Some(node.id)) => {
                 (FindingKind::NetworkFailure, fault)
             }
             (_, Some(last_error)) if has_routes && node.spec.serves_routes() => (
-                if NetworkPart::of(last_error) == NetworkPart::RouterPort { FindingKind::PortConflict } else { FindingKind::RouteBlocked },
+                if node.network.failing_part == NetworkPart::RouterPort { FindingKind::PortConflict } else { FindingKind::RouteBlocked },
                 last_error,
             ),
             _ => continue,
         };
-        problems.entry(problem).or_default().push(&node.description.hostname);
+        problems.entry((problem, node.network.failing_part.is_router())).or_default().push(&node.description.hostname);
     }
-    let describe = |((kind, problem), hosts): ((FindingKind, &str), Vec<&str>)| {
-        let is_of_router = NodeNetwork::is_router_problem(problem);
+    let describe = |(((kind, problem), is_of_router), hosts): (((FindingKind, &str), bool), Vec<&str>)| {
         let (name, problem, first) = (service.name(), snapshot.quote(problem), hosts[0]);
         let summary = match kind {
             FindingKind::NetworkFailure => format!("{name} runs on {}, where the network is failing: {problem}.", list(&hosts)),

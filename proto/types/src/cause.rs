@@ -1,19 +1,17 @@
 //! Why a task does not serve, as data. Code decides by the cause, and only people read the text beside it.
 //!
-//! A node reports why a task has ended, and that cause is stored. The other causes follow from the
-//! state, so the leader adds them when it shows a task. Storing them would make a mere pending task
-//! unreadable for older versions, and so prevent a downgrade.
+//! A node reports why a task has ended, and the scheduler stores why one is pending.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
 use crate::route::words;
-use crate::{Dependency, TaskState, TaskStatus, wording};
+use crate::{Dependency, TaskStatus};
 
 /// Why a task does not serve.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(from = "String", into = "&'static str")]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub enum Cause {
     /// Another service has not met a condition.
     Dependency(Dependency),
@@ -25,8 +23,13 @@ pub enum Cause {
     VolumeInUse,
     /// The cluster is restoring its images after a recovery.
     Recovery,
-    /// No node can run it. The map has the number of nodes that each filter has excluded.
-    NoNode(BTreeMap<NodeFilter, u64>),
+    /// No node can run it.
+    NoNode {
+        /// The number of nodes that each filter has excluded.
+        counts: BTreeMap<NodeFilter, u64>,
+        /// The nodes with their reasons, for people.
+        nodes: String,
+    },
     /// Its node is down, so the last reported state may no longer hold.
     NodeDown,
     /// The image is unavailable.
@@ -53,8 +56,32 @@ pub enum Cause {
     Other,
 }
 
+/// The reason why a task has no node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Obstacle {
+    /// The cause, for code.
+    pub cause: Cause,
+    /// The description, for people.
+    pub text: String,
+}
+
+impl Obstacle {
+    /// Creates an obstacle.
+    pub fn new(cause: Cause, text: impl Into<String>) -> Self {
+        Self { cause, text: text.into() }
+    }
+}
+
+impl From<String> for Obstacle {
+    fn from(text: String) -> Self {
+        Self::new(Cause::Other, text)
+    }
+}
+
 /// A reason for which the scheduler excludes a node.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
 pub enum NodeFilter {
     /// The node is not ready, or is paused or drained.
     Availability,
@@ -88,7 +115,7 @@ impl Cause {
         Self::HostRestarted,
     ];
 
-    /// Returns the name in the API, in events and in stored data, which never changes.
+    /// Returns the name in the API and in events, which never changes.
     #[must_use]
     pub fn word(&self) -> &'static str {
         match self {
@@ -97,7 +124,7 @@ impl Cause {
             Self::Volume(_) => "volume",
             Self::VolumeInUse => "volume-in-use",
             Self::Recovery => "recovery",
-            Self::NoNode(_) => "no-node",
+            Self::NoNode { .. } => "no-node",
             Self::NodeDown => "node-down",
             Self::Image => "image",
             Self::Mount => "mount",
@@ -120,12 +147,6 @@ impl Cause {
     }
 }
 
-impl From<Cause> for &'static str {
-    fn from(cause: Cause) -> Self {
-        cause.word()
-    }
-}
-
 /// Parses the name of a cause that has no details. A name from a later version becomes [`Cause::Other`].
 impl From<String> for Cause {
     fn from(word: String) -> Self {
@@ -135,13 +156,10 @@ impl From<String> for Cause {
 }
 
 impl TaskStatus {
-    /// Returns why the task does not serve, also if an older version has reported only a text.
+    /// Returns why the task does not serve.
     #[must_use]
     pub fn cause(&self) -> Option<Cause> {
-        self.cause.clone().or_else(|| {
-            let error = self.error.as_deref()?;
-            Some(if self.state < TaskState::Assigned { wording::pending_cause(error) } else { wording::failure_cause(self, error) })
-        })
+        self.cause.clone().or_else(|| self.error.as_ref().map(|_| Cause::Other))
     }
 
     /// Returns whether the task's node is down. Only a task that the leader has prepared for display says so.

@@ -25,7 +25,6 @@ pub struct Certificate {
     /// The order in progress.
     pub order: Option<AcmeOrder>,
     /// The backoff after failed attempts.
-    #[serde(rename = "setback")]
     pub backoff: Option<OrderBackoff>,
     /// The challenge type to try next. This is the type that last succeeded, or the alternative
     /// type after a failure.

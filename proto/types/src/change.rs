@@ -87,7 +87,7 @@ pub enum TaskStep {
     /// there, and sets the state `Pending`. Rejected if the task is already assigned. For tasks
     /// that are not bound to a node, the reason is recorded on the service instead; see
     /// [`ServiceStep::Unplaced`].
-    Explain(String),
+    Explain(crate::Obstacle),
     /// Advances the desired state and clears `not_before`. Rejected if the desired state would move
     /// backward.
     Desire(DesiredState),
@@ -109,7 +109,6 @@ pub enum TaskStep {
     /// Sets the task's network parent, which is the task whose network namespace it will share.
     /// This step precedes the assignment to the parent's node, and is rejected if the task is
     /// already assigned.
-    #[serde(rename = "Beside")]
     NetworkParent(TaskId),
 }
 
@@ -153,7 +152,6 @@ pub enum ServiceStep {
     },
     /// Pauses, resumes or promotes the update to the given spec version. Rejected if the current
     /// update has another target or its state does not allow the action.
-    #[serde(rename = "Steer")]
     Control(Version, RolloutAction),
     /// Sets the job status. Rejected if the run number would decrease.
     Job(JobStatus),

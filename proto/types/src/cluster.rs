@@ -35,7 +35,7 @@ pub struct Cluster {
     pub given_up: Vec<SocketAddr>,
     /// The settings for encryption at rest on managers. This is `None` in a cluster that was
     /// created before encryption existed, for as long as that cluster can still be downgraded.
-    #[serde(rename = "sealing", default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption: Option<EncryptionConfig>,
     /// How long a node may be unresponsive before it is marked down. If unset, the timeout depends
     /// on the cluster's size.

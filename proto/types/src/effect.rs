@@ -19,9 +19,10 @@ impl TaskStep {
             }
             // If the task is already pending for the same reason, leave its status and timestamp
             // unchanged.
-            Self::Explain(error) if task.status.state == TaskState::Pending && task.status.error.as_ref() == Some(error) => {}
-            Self::Explain(error) => {
-                task.status = TaskStatus { error: Some(error.clone()), ..status(TaskState::Pending, "waits for a node") };
+            Self::Explain(obstacle) if task.status.state == TaskState::Pending && task.status.error.as_ref() == Some(&obstacle.text) => {}
+            Self::Explain(obstacle) => {
+                let (error, cause) = (Some(obstacle.text.clone()), Some(obstacle.cause.clone()));
+                task.status = TaskStatus { error, cause, ..status(TaskState::Pending, "waits for a node") };
             }
             Self::Desire(desired) => set_desired(task, *desired),
             Self::Due => set_desired(task, DesiredState::Running),

@@ -80,7 +80,7 @@ pub mod wording;
 pub use access::{AccessLevel, AccessToken, TokenLimits, TokenRecord};
 pub use assignment::{Assignments, SessionStamp, TaskAssignment};
 pub use canary::CanarySize;
-pub use cause::{Cause, NodeFilter};
+pub use cause::{Cause, NodeFilter, Obstacle};
 pub use certificate::{Certificate, Issuer};
 pub use change::{Change, Entry, EntryMode, NamedStep, NetworkStep, NodeStep, Rejection, ServiceStep, TaskStep};
 pub use cluster::{CaRoot, CaRotation, Cluster, EncryptionConfig, JoinSecret, JoinSecrets, LimitedJoinSecret, ManagerPolicy};
@@ -105,7 +105,8 @@ pub use manifest::{Blob, Manifest, REGISTRY_PORT, RegistryCredentials, Tag, is_b
 pub use named::{Named, NamedContent, NamedKind};
 pub use network::{
     BlockOwner, DEFAULT_NETWORK, DEFAULT_NETWORK_NAME, Endpoint, EndpointAffinity, EndpointMode, EndpointSpec, LeasedNames,
-    NamedAttachment, Network, NetworkAttachment, NetworkPool, NetworkSpec, NodeNetwork, TaskAddress, publishable_names,
+    NamedAttachment, Network, NetworkAttachment, NetworkPart, NetworkPool, NetworkProblems, NetworkSpec, NodeNetwork, TaskAddress,
+    publishable_names,
 };
 pub use network_view::{
     Canary, ContainerNames, EndpointView, LocalNodeView, MemberView, NetworkView, PeerView, ReplicaInfo, RoutesView, RoutingView,

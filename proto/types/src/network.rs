@@ -72,13 +72,11 @@ pub enum BlockOwner {
     Services,
     /// The block is leased to a node for standalone containers. Only that node tracks which
     /// addresses are in use.
-    #[serde(rename = "Lent")]
     Leased {
         /// The lease holder.
         node: NodeId,
         /// The lease id, chosen by the node. It prevents a delayed or duplicated request from
         /// affecting a later lease.
-        #[serde(rename = "loan")]
         lease_id: u64,
     },
 }
@@ -302,14 +300,43 @@ pub struct TaskAddress {
     pub address: Ipv4Addr,
 }
 
+/// What a problem in a node's network report is about.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum NetworkPart {
+    /// The DNS server for containers.
+    Dns,
+    /// The HTTP router.
+    Router,
+    /// A port that the HTTP router needs.
+    RouterPort,
+    /// The rest of the container network.
+    #[default]
+    DataPath,
+}
+
+crate::route::words!(NetworkPart, "part": Dns = "dns", Router = "router", RouterPort = "router-port", DataPath = "data-path");
+
+impl NetworkPart {
+    /// Returns whether a problem of this part affects only the HTTP router.
+    #[must_use]
+    pub fn is_router(self) -> bool {
+        matches!(self, Self::Router | Self::RouterPort)
+    }
+}
+
+/// The problems of a node's network, each with its description.
+pub type NetworkProblems = Vec<(NetworkPart, String)>;
+
 /// The network status that a node reports. Written by the dispatcher.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct NodeNetwork {
     /// The ingress ports that the node could not open because another program uses them.
     pub conflicts: Vec<(u16, Protocol)>,
     /// The current network error, if any.
-    #[serde(rename = "trouble")]
     pub last_error: Option<String>,
+    /// The part that the first problem in `last_error` is about. Problems of the router come last.
+    pub failing_part: NetworkPart,
     /// The number of times that the kernel's rules, routes or interfaces were repaired after
     /// another program changed them.
     pub repairs: u64,

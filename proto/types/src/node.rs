@@ -7,7 +7,6 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use serde::{Deserialize, Serialize};
 
-use crate::wording::NetworkPart;
 use crate::{FormatVersion, GenericPools, Meta, NodeId, NodeNetwork, NodeSpec, Reservation, Role, StandaloneUsage, Timestamp};
 
 /// A member of the cluster.
@@ -45,10 +44,6 @@ impl Node {
         advertised.map_or_else(|| self.status.address.clone(), |address| address.to_string())
     }
 
-    /// The prefix of the warning about a service with tasks on nodes whose network is failing.
-    /// Clients recognize the warning by this text.
-    pub const FAULT_WARNING: &str = "the network is failing";
-
     /// Returns the reported fault, if any, that prevents containers on this node from serving
     /// traffic.
     ///
@@ -58,15 +53,13 @@ impl Node {
     /// down, its report is stale and is ignored.
     #[must_use]
     pub fn network_fault(&self) -> Option<&str> {
-        self.network.last_error.as_deref().filter(|text| self.status.state != NodeState::Down && !NodeNetwork::is_router_problem(text))
+        self.network.last_error.as_deref().filter(|_| self.status.state != NodeState::Down && !self.network.failing_part.is_router())
     }
-}
 
-impl NodeNetwork {
-    /// Returns whether a problem in `last_error` affects only the HTTP router.
+    /// Returns whether the node runs a version with an earlier format than this binary.
     #[must_use]
-    pub fn is_router_problem(problem: &str) -> bool {
-        matches!(NetworkPart::of(problem), NetworkPart::Router | NetworkPart::RouterPort)
+    pub fn is_outdated(&self) -> bool {
+        self.description.format < FormatVersion::CURRENT
     }
 }
 
@@ -110,12 +103,9 @@ pub struct NodeDescription {
     /// The port of the node's registry. A node without a registry stores no blobs for other nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub registry: Option<u16>,
-    /// The newest data format that the node's binary supports.
-    #[serde(default, skip_serializing_if = "FormatVersion::is_first")]
+    /// The format of the node's binary.
     pub format: FormatVersion,
-    /// What the host's standalone containers use. The dispatcher stores it only while all nodes
-    /// support [`FormatVersion::COMPOSE`]. It does not prevent an older node from joining, because
-    /// the nodes report it again in every session.
+    /// What the host's standalone containers use.
     #[serde(default, skip_serializing_if = "StandaloneUsage::is_empty")]
     pub standalone: StandaloneUsage,
 }

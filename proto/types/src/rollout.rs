@@ -124,8 +124,12 @@ pub struct UpdateStatus {
     pub completed: Option<Timestamp>,
     /// The earliest start of the next batch, which implements the delay between batches.
     pub not_before: Option<Timestamp>,
-    /// A human-readable description of the status.
+    /// A human-readable description of the status. Set it with [`Self::describe`].
     pub message: String,
+    /// The end of the message that does not merely repeat the state, with its leading punctuation.
+    pub addition: String,
+    /// Whether the message says why old tasks stop first.
+    pub has_order_note: bool,
     /// The number of slots that the update replaces, which is the denominator of the failure ratio.
     #[serde(default)]
     pub places: u64,
@@ -161,7 +165,7 @@ pub struct UpdateStatus {
     pub given_up: Timestamp,
     /// The log index at which a user last paused, resumed or promoted the update. The state machine
     /// sets this field, and rejects any status that was computed before that user action.
-    #[serde(rename = "steered", default)]
+    #[serde(default)]
     pub last_action: Version,
     /// Whether the new tasks of the first batch have been shown to keep running. Until then, no
     /// other slot is updated.
@@ -170,6 +174,19 @@ pub struct UpdateStatus {
     /// The result of the canary analysis, including the measurements.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub verdict: Option<String>,
+}
+
+impl UpdateStatus {
+    /// Sets the message to words that repeat the state, such as `update paused`, and what follows them.
+    pub fn describe(&mut self, state: &str, addition: &str) {
+        (self.message, self.addition, self.has_order_note) = (format!("{state}{addition}"), addition.to_owned(), false);
+    }
+
+    /// Returns the message without the part that repeats the state. For example, `update paused: why` becomes `why`.
+    #[must_use]
+    pub fn detail(&self) -> &str {
+        self.addition.trim_start_matches([':', ',', ';', ' '])
+    }
 }
 
 /// Why an update is paused or was undone.
@@ -186,8 +203,7 @@ pub enum UpdateCause {
 crate::route::words!(UpdateCause, "cause": User = "user", Failure = "failure", Analysis = "canary-analysis");
 
 impl crate::Service {
-    /// Returns why the last update is paused or was undone. It follows from the stored counters and the
-    /// history, so it also holds for a status that an older version wrote.
+    /// Returns why the last update is paused or was undone. It follows from the stored counters and the history.
     #[must_use]
     pub fn update_cause(&self) -> Option<UpdateCause> {
         let update = self.update.as_ref()?;
@@ -350,15 +366,9 @@ mod tests {
     }
 
     #[test]
-    fn the_detail_does_not_repeat_the_state() {
-        let of = |state, message: &str| UpdateStatus { state, message: message.to_owned(), ..UpdateStatus::default() }.detail().to_owned();
-        assert_eq!(of(UpdateState::Completed, "update completed"), "");
-        assert_eq!(of(UpdateState::Completed, "update completed, but 1 of 4 places do not run it"), "but 1 of 4 places do not run it");
-        assert_eq!(of(UpdateState::RollbackCompleted, "rollback completed: web.1 failed"), "web.1 failed");
-        assert_eq!(of(UpdateState::Updating, "update in progress"), "");
-        assert_eq!(of(UpdateState::Updating, "update goes on: web.1 failed"), "update goes on: web.1 failed");
-        assert_eq!(of(UpdateState::Paused, "update paused: web.1 failed"), "web.1 failed");
-        assert_eq!(of(UpdateState::RollbackPaused, "paused by a user"), "by a user");
-        assert_eq!(of(UpdateState::RollbackStarted, "rolling back to revision 1"), "rolling back to revision 1");
+    fn the_detail_of_a_message_leaves_the_state_out() {
+        let mut status = UpdateStatus::default();
+        status.describe("update paused", ": web.1 failed");
+        assert_eq!((status.message.as_str(), status.detail()), ("update paused: web.1 failed", "web.1 failed"));
     }
 }

@@ -135,6 +135,17 @@ macro_rules! words {
 }
 pub(crate) use words;
 
+/// What keeps a route from being served.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RouteObstacle {
+    /// Its certificate is being ordered.
+    CertificateOrder,
+    /// Its certificate cannot be obtained.
+    Certificate,
+    /// Its configuration has an error.
+    Configuration,
+}
+
 words!(Scheme, "scheme": Http = "http", Https = "https");
 words!(AppProtocol, "protocol": Http = "http", H2c = "h2c", Https = "https");
 

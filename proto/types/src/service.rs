@@ -50,6 +50,8 @@ pub struct UnschedulableReason {
     pub spec_version: Version,
     /// A human-readable explanation.
     pub reason: String,
+    /// The cause that `reason` describes.
+    pub cause: crate::Cause,
     /// The time since which this reason has applied.
     pub since: Timestamp,
 }

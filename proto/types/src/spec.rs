@@ -53,7 +53,7 @@ pub struct ServiceSpec {
     /// The HTTP routes to the service.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub routes: Vec<Route>,
-    /// The settings that older clients do not know.
+    /// The settings that Docker's API does not have.
     #[serde(default, skip_serializing_if = "Settings::is_empty")]
     pub settings: Settings,
 }

@@ -63,7 +63,7 @@ pub struct Task {
     pub volumes: TaskVolumes,
     /// The network parent: the task on the same node whose network namespace this task shares. This
     /// task stops when the parent does. Written before the task is assigned.
-    #[serde(rename = "beside", default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network_parent: Option<TaskId>,
 }
 
@@ -145,7 +145,7 @@ pub struct ContainerStatus {
     /// [traffic ports](crate::ComposeOptions::traffic_ports).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_listening: bool,
-    /// The traffic ports on which it listens. An older node leaves this empty.
+    /// The traffic ports on which it listens.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub listening_ports: BTreeSet<u16>,
     /// The volumes with a per-node copy of an uploaded file that a container has changed.

@@ -130,12 +130,6 @@ impl Volume {
         }
     }
 
-    /// Returns whether the record has any field of [`crate::FormatVersion::GENERATIONS`].
-    pub(crate) fn has_identity(&self) -> bool {
-        let has_history = !self.stale_generations.is_empty() || !self.moved_from.is_empty() || !self.held_backups.is_empty();
-        self.generation.is_some() || self.reverted.is_some() || has_history
-    }
-
     /// Returns whether the volume still has the data of a generation, which only a move may have changed.
     #[must_use]
     pub fn continues(&self, generation: Option<Generation>) -> bool {

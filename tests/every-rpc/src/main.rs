@@ -125,6 +125,7 @@ fn service_spec(name: &str) -> Vec<u8> {
 /// Returns the status of a call, and everything that the manager sent.
 async fn call(channel: Channel, token: &str, path: &str, message: Vec<u8>) -> (Code, Vec<u8>) {
     let (mut client, mut request, mut seen) = (tonic::client::Grpc::new(channel), Request::new(message), Vec::new());
+    request.metadata_mut().insert(cluster_api::versions::FORMAT_HEADER, u32::MAX.into());
     request.metadata_mut().insert(caller::TOKEN_HEADER, token.parse().expect("a token"));
     client.ready().await.expect("a connection");
     let read = async {

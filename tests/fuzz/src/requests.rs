@@ -59,7 +59,7 @@ impl Cluster {
             data_address: Some(Ipv4Addr::LOCALHOST),
             generic: Default::default(),
             registry: None,
-            format: cluster_types::FormatVersion::NEWEST,
+            format: cluster_types::FormatVersion::CURRENT,
             standalone: Default::default(),
         };
         let certificate_lifetime = Duration::from_secs(3600);

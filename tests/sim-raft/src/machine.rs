@@ -39,7 +39,7 @@ fn quorums(entry: &LogEntry) -> Option<Quorums> {
 
 fn request(entry: &LogEntry) -> Option<RequestId> {
     match &entry.payload {
-        EntryPayload::Normal(command) => command.decode().ok().map(|entry| entry.request),
+        EntryPayload::Normal(command) => cluster_state::codec::decode_entry(command.bytes()).ok().map(|entry| entry.request),
         EntryPayload::Blank | EntryPayload::Membership(_) => None,
     }
 }

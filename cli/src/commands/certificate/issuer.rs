@@ -3,7 +3,6 @@
 
 use std::path::PathBuf;
 
-use clap::builder::PossibleValue;
 use clap::{Args, Subcommand};
 use cluster_api::pb;
 use cluster_client::{Client, Failure, call_with_timeout, request_id};
@@ -33,7 +32,7 @@ pub(crate) enum Issuer {
     #[command(visible_alias = "remove")]
     Rm {
         /// Issuer to remove: the primary or the fallback
-        #[arg(value_name = "ISSUER", value_parser = [PossibleValue::new("primary").alias("first"), PossibleValue::new("fallback")])]
+        #[arg(value_name = "ISSUER", value_parser = ["primary", "fallback"])]
         name: String,
     },
 }
@@ -74,11 +73,11 @@ pub(crate) struct Set {
     #[arg(long, value_name = "NAME")]
     profile: Option<String>,
     /// Use only this challenge type: http-01, tls-alpn-01 or dns-01
-    #[arg(long = "challenge", alias = "proof", value_name = "CHALLENGE")]
+    #[arg(long = "challenge", value_name = "CHALLENGE")]
     proof: Option<ChallengeType>,
     /// DNS-01 hook, required for wildcard certificates. It must exist on every manager, and is
     /// called as PROGRAM present|cleanup RECORD VALUE
-    #[arg(long = "dns-hook", alias = "dns-program", value_name = "PROGRAM")]
+    #[arg(long = "dns-hook", value_name = "PROGRAM")]
     dns_program: Option<String>,
     /// Skip the check that a domain points to this cluster before ordering its certificate
     #[arg(long)]

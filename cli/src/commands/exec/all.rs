@@ -1,7 +1,7 @@
 //! `exec --all`: runs a command concurrently in every running container of a service.
 
 use cluster_api::pb;
-use cluster_api::pb::errand::What;
+use cluster_api::pb::relay_request::What;
 use cluster_client::{Client, Failure, RelayMessage, RelayStream, ServiceView};
 use cluster_types::TaskState;
 use futures::stream::{FuturesUnordered, StreamExt as _};

@@ -23,8 +23,8 @@ impl Ls {
         let (images, kept) = match client.local() {
             Ok(mut local) => {
                 let found = call_with_timeout(local.list_images(pb::ListImagesRequest {})).await?;
-                if !found.trouble.is_empty() {
-                    print::status(&format!("warning: only this host's images are shown: {}", found.trouble));
+                if !found.last_error.is_empty() {
+                    print::status(&format!("warning: only this host's images are shown: {}", found.last_error));
                 }
                 (found.images, found.kept)
             }

@@ -5,10 +5,10 @@ use std::io::IsTerminal;
 use clap::Args;
 use cluster_api::pb;
 use cluster_api::pb::push_image_progress::Stage;
-use cluster_client::{Client, Exit, Failure, call_without_timeout};
+use cluster_client::{Client, Exit, Failure};
 use cluster_types::bytes::format_bytes;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
-use tonic::{Code, Streaming};
+use tonic::Streaming;
 
 use super::login::CredentialFlags;
 use crate::print;
@@ -31,12 +31,7 @@ impl Push {
     /// Pushes the image and prints its digest.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let request = pb::PushImageRequest { reference: self.reference.clone(), credentials: self.login.read()? };
-        let digest = match client.local()?.stream_push_image(request.clone()).await {
-            // Older daemons lack the streaming RPC, so fall back to a push without progress
-            // reports.
-            Err(status) if status.code() == Code::Unimplemented => call_without_timeout(client.local()?.push_image(request)).await?.digest,
-            response => self.follow(response?.into_inner()).await?,
-        };
+        let digest = self.follow(client.local()?.stream_push_image(request).await?.into_inner()).await?;
         if !self.quiet {
             print::status(&format!("ok  pushed {}", self.reference));
         }

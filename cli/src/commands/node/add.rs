@@ -8,7 +8,7 @@ use clap::Args;
 use cluster_api::pb;
 use cluster_client::spec::value;
 use cluster_client::{Client, Destination, Exit, Failure, NodeView, call_with_timeout, request_id};
-use cluster_types::{FormatVersion, NodeState, Role};
+use cluster_types::{NodeState, Role};
 use futures::future::join_all;
 
 use crate::commands::batch::BatchResults;
@@ -92,13 +92,11 @@ impl Add {
         Ok(SetupRole::Further { cluster: cluster.id, token: found.token, address, advertise, data_port })
     }
 
-    /// Creates a token for these hosts alone. While a node is too old for that, returns the permanent token.
+    /// Creates a token for these hosts alone.
     async fn join_token(&self, client: &Client) -> Result<pb::GetJoinTokenResponse, Failure> {
         let role = if self.manager { pb::Role::ManagerNode } else { pb::Role::WorkerNode };
-        let mut request = pb::GetJoinTokenRequest { role: role.into(), request_id: request_id(), ..Default::default() };
-        if client.all::<NodeView>().await?.iter().all(|view| view.node.supports(FormatVersion::CONFINEMENT)) {
-            (request.ttl_ms, request.uses) = (Some(TOKEN_TTL_MS), u32::try_from(self.machines.len()).ok());
-        }
+        let (ttl_ms, uses) = (Some(TOKEN_TTL_MS), u32::try_from(self.machines.len()).ok());
+        let request = pb::GetJoinTokenRequest { role: role.into(), request_id: request_id(), ttl_ms, uses, ..Default::default() };
         call_with_timeout(client.control().get_join_token(request)).await
     }
 

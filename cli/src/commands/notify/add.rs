@@ -6,7 +6,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use clap::Args;
 use cluster_api::pb;
 use cluster_client::alerts::ChannelView;
-use cluster_client::{Client, Failure, call_with_timeout, request_id, settings};
+use cluster_client::{Client, Failure, call_with_timeout, request_id};
 use cluster_types::alert::{ChannelKind, Severity};
 
 use crate::print;
@@ -69,9 +69,6 @@ impl Add {
     /// Adds the channel, and prints its name.
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         let signing_key = self.secret_file.as_deref().map_or_else(|| Ok(rand::random::<[u8; 32]>().to_vec()), read_signing_key)?;
-        if !self.stack.is_empty() || !self.events.is_empty() {
-            settings::require_releases(client, "--stack and --events").await?;
-        }
         let request = pb::AddChannelRequest {
             stacks: self.stack,
             events: self.events,

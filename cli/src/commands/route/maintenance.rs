@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{ArgGroup, Args};
 use cluster_api::pb;
-use cluster_client::{Client, Failure, settings};
+use cluster_client::{Client, Failure};
 use cluster_types::route::{MAX_PAGE_BYTES, MaintenanceScope, parse_addresses};
 use serde_json::{Value, json};
 
@@ -57,7 +57,7 @@ impl Maintenance {
     /// Applies any change, and prints the pages of the route's host name or else all pages.
     pub(super) async fn run(self, client: &Client) -> Result<(), Failure> {
         let (mut routing, version) = get_routing(client).await?;
-        let before = routing.maintenance.take().ok_or_else(|| settings::too_old("maintenance pages"))?.pages;
+        let before = routing.maintenance.take().unwrap_or_default().pages;
         let mut pages = before.clone();
         if let Some(scope) = &self.route {
             self.change(scope, &mut pages)?;

@@ -45,7 +45,7 @@ Examples:
 pub(crate) struct Settings {
     /// Addresses and subnets of the load balancers that are trusted to report the client's address,
     /// or none
-    #[arg(long = "trusted-proxies", alias = "trust", value_name = "ADDRESSES", value_delimiter = ',')]
+    #[arg(long = "trusted-proxies", value_name = "ADDRESSES", value_delimiter = ',')]
     trust: Option<Vec<String>>,
     /// Read the client's address from the PROXY protocol instead of HTTP headers
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]

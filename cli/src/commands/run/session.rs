@@ -1,7 +1,7 @@
 //! Connects the standard streams to a one-off container, which starts its command.
 
 use cluster_api::pb;
-use cluster_api::pb::errand::What;
+use cluster_api::pb::relay_request::What;
 use cluster_api::pb::to_node::Item;
 use cluster_client::{Client, Exit, Failure, RelayMessage, RelaySender, RelayStream};
 use cluster_types::ServiceSpec;

@@ -51,7 +51,6 @@ impl Create {
         let resolve = self.spec.resolve();
         let inline = self.spec.inline_variables();
         let spec = self.spec.spec(&request_id[..6], &networks)?;
-        cluster_client::settings::require_support_for(client, &spec).await?;
         if self.dry.dry_run {
             return preview(client, None, &spec, resolve, self.dry.format, |name| inline.iter().all(|other| other != name)).await;
         }

@@ -101,7 +101,6 @@ pub(crate) struct Settings {
     pub(crate) recreate: bool,
     /// The replica counts that override manual scaling, by service name.
     pub(crate) scale: Vec<(String, u64)>,
-    pub(crate) is_rollback: bool,
     /// Whether the managers undo the release if it fails.
     pub(crate) may_undo: bool,
     pub(crate) commit: Option<String>,
@@ -121,7 +120,6 @@ impl Settings {
             message: String::new(),
             recreate: false,
             scale: Vec::new(),
-            is_rollback: false,
             may_undo: true,
             commit: None,
             release: ReleaseFlags::default(),
@@ -171,11 +169,8 @@ pub(crate) async fn deploy(client: &Client, mut application: Application, how: &
     let (stack, message) = (&application.stack, if how.message.is_empty() && !how.release.promotes() { &subject } else { &how.message });
     let scaled = how.scale.iter().map(|(name, _)| name.clone()).collect();
     let release = pb::ReleaseOptions { commit, scaled, may_undo: how.may_undo, ..how.release.options(&application) };
-    let options = PlanOptions { prune, resolve: how.resolve, is_rollback: how.is_rollback, release };
+    let options = PlanOptions { prune, resolve: how.resolve, release };
     let (planned, mut deployment) = plan_and_apply(client, &application, &options, message, how).await?;
-    for (name, replicas) in &how.scale {
-        deployment.scale(name, *replicas, message).await?;
-    }
     if how.recreate {
         deployment.recreate(message).await?;
     }

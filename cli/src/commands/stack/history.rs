@@ -85,7 +85,7 @@ async fn rows(client: &Client, stack: &str) -> Result<Vec<ReleaseRow>, Failure> 
             .fix("list stacks: cluster stack ls"));
     }
     if all.is_empty() {
-        print::status(&format!("note: {stack} gets its first release with the next deploy, once all nodes are upgraded"));
+        print::status(&format!("note: {stack} gets its first release with the next deploy"));
     }
     let current = releases::current(&all);
     Ok(all.into_iter().rev().map(|release| ReleaseRow { is_current: current == Some(release.content.number), release }).collect())

@@ -1,16 +1,13 @@
 //! `cluster rollback` and `cluster stack rollback`: return a whole stack to an earlier release.
 
 use clap::Args;
-use cluster_api::pb::Resolve;
-use cluster_client::deploy::{StackRollback, plan_rollback};
 use cluster_client::releases::{self, Derivation, Masked};
 use cluster_client::{Client, Exit, Failure};
 use cluster_types::release::ReleaseState;
 
-use super::deploy::{Settings, confirm, deploy, follow};
-use super::selection::Application;
+use super::deploy::{confirm, follow};
 use crate::commands::service::message::MessageFlag;
-use crate::print;
+
 use crate::project::Project;
 use crate::watch::WaitFlags;
 
@@ -57,9 +54,6 @@ impl Rollback {
     /// Shows the plan, applies it and waits for the services.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let name = self.project.name_or(self.name.clone())?;
-        if self.to.is_none() && releases::list(client, &name).await?.is_empty() {
-            return self.without_releases(client, name).await;
-        }
         let overwrite = self.overwrite.clone();
         let rollback = Derivation::Rollback { to: self.to, restores_secrets: self.secrets, runs_jobs: self.run_jobs, overwrite };
         let planned = rollback.plan(client, &name, Masked::Secrets).await?;
@@ -68,39 +62,6 @@ impl Rollback {
             return check_last_result(client, &name).await;
         }
         follow(client, &name, &rollback.apply(client, &name, &planned, &self.note.message).await?, &self.wait).await
-    }
-
-    /// Deploys the earlier specs from the services' own histories, for a stack that an older version has deployed.
-    async fn without_releases(self, client: &Client, name: String) -> Result<(), Failure> {
-        let StackRollback { stack, created, expired, has_undone } = plan_rollback(client, &name).await?;
-        let is_undone = has_undone && expired.is_empty();
-        let created =
-            created.iter().map(|name| format!("{name} stays, because that deploy created it; to remove it: cluster service rm {name}"));
-        let expired = expired.iter().map(|name| format!("{name} stays as it is, because its earlier revision is no longer in its history"));
-        let limits: Vec<String> = created.chain(expired).collect();
-        if stack.services.is_empty() && is_undone {
-            limits.iter().for_each(|limit| print::status(&format!("note: {limit}")));
-            print::status(&format!("ok  nothing to do: the last deploy of {name} has already been rolled back or replaced"));
-            return Ok(());
-        }
-        if stack.services.is_empty() {
-            let failure =
-                Failure::new("E0401", format!("the last deploy of {name} has no earlier version to return to")).exit(Exit::NotFound);
-            return Err(limits.into_iter().fold(failure, Failure::cause).note("Nothing was changed."));
-        }
-        limits.iter().for_each(|limit| print::status(&format!("note: {limit}")));
-        for service in stack.services.iter().filter(|service| service.spec.mode.is_job() && service.spec.schedule.is_none()) {
-            print::status(&format!("note: {} is a job, so its earlier version runs again", service.spec.name));
-        }
-        print::status("note: a rollback restores neither data, such as the effect of a migration, nor services that the deploy removed");
-        let message = if self.note.message.is_empty() { "stack rollback".to_owned() } else { self.note.message };
-        let (yes, overwrite) = (self.yes, self.overwrite);
-        let settings = Settings { resolve: Resolve::Never, yes, overwrite, message, is_rollback: true, ..Settings::new(self.wait) };
-        let application = Application { is_partial: true, ..Application::new(stack) };
-        deploy(client, application, &settings).await.map_err(|failure| match failure.exit {
-            Exit::NotFound | Exit::Error => failure.fix("if the earlier version cannot be restored, deploy the earlier Compose file"),
-            _ => failure,
-        })
     }
 }
 

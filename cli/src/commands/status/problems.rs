@@ -12,7 +12,7 @@ use crate::commands::node::ls::fault_warnings;
 const DETAILED_PROBLEMS: usize = 4;
 const LISTED_PROBLEMS: usize = 15;
 
-/// What the managers report. Those of an older version report only a part.
+/// What the managers report.
 #[derive(Default)]
 pub(super) struct Problems {
     listed: Option<Result<pb::ListProblemsResponse, Failure>>,
@@ -26,7 +26,7 @@ impl Problems {
         let backups = async { client.read(client.control().list_backup_problems(pb::ListBackupProblemsRequest {})).await };
         let (listed, nodes, backups, channels) = tokio::join!(alerts::problems(client), client.all(), backups, alerts::receivers(client));
         Self {
-            listed: listed.transpose(),
+            listed: Some(listed),
             nodes: nodes.unwrap_or_default(),
             backups: backups.unwrap_or_default().problems,
             channels: channels.ok().flatten(),

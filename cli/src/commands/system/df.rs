@@ -3,7 +3,7 @@
 use clap::Args;
 use cluster_api::pb;
 use cluster_api::pb::answer::What as Answer;
-use cluster_api::pb::errand::What;
+use cluster_api::pb::relay_request::What;
 use cluster_client::{Client, Failure, NodeView, RelayStream, call_with_timeout};
 use futures::future::join_all;
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use cluster_api::pb;
-use cluster_client::{Client, Failure, call_with_timeout, request_id, settings};
+use cluster_client::{Client, Failure, call_with_timeout, request_id};
 use cluster_types::AccessLevel;
 
 use crate::print;
@@ -53,11 +53,6 @@ impl Create {
         let (name, access) = (self.name, pb::Access::from(self.role).into());
         let limits = pb::TokenLimits { stacks: self.stack, domains: self.domain, images: self.image, previews_only: self.previews_only };
         let limits = Some(limits).filter(|limits| !limits.stacks.is_empty());
-        if self.previews_only {
-            settings::require_preview_tokens(client).await?;
-        } else if limits.is_some() {
-            settings::require_releases(client, "tokens that are limited to stacks").await?;
-        }
         let request = pb::CreateTokenRequest { name, access, life_ms, request_id: request_id(), limits };
         let made = call_with_timeout(client.control().create_token(request)).await?;
         print::status(

@@ -6,9 +6,8 @@ use std::time::Duration;
 
 use clap::Args;
 use cluster_api::pb;
-use cluster_api::pb::errand::What;
-use cluster_client::{Client, Failure, NodeView, RelayMessage, RelayStream, VolumeView};
-use cluster_types::FormatVersion;
+use cluster_api::pb::relay_request::What;
+use cluster_client::{Client, Failure, RelayMessage, RelayStream, VolumeView};
 use cluster_types::backup::parse_max_pause;
 
 use super::output_file::OutputFile;
@@ -54,7 +53,7 @@ impl Export {
         }
         let reference = qualified_name(&self.volume, self.node.as_deref());
         let view = client.one::<VolumeView>(&reference).await?;
-        if !view.users.is_empty() && (self.live || !can_pause(client, &view).await) {
+        if !view.users.is_empty() && self.live {
             let users = view.users.join(", ");
             print::status(&format!(
                 "warning: the volume is in use by {users}, so the copy may be \
@@ -70,12 +69,6 @@ impl Export {
         forward_output(&mut call, |bytes| file.write(bytes)).await?;
         file.finish()
     }
-}
-
-/// Returns whether the volume's node makes a consistent copy. Older versions read the files as they are.
-async fn can_pause(client: &Client, volume: &VolumeView) -> bool {
-    let Some(node) = volume.volume.node else { return true };
-    client.one::<NodeView>(&node.to_string()).await.is_ok_and(|view| view.node.supports(FormatVersion::BACKUPS))
 }
 
 async fn forward_output(call: &mut RelayStream, mut take: impl FnMut(&[u8]) -> Result<(), Failure>) -> Result<(), Failure> {

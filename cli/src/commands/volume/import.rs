@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use cluster_api::pb;
-use cluster_api::pb::errand::What;
+use cluster_api::pb::relay_request::What;
 use cluster_async::spawn_blocking;
 use cluster_client::{Client, Exit, Failure, MAX_CHUNK_BYTES, RelayMessage, RelayStream, VolumeView, call_with_timeout, request_id};
 use flate2::read::MultiGzDecoder;

@@ -53,6 +53,7 @@ fn detailed_service(update: UpdateState) -> ServiceView {
         started: ago(60),
         completed: update.is_completed().then(|| ago(30)),
         message: "web.1 on n1 failed: exit code 1".into(),
+        addition: "web.1 on n1 failed: exit code 1".into(),
         places: 5,
         failed: 2,
         ..UpdateStatus::default()

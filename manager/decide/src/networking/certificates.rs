@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use cluster_state::View;
 use cluster_types::certificate::{ChallengeType, IssuedCertificate, OrderBackoff};
+use cluster_types::route::RouteObstacle;
 use cluster_types::route::wildcard_of;
-use cluster_types::wording::RouteObstacle;
 use cluster_types::{Certificate, FileContent, FileKey, Issuer, Named, NamedKind, SyncSet, Timestamp, limits};
 
 use crate::queries::routes;

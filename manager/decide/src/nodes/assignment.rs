@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use cluster_state::View;
 use cluster_types::{
-    Assignments, ContainerSpec, DesiredState, Event, EventKind, FormatVersion, MountKind, NamedContent, NamedKind, NodeId, Object,
-    ServiceId, ServiceSpec, Task, TaskAssignment, TaskId, TaskSpec, TaskState, Version, bug,
+    Assignments, ContainerSpec, DesiredState, Event, EventKind, MountKind, NamedContent, NodeId, Object, ServiceId, ServiceSpec, Task,
+    TaskAssignment, TaskId, TaskSpec, TaskState, Version, bug,
 };
 
 use crate::base::template::{self, TemplateContext};
@@ -78,7 +78,7 @@ fn with_stack_label(spec: &ServiceSpec) -> TaskSpec {
 
 /// Returns the nodes whose assignments an event may have changed. A status report alone changes none.
 #[must_use]
-pub fn affected_nodes(view: &View, event: &Event) -> Vec<NodeId> {
+pub fn affected_nodes(event: &Event) -> Vec<NodeId> {
     let before = event.before.as_ref().filter(|_| event.kind == EventKind::Updated);
     match &event.object {
         Object::Task(task) => {
@@ -87,10 +87,6 @@ pub fn affected_nodes(view: &View, event: &Event) -> Vec<NodeId> {
             task.node.filter(|_| before.and_then(Object::task).is_none_or(|before| sent(before) != sent(task))).into_iter().collect()
         }
         Object::Named(named) => node_of(named).or(named.content.standby().map(|set| set.pair.owner)).into_iter().collect(),
-        // While such a node is in the cluster, no task may wait for a generation.
-        Object::Node(node) if !node.supports(FormatVersion::GENERATIONS) && event.kind == EventKind::Created => {
-            view.named_of(NamedKind::Volume, "").filter_map(|named| node_of(named)).collect()
-        }
         _ => Vec::new(),
     }
 }

@@ -27,8 +27,9 @@ pub fn step(view: &View, service: &Service) -> Option<ServiceStep> {
         return None;
     }
     let progressed = last.progressed.max(last.completed?).plus(Duration::from_millis(1));
-    let message = "the spec was submitted again without changes".to_owned();
-    Some(ServiceStep::Update(UpdateStatus { state: UpdateState::Completed, target, progressed, message, ..last }))
+    let mut status = UpdateStatus { state: UpdateState::Completed, target, progressed, ..last };
+    status.describe("", "the spec was submitted again without changes");
+    Some(ServiceStep::Update(status))
 }
 
 #[cfg(test)]

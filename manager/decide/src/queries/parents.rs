@@ -6,8 +6,8 @@ use cluster_types::{Cause, NetworkMode, Service, ServiceMode, ServiceSpec, Task,
 
 use crate::base::draft::Draft;
 use crate::base::node_loss::is_lost;
-use crate::base::obstacle::Obstacle;
 use crate::queries::replacements::must_move;
+use cluster_types::Obstacle;
 
 pub(crate) fn has_ended(task: &Task) -> bool {
     !task.should_run() || task.status.state.is_terminal()

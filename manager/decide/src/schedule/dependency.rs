@@ -5,13 +5,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use cluster_types::{Cause, Dependency, DependencyCondition, Service, ServiceId, ServiceSpec, Task, TaskState, Timestamp, bug, wording};
+use cluster_types::{Cause, Dependency, DependencyCondition, Service, ServiceId, ServiceSpec, Task, TaskState, Timestamp, bug};
 
 use crate::base::draft::Draft;
 use crate::base::node_loss::is_lost;
-use crate::base::obstacle::Obstacle;
 use crate::base::stale::needs_restart;
 use crate::queries::job_order::{has_completed, is_completion, is_in_first_attempt, is_past_job, is_rolled_back, required_jobs};
+use cluster_types::Obstacle;
 
 /// How long a node that has returned may take to report which of its containers have died meanwhile.
 const REPORT_TIME: Duration = Duration::from_secs(5);
@@ -57,9 +57,8 @@ pub(super) fn is_restart(draft: &Draft<'_>, spec: &ServiceSpec, task: &Task) -> 
 /// attempt. In either case, capacity has not been checked yet.
 pub(super) fn is_blocking(draft: &Draft<'_>, task: &Task) -> bool {
     let (Some(spec), Some(service)) = (draft.spec_of(task), draft.service(task.service)) else { return false };
-    let told = task.status.error.as_deref().or_else(|| service.unschedulable_reason(task).map(|unplaced| unplaced.reason.as_str()));
-    matches!(told.map(wording::pending_cause), Some(Cause::Dependency(_)))
-        || unmet(draft, task.service, spec).is_some() && !is_restart(draft, spec, task)
+    let told = task.status.cause.as_ref().or_else(|| service.unschedulable_reason(task).map(|unplaced| &unplaced.cause));
+    matches!(told, Some(Cause::Dependency(_))) || unmet(draft, task.service, spec).is_some() && !is_restart(draft, spec, task)
 }
 
 /// Returns whether a task satisfies a condition. One such task is enough for its whole service.

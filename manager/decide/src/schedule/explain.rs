@@ -13,15 +13,18 @@ use super::filters::{FilterFailure, TaskRequirements};
 use super::node_set::{NodeCapacity, NodeSet};
 use super::service_stats::ServiceStats;
 use super::volumes::Storage;
-use crate::base::obstacle::Obstacle;
+use cluster_types::Obstacle;
 
 /// The number of nodes that are listed by name.
 const MAX_LISTED_NODES: usize = 10;
 
+/// The start of the message for such tasks, which counts toward its maximum length.
+const NO_NODE: &str = "no suitable node: ";
+
 /// Returns the message for tasks that no node can run.
 pub(super) fn unschedulable_reason(fleet: &NodeSet, demand: &TaskRequirements, stats: &ServiceStats, lacks: &AddressErrors) -> Obstacle {
     if fleet.rooms.is_empty() {
-        return Obstacle::new(Cause::NoNode(BTreeMap::new()), "no suitable node: the cluster has no nodes");
+        return no_node(BTreeMap::new(), "the cluster has no nodes".to_owned());
     }
     let lacks = |room: &NodeCapacity| lacks.get(&room.node.id).map(|lack| FilterFailure::Address(lack.to_string()));
     let refusal = |room: &NodeCapacity, count: u32| demand.first_failure(room, count).or_else(|| lacks(room));
@@ -29,13 +32,17 @@ pub(super) fn unschedulable_reason(fleet: &NodeSet, demand: &TaskRequirements, s
         return obstacle;
     }
     let refused = fleet.rooms.iter().zip(&stats.tasks).filter_map(|(room, count)| Some((room, refusal(room, *count)?)));
-    let mut text = String::from("no suitable node: ");
+    let mut text = String::from(NO_NODE);
     let mut counts = BTreeMap::new();
     list(
         &mut text,
         refused.inspect(|(_, refusal)| refusal.filter().into_iter().for_each(|filter| *counts.entry(filter).or_default() += 1)),
     );
-    Obstacle::new(Cause::NoNode(counts), text)
+    no_node(counts, text.split_off(NO_NODE.len()))
+}
+
+fn no_node(counts: BTreeMap<cluster_types::NodeFilter, u64>, nodes: String) -> Obstacle {
+    Obstacle { text: format!("{NO_NODE}{nodes}"), cause: Cause::NoNode { counts, nodes } }
 }
 
 /// Returns the message for a task whose volume binds it to one node, so that the other nodes are

@@ -18,11 +18,11 @@ use cluster_types::{
 
 use crate::base::draft::Draft;
 use crate::base::node_loss::{is_lost, replacement_time};
-use crate::base::obstacle::Obstacle;
 use crate::base::template::TemplateContext;
 use crate::base::{constraint, stop_timeout};
 use crate::queries::holds::report_empty_start;
 use crate::queries::{backups, file_copies, host_ties, standbys, users};
+use cluster_types::Obstacle;
 
 /// The volumes that this pass has created or placed, by name and ID.
 pub(super) type PlacedVolumes = BTreeMap<(String, NamedId), Volume>;

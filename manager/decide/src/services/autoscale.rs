@@ -15,7 +15,6 @@ use cluster_types::scaling::AUTOSCALER;
 use cluster_types::{Author, Change, Object, Service, ServiceId, ServiceMode, ServiceSpec, TaskState, Timestamp};
 
 use self::meter::Meter;
-use crate::schedule::TaskExplainer;
 
 pub use self::meter::{Counters, routers};
 pub use self::scaler::{Decision, Limit, START_TIMEOUT, Scaler, Situation};
@@ -64,8 +63,7 @@ fn situation(view: &View, service: &Service) -> Option<Situation> {
         policy,
         replicas,
         serving: wanted().filter(|task| task.status.is_serving()).count() as u64,
-        has_no_room: unplaced
-            .is_some_and(|task| TaskExplainer::new(view).explain(task).status.cause().is_some_and(|cause| !cause.is_wait())),
+        has_no_room: unplaced.is_some_and(|task| view.with_pending_reason(task).status.cause().is_some_and(|cause| !cause.is_wait())),
         is_updating: service.update.as_ref().is_some_and(|update| !update.state.is_completed()),
         sleep_after: service.spec.task.container.sleep_after(),
     })

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cluster_types::host_use::{HostTie, needs_host_data, written_paths};
-use cluster_types::{Change, FormatVersion, IdStream, Meta, Named, NamedContent, ONE_OFF_LABEL, Object, Service};
+use cluster_types::{Change, IdStream, Meta, Named, NamedContent, ONE_OFF_LABEL, Object, Service};
 
 use crate::base::draft::Draft;
 use crate::queries::{host_ties, users};
@@ -15,7 +15,7 @@ pub(crate) fn step(draft: &mut Draft<'_>) {
     let view = draft.view;
     for service in draft.services_due().into_iter().filter_map(|id| view.service(id)) {
         let has_paths = written_paths(&service.spec).next().is_some() && !service.spec.mode.is_global();
-        if !has_paths || service.spec.labels.contains_key(ONE_OFF_LABEL) || !view.supports(FormatVersion::GUARDS) {
+        if !has_paths || service.spec.labels.contains_key(ONE_OFF_LABEL) {
             continue;
         }
         for slot in BTreeSet::from_iter(view.tasks_of_service(service.id).map(|task| task.slot)) {
@@ -57,7 +57,7 @@ mod tests {
         let mut bed = Testbed::new(0);
         for number in 1..=nodes {
             let mut node = node(number);
-            node.description.format = FormatVersion::NEWEST;
+            node.description.format = cluster_types::FormatVersion::CURRENT;
             bed.apply(vec![Change::Create(Object::Node(Arc::new(node)))]);
         }
         bed

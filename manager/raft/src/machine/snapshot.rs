@@ -8,7 +8,8 @@ mod content;
 use std::io;
 use std::sync::Arc;
 
-use cluster_state::State;
+use cluster_state::{DecodeError, State};
+use cluster_types::FormatVersion;
 
 use content::SnapshotReader;
 pub use content::SnapshotWriter;
@@ -99,6 +100,14 @@ impl SnapshotFile {
         parse(&self.bytes()?).map(|(meta, _)| meta)
     }
 
+    /// Reads the format in which the state was written.
+    ///
+    /// # Errors
+    /// Fails if the file cannot be read or is corrupt.
+    pub fn format(&self) -> io::Result<Option<FormatVersion>> {
+        parse(&self.bytes()?).map(|(_, state)| State::format_of(state))
+    }
+
     /// Reads the state in the snapshot.
     ///
     /// # Errors
@@ -106,7 +115,7 @@ impl SnapshotFile {
     pub fn state(&self) -> io::Result<State> {
         let bytes = self.bytes()?;
         let (_, state) = parse(&bytes)?;
-        State::decode(state).map_err(corrupt)
+        State::decode(state).map_err(|error| if let DecodeError::Newer(_) = error { io::Error::other(error) } else { corrupt(error) })
     }
 }
 

@@ -14,7 +14,7 @@ use crate::disk::Disk;
 use crate::encryption::KeySet;
 use crate::types::SnapshotMeta;
 
-const CURRENT_FILE: &str = "snapshot";
+pub(crate) const CURRENT_FILE: &str = "snapshot";
 /// The name prefix of files that are being written.
 const TEMPORARY: &str = "snapshot.";
 /// The interval between attempts to write a snapshot while the disk is full.
@@ -46,6 +46,15 @@ impl SnapshotStore {
             Err(error) => return Err(error),
         };
         Ok(Self { disk, seals, current: Mutex::new(current), counter: AtomicU64::new(0) })
+    }
+
+    /// Returns the format of the snapshot on a disk, if there is one. It changes no file.
+    pub(crate) fn stored_format(disk: &dyn Disk, seals: &KeySet) -> io::Result<Option<cluster_types::FormatVersion>> {
+        match disk.open(CURRENT_FILE) {
+            Ok(file) => SnapshotFile::open(file, seals)?.format(),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(error),
+        }
     }
 
     /// Returns the latest snapshot.

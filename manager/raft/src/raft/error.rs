@@ -25,6 +25,17 @@ pub enum StartError {
         /// The identity of this manager.
         wanted: String,
     },
+    /// A later version wrote the directory.
+    #[error("cannot open this manager's data, which is unchanged: {0}")]
+    Format(#[from] cluster_state::DecodeError),
+    /// The directory has an earlier format, and could not be copied.
+    #[error("cannot save this manager's data as {path} before its upgrade: {source}; free some disk space, and start the daemon again")]
+    Unsaved {
+        /// The place of the copy.
+        path: PathBuf,
+        /// The underlying error.
+        source: io::Error,
+    },
     /// The log cannot be used.
     #[error(transparent)]
     Log(#[from] LogError),

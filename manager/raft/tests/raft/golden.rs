@@ -1,11 +1,14 @@
-//! Checks that data written by earlier versions can still be read, and that data they support is
-//! still written in the same way.
+//! Checks that the data of earlier versions opens, and that the encoding of current data does not change by accident.
+
+#![expect(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
 
 use std::fs;
+use std::sync::Arc;
 
 use cluster_raft::{KeySet, RecoveredState};
 use cluster_state::{State, codec};
-use cluster_types::{Placement, RegistryCredentials};
+use cluster_types::*;
+use rmpv::Value;
 
 #[test]
 fn the_log_of_each_earlier_version_is_read() {
@@ -23,14 +26,63 @@ fn the_log_of_each_earlier_version_is_read() {
     }
 }
 
-/// An earlier version in the same cluster must be able to read the state, so a newer field is only
-/// written once it is used.
 #[test]
-fn snapshots_from_earlier_versions_reencode_to_identical_bytes() {
+fn a_snapshot_of_an_earlier_version_is_migrated_once() {
     for written in cluster_golden::golden_paths("snapshot") {
-        let bytes = fs::read(&written).unwrap();
-        assert!(State::decode(&bytes).unwrap().encode() == bytes, "{} is written differently now", written.display());
+        let migrated = State::decode(&fs::read(&written).unwrap()).unwrap().encode();
+        assert_eq!(State::format_of(&migrated), Some(cluster_types::FormatVersion::CURRENT));
+        assert!(State::decode(&migrated).unwrap().encode() == migrated, "{}", written.display());
     }
+}
+
+fn golden(name: &str) -> Value {
+    rmpv::decode::read_value(&mut fs::read(cluster_golden::golden_paths(name).remove(0)).unwrap().as_slice()).unwrap()
+}
+
+fn encoded(value: &impl serde::Serialize) -> Value {
+    let mut bytes = Vec::new();
+    codec::write(&mut bytes, value).unwrap();
+    rmpv::decode::read_value(&mut bytes.as_slice()).unwrap()
+}
+
+fn variant(name: &str, content: Value) -> Value {
+    Value::Map(vec![(name.into(), content)])
+}
+
+/// Opens changes of an earlier format as a log entry.
+fn migrated(changes: Vec<Value>) -> Vec<Change> {
+    let (request, at) = (encoded(&RequestId::from_bits(1)), encoded(&Timestamp(1)));
+    let fields = [("request", request), ("at", at), ("mode", "Each".into()), ("changes", changes.into())];
+    let mut bytes = Vec::new();
+    rmpv::encode::write_value(&mut bytes, &Value::Map(fields.map(|(name, value)| (name.into(), value)).into())).unwrap();
+    codec::decode_entry(&bytes).unwrap().changes
+}
+
+fn migrated_cluster(cluster: Value) -> Arc<Cluster> {
+    match migrated(vec![variant("Create", variant("Cluster", cluster))]).remove(0) {
+        Change::Create(Object::Cluster(cluster)) => cluster,
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn renamed_steps_and_leases_are_migrated() {
+    let step = |kind, step| variant(kind, vec![encoded(&TaskId::from_bits(1)), step].into());
+    let lease = Value::Map(vec![("node".into(), encoded(&NodeId::from_bits(2))), ("loan".into(), 3.into())]);
+    let changes = migrated(vec![
+        step("Task", variant("Beside", encoded(&TaskId::from_bits(2)))),
+        step("Task", variant("Explain", "volume data is on w1, which is down".into())),
+        step("Service", variant("Steer", vec![7.into(), encoded(&RolloutAction::Pause)].into())),
+        step("Network", variant("Claim", vec![4.into(), variant("Lent", lease)].into())),
+    ]);
+    let obstacle = Obstacle::new(Cause::Volume("data".into()), "volume data is on w1, which is down");
+    let expected = [
+        Change::Task(TaskId::from_bits(1), TaskStep::NetworkParent(TaskId::from_bits(2))),
+        Change::Task(TaskId::from_bits(1), TaskStep::Explain(obstacle)),
+        Change::Service(ServiceId::from_bits(1), ServiceStep::Control(Version(7), RolloutAction::Pause)),
+        Change::Network(NetworkId::from_bits(1), NetworkStep::Claim(4, BlockOwner::Leased { node: NodeId::from_bits(2), lease_id: 3 })),
+    ];
+    assert_eq!(changes, expected);
 }
 
 #[test]
@@ -47,20 +99,17 @@ fn credential_helpers_and_image_platforms_keep_their_stored_encoding() {
 }
 
 #[test]
-fn docker_settings_are_stored_with_format_16() {
-    let bytes = fs::read(cluster_golden::golden_paths("cluster-with-docker-settings").remove(0)).unwrap();
-    let (cluster, mut again) = (codec::read::<cluster_types::Cluster>(&bytes).unwrap(), Vec::new());
-    codec::write(&mut again, &cluster).unwrap();
-    assert_eq!((cluster.format(), again), (cluster_types::FormatVersion::COMPOSE, bytes));
+fn the_docker_settings_of_format_16_are_migrated() {
+    assert!(migrated_cluster(golden("cluster-with-docker-settings")).docker_settings.is_some());
 }
 
 #[test]
-fn tunnels_and_rotations_are_stored_with_format_19() {
-    let bytes = fs::read(cluster_golden::golden_paths("cluster-and-tunnel-report").remove(0)).unwrap();
-    let (stored, mut again) = (codec::read::<(cluster_types::Cluster, cluster_types::NodeNetwork)>(&bytes).unwrap(), Vec::new());
-    codec::write(&mut again, &stored).unwrap();
-    assert_eq!((stored.0.format(), again), (cluster_types::FormatVersion::TUNNELS, bytes));
-    assert_eq!(stored.1.tunnel.unwrap().keys[0].public, [7; 32]);
+fn the_tunnels_and_rotations_of_format_19_are_migrated() {
+    let stored = golden("cluster-and-tunnel-report");
+    assert!(migrated_cluster(stored[0].clone()).overlay.is_some());
+    let report = variant("Node", vec![encoded(&NodeId::from_bits(1)), variant("Network", stored[1].clone())].into());
+    let [Change::Node(_, NodeStep::Network(report))] = &migrated(vec![report])[..] else { panic!() };
+    assert_eq!(report.tunnel.as_ref().unwrap().keys[0].public, [7; 32]);
 }
 
 #[test]
@@ -70,7 +119,7 @@ fn scaling_labels_are_stored_with_format_20() {
     spec.labels = text.lines().filter_map(|line| line.split_once(' ')).map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
     spec.task.container.labels = spec.labels.clone();
     assert_eq!(spec.autoscale(), Some(cluster_types::scaling::Autoscale { min: 0, max: 50, targets: [80, 10, 100] }));
-    assert_eq!((spec.task.container.sleep_after().unwrap().as_secs(), spec.format()), (36 * 3_600, cluster_types::FormatVersion::SCALING));
+    assert_eq!(spec.task.container.sleep_after().unwrap().as_secs(), 36 * 3_600);
 }
 
 #[test]
@@ -80,8 +129,6 @@ fn a_node_timeout_is_stored_with_format_15() {
     let state = State::decode(&bytes).unwrap();
     let view = state.view();
     assert_eq!(view.cluster().unwrap().node_timeout, Some(std::time::Duration::from_secs(45)));
-    assert_eq!(view.format(), cluster_types::FormatVersion::SERVERS);
-    assert!(state.encode() == bytes, "{} is written differently now", written.display());
 }
 
 #[test]
@@ -127,11 +174,9 @@ fn uploads_hooks_and_cgroup_options_are_readable() {
 
 #[test]
 fn the_changes_of_backups_and_restores_are_stored_with_format_17() {
-    let bytes = fs::read(cluster_golden::golden_paths("backup-changes").remove(0)).unwrap();
-    let (changes, mut again) = (codec::read::<Vec<cluster_types::Change>>(&bytes).unwrap(), Vec::new());
-    codec::write(&mut again, &changes).unwrap();
-    assert_eq!((changes.len(), again), (18, bytes));
-    assert!(changes.iter().all(|change| change.format() == cluster_types::FormatVersion::BACKUPS));
+    let stored = golden("backup-changes");
+    let changes = migrated(stored.as_array().unwrap().clone());
+    assert_eq!((changes.len(), encoded(&changes)), (18, stored));
 }
 
 #[test]
@@ -145,11 +190,9 @@ fn channels_alerts_and_silences_are_stored_with_format_18() {
 
 #[test]
 fn generations_and_the_quality_of_backups_are_stored_with_format_21() {
-    let bytes = fs::read(cluster_golden::golden_paths("generation-changes").remove(0)).unwrap();
-    let (changes, mut again) = (codec::read::<Vec<cluster_types::Change>>(&bytes).unwrap(), Vec::new());
-    codec::write(&mut again, &changes).unwrap();
-    assert_eq!((changes.len(), again), (10, bytes));
-    assert!(changes.iter().all(|change| change.format() == cluster_types::FormatVersion::GENERATIONS));
+    let stored = golden("generation-changes");
+    let changes = migrated(stored.as_array().unwrap().clone());
+    assert_eq!((changes.len(), encoded(&changes)), (10, stored));
 }
 
 #[test]
@@ -242,7 +285,6 @@ fn releases_previews_and_limited_tokens_keep_their_stored_encoding() {
 
 #[test]
 fn confinement_maintenance_and_join_limits_are_stored_with_format_25() {
-    use cluster_types::*;
     let mut spec = ServiceSpec::default();
     let container = &mut spec.task.container;
     for option in ["apparmor=web", "label=disable", "label=user:u", "label=role:r", "label=type:t", "label=filetype:f", "label=level:s0"] {
@@ -263,13 +305,12 @@ fn confinement_maintenance_and_join_limits_are_stored_with_format_25() {
     let (stored, mut bytes) = ((spec, RoutingConfig { maintenance: vec![page], ..Default::default() }, join), Vec::new());
     codec::write(&mut bytes, &stored).unwrap();
     assert_eq!(bytes, fs::read(cluster_golden::golden_paths("confinement").remove(0)).unwrap());
-    assert_eq!((stored.0.format(), &stored), (FormatVersion::CONFINEMENT, &codec::read(&bytes).unwrap()));
+    assert_eq!(stored, codec::read(&bytes).unwrap());
 }
 
 #[test]
 fn adoptions_are_stored_with_format_26() {
     use cluster_types::adoption::{Adoption, Step};
-    use cluster_types::*;
     let steps = [Step::Prepare, Step::PrepareReturn, Step::Finish]
         .map(|first| Vec::from_iter(std::iter::successors(Some(first), |step| step.next())));
     let (stacks, volumes) = (["shop".to_owned()].into(), ["shop_data".to_owned()].into());
@@ -303,7 +344,6 @@ fn standbys_are_stored_with_format_27() {
     use std::time::Duration;
 
     use cluster_types::standby::*;
-    use cluster_types::*;
     let ([one, two], minute) = ([1, 2].map(NodeId::from_bits), Duration::from_secs(60));
     let volumes = [("data".to_owned(), Member { id: NamedId::from_bits(3), generation: Generation::from_bits(4) })].into();
     let set = StandbySet {
@@ -325,25 +365,16 @@ fn standbys_are_stored_with_format_27() {
     let (stored, mut bytes) = ((NamedContent::Standby(Box::new(set)), variants, settings), Vec::new());
     codec::write(&mut bytes, &stored).unwrap();
     assert_eq!(bytes, fs::read(cluster_golden::golden_paths("standby").remove(0)).unwrap());
-    assert_eq!((stored.2.format(), &stored), (FormatVersion::STANDBY, &codec::read(&bytes).unwrap()));
+    assert_eq!(stored, codec::read(&bytes).unwrap());
 }
 
 #[test]
 fn a_token_for_previews_is_stored_with_format_28() {
-    use cluster_types::*;
     let limits = TokenLimits { stacks: vec!["pr-*".into()], previews_only: true, ..TokenLimits::default() };
     let mut bytes = Vec::new();
     codec::write(&mut bytes, &limits).unwrap();
     assert_eq!(bytes, fs::read(cluster_golden::golden_paths("preview-token").remove(0)).unwrap());
     assert_eq!(limits, codec::read(&bytes).unwrap());
-    let format = |limits| {
-        let content =
-            NamedContent::Token(TokenRecord { access: AccessLevel::Deploy, digest: [0; 32], expires: None, limits: Some(limits) });
-        let (meta, author) = Default::default();
-        Named { meta, id: NamedId::from_bits(1), name: "ci".into(), labels: [].into(), author, content }.format()
-    };
-    assert_eq!(format(TokenLimits { previews_only: false, ..limits.clone() }), FormatVersion::RELEASES);
-    assert_eq!(format(limits), FormatVersion::GUARDS);
 }
 
 #[test]

@@ -79,7 +79,7 @@ impl ProbeHandler {
             return Err(ProbeError::Skipped("the manager is busy probing other nodes".to_owned()));
         };
         let ProbeResult { small, full, last_error } = prober.exchange(Probe { peer, port, nonce, turn }).await.map_err(unable)?;
-        (answer.small_arrived, answer.full_arrived, answer.trouble) = (small, full, last_error.unwrap_or_default());
+        (answer.small_arrived, answer.full_arrived, answer.last_error) = (small, full, last_error.unwrap_or_default());
         Ok(())
     }
 }

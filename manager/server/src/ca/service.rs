@@ -36,7 +36,8 @@ impl Ca for CaService {
         let view = self.core.raft.view();
         let cluster = require_cluster(&view)?;
         let (certificate_pem, incarnation) = (cluster.ca.certificate.clone(), cluster.incarnation);
-        Ok(Response::new(pb::GetRootResponse { certificate_pem, now_ms: self.core.clock.wall().0, incarnation }))
+        let (now_ms, format) = (self.core.clock.wall().0, cluster_types::FormatVersion::CURRENT.0);
+        Ok(Response::new(pb::GetRootResponse { certificate_pem, now_ms, incarnation, format }))
     }
 
     async fn issue(&self, request: Request<pb::IssueRequest>) -> Result<Response<pb::IssueResponse>, Status> {
@@ -113,14 +114,10 @@ async fn admit(core: &Core, id: NodeId, request: &pb::IssueRequest) -> Result<Ar
     let view = core.read_current().await?;
     let token = check_token(core, &view, &request.token, &request.advertise_address, view.node(id).is_some())?;
     let node = new_node(id, token.role, request)?;
-    if !node.supports(view.format()) {
-        let message = format!(
-            "this host runs version {} of cluster, which does not support all features that this cluster uses",
-            node.description.version
-        );
-        return Err(
-            ApiError::precondition(message).hint("install the same version as the managers; `cluster version` on a manager shows it")
-        );
+    if node.is_outdated() {
+        let error =
+            ApiError::new(ApiErrorKind::Precondition, code::OUTDATED, "this host runs an older version of cluster than the managers");
+        return Err(error.hint("install their version; on a manager, this does so and adds the host: cluster node add USER@HOST"));
     }
     if view.was_removed(id) {
         return Err(removed_node_error());

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_api::pb::backup_frame::Item;
-use cluster_api::pb::errand::What;
+use cluster_api::pb::relay_request::What;
 use cluster_api::{ApiError, pb};
 use cluster_backup_store::{Grant, Process, frame};
-use cluster_types::{FormatVersion, NodeId, NodeState};
+use cluster_types::{NodeId, NodeState};
 use tokio::io::AsyncWriteExt as _;
 
 use super::explain::hostname;
@@ -24,10 +24,6 @@ pub(super) async fn start(control: &ControlService, node: NodeId, job: pb::Backu
     let view = control.core.raft.view();
     let host = hostname(&view, node);
     let found = view.node(node).ok_or_else(|| ApiError::precondition(format!("node {host} was removed from the cluster")))?;
-    if !found.supports(FormatVersion::BACKUPS) {
-        let error = ApiError::precondition(format!("{host} has an older version of cluster, which does not support backups"));
-        return Err(error.hint("upgrade it: cluster upgrade FILE"));
-    }
     let connection = connect_back::connect(control, found, What::BackupProcess(pb::StartBackupProcess {})).await;
     let connection = connection.map_err(|error| ApiError::precondition(format!("{host} cannot be reached: {}", error.message)))?;
     let ((ours, theirs), core) = (tokio::io::duplex(BUFFER_BYTES), Arc::clone(&control.core));

@@ -47,7 +47,7 @@ pub(super) async fn get(core: &Core, _: pb::GetClusterRequest) -> Result<(pb::Ge
         supports_scaling: true,
         kept_releases: cluster_decide::queries::releases::kept_count(&view),
         limits: crate::scope::limits().as_deref().map(Into::into),
-        format: cluster_types::FormatVersion::NEWEST.0,
+        format: view.format().0,
         ca_rotation: ca::rotation::progress(core, &view, cluster).unwrap_or_default(),
     };
     Ok((response, freshness))

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_state::View;
-use cluster_types::{Node, NodeState, Protocol, Service, ServiceId, StandalonePort};
+use cluster_types::{NodeState, Protocol, Service, ServiceId, StandalonePort};
 
 use super::network::join_truncated;
 
@@ -50,6 +50,11 @@ impl<'v> Conflicts<'v> {
         Self { ports: hosts, containers, failing }
     }
 
+    /// Returns whether a service has tasks on a node whose network is failing.
+    pub(super) fn has_failing_node(&self, service: &Service) -> bool {
+        self.failing.get(&service.id).is_some_and(|hosts| !hosts.is_empty())
+    }
+
     /// Returns the warnings for a service.
     pub(super) fn of_service(&self, service: &Service) -> Vec<String> {
         let words = |(published, protocol): (u16, Protocol)| {
@@ -57,7 +62,7 @@ impl<'v> Conflicts<'v> {
             Some(format!("port {published}/{} is not open on {hosts}: another process is using it", protocol.as_str()))
         };
         let failing = self.failing.get(&service.id).and_then(|hosts| join_truncated(hosts, MAX_HOSTS_LISTED));
-        let failing = failing.map(|hosts| format!("{} on {hosts}, where it has tasks: run `cluster doctor NODE`", Node::FAULT_WARNING));
+        let failing = failing.map(|hosts| format!("the network is failing on {hosts}, where it has tasks: run `cluster doctor NODE`"));
         let ports = service.endpoint.ports.iter().map(|port| (port.published, port.protocol));
         ports.flat_map(|port| [words(port), self.standalone_warning(port)]).flatten().chain(failing).collect()
     }

@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use cluster_api::pb::control_client::ControlClient;
 use cluster_api::pb::control_server::ControlServer;
-use cluster_api::pb::errand::What;
 use cluster_api::pb::manager_message::Item;
+use cluster_api::pb::relay_request::What;
 use cluster_api::{ApiError, ApiErrorKind, Caller, pb};
 use cluster_decide::planning::influence::Target;
 use cluster_decide::services::autoscale::{self, START_TIMEOUT};
 use cluster_state::View;
-use cluster_types::{Availability, FormatVersion, Node, NodeState, Service, Task, TaskState};
+use cluster_types::{Availability, Node, NodeState, Service, Task, TaskState};
 use tokio::time::Instant;
 use tonic::{Request, Status};
 
@@ -40,7 +40,7 @@ pub(super) async fn request_via_leader(
     control: &ControlService,
     caller: Caller,
     id: &str,
-    relay_request: pb::Errand,
+    relay_request: pb::RelayRequest,
 ) -> Result<pb::Reached, Status> {
     let (raft, deadline) = (&control.core.raft, Instant::now() + START_TIMEOUT);
     let may_start = || Instant::now() < deadline && on_demand_service(&raft.view(), &relay_request).is_some();
@@ -61,7 +61,7 @@ pub(super) async fn request_via_leader(
 }
 
 /// Returns the service whose container a request needs, if that service stops while it is idle.
-fn on_demand_service<'v>(view: &'v View, relay_request: &pb::Errand) -> Option<&'v Service> {
+fn on_demand_service<'v>(view: &'v View, relay_request: &pb::RelayRequest) -> Option<&'v Service> {
     let Some(What::Exec(_) | What::Attach(_) | What::CopyIn(_) | What::CopyOut(_) | What::Connect(_)) = relay_request.what else {
         return None;
     };
@@ -69,14 +69,14 @@ fn on_demand_service<'v>(view: &'v View, relay_request: &pb::Errand) -> Option<&
     service.spec.starts_on_request().then_some(service)
 }
 
-async fn ask_leader(control: &ControlService, caller: Caller, id: &str, relay_request: pb::Errand) -> Result<pb::Reached, Status> {
+async fn ask_leader(control: &ControlService, caller: Caller, id: &str, relay_request: pb::RelayRequest) -> Result<pb::Reached, Status> {
     let core = &control.core;
     let view = core.raft.view();
     let own = view
         .node(core.node)
         .and_then(|node| node.manager.as_ref())
         .ok_or_else(|| Status::unavailable("this manager is not a raft member yet"))?;
-    let request = pb::SummonRequest { request_id: id.to_owned(), manager: own.address.to_string(), errand: Some(relay_request) };
+    let request = pb::SummonRequest { request_id: id.to_owned(), manager: own.address.to_string(), request: Some(relay_request) };
     let mut request = Request::new(request);
     request.extensions_mut().insert(caller);
     let answer = ControlClient::new(Forward::new(core, ControlServer::new(control.clone()))).summon(request).await?.into_inner();
@@ -89,7 +89,7 @@ pub(super) async fn request_connect_back(
     by: &Requester,
     request: pb::SummonRequest,
 ) -> Result<pb::SummonResponse, ApiError> {
-    let mut relay_request = required("errand", request.errand)?;
+    let mut relay_request = required("request", request.request)?;
     let volume = volume::resolve_relay_target(core, by, &mut relay_request).await?;
     let view = core.read_current().await?;
     if let Some(service) = on_demand_service(&view, &relay_request)
@@ -121,8 +121,8 @@ pub(super) async fn request_connect_back(
         );
     }
     let connect_request =
-        pb::Summons { id: request.request_id, manager: request.manager, task: reached.task.clone(), errand: Some(relay_request) };
-    let sent = wait_for_session(core, node).await.is_some_and(|session| session.send(Item::Summons(connect_request)));
+        pb::ConnectBack { id: request.request_id, manager: request.manager, task: reached.task.clone(), request: Some(relay_request) };
+    let sent = wait_for_session(core, node).await.is_some_and(|session| session.send(Item::ConnectBack(connect_request)));
     if sent {
         return Ok(pb::SummonResponse { reached: Some(reached) });
     }
@@ -135,7 +135,7 @@ pub(super) async fn request_connect_back(
 }
 
 /// Keeps a limited token from what other stacks have on a node: their images, their build cache and their disk usage.
-fn limit_to_stacks(view: &View, by: &Requester, relay_request: &mut pb::Errand) -> Result<(), ApiError> {
+fn limit_to_stacks(view: &View, by: &Requester, relay_request: &mut pb::RelayRequest) -> Result<(), ApiError> {
     let own = crate::scope::of(view);
     match &mut relay_request.what {
         Some(What::Build(build)) if own.is_limited() => {
@@ -162,10 +162,10 @@ pub(super) async fn connect(control: &ControlService, node: &Node, what: What) -
     let view = core.raft.view();
     let own =
         view.node(core.node).and_then(|node| node.manager.as_ref()).map(|raft_member| raft_member.address.to_string()).unwrap_or_default();
-    let relay_request = Some(pb::Errand { reference: node.id.to_string(), what: Some(what) });
+    let relay_request = Some(pb::RelayRequest { reference: node.id.to_string(), what: Some(what) });
     let request_connection = async |id: &str| {
-        let connect_request = pb::Summons { id: id.to_owned(), manager: own, task: String::new(), errand: relay_request };
-        let sent = wait_for_session(core, node).await.is_some_and(|session| session.send(Item::Summons(connect_request)));
+        let connect_request = pb::ConnectBack { id: id.to_owned(), manager: own, task: String::new(), request: relay_request };
+        let sent = wait_for_session(core, node).await.is_some_and(|session| session.send(Item::ConnectBack(connect_request)));
         if sent { Ok(()) } else { Err(ApiError::unavailable("it is not connected")) }
     };
     relay::connect_node(&control.relay, node.id, request_connection).await
@@ -186,10 +186,6 @@ fn build_target<'v>(view: &'v View, text: &str) -> Result<(&'v Node, pb::Reached
     if node.spec.availability != Availability::Active {
         let what = format!("a deploy token cannot build on {host}, because its availability is {}", node.spec.availability.as_str());
         return Err(ApiError::precondition(what).hint("build on an active node: cluster node ls"));
-    }
-    if !node.supports(FormatVersion::COMPOSE) {
-        let what = format!("{host} has an older version of cluster, which cannot build for a deploy token");
-        return Err(ApiError::precondition(what).hint("upgrade it: cluster upgrade FILE"));
     }
     Ok((node, reached))
 }

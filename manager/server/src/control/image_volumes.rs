@@ -54,7 +54,9 @@ pub(super) async fn apply(core: &Core, spec: &mut ServiceSpec, old: Option<&Serv
     let mut warnings = ports::choose_for_labels(spec, old, declared.as_ref().map(|declared| declared.ports.as_slice()));
     let declared = declared.unwrap_or_default();
     warnings.extend(ports::mismatches(spec, &declared.ports));
-    warnings.extend(volume_warning(spec, &declared.volumes).filter(|_| has_new_volumes));
+    // The anonymous volumes of a one-off container are meant to be temporary.
+    let is_lasting = !spec.labels.contains_key(cluster_types::ONE_OFF_LABEL);
+    warnings.extend(volume_warning(spec, &declared.volumes).filter(|_| has_new_volumes && is_lasting));
     warnings
 }
 

@@ -13,7 +13,7 @@ use cluster_decide::queries::ownership::stack_of_spec;
 use cluster_decide::storage::images;
 use cluster_state::View;
 use cluster_types::image::without_pin;
-use cluster_types::{FormatVersion, ImageRef, Platform, REGISTRY_PORT, Service, ServiceSpec};
+use cluster_types::{ImageRef, Platform, REGISTRY_PORT, Service, ServiceSpec};
 use futures::future::join_all;
 use tokio::sync::OnceCell;
 
@@ -139,9 +139,7 @@ impl<'c> Resolver<'c> {
     async fn pin(&self, spec: &mut ServiceSpec, of: Option<&Service>) -> Option<Unresolved> {
         let stack = stack_of_spec(spec).map(str::to_owned);
         let failed = self.resolve(&mut spec.task.container.image, of.map(image_of), stack.as_deref()).await;
-        // Record the platforms only if all nodes support them, because older versions cannot read
-        // that field.
-        if !keep_platforms(spec, of) && failed.is_none() && self.view.nodes().all(|node| node.supports(FormatVersion::SERVERS)) {
+        if !keep_platforms(spec, of) && failed.is_none() {
             spec.task.placement.image_platforms = self.platforms_of(&spec.task.container.image).await.unwrap_or_default();
         }
         failed

@@ -178,15 +178,15 @@ pub(super) async fn control_update(
     core: &Core,
     key: IdempotencyKey,
     by: &Requester,
-    request: pb::SteerUpdateRequest,
-) -> Result<pb::SteerUpdateResponse, ApiError> {
+    request: pb::ControlUpdateRequest,
+) -> Result<pb::ControlUpdateResponse, ApiError> {
     let rollout_action = pb::Steer::try_from(request.steer).map_err(|_| FieldError::new("steer", "is not a known value"))?.into();
     let view = core.read_current().await?;
     let service = reference::service(&view, &request.reference)?;
     by.authorize(&view, [Target::Service(&service.spec)])?;
     let id = service.id;
     let view = core.propose(key, vec![Change::Service(id, ServiceStep::Control(service.spec_version, rollout_action))]).await?;
-    Ok(pb::SteerUpdateResponse { service: Some(current_message(&view, id)?) })
+    Ok(pb::ControlUpdateResponse { service: Some(current_message(&view, id)?) })
 }
 
 /// Removes a service. The leader loop then stops and removes its tasks.
@@ -247,7 +247,8 @@ fn service_message(view: &View, service: &Service, conflicts: &Conflicts<'_>) ->
     let progress = progress.or((completed > 0).then_some(pb::JobProgress { completed, running, wanted }));
     let (port_conflicts, updated, history) = (conflicts.of_service(service), counts::updated_tasks(view, service), history(view, service));
     let state = Some(pb::ServiceState::from(ServiceState::of(service, counts)).into());
-    pb::Service { running, wanted, updated, port_conflicts, progress, history, state, ..service.into() }
+    let has_failing_node = conflicts.has_failing_node(service);
+    pb::Service { running, wanted, updated, port_conflicts, has_failing_node, progress, history, state, ..service.into() }
 }
 
 /// Returns the revisions of a service, each with its image.
@@ -275,7 +276,7 @@ pub(super) fn prepare_spec(view: &View, spec: &mut ServiceSpec, of: Option<&Serv
 /// Adds the routes defined by a spec's labels and validates the spec, either as a new service or as
 /// an update of `of`. Returns the warnings.
 pub(super) fn check_spec(view: &View, spec: &mut ServiceSpec, of: Option<&Service>) -> Result<Vec<String>, ApiError> {
-    // Older clients and the Docker API do not know the Compose settings, and must not remove them.
+    // The Docker API does not know the Compose settings, and must not remove them.
     if spec.compose().is_none() {
         spec.task.container.compose = of.and_then(|service| service.spec.task.container.compose.clone());
     }
@@ -287,7 +288,6 @@ pub(super) fn check_spec(view: &View, spec: &mut ServiceSpec, of: Option<&Servic
     if of.is_none_or(|old| old.spec.task.container.mounts != spec.task.container.mounts) {
         temporary_stack::mark_volumes_if_preview(view, spec);
     }
-    notes.extend(cluster_decide::planning::older_nodes::remove_ignored_options(view, spec));
     if let Some(stack) = adopted_hosts::stack_or_origin(spec).map(str::to_owned) {
         notes.extend(adopted_hosts::complete(view, &stack, spec).map_err(ApiError::precondition)?);
     }

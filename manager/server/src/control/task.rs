@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use cluster_api::{ApiError, pb};
-use cluster_decide::schedule::TaskExplainer;
 use cluster_state::View;
 use cluster_types::{NodeId, ServiceId, Task, TaskId};
 
@@ -23,8 +22,7 @@ pub(super) async fn list(core: &Core, request: pb::ListTasksRequest) -> Result<(
     tasks.retain(|task| service.is_none_or(|id| task.service == id) && node.is_none_or(|id| task.node == Some(id)));
     let own = crate::scope::of(&view);
     tasks.retain(|task| after.is_none_or(|after| task.id > after) && own.has_task(task));
-    let mut explainer = TaskExplainer::new(&view);
-    let page = page::first_page(tasks.into_iter().map(|task| (task.id, task_message(&view, &explainer.explain(task)))));
+    let page = page::first_page(tasks.into_iter().map(|task| (task.id, task_message(&view, &view.with_pending_reason(task)))));
     Ok((pb::ListTasksResponse { tasks: page.items, next_page_token: page.next }, freshness))
 }
 

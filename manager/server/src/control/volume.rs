@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_api::pb;
-use cluster_api::pb::errand::What;
+use cluster_api::pb::relay_request::What;
 use cluster_api::status::{ApiError, ApiErrorKind, code};
 use cluster_decide::planning::influence::Target;
 use cluster_decide::queries::backup_policy::Policies;
@@ -130,7 +130,11 @@ fn nodes_with_data<'v>(view: &'v View, named: &Named) -> impl Iterator<Item = &'
 /// Resolves the volume of an export or import request, and rewrites the request with the volume's
 /// name and node. For an import, assigns the volume to a node if it has none yet. Returns a
 /// description of the volume for messages.
-pub(super) async fn resolve_relay_target(core: &Arc<Core>, by: &Requester, relay_request: &mut pb::Errand) -> Result<String, ApiError> {
+pub(super) async fn resolve_relay_target(
+    core: &Arc<Core>,
+    by: &Requester,
+    relay_request: &mut pb::RelayRequest,
+) -> Result<String, ApiError> {
     let (name, comes) = match &mut relay_request.what {
         Some(What::ExportVolume(wanted)) => (&mut wanted.name, false),
         Some(What::ImportVolume(wanted)) => (&mut wanted.name, true),

@@ -6,15 +6,10 @@ use std::sync::Arc;
 use cluster_api::status::{ApiError, ApiErrorKind, code};
 use cluster_raft::ProposeError;
 use cluster_state::View;
-use cluster_types::{
-    Author, Change, Cluster, EncryptionConfig, Entry, EntryMode, FormatVersion, Meta, Named, NamedContent, Object, Rejection, RequestId,
-};
+use cluster_types::{Author, Change, Cluster, EncryptionConfig, Entry, EntryMode, Meta, Named, NamedContent, Object, Rejection, RequestId};
 
 use super::Core;
 use crate::request::IdempotencyKey;
-
-/// The maximum number of hosts named in an error.
-const MAX_HOSTS_IN_ERROR: usize = 10;
 
 impl Core {
     /// Proposes a request atomically, and returns a view that includes it.
@@ -22,7 +17,6 @@ impl Core {
     /// # Errors
     /// Returns the first rejection, or the reason why the entry could not be committed.
     pub(crate) async fn propose(&self, key: IdempotencyKey, changes: Vec<Change>) -> Result<Arc<View>, ApiError> {
-        check_format_supported(&self.raft.view(), changes.iter().map(Change::format).max().unwrap_or_default())?;
         crate::scope::check_changes(&self.raft.view(), &changes)?;
         self.authors.register(key.request());
         let entry = Entry { request: key.request(), at: self.clock.now(), mode: EntryMode::Atomic, changes };
@@ -109,19 +103,4 @@ impl Core {
             ProposeError::TooLarge { .. } => ApiError::new(ApiErrorKind::Invalid, code::INVALID, error.to_string()),
         }
     }
-}
-
-/// Checks that every node supports a storage format. During an upgrade, some nodes may not.
-pub(crate) fn check_format_supported(view: &View, format: FormatVersion) -> Result<(), ApiError> {
-    let older: Vec<&str> = view
-        .nodes()
-        .filter(|node| !node.supports(format))
-        .map(|node| node.description.hostname.as_str())
-        .take(MAX_HOSTS_IN_ERROR)
-        .collect();
-    if older.is_empty() {
-        return Ok(());
-    }
-    let message = format!("the version of cluster on these hosts does not support this feature yet: {}", older.join(", "));
-    Err(ApiError::precondition(message).hint("upgrade all hosts first; `cluster node ls` shows the version of each"))
 }

@@ -17,7 +17,7 @@ const MAX_ATTEMPTS: u32 = 8;
 const MAX_LEASES_PER_REQUEST: usize = 4_096;
 
 /// Leases an address block to the calling node.
-pub(super) async fn acquire(core: &Core, node: NodeId, request: &pb::BorrowRequest) -> Result<(), ApiError> {
+pub(super) async fn acquire(core: &Core, node: NodeId, request: &pb::LeaseBlockRequest) -> Result<(), ApiError> {
     if request.loan == 0 {
         return Err(ApiError::invalid(vec![FieldError::new("loan", "is missing")]));
     }
@@ -45,7 +45,7 @@ pub(super) async fn release(core: &Core, node: NodeId, named: &[u64]) -> Result<
 }
 
 /// Records the DNS names in the blocks that the calling node has leased in a network.
-pub(super) async fn set_names(core: &Core, node: NodeId, request: pb::TellNamesRequest) -> Result<(), ApiError> {
+pub(super) async fn set_names(core: &Core, node: NodeId, request: pb::SetLeasedNamesRequest) -> Result<(), ApiError> {
     let invalid = |error| ApiError::invalid(vec![error]);
     let network = request.network.parse().map_err(|_| invalid(FieldError::new("network", "is not a valid id")))?;
     let names = request.names.into_iter().map(pb::LentAddress::read).collect::<Result<_, _>>().map_err(invalid)?;

@@ -19,7 +19,7 @@ pub(crate) fn route_events(core: &Core, events: &[Event]) {
     let view = core.raft.view();
     for event in events {
         wake.extend(versioned_files::affected_node(event, &view));
-        wake.extend(assignment::affected_nodes(&view, event));
+        wake.extend(assignment::affected_nodes(event));
         match (&event.object, event.kind) {
             (Object::Node(node), EventKind::Removed) => core.sessions.remove(node.id),
             (Object::Node(node), EventKind::Created | EventKind::Updated) => {

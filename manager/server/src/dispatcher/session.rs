@@ -53,8 +53,8 @@ pub(crate) struct Session {
     forgotten: std::collections::BTreeSet<cluster_types::TaskId>,
     /// The route certificates last sent.
     certified: Option<Arc<SyncSet<FileContent>>>,
-    /// Encrypts secrets and certificates for the agent. `None` if the node runs an earlier version.
-    envelope: Option<Envelope>,
+    /// Encrypts secrets and certificates for the agent.
+    envelope: Envelope,
     /// The images to prefetch that were last sent.
     ahead: Option<SyncSet<ImagePrefetch>>,
     shown: SentNetworkView,
@@ -79,6 +79,7 @@ impl Session {
         handle: Arc<SessionHandle>,
         outbox: Outbox,
         peer: AgentPeer,
+        envelope: Envelope,
         hello: &pb::Hello,
     ) -> Self {
         let stamp = SessionStamp { incarnation: term.incarnation, term: term.number, sequence: 0 };
@@ -100,9 +101,9 @@ impl Session {
             given: None,
             forgotten: [].into(),
             certified: None,
-            envelope: Envelope::from_key(&hello.value_key),
+            envelope,
             ahead: None,
-            shown: SentNetworkView::for_agent(hello),
+            shown: SentNetworkView::default(),
             described: None,
             host: HostDescription::default(),
             sent_offset: None,
@@ -186,7 +187,6 @@ impl Session {
             Some(pb::agent_message::Item::Heartbeat(pb::Heartbeat { clock_ms })) => {
                 clock::record(&self.core, &self.handle, clock_ms);
                 self.send_clock_offset().await?;
-                self.record_withheld_usage();
                 self.send(Item::HeartbeatPeriodMs(self.period_ms())).await
             }
             Some(pb::agent_message::Item::Report(report)) => {
@@ -281,10 +281,10 @@ impl Session {
         self.send_encrypted(&delivery, Item::Certificates).await
     }
 
-    /// Sends secret data, encrypted for the agent if it supports that.
+    /// Sends secret data, encrypted for the agent.
     async fn send_encrypted(&self, delivery: &SyncUpdate<FileContent>, item: fn(pb::ValuePiece) -> Item) -> SessionResult {
         for piece in chunking::files(delivery) {
-            self.send(item(self.envelope.iter().fold(piece, |piece, envelope| envelope.encrypt(piece)))).await?;
+            self.send(item(self.envelope.encrypt(piece))).await?;
         }
         Ok(())
     }

@@ -18,9 +18,7 @@ pub(super) async fn run(core: &Core) {
     let (mut alerter, mut sending, mut retrying) = (Alerter::default(), JoinSet::new(), FuturesUnordered::new());
     loop {
         let view = core.raft.view();
-        let mut changes = alerter.step(&view, &core.readings(), core.clock.now(), rand::random());
-        // During an upgrade, a manager may be unable to read an alert with a new rule.
-        changes.retain(|change| view.supports(change.format()));
+        let changes = alerter.step(&view, &core.readings(), core.clock.now(), rand::random());
         drop(view);
         if !changes.is_empty()
             && let Err(error) = core.propose_each(changes).await

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use cluster_api::pb::errand::What;
+use cluster_api::pb::relay_request::What;
 use cluster_api::status::{ApiError, code};
 use cluster_api::{caller, pb, tls};
 use cluster_types::{AccessToken, FormatVersion};
@@ -100,40 +100,40 @@ async fn the_deploy_role_gets_no_host_access() {
     // request.
     for what in [What::Exec(pb::Exec::default()), What::Talk(pb::Talk {}), What::Upgrade(pb::Upgrade::default())] {
         let relay_request =
-            pb::ToNode { item: Some(pb::to_node::Item::Errand(pb::Errand { reference: "agent".into(), what: Some(what) })) };
+            pb::ToNode { item: Some(pb::to_node::Item::Request(pb::RelayRequest { reference: "agent".into(), what: Some(what) })) };
         let refusal = control(&bed, &text).relay(request_with_token(&text, tokio_stream::once(relay_request))).await.unwrap_err();
         assert_eq!(refusal.code(), Code::PermissionDenied, "{refusal}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_build_for_a_token_needs_a_node_that_supports_it() {
+async fn an_older_node_cannot_join_and_changes_wait_while_one_is_connected() {
     let bed = TestBed::new().await;
-    let old = cluster_types::NodeDescription { format: FormatVersion::SERVERS, ..description("old") };
-    bed.join_as(&bed.token(cluster_types::Role::Worker).await, old).await.unwrap();
-    let text = token(&bed, "ci", pb::Access::Deploy, None).await.unwrap();
-    let build = pb::Errand { reference: "old".into(), what: Some(What::Build(pb::Build::default())) };
-    let request = tokio_stream::once(pb::ToNode { item: Some(pb::to_node::Item::Errand(build)) });
-    let refusal = control(&bed, &text).relay(request_with_token(&text, request)).await.unwrap_err();
-    assert!(refusal.message().contains("older version of cluster, which cannot build"), "{refusal}");
-}
+    let described = |format| cluster_types::NodeDescription { format, ..description("w1") };
+    let refusal = bed.join_as(&bed.token(cluster_types::Role::Worker).await, described(FormatVersion::OLDEST_PEER)).await.unwrap_err();
+    assert_eq!(ApiError::from(refusal).code, code::OUTDATED);
 
-#[tokio::test(flavor = "multi_thread")]
-async fn features_that_an_older_node_cannot_read_are_rejected_until_it_is_gone() {
-    let bed = TestBed::new().await;
-    let join = async |hostname: &str, format| {
-        let old = cluster_types::NodeDescription { format, ..description(hostname) };
-        bed.join_as(&bed.token(cluster_types::Role::Worker).await, old).await
+    let channel = bed.channel(&bed.join("w1").await);
+    let connect = async |format| {
+        let hello = pb::Hello { description: Some((&described(format)).into()), value_key: vec![1; 32], ..Default::default() };
+        let hello = tokio_stream::once(pb::AgentMessage { item: Some(pb::agent_message::Item::Hello(hello)) });
+        pb::dispatcher_client::DispatcherClient::new(channel.clone())
+            .session(futures::StreamExt::chain(hello, tokio_stream::pending()))
+            .await
     };
-    join("old", FormatVersion::FIRST).await.unwrap();
+    let refusal = connect(FormatVersion(20)).await.unwrap_err();
+    assert!(refusal.message().contains("cluster node add"), "{refusal}");
+
+    let is_stored = async |format: FormatVersion| bed.node("w1").await.description.unwrap().format == format.0;
+    let older = connect(FormatVersion::OLDEST_PEER).await.unwrap();
+    bed.until("the format is stored", async || is_stored(FormatVersion::OLDEST_PEER).await).await;
     let error = ApiError::from(token(&bed, "ci", pb::Access::Read, None).await.unwrap_err());
-    assert!(error.code == code::PRECONDITION && error.message.ends_with(": old"), "{error}");
-    let remove = pb::RemoveNodeRequest { reference: "old".into(), force: true, ..Default::default() };
-    bed.control.clone().remove_node(remove).await.unwrap();
+    assert!(error.code == code::UPGRADING && error.message.starts_with("node w1 runs"), "{error}");
+
+    drop(older);
+    let _upgraded = connect(FormatVersion::CURRENT).await.unwrap();
+    bed.until("the format is stored", async || is_stored(FormatVersion::CURRENT).await).await;
     token(&bed, "ci", pb::Access::Read, None).await.unwrap();
-    let error = ApiError::from(join("old", FormatVersion::FIRST).await.unwrap_err());
-    assert_eq!(error.code, code::PRECONDITION, "{error}");
-    join("new", FormatVersion::NEWEST).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

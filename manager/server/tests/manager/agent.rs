@@ -27,7 +27,7 @@ pub(crate) struct AgentState {
     pub(crate) sequence: u64,
     pub(crate) committed: u64,
     pub(crate) logs_wanted: Vec<pb::LogsWanted>,
-    pub(crate) connect_request: Vec<pb::Summons>,
+    pub(crate) connect_request: Vec<pb::ConnectBack>,
     pub(crate) usage_wanted: Vec<pb::UsageWanted>,
     pub(crate) renewals: u32,
     /// The last complete network view.
@@ -59,9 +59,6 @@ impl AgentState {
     }
 }
 
-/// The nonce that makes an agent behave like a version without endpoint deltas.
-pub(crate) const OLD_AGENT_NONCE: &str = "earlier";
-
 pub(crate) struct Agent {
     pub(crate) told: SharedAgentState,
     up: mpsc::Sender<pb::AgentMessage>,
@@ -85,12 +82,9 @@ impl Agent {
             description,
             nonce: nonce.to_owned(),
             boot_id: "boot".into(),
-            value_key: Vec::new(),
-            takes_turnovers: nonce != OLD_AGENT_NONCE,
-            takes_packed_endpoints: nonce != OLD_AGENT_NONCE,
-            takes_added_blocks: false,
+            value_key: vec![1; 32],
             clock_ms: 0,
-            demands: (nonce != OLD_AGENT_NONCE).then(Default::default),
+            demands: Some(Default::default()),
         };
         up.try_send(pb::AgentMessage { item: Some(Up::Hello(hello)) }).unwrap();
         let running = tokio::spawn(run(channel, up.clone(), messages, Arc::clone(&told)));
@@ -163,7 +157,7 @@ fn handle_message(seen: &mut AgentState, message: pb::ManagerMessage) -> Option<
         }
         Down::ReportsCommitted(count) => seen.committed = count,
         Down::LogsWanted(wanted) => seen.logs_wanted.push(wanted),
-        Down::Summons(connect_request) => seen.connect_request.push(connect_request),
+        Down::ConnectBack(connect_request) => seen.connect_request.push(connect_request),
         Down::UsageWanted(wanted) => seen.usage_wanted.push(wanted),
         Down::RenewNow(pb::RenewNow {}) => seen.renewals += 1,
         Down::Welcome(_)

@@ -128,13 +128,13 @@ async fn reported_data_path_errors_are_shown_on_the_node_and_its_services() {
     assert!(bed.service("web").await.port_conflicts.is_empty());
 
     let conflicts = vec![pb::PublishedPort { published: 8080, ..Default::default() }];
-    let network = pb::NodeNetwork { conflicts, trouble: Some("x".repeat(10_000)), ..Default::default() };
+    let network = pb::NodeNetwork { conflicts, last_error: Some("x".repeat(10_000)), ..Default::default() };
     agent.send(Up::Network(network.clone())).await;
     bed.until("the conflict is known", async || !bed.service("web").await.port_conflicts.is_empty()).await;
     let words = bed.service("web").await.port_conflicts;
     let failing = "the network is failing on w1, where it has tasks: run `cluster doctor NODE`";
     assert_eq!(words, ["port 8080/tcp is not open on w1: another process is using it", failing]);
-    assert_eq!(bed.node("w1").await.network.unwrap().trouble.unwrap().len(), cluster_types::limits::MAX_ERROR_BYTES);
+    assert_eq!(bed.node("w1").await.network.unwrap().last_error.unwrap().len(), cluster_types::limits::MAX_ERROR_BYTES);
 
     // Send the same status again, which is not a change, and then a healthy one.
     let before = bed.node("w1").await.meta.unwrap().version;
@@ -142,14 +142,12 @@ async fn reported_data_path_errors_are_shown_on_the_node_and_its_services() {
     agent.send(Up::Network(pb::NodeNetwork::default())).await;
     bed.until("the conflict is over", async || bed.service("web").await.port_conflicts.is_empty()).await;
     let node = bed.node("w1").await;
-    assert!(node.meta.unwrap().version > before && node.network.unwrap().trouble.is_none());
+    assert!(node.meta.unwrap().version > before && node.network.unwrap().last_error.is_none());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_ports_of_standalone_containers_are_stored_and_reported_once_no_node_is_too_old() {
+async fn the_ports_of_standalone_containers_are_stored_and_reported() {
     let bed = TestBed::new().await;
-    let old = cluster_types::NodeDescription { format: cluster_types::FormatVersion::SERVERS, ..crate::testbed::description("old") };
-    bed.join_as(&bed.token(cluster_types::Role::Worker).await, old).await.unwrap();
     let agent = Agent::start("w1", "n", bed.channel(&bed.join("w1").await));
     let ports = vec![pb::StandalonePort { port: 8080, container: "legacy".into(), ..Default::default() }];
     let volumes = (0..10_000).map(|number| format!("v{number}")).collect();
@@ -160,9 +158,7 @@ async fn the_ports_of_standalone_containers_are_stored_and_reported_once_no_node
     bed.control.clone().create_service(pb::CreateServiceRequest { spec: Some(web), ..Default::default() }).await.unwrap();
     bed.until_running("web", 1).await;
     let stored = async || bed.node("w1").await.description.unwrap().standalone;
-    assert_eq!(stored().await, None);
 
-    bed.control.clone().remove_node(pb::RemoveNodeRequest { reference: "old".into(), force: true, ..Default::default() }).await.unwrap();
     bed.until("the report is stored", async || stored().await.is_some()).await;
     assert_eq!(stored().await.unwrap().volumes.len(), cluster_types::StandaloneUsage::MAX_ITEMS);
     let warning =

@@ -50,7 +50,7 @@ async fn a_token_holder_is_probed_only_at_its_own_address() {
     assert!(recorder.0.lock().unwrap().is_empty(), "nothing was sent yet");
 
     let answer = request_probe(&bed, &token, "127.0.0.1", &[7; 16]).await.unwrap();
-    assert_eq!((answer.small_arrived, answer.full_arrived, answer.trouble.as_str()), (true, false, "no full ones"));
+    assert_eq!((answer.small_arrived, answer.full_arrived, answer.last_error.as_str()), (true, false, "no full ones"));
     let asked = recorder.0.lock().unwrap().pop().unwrap();
     assert_eq!((asked.peer, asked.port, asked.nonce), (Ipv4Addr::LOCALHOST, 4789, [7; 16]));
 }

@@ -23,14 +23,15 @@ struct Caller {
 
 fn call(bed: &TestBed, reference: &str) -> Caller {
     let (says, said) = mpsc::channel(4);
-    let relay_request = pb::Errand { reference: reference.to_owned(), what: Some(pb::errand::What::Exec(pb::Exec::default())) };
-    says.try_send(pb::ToNode { item: Some(Asked::Errand(relay_request)) }).unwrap();
+    let relay_request =
+        pb::RelayRequest { reference: reference.to_owned(), what: Some(pb::relay_request::What::Exec(pb::Exec::default())) };
+    says.try_send(pb::ToNode { item: Some(Asked::Request(relay_request)) }).unwrap();
     let mut control = bed.control.clone();
     let answer = tokio::spawn(async move { control.relay(ReceiverStream::new(said)).await.map(tonic::Response::into_inner) });
     Caller { says, answer }
 }
 
-pub(crate) async fn next_connect_back_request(agent: &Agent) -> pb::Summons {
+pub(crate) async fn next_connect_back_request(agent: &Agent) -> pb::ConnectBack {
     let connect_request = async {
         loop {
             if let Some(connect_request) = agent.told.lock().unwrap().connect_request.pop() {
@@ -44,7 +45,7 @@ pub(crate) async fn next_connect_back_request(agent: &Agent) -> pb::Summons {
 
 /// Connects back as a node for a relay request, and sends the given messages.
 pub(crate) async fn connect_back(bed: &TestBed, node: &Credentials, id: &str, words: &[Said]) -> Result<Streaming<pb::ToNode>, Status> {
-    let first = Said::Errand(id.to_owned());
+    let first = Said::Request(id.to_owned());
     let messages: Vec<_> = std::iter::once(&first).chain(words).map(|item| pb::FromNode { item: Some(item.clone()), takes: 9 }).collect();
     // Keep the stream open, as a real node does.
     let said = futures::StreamExt::chain(tokio_stream::iter(messages), tokio_stream::pending());

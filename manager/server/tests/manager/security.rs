@@ -34,6 +34,7 @@ async fn call_method(channel: Channel, token: &str, path: &str, size: usize) -> 
     let body = http_body_util::Full::new(bytes::Bytes::from(message));
     let mut request =
         http::Request::post(format!("http://manager{path}")).header("content-type", "application/grpc").header("te", "trailers");
+    request = request.header(cluster_api::versions::FORMAT_HEADER, cluster_types::FormatVersion::CURRENT.0);
     if !token.is_empty() {
         request = request.header(TOKEN_HEADER, token);
     }
@@ -154,7 +155,7 @@ async fn a_node_cannot_report_the_status_of_another_nodes_task() {
     let task = bed.tasks("web").await.remove(0);
     let status = pb::TaskStatus { state: pb::TaskState::Failed.into(), ..Default::default() };
     let forged = pb::Report { tasks: vec![pb::TaskReport { task: task.id.clone(), status: Some(status) }] };
-    let hello = pb::Hello { nonce: "x".into(), boot_id: "y".into(), ..Default::default() };
+    let hello = pb::Hello { nonce: "x".into(), boot_id: "y".into(), value_key: vec![1; 32], ..Default::default() };
     let (up, messages) = tokio::sync::mpsc::channel(4);
     for item in [Up::Hello(hello), Up::Report(forged)] {
         up.try_send(pb::AgentMessage { item: Some(item) }).unwrap();

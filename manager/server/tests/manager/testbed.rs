@@ -50,7 +50,7 @@ pub(crate) fn description(hostname: &str) -> NodeDescription {
         data_address: Some(std::net::Ipv4Addr::LOCALHOST),
         generic: Default::default(),
         registry: None,
-        format: cluster_types::FormatVersion::NEWEST,
+        format: cluster_types::FormatVersion::CURRENT,
         standalone: Default::default(),
     }
 }

@@ -10,13 +10,13 @@ use cluster_api::pb;
 use cluster_manager::{Clock, ManagerConfig, SystemClock};
 use cluster_types::{Timestamp, ViewItem, ViewKey};
 
-use crate::agent::{Agent, OLD_AGENT_NONCE};
+use crate::agent::Agent;
 use crate::testbed::{TestBed, spec};
 
-/// Starts two workers and their agents. The second agent behaves like an earlier version.
+/// Starts two workers and their agents.
 async fn two_workers(bed: &TestBed) -> [Agent; 2] {
     let (first, second) = (bed.join("w1").await, bed.join("w2").await);
-    let agents = [Agent::start("w1", "n", bed.channel(&first)), Agent::start("w2", OLD_AGENT_NONCE, bed.channel(&second))];
+    let agents = [Agent::start("w1", "n", bed.channel(&first)), Agent::start("w2", "n", bed.channel(&second))];
     bed.until_ready("w1").await;
     bed.until_ready("w2").await;
     agents
@@ -73,7 +73,7 @@ async fn every_node_receives_all_endpoints_and_its_networks_before_its_tasks() {
     for agent in &agents {
         bed.until("the others are gone", async || endpoints(agent, "web") == wanted).await;
     }
-    assert_eq!(agents.each_ref().map(|agent| agent.told.lock().unwrap().endpoint_deltas > 0), [true, false]);
+    assert_eq!(agents.each_ref().map(|agent| agent.told.lock().unwrap().endpoint_deltas > 0), [true, true]);
     let stopped = async || agents.iter().map(told_to_stop).sum::<usize>() == 3;
     bed.until("they are told to stop", stopped).await;
 }
@@ -142,7 +142,7 @@ async fn a_missing_acknowledgment_delays_a_task_stop_only_for_the_grace_period()
 #[tokio::test(flavor = "multi_thread")]
 async fn in_a_large_cluster_a_node_gets_all_endpoints_of_a_large_service_only_on_demand() {
     let bed = TestBed::new().await;
-    let [current, older] = two_workers(&bed).await;
+    let [current, _quiet] = two_workers(&bed).await;
     let busy = Agent::start("w3", "n", bed.channel(&bed.join("w3").await));
     bed.until_ready("w3").await;
     for number in 4..=100 {
@@ -152,7 +152,6 @@ async fn in_a_large_cluster_a_node_gets_all_endpoints_of_a_large_service_only_on
     large.task.as_mut().unwrap().placement.as_mut().unwrap().max_per_node = 30;
     create(&bed, large).await;
     bed.until_running("web", 90).await;
-    bed.until("an older agent has all endpoints", async || endpoints(&older, "web").len() == 90).await;
     let id = bed.tasks("web").await.remove(0).service;
     for (agent, demand) in
         [(&current, pb::Demand { needs_all: true, ..Default::default() }), (&busy, pb::Demand { rate: 60, ..Default::default() })]

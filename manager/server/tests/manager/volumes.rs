@@ -5,8 +5,8 @@ use cluster_api::Credentials;
 use cluster_api::pb;
 use cluster_api::pb::agent_message::Item as Up;
 use cluster_api::pb::dispatcher_client::DispatcherClient;
-use cluster_api::pb::errand::What;
 use cluster_api::pb::from_node::Item as Said;
+use cluster_api::pb::relay_request::What;
 use cluster_api::pb::to_node::Item as Asked;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -32,7 +32,7 @@ async fn a_volume_cannot_be_moved_while_it_is_being_removed() {
     let request = pb::RemoveVolumeRequest { reference: "db".into(), ..Default::default() };
     let removal = tokio::spawn(async move { remover.remove_volume(request).await });
     let connect_request = next_connect_back_request(&from).await;
-    assert_eq!(connect_request.errand.unwrap().what, Some(What::RemoveVolume("db".into())));
+    assert_eq!(connect_request.request.unwrap().what, Some(What::RemoveVolume("db".into())));
     let _deletes = connect_back(&bed, &own, &connect_request.id, &[]).await.unwrap();
 
     let request = pb::MoveVolumesRequest { references: vec!["db".into()], node: "w2".into() };
@@ -80,7 +80,7 @@ async fn next_request_id(agent: &Agent, is_it: fn(&What) -> bool) -> String {
     let found = async {
         loop {
             let connect_request = next_connect_back_request(agent).await;
-            if connect_request.errand.and_then(|relay_request| relay_request.what).is_some_and(|what| is_it(&what)) {
+            if connect_request.request.and_then(|relay_request| relay_request.what).is_some_and(|what| is_it(&what)) {
                 return connect_request.id;
             }
         }
@@ -96,7 +96,7 @@ async fn accept_request(
 ) -> (mpsc::Sender<pb::FromNode>, Streaming<pb::ToNode>) {
     let id = next_request_id(agent, is_it).await;
     let (says, said) = mpsc::channel(4);
-    says.send(pb::FromNode { item: Some(Said::Errand(id)), takes: 9 }).await.unwrap();
+    says.send(pb::FromNode { item: Some(Said::Request(id)), takes: 9 }).await.unwrap();
     let heard = DispatcherClient::new(bed.channel(own)).serve(ReceiverStream::new(said)).await.unwrap().into_inner();
     (says, heard)
 }
@@ -168,7 +168,7 @@ async fn a_copy_is_kept_as_a_volume_if_the_volumes_own_node_lacks_the_data() {
     drop((accept_request(&bed, &hosts[1], |what| matches!(what, What::ImportVolume(_))).await, given_up));
     report_volumes(&hosts[0].1, &[]).await;
     report_volumes(&hosts[1].1, &["db"]).await;
-    let request = next_connect_back_request(&hosts[1].1).await.errand.unwrap().what;
+    let request = next_connect_back_request(&hosts[1].1).await.request.unwrap().what;
     assert!(matches!(&request, Some(What::RenameVolume(rename)) if rename.to.starts_with("db-replaced-")), "{request:?}");
 }
 

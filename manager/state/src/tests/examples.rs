@@ -89,7 +89,12 @@ fn a_spec_update_conflicts_with_other_users_but_not_with_status_changes() {
     let mut state = web();
     let seen = state.view().service(SERVICE).unwrap().meta.version;
     for turn in 0..3 {
-        let unplaced = UnschedulableReason { spec_version: seen, reason: format!("no room, for the {turn}th time"), since: Timestamp(1) };
+        let unplaced = UnschedulableReason {
+            spec_version: seen,
+            reason: format!("no room, for the {turn}th time"),
+            cause: cluster_types::Cause::Other,
+            since: Timestamp(1),
+        };
         apply(&mut state, Change::Service(SERVICE, ServiceStep::Unplaced(vec![unplaced]))).unwrap();
     }
     assert!(state.view().service(SERVICE).unwrap().meta.version > seen);
@@ -159,7 +164,7 @@ fn a_spec_is_kept_while_a_task_references_it() {
 #[test]
 fn a_task_is_placed_once() {
     let mut state = web();
-    step(&mut state, TaskStep::Explain("no node fits".to_owned())).unwrap();
+    step(&mut state, TaskStep::Explain("no node fits".to_owned().into())).unwrap();
     assert_eq!(state.view().task(TASK).unwrap().status.state, TaskState::Pending);
     assert!(
         is_refused(&step(&mut state, TaskStep::Assign(NodeId::from_bits(9), Vec::new(), GenericGrant::new()))),
@@ -169,7 +174,7 @@ fn a_task_is_placed_once() {
     assert_eq!(state.view().task(TASK).unwrap().status.error, None);
     assert!(
         is_refused(&step(&mut state, TaskStep::Assign(NODE, Vec::new(), GenericGrant::new())))
-            && is_refused(&step(&mut state, TaskStep::Explain(String::new())))
+            && is_refused(&step(&mut state, TaskStep::Explain(String::new().into())))
     );
 }
 
@@ -263,8 +268,8 @@ fn a_corrupt_snapshot_is_rejected_with_the_reason() {
     assert!(message(&bytes[..3]).contains("truncated"));
     assert!(message(&bytes[..bytes.len() - 1]).contains("checksum"));
     let mut newer = bytes.clone();
-    newer[0] = 9;
-    assert!(message(&newer).contains("format 9"));
+    newer[0] = 200;
+    assert!(message(&newer).contains("format 200"));
 }
 
 const NET: NetworkId = NetworkId::from_bits(2);

@@ -84,7 +84,7 @@ fn any_task_step() -> impl Strategy<Value = TaskStep> {
     let desired = [DesiredState::Ready, DesiredState::Running, DesiredState::Shutdown, DesiredState::Remove];
     prop_oneof![
         3 => (node(), any_addresses(), any_grant()).prop_map(|(node, addresses, grant)| TaskStep::Assign(node, addresses, grant)),
-        1 => "[a-b]".prop_map(TaskStep::Explain),
+        1 => "[a-b]".prop_map(|text: String| TaskStep::Explain(text.into())),
         1 => proptest::sample::select(desired.to_vec()).prop_map(TaskStep::Desire),
         1 => Just(TaskStep::Due),
         6 => (node(), proptest::sample::select(TaskState::ALL.to_vec()), 0..3_u64)

@@ -394,11 +394,13 @@ async fn logs_are_published_on_request() {
 /// Starts a command in the container of task 1 through the fake manager.
 async fn start_exec(lab: &mut Lab, session: &manager::FakeSession, command: &[&str]) -> manager::RelayStream {
     let exec = pb::Exec { command: command.iter().map(ToString::to_string).collect(), ..pb::Exec::default() };
-    let relay_request = pb::Errand { reference: "web".to_owned(), what: Some(pb::errand::What::Exec(exec)) };
+    let relay_request = pb::RelayRequest { reference: "web".to_owned(), what: Some(pb::relay_request::What::Exec(exec)) };
     let (id, manager) = (command.join(" "), lab.manager.address.clone());
-    session.send(Item::Summons(pb::Summons { id: id.clone(), manager, task: task(1).to_string(), errand: Some(relay_request) })).await;
+    session
+        .send(Item::ConnectBack(pb::ConnectBack { id: id.clone(), manager, task: task(1).to_string(), request: Some(relay_request) }))
+        .await;
     let mut visit = lab.manager.accept_relay().await;
-    assert_eq!(visit.next().await, Some(From::Errand(id)));
+    assert_eq!(visit.next().await, Some(From::Request(id)));
     visit
 }
 

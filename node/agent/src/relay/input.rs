@@ -55,7 +55,7 @@ pub(super) async fn receive_input(heard: &mut Streaming<pb::ToNode>, input: Dupl
     while let Ok(Some(message)) = heard.message().await {
         match message.item {
             Some(Hear::Input(bytes)) => {
-                // A client that exceeds its window, as older versions do, blocks here until there
+                // A client that exceeds its window blocks here until there
                 // is space in the buffer.
                 let taken = async { input.as_mut()?.write_all(&bytes).await.ok() }.await;
                 input = input.filter(|_| taken.is_some());
@@ -64,7 +64,7 @@ pub(super) async fn receive_input(heard: &mut Streaming<pb::ToNode>, input: Dupl
             Some(Hear::Size(wanted)) => control(Control::Size(terminal_size(wanted))),
             Some(Hear::Signal(name)) => control(Control::Signal(name)),
             Some(Hear::Detach(pb::Detach {})) => return Disconnect::Detached,
-            Some(Hear::Errand(_)) | None => {}
+            Some(Hear::Request(_)) | None => {}
         }
     }
     Disconnect::Lost

@@ -26,7 +26,7 @@ pub(super) async fn remove(runtime: &dyn Runtime, name: &str, deletion: Deletion
     runtime.remove_volume(name, deletion).await.map(|()| 0).map_err(|error| error.to_string())
 }
 
-/// Sends a volume to the client. A leader of an older version sets no limit for the pause.
+/// Sends a volume to the client.
 pub(super) async fn export(
     runtime: &dyn Runtime,
     store: &dyn HostStore,

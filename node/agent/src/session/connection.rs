@@ -115,9 +115,6 @@ impl<'a> SessionConnection<'a> {
             nonce,
             boot_id,
             value_key,
-            takes_turnovers: true,
-            takes_packed_endpoints: true,
-            takes_added_blocks: false,
             clock_ms: agent.clock.wall().0,
             demands: Some((&*agent.data_path.demands().borrow()).into()),
         };
@@ -250,7 +247,7 @@ impl<'a> SessionConnection<'a> {
             Some(Hear::Ahead(piece)) => self.handle_prefetch(piece)?,
             Some(Hear::LogsWanted(wanted)) => self.logs.open(wanted),
             Some(Hear::UsageWanted(wanted)) => self.readings.start_sample(wanted),
-            Some(Hear::Summons(connect_request)) => self.agent.relay_handler.spawn(connect_request),
+            Some(Hear::ConnectBack(connect_request)) => self.agent.relay_handler.spawn(connect_request),
             Some(Hear::LogsDone(subscription)) => self.logs.close(&subscription),
             Some(Hear::ReportsCommitted(count)) => self.agent.reports.committed(count),
             Some(Hear::HeartbeatPeriodMs(period)) => self.set_period(period),

@@ -33,7 +33,7 @@ struct Pending<'j> {
 pub(super) fn back_up(job: &Job, store: &pb::StoreJob, source: &pb::VolumeSource) -> io::Result<Vec<pb::JobSnapshot>> {
     let (names, limit) = (&source.names, Duration::from_millis(source.max_pause_ms));
     let directories = names.iter().map(|name| data_directory(job, name, source.may_be_unused)).collect::<io::Result<Vec<_>>>()?;
-    let uploads: Vec<_> = directories.iter().map(|data| UploadRecord::read(data).filter(|_| source.may_add_uploads)).collect();
+    let uploads: Vec<_> = directories.iter().map(|data| UploadRecord::read(data)).collect();
     let archives = in_background(|| job.repositories.iter().map(Archive::open).collect::<io::Result<Vec<_>>>())?;
     let (has_writers, mut fallback) = (has_writers(job, names)?, Fallback::new(job, store, source));
     let work = has_writers.then(|| job.host.work_directory()).transpose()?;

@@ -79,7 +79,7 @@ pub(crate) async fn info(engine: &Engine) -> Value {
             Ok(told) => told.unwrap_or_else(|fault| json!({ "Error": fault.message })),
             Err(_) => json!({ "Error": "The swarm does not have a leader. Make sure more than half of the managers are online." }),
         },
-        LocalNodeState::Worker(host) => json!({ "Error": host.trouble }),
+        LocalNodeState::Worker(host) => json!({ "Error": host.last_error }),
         LocalNodeState::Locked => json!({ "Error": ApiError::LOCKED }),
         LocalNodeState::Inactive | LocalNodeState::Pending => Value::Null,
     };

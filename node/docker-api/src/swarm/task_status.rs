@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use cluster_types::wording::excluded_nodes;
 use cluster_types::{Cause, DesiredState, HealthState, NodeFilter, Task, TaskState};
 
 use crate::wire::wording;
@@ -31,8 +30,8 @@ pub(super) fn error(task: &Task, image: &str) -> Option<String> {
     let ours = wording::with_docker_commands(status.error.as_deref()?);
     let is_unhealthy = status.health.as_ref().is_some_and(|health| health.state == HealthState::Unhealthy);
     let cause = status.cause()?;
-    if let Cause::NoNode(counts) = &cause {
-        return Some(unschedulable(&ours, counts).unwrap_or(ours));
+    if let Cause::NoNode { counts, nodes } = &cause {
+        return Some(if counts.is_empty() { ours } else { unschedulable(&wording::with_docker_commands(nodes), counts) });
     }
     let phrase = match status.container.as_ref().and_then(|container| container.exit_code) {
         _ if status.state < TaskState::Assigned => return Some(ours),
@@ -48,8 +47,7 @@ pub(super) fn error(task: &Task, image: &str) -> Option<String> {
     Some(format!("{phrase}: {ours}"))
 }
 
-fn unschedulable(ours: &str, counts: &BTreeMap<NodeFilter, u64>) -> Option<String> {
-    let reasons = excluded_nodes(ours).filter(|_| !counts.is_empty())?;
+fn unschedulable(reasons: &str, counts: &BTreeMap<NodeFilter, u64>) -> String {
     let mut counts = Vec::from_iter(counts);
     counts.sort_by_key(|(_, count)| std::cmp::Reverse(**count));
     let phrase = |(filter, count): (&NodeFilter, &u64)| {
@@ -63,7 +61,7 @@ fn unschedulable(ours: &str, counts: &BTreeMap<NodeFilter, u64>) -> Option<Strin
             NodeFilter::MaxReplicas => "max replicas per node limit exceed".to_owned(),
         }
     };
-    Some(format!("no suitable node ({}): {reasons}", Vec::from_iter(counts.into_iter().map(phrase)).join("; ")))
+    format!("no suitable node ({}): {reasons}", Vec::from_iter(counts.into_iter().map(phrase)).join("; "))
 }
 
 #[cfg(test)]
@@ -76,9 +74,11 @@ mod tests {
     fn an_ended_task_has_dockers_error_and_is_shut_down() {
         let mut task = Task::new(TaskId::from_bits(1), ServiceId::from_bits(1), Version(1), 1);
         (task.status.state, task.status.error) = (TaskState::Failed, Some("exit code 3".into()));
+        task.status.cause = Some(Cause::Exit);
         task.status.container = Some(ContainerStatus { exit_code: Some(3), ..ContainerStatus::default() });
         assert_eq!((error(&task, "web").unwrap().as_str(), desired(&task)), ("task: non-zero exit (3)", DesiredState::Shutdown));
         (task.status.container, task.status.error) = (None, Some("image web: not found".into()));
+        task.status.cause = Some(Cause::Image);
         assert_eq!(error(&task, "web").unwrap(), "No such image: web: image web: not found");
     }
 
@@ -88,6 +88,8 @@ mod tests {
         let phrase = "insufficient resources on 3 nodes; 1 node not available for new tasks; host-mode port already in use on 1 node";
         let mut task = Task::new(TaskId::from_bits(1), ServiceId::from_bits(1), Version(1), 1);
         task.status.error = Some(format!("no suitable node: {reasons}"));
+        let counts = [(NodeFilter::Availability, 1), (NodeFilter::Resources, 3), (NodeFilter::HostPort, 1)].into();
+        task.status.cause = Some(Cause::NoNode { counts, nodes: reasons.into() });
         assert_eq!(error(&task, "web").unwrap(), format!("no suitable node ({phrase}): {reasons}"));
     }
 }

@@ -11,7 +11,6 @@ use cluster_api::pb::ca_client::CaClient;
 use cluster_api::{ApiError, pb};
 use cluster_network::probe::{self, Interface, ProbeExchange, ProbePath, ReceivedProbes};
 use cluster_types::NetworkPool;
-use tonic::Code;
 use tonic::transport::Channel;
 
 use super::verdict::{ProbeEndpoint, ProbeEndpoints, ProbeOutcome, evaluate, evaluate_encrypted};
@@ -53,10 +52,7 @@ impl OverlayCheck<'_> {
             tell(DATA_PORT, not_checked("this daemon uses the fake runtime"));
             return Ok(());
         }
-        let Some(terms) = self.request_probe(Vec::new()).await? else {
-            tell(DATA_PORT, not_checked("the manager runs an older version that does not support probes"));
-            return Ok(());
-        };
+        let terms = self.request_probe(Vec::new()).await?;
         let pool = terms.pool.clone().unwrap_or_default();
         let pool = NetworkPool::try_from(pool).map_err(DaemonError::host("failed to read the cluster's address pool"))?;
         pool::check(&pool, &pool::used_subnets(self.advertise.address))?;
@@ -111,12 +107,12 @@ impl OverlayCheck<'_> {
             Err(error) => return Ok(Err(error.to_string())),
         };
         let (answer, (here, last_error)) = tokio::join!(self.request_probe(nonce.to_vec()), exchange.run(LISTEN_DURATION, ()));
-        let answer = answer?.unwrap_or_default();
+        let answer = answer?;
         if !answer.not_checked.is_empty() {
             return Ok(Err(answer.not_checked));
         }
         let there = ReceivedProbes { small: answer.small_arrived, full: answer.full_arrived };
-        let there_error = Some(answer.trouble).filter(|last_error| !last_error.is_empty());
+        let there_error = Some(answer.last_error).filter(|last_error| !last_error.is_empty());
         Ok(Ok(ProbeOutcome { ends, here, there, here_error: last_error, there_error }))
     }
 
@@ -148,16 +144,14 @@ impl OverlayCheck<'_> {
         }
     }
 
-    /// Requests probes from the manager, or only the probe parameters if `nonce` is empty. Returns
-    /// `None` if the manager does not implement the request.
-    async fn request_probe(&self, nonce: Vec<u8>) -> Result<Option<pb::ProbeResponse>, DaemonError> {
+    /// Requests probes from the manager, or only the probe parameters if `nonce` is empty.
+    async fn request_probe(&self, nonce: Vec<u8>) -> Result<pb::ProbeResponse, DaemonError> {
         let address = self.advertise.address.ip().to_string();
         let request = pb::ProbeRequest { token: self.token.to_owned(), address, nonce };
         let mut client = CaClient::new(self.channel.clone());
         let answer = tokio::time::timeout(STEP_TIMEOUT, client.probe(request)).await;
         match answer.map_err(|_| unreachable(self.manager, &format!("no response within {} s", STEP_TIMEOUT.as_secs())))? {
-            Ok(answer) => Ok(Some(answer.into_inner())),
-            Err(status) if status.code() == Code::Unimplemented => Ok(None),
+            Ok(answer) => Ok(answer.into_inner()),
             Err(status) => Err(ApiError::from(status).into()),
         }
     }

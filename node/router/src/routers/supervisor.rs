@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_types::{Scheme, SyncSet, ViewItem, ViewItems};
+use cluster_types::{NetworkPart, NetworkProblems, Scheme, SyncSet, ViewItem, ViewItems};
 use rustix::net::sockopt;
 use tokio::net::TcpSocket;
 use tokio::sync::Notify;
@@ -63,10 +63,8 @@ impl RouterSupervisor {
         (self.view, self.wanted) = (Some(Arc::new(needed)), wanted);
     }
 
-    /// Brings the routers and ports to the desired state, and returns a message for each failure.
-    /// Each message must start with "the router " or "port ", which is how
-    /// `NodeNetwork::is_router_problem` recognizes it.
-    pub(super) async fn reconcile(&mut self, certificates: Option<&Arc<SyncSet<CertificateBundle>>>) -> Vec<String> {
+    /// Brings the routers and ports to the desired state, and returns their failures.
+    pub(super) async fn reconcile(&mut self, certificates: Option<&Arc<SyncSet<CertificateBundle>>>) -> NetworkProblems {
         let knows_better = !self.is_current && self.members.last().is_some_and(RouterHandle::serves_inherited_view);
         let Some(view) = self.view.clone().filter(|_| !knows_better) else { return Vec::new() };
         let mut problems = Vec::new();
@@ -76,7 +74,7 @@ impl RouterSupervisor {
                 // Running out of file descriptors in the daemon does not mean that the router has
                 // failed.
                 Err(error) if matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE)) => {
-                    problems.push(format!("the router could not be updated: {error}"));
+                    problems.push((NetworkPart::Router, format!("the router could not be updated: {error}")));
                     self.members.push(member.reset_sync_state());
                 }
                 Err(error) => member.kill(&error),
@@ -84,7 +82,7 @@ impl RouterSupervisor {
         }
         problems.extend(self.open_ports(certificates.is_some()));
         if let Err(error) = self.ensure_active_router(&view, certificates).await {
-            problems.push(format!("the router for ports 80 and 443 failed to start: {error}"));
+            problems.push((NetworkPart::Router, format!("the router for ports 80 and 443 failed to start: {error}")));
         }
         problems
     }
@@ -92,14 +90,16 @@ impl RouterSupervisor {
     /// Opens the required ports. Port 443 is not opened until the certificates have arrived: a
     /// client tries the host name's next address if its connection is refused, but gives up if the
     /// TLS handshake fails.
-    fn open_ports(&mut self, has_keys: bool) -> Vec<String> {
+    fn open_ports(&mut self, has_keys: bool) -> NetworkProblems {
         self.ports.retain(|_, _| !self.wanted.is_empty());
         let mut problems = Vec::new();
         for scheme in self.wanted.iter().filter(|scheme| has_keys || **scheme == Scheme::Http) {
             if !self.ports.contains_key(scheme) {
                 match listen(scheme.port()) {
                     Ok(socket) => drop(self.ports.insert(*scheme, socket)),
-                    Err(error) => problems.push(format!("port {} cannot be opened for routes: {error}", scheme.port())),
+                    Err(error) => {
+                        problems.push((NetworkPart::RouterPort, format!("port {} cannot be opened for routes: {error}", scheme.port())))
+                    }
                 }
             }
         }

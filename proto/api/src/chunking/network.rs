@@ -23,7 +23,6 @@ const ENTRY_OVERHEAD_BYTES: usize = 256;
 #[derive(Default)]
 pub struct EncodeCache {
     steps: Mutex<CacheEntries>,
-    packs_endpoints: bool,
 }
 
 #[derive(Default)]
@@ -44,12 +43,6 @@ struct CacheEntry {
 }
 
 impl EncodeCache {
-    /// Creates a cache for agents that support packed endpoints.
-    #[must_use]
-    pub fn packed() -> Self {
-        Self { packs_endpoints: true, ..Self::default() }
-    }
-
     /// Splits an update into messages. `version` is the version of the view after the update, and
     /// `known` is the view that the receiver already has. If only the endpoints of a service in
     /// `known` have changed, just the endpoint delta is sent. A large service is split into parts,
@@ -83,7 +76,7 @@ impl EncodeCache {
         if let Some(step) = self.entries().known.get(&key) {
             return put.extend_from_slice(&step.words);
         }
-        let words = encode_item(before.map(|it| &**it), item, self.packs_endpoints);
+        let words = encode_item(before.map(|it| &**it), item);
         put.extend_from_slice(&words);
         self.entries().insert(key, CacheEntry { words, item: Arc::downgrade(item), _before: before.map(Arc::downgrade) });
     }
@@ -118,22 +111,22 @@ fn address_of(item: &Arc<ViewItem>) -> usize {
     Arc::as_ptr(item).addr()
 }
 
-fn encode_item(before: Option<&ViewItem>, item: &ViewItem, packs_endpoints: bool) -> Vec<Bytes> {
+fn encode_item(before: Option<&ViewItem>, item: &ViewItem) -> Vec<Bytes> {
     let encode = |item: pb::ViewItem| Bytes::from(item.encode_to_vec());
     let ViewItem::Service(service) = item else { return vec![encode(item.into())] };
     if let Some(ViewItem::Service(before)) = before
         && let Some(endpoint_deltas) = EndpointDelta::between(before, service)
     {
         let parts = endpoint_deltas.iter().flat_map(|endpoint_delta| endpoint_delta.split(MAX_ENDPOINTS_PER_ITEM));
-        return parts.map(|part| encode(if packs_endpoints { pack_delta(part) } else { part.into() })).collect();
+        return parts.map(|part| encode(pack_delta(part))).collect();
     }
     let parts = service.split(MAX_ENDPOINTS_PER_ITEM).into_iter();
-    parts.map(|part| encode(if packs_endpoints { pack_service(part) } else { (&ViewItem::Service(part)).into() })).collect()
+    parts.map(|part| encode(pack_service(part))).collect()
 }
 
 fn pack_delta(mut delta: EndpointDelta) -> pb::ViewItem {
     let packed = pb::PackedEndpoints::take_from(&mut delta.come);
-    pb::ViewItem { item: Some(Item::Turnover(pb::Turnover { packed, ..delta.into() })) }
+    pb::ViewItem { item: Some(Item::EndpointDelta(pb::EndpointDelta { packed, ..delta.into() })) }
 }
 
 fn pack_service(mut service: ServiceView) -> pb::ViewItem {

@@ -65,7 +65,7 @@ fn adding_an_endpoint_sends_a_small_delta_encoded_once_for_all_nodes() {
 #[test]
 fn a_packed_endpoint_takes_less_than_seven_bytes() {
     let (old, new) = (view([item(1, 1)]), view([item(1, 10_001)]));
-    let pieces = EncodeCache::packed().chunks(&SyncUpdate::between(&old, &new), Some(&old), Version(7));
+    let pieces = EncodeCache::default().chunks(&SyncUpdate::between(&old, &new), Some(&old), Version(7));
     assert!(pieces.len() == 1 && pieces[0].encoded_len() < 70_000);
 }
 
@@ -115,7 +115,7 @@ proptest::proptest! {
     #[test]
     fn view_chunks_fit_the_size_limit_and_reassemble_into_the_view(
         sizes in vec(proptest::prop_oneof![3 => 0_u32..8_000, 1 => 8_000_u32..60_000], 0..6), removed in 0_u128..40_000, full: bool, version: u64,
-        had in 0_u32..20_000, is_packed: bool,
+        had in 0_u32..20_000,
     ) {
         let put: Vec<_> = sizes.iter().enumerate().map(|(number, endpoints)| item(1_000_000 + number as u128, *endpoints)).collect();
         let remove: Vec<_> = (0..removed).map(|number| ViewKey::Service(ServiceId::from_bits(number))).collect();
@@ -123,7 +123,7 @@ proptest::proptest! {
         let mut items = view((0..8).map(|number| item(number, 1)).chain([item(1_000_000, had)]));
         let mut wanted = items.clone();
         delivery.apply(&mut wanted);
-        let cache = if is_packed { EncodeCache::packed() } else { EncodeCache::default() };
+        let cache = EncodeCache::default();
         let pieces = cache.chunks(&delivery, Some(&items).filter(|_| !full), Version(version));
         for (place, piece) in pieces.iter().enumerate() {
             proptest::prop_assert!(piece.encoded_len() < MAX_MESSAGE_BYTES);

@@ -15,11 +15,11 @@ impl From<&Certificate> for pb::Certificate {
             until_ms: issued.until.0,
             renew_ms: issued.renewal.as_ref().map(|renewal| renewal.at.0),
         };
-        let backoff = |backoff: &OrderBackoff| pb::certificate::Setback { why: backoff.why.clone(), retry_ms: backoff.retry_at.0 };
+        let backoff = |backoff: &OrderBackoff| pb::certificate::Backoff { why: backoff.why.clone(), retry_ms: backoff.retry_at.0 };
         Self {
             issued: certificate.issued.as_ref().map(issued),
             is_ordered: certificate.order.is_some(),
-            setback: certificate.backoff.as_ref().map(backoff),
+            backoff: certificate.backoff.as_ref().map(backoff),
         }
     }
 }
@@ -35,7 +35,7 @@ impl From<pb::Certificate> for Certificate {
             renewal: issued.renew_ms.map(|at| Renewal { at: Timestamp(at), ..Renewal::default() }),
         });
         let backoff =
-            certificate.setback.map(|said| OrderBackoff { why: said.why, retry_at: Timestamp(said.retry_ms), ..OrderBackoff::default() });
+            certificate.backoff.map(|said| OrderBackoff { why: said.why, retry_at: Timestamp(said.retry_ms), ..OrderBackoff::default() });
         Self { issued, order: certificate.is_ordered.then(AcmeOrder::default), backoff, ..Self::default() }
     }
 }

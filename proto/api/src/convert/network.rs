@@ -241,7 +241,8 @@ impl From<&NodeNetwork> for pb::NodeNetwork {
         };
         Self {
             conflicts: network.conflicts.iter().map(conflict).collect(),
-            trouble: network.last_error.clone(),
+            last_error: network.last_error.clone(),
+            failing_part: network.failing_part.word().to_owned(),
             repairs: network.repairs,
             repaired: network.repaired.clone(),
             tunnel: network.tunnel.as_ref().map(Into::into),
@@ -256,7 +257,8 @@ impl TryFrom<pb::NodeNetwork> for NodeNetwork {
         let conflicts: Vec<PublishedPort> = list("conflicts", network.conflicts)?;
         Ok(Self {
             conflicts: conflicts.into_iter().map(|port| (port.published, port.protocol)).collect(),
-            last_error: network.trouble,
+            last_error: network.last_error,
+            failing_part: network.failing_part.parse().unwrap_or_default(),
             repairs: network.repairs,
             repaired: network.repaired,
             tunnel: super::optional("tunnel", network.tunnel)?,

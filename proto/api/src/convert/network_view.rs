@@ -11,7 +11,7 @@ use prost::Message as _;
 use super::network::{block, port};
 use super::{FieldError, list, optional, parsed, required, variant};
 use crate::pb;
-use crate::pb::turnover::Newcomer;
+use crate::pb::endpoint_delta::Newcomer;
 use crate::pb::view_item::Item;
 use crate::pb::view_key::Key;
 
@@ -223,11 +223,11 @@ impl TryFrom<pb::ServiceNetworkView> for ServiceNetworkView {
 
 impl From<EndpointDelta> for pb::ViewItem {
     fn from(delta: EndpointDelta) -> Self {
-        Self { item: Some(Item::Turnover(delta.into())) }
+        Self { item: Some(Item::EndpointDelta(delta.into())) }
     }
 }
 
-impl From<EndpointDelta> for pb::Turnover {
+impl From<EndpointDelta> for pb::EndpointDelta {
     fn from(EndpointDelta { service, network, gone, come }: EndpointDelta) -> Self {
         let added_endpoint = |it: EndpointView| Newcomer {
             address: it.address.into(),
@@ -239,20 +239,20 @@ impl From<EndpointDelta> for pb::Turnover {
     }
 }
 
-impl TryFrom<pb::Turnover> for EndpointDelta {
+impl TryFrom<pb::EndpointDelta> for EndpointDelta {
     type Error = FieldError;
 
-    fn try_from(endpoint_delta: pb::Turnover) -> Result<Self, FieldError> {
+    fn try_from(endpoint_delta: pb::EndpointDelta) -> Result<Self, FieldError> {
         let endpoint = |Newcomer { address, hostname, replica }| {
             Ok(EndpointView {
                 address: address.into(),
                 hostname: hostname.into(),
-                replica: optional("turnover.come.replica", replica)?.map(Box::new),
+                replica: optional("endpoint_delta.come.replica", replica)?.map(Box::new),
             })
         };
         Ok(Self {
-            service: parsed("turnover.service", &endpoint_delta.service)?,
-            network: parsed("turnover.network", &endpoint_delta.network)?,
+            service: parsed("endpoint_delta.service", &endpoint_delta.service)?,
+            network: parsed("endpoint_delta.network", &endpoint_delta.network)?,
             gone: endpoint_delta.gone.into_iter().map(Into::into).collect(),
             come: endpoint_delta
                 .packed
@@ -283,9 +283,8 @@ fn decode_item(delivery: &mut ViewUpdate, encoded: &[u8]) -> Result<(), FieldErr
         Item::Routing(routing) => ViewItem::Routing(routing.try_into()?),
         Item::Network(network) => ViewItem::Network(network.try_into()?),
         Item::Service(service) => ViewItem::Service(service.try_into()?),
-        Item::AddedBlocks(_) => return Err(FieldError::new("added_blocks", "was not requested")),
         Item::BlockRuns(blocks) => return blocks.unpack().map(|blocks| delivery.blocks.extend(blocks)),
-        Item::Turnover(endpoint_delta) => {
+        Item::EndpointDelta(endpoint_delta) => {
             return endpoint_delta.try_into().map(|endpoint_delta| delivery.endpoint_deltas.push(endpoint_delta));
         }
     };

@@ -163,6 +163,7 @@ impl From<&Service> for pb::Service {
             wanted: 0,
             endpoint: Some((&service.endpoint).into()),
             port_conflicts: Vec::new(),
+            has_failing_node: false,
             progress: None,
             updated: 0,
             state: None,

@@ -70,8 +70,9 @@ impl From<&Cause> for pb::Cause {
         match cause {
             Cause::Dependency(dependency) => Self { dependency: Some(dependency.into()), ..plain },
             Cause::Volume(volume) => Self { volume: volume.clone(), ..plain },
-            Cause::NoNode(counts) => {
-                Self { excluded_nodes: counts.iter().map(|(filter, count)| (filter.word().to_owned(), *count)).collect(), ..plain }
+            Cause::NoNode { counts, nodes } => {
+                let excluded_nodes = counts.iter().map(|(filter, count)| (filter.word().to_owned(), *count)).collect();
+                Self { excluded_nodes, nodes: nodes.clone(), ..plain }
             }
             _ => plain,
         }
@@ -84,7 +85,7 @@ impl TryFrom<pb::Cause> for Cause {
     fn try_from(cause: pb::Cause) -> Result<Self, FieldError> {
         let counts = cause.excluded_nodes.into_iter().filter_map(|(filter, count)| Some((filter.parse().ok()?, count))).collect();
         let dependency = optional("dependency", cause.dependency)?.map(Self::Dependency);
-        let mut detailed = dependency.into_iter().chain([Self::Volume(cause.volume), Self::NoNode(counts)]);
+        let mut detailed = dependency.into_iter().chain([Self::Volume(cause.volume), Self::NoNode { counts, nodes: cause.nodes }]);
         Ok(detailed.find(|detailed| detailed.word() == cause.kind).unwrap_or_else(|| cause.kind.into()))
     }
 }

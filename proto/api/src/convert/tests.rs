@@ -296,7 +296,7 @@ prop_compose! {
         (error, container) in (option::of(text()), option::of(container_status())),
         (health, output) in (option::of(health()), option::of(text())),
     ) -> TaskStatus {
-        TaskStatus { cause: Some(cluster_types::Cause::NoNode([(cluster_types::NodeFilter::Resources, 2)].into())), state, at, message, error, container, health, output }
+        TaskStatus { cause: Some(cluster_types::Cause::NoNode { counts: [(cluster_types::NodeFilter::Resources, 2)].into(), nodes: "a, b".into() }), state, at, message, error, container, health, output }
     }
 }
 

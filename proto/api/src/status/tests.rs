@@ -38,11 +38,8 @@ fn a_plain_status_gets_the_code_of_its_kind() {
 
 #[test]
 fn an_unknown_method_is_reported_as_an_older_version() {
-    let refused = Status::permission_denied("/cluster.v1.Control/Relay is not for a caller of kind Operator");
-    for status in [refused, Status::unimplemented("")] {
-        let error = ApiError::from(status);
-        assert!(error.kind == ApiErrorKind::Precondition && error.message.contains("older version of cluster"), "{error}");
-    }
+    let error = ApiError::from(Status::unimplemented(""));
+    assert!(error.code == code::UPGRADING && error.message.contains("older version of cluster"), "{error}");
     assert_eq!(ApiError::from(Status::permission_denied("no")).kind, ApiErrorKind::Denied);
 }
 

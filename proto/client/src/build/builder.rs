@@ -4,10 +4,10 @@ use std::path::Path;
 
 use cluster_api::pb;
 use cluster_api::pb::builder_client::BuilderClient;
-use cluster_api::pb::errand::What;
 use cluster_api::pb::local_client::LocalClient;
+use cluster_api::pb::relay_request::What;
 use cluster_async::compile_once;
-use cluster_types::{FormatVersion, ImageRef, Node, NodeState};
+use cluster_types::{ImageRef, Node, NodeState};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
@@ -124,11 +124,7 @@ impl BuildService {
 }
 
 async fn sandboxed_builder(client: &Client, node: &str) -> Result<BuilderClient<Connection>, Failure> {
-    let stream = RelayStream::open(client, node, What::Build(pb::Build::default())).await.map_err(|failure| match failure.exit {
-        // An older manager does not know the request, and looks for a service with the node's ID.
-        Exit::NotFound => Failure::usage("the managers are too old to build for a deploy token").fix("upgrade them: cluster upgrade FILE"),
-        _ => failure,
-    })?;
+    let stream = RelayStream::open(client, node, What::Build(pb::Build::default())).await?;
     let (ours, theirs) = tokio::io::duplex(MAX_CHUNK_BYTES);
     cluster_async::spawn(stream.proxy(theirs));
     Ok(BuilderClient::new(connect_over_stream(ours).await?))
@@ -138,7 +134,7 @@ async fn sandboxed_builder(client: &Client, node: &str) -> Result<BuilderClient<
 /// The choice is stable, so that successive builds find the same cache.
 fn default_node(nodes: impl Iterator<Item = Node>) -> Option<Node> {
     let ready = nodes.filter(|node| node.status.state == NodeState::Ready && node.description.registry.is_some());
-    ready.min_by_key(|node| (!node.is_schedulable(), !node.supports(FormatVersion::COMPOSE), !node.is_manager(), node.id))
+    ready.min_by_key(|node| (!node.is_schedulable(), !node.is_manager(), node.id))
 }
 
 #[cfg(test)]

@@ -43,7 +43,7 @@ pub(super) async fn await_healthy(
             Failure::new("E0305", format!("{name} does not run this release, because a rollback or another change has replaced it"));
         return Err(failure.exit(Exit::RolledBack).fix(format!("see who changed it: cluster service history {name}")));
     }
-    let Some(view) = current.iter().find(|view| view.has_failing_node()) else { return Ok(()) };
+    let Some(view) = current.iter().find(|view| view.has_failing_node) else { return Ok(()) };
     let failure = Failure::new("E0301", format!("{} is deployed, but has tasks on a node with a network failure", view.name()));
     Err(view.warnings().fold(failure, Failure::cause).exit(Exit::Tasks).fix("find the cause: cluster doctor NODE"))
 }

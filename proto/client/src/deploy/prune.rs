@@ -1,8 +1,7 @@
 //! Ensures that the networks, secrets and configs that are no longer part of a stack are removed.
 //!
-//! The managers prune these objects themselves once all nodes support pruning. A client that waits
-//! for the deploy also requests the removal, so that the result is the same in a cluster that is
-//! not fully upgraded.
+//! The managers prune these objects themselves. A client that waits for the deploy, or that removes a stack, reports each
+//! removal, and so waits for it.
 
 use std::time::Duration;
 

@@ -72,7 +72,7 @@ pub async fn volumes_to_remove(client: &Client, project: &Project) -> Result<Vec
 
 /// The managers refuse such a volume too, but only after the services have been removed.
 async fn check_not_adopted(client: &Client, volumes: &[VolumeView]) -> Result<(), Failure> {
-    // Older managers have no adoptions, and a stack's token may not list them.
+    // A stack's token may not list them.
     for record in crate::adoptions::list(client, "").await.unwrap_or_default() {
         if let Some(volume) = volumes.iter().map(VolumeView::name).find(|name| record.adoption.volumes.contains(*name)) {
             let what = format!("volume `{volume}` holds Docker's only copy of its data until the adoption of {} is over", record.name);

@@ -6,12 +6,12 @@ use std::time::Duration;
 use cluster_api::pb::logs_response::Item;
 use cluster_api::{ApiError, pb};
 use cluster_diagnosis::phrases::list;
-use cluster_diagnosis::{Finding, FindingKind, Focus, Severity, ejected_replicas};
+use cluster_diagnosis::{Finding, FindingKind, Focus, Severity};
 use cluster_types::{TaskId, Timestamp};
 use futures::future::join_all;
 
+use super::address;
 use super::findings::from_message;
-use super::{address, old_managers};
 use crate::{Client, Exit, Failure, ServiceView, UsagePoller, UsageSample, requests};
 
 /// The number of findings for which logs are read, and the number of lines from each.
@@ -43,11 +43,6 @@ pub async fn investigate(client: &Client, reference: &str, now: Timestamp) -> Re
     let has_leader = client.exit() == Exit::Done;
     let ejections = if has_leader { read_ejections(client, &service).await } else { BTreeSet::new() };
     let mut findings = Vec::from_iter(explained.findings.drain(..).map(from_message));
-    if findings.is_empty() {
-        let mut facts = old_managers::facts(&service, &client.tasks_of(&service).await?);
-        facts.observed.extend(ejected_replicas(service.name(), &ejections));
-        findings = old_managers::findings(client, now, &services, (facts, &focus), &explained.routes).await?;
-    }
     findings.splice(..0, unmatched);
     explained
         .routes
@@ -61,7 +56,7 @@ pub async fn investigate(client: &Client, reference: &str, now: Timestamp) -> Re
     Ok(Investigation { focus, findings, explained, is_global: service.spec().mode.is_global() })
 }
 
-/// Returns the leader's findings about a service. An older leader has none.
+/// Returns the leader's findings about a service.
 pub(crate) async fn findings_of(client: &Client, service: &str) -> Result<Vec<Finding>, Failure> {
     Ok(explain_part(client, service.to_owned(), &Focus::Service).await?.findings.into_iter().map(from_message).collect())
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use cluster_api::pb;
-use cluster_api::pb::errand::What;
+use cluster_api::pb::relay_request::What;
 use cluster_types::{NodeState, TaskId, TaskState};
 
 use super::{Binary, UpgradeEvent, UpgradeObserver};
@@ -44,7 +44,7 @@ impl<'a> HostUpgrade<'a> {
         let runs = |view: &TaskView| view.task.status.state == TaskState::Running;
         let begun = Instant::now();
         let tasks: BTreeSet<TaskId> = self.tasks().await?.into_iter().filter(runs).map(|view| view.task.id).collect();
-        if self.running_binary().await.map_err(explain_old_version)?.digest == build.digest {
+        if self.running_binary().await?.digest == build.digest {
             (self.observer)(UpgradeEvent::UpToDate { node: self.name() });
             return Ok(());
         }
@@ -147,15 +147,4 @@ impl<'a> HostUpgrade<'a> {
     fn name(&self) -> &str {
         &self.node.node.description.hostname
     }
-}
-
-/// Recognizes the errors of a version that predates `cluster upgrade`, and suggests upgrading over
-/// ssh.
-fn explain_old_version(failure: Failure) -> Failure {
-    const SIGNS: [&str; 3] = ["does not know what is wanted", "no service or task", "has an older version of cluster"];
-    if !SIGNS.iter().any(|sign| failure.what.contains(sign)) {
-        return failure;
-    }
-    let old = Failure::new("E0215", "a node runs a version that does not support `cluster upgrade`");
-    old.fix("upgrade over ssh instead, which also leaves containers running: cluster node add USER@HOST...").note("Nothing was changed.")
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use cluster_types::outcome::RECONCILE_GRACE_PERIOD;
-use cluster_types::{Cause, RolloutOutcome, RolloutReport, RolloutScope, Task, TaskId, TaskState, Timestamp, UpdateState, Version};
+use cluster_types::{Cause, RolloutOutcome, RolloutReport, RolloutScope, Task, TaskId, TaskState, UpdateState, Version};
 
 use super::{service_warning as warning, summary};
 use crate::{Failure, ServiceView, TaskView, format_elapsed, rfc3339};
@@ -51,9 +51,6 @@ pub struct Progress {
     seen: BTreeMap<TaskId, (TaskState, String)>,
     /// The tasks that have ended, by slot.
     failures: BTreeMap<String, Vec<TaskId>>,
-    /// The time at which each task was first seen running. We track it here because the task list
-    /// does not include it.
-    ran: BTreeMap<TaskId, Timestamp>,
     /// The elapsed time since which the rollout has been blocked only by tasks that cannot be
     /// scheduled.
     stuck: Option<Duration>,
@@ -157,7 +154,6 @@ impl Progress {
             goal,
             seen: BTreeMap::new(),
             failures: BTreeMap::new(),
-            ran: BTreeMap::new(),
             stuck: None,
             waits: false,
             awaits_dependency: false,
@@ -195,29 +191,8 @@ impl Progress {
         RolloutScope { version, floor, ended: self.goal.ended.clone(), since, rollback, run, reconciled }
     }
 
-    /// Records a poll when the managers are too old to report the rollout's outcome. The outcome is
-    /// computed locally instead.
-    pub fn observe(&mut self, service: &ServiceView, tasks: &[TaskView], elapsed: Duration) -> ProgressUpdate {
-        let mut known: Vec<Task> = tasks.iter().map(|view| view.task.clone()).collect();
-        for task in &mut known {
-            if task.status.state == TaskState::Running {
-                self.ran.entry(task.id).or_insert(task.status.at);
-            }
-            task.life.ran = self.ran.get(&task.id).copied();
-        }
-        let stored: Vec<&Task> = known.iter().collect();
-        let report = RolloutReport::of(&service.service, service.counts(), &stored, &self.scope(elapsed));
-        self.observe_report(service, tasks, &report, elapsed)
-    }
-
     /// Records a poll of the service, its tasks and the outcome of the change.
-    pub fn observe_report(
-        &mut self,
-        service: &ServiceView,
-        tasks: &[TaskView],
-        report: &RolloutReport,
-        elapsed: Duration,
-    ) -> ProgressUpdate {
+    pub fn observe(&mut self, service: &ServiceView, tasks: &[TaskView], report: &RolloutReport, elapsed: Duration) -> ProgressUpdate {
         let scope = self.scope(elapsed);
         let wanted: Vec<&TaskView> = tasks.iter().filter(|view| view.task.should_run()).collect();
         let (running, goal, old) = (report.done, report.goal, report.old);

@@ -218,7 +218,7 @@ pub(super) fn timeout(name: &str, (running, goal): (u64, u64), now: &str, elapse
 /// if another change has superseded this one.
 pub(super) fn remark(service: &Service, scope: &RolloutScope) -> String {
     let completed = scope.update(service).filter(|update| update.state == UpdateState::Completed);
-    let remark = completed.map_or("", UpdateStatus::caveats);
+    let remark = completed.map_or("", |update| update.addition.as_str());
     let newer = scope.version > Version::default() && service.spec_version > scope.version;
     let by_rollout = scope.update(service).is_some_and(|update| update.state.is_rollback());
     if newer && !by_rollout {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{FormatVersion, Generation, Named, NamedId, NodeId, Payload, Timestamp, bug};
+use crate::{Generation, Named, NamedId, NodeId, Payload, Timestamp, bug};
 
 /// The longest reason that is stored for a failure, in bytes.
 const MAX_REASON_BYTES: usize = 1_000;
@@ -169,42 +169,6 @@ pub enum RepositoryStep {
     ShrunkFrom(Option<String>),
 }
 
-impl RepositoryStep {
-    /// Returns the format that a node must support to read this step.
-    pub(crate) fn format(&self) -> FormatVersion {
-        match self {
-            Self::FailedTest(_) | Self::ShrunkFrom(_) => FormatVersion::GENERATIONS,
-            Self::Opened(_, backups) => format_of(backups),
-            Self::Stored(backup) | Self::Restored(backup) => format_of([backup]),
-            Self::Verified(..) | Self::Failed(..) | Self::Overdue | Self::Expire(_) | Self::Pruned(_) | Self::Holder(..) => format_of([]),
-        }
-    }
-
-    /// Returns the part of the step that nodes of format 20 can read, if there is one.
-    #[must_use]
-    pub fn for_older_nodes(self) -> Option<Self> {
-        let plain = |backup: BackupRecord| {
-            let older = if backup.method.is_dump() { CaptureMethod::Dump } else { CaptureMethod::Snapshot };
-            let method = if backup.method.is_fallback() { older } else { backup.method };
-            BackupRecord { volume: None, generation: None, has_failed_test: false, method, ..backup }
-        };
-        match self {
-            Self::FailedTest(_) | Self::ShrunkFrom(_) => None,
-            Self::Opened(key, backups) => Some(Self::Opened(key, backups.into_iter().map(plain).collect())),
-            Self::Stored(backup) => Some(Self::Stored(plain(backup))),
-            Self::Restored(backup) => Some(Self::Restored(plain(backup))),
-            other => Some(other),
-        }
-    }
-}
-
-fn format_of<'b>(backups: impl IntoIterator<Item = &'b BackupRecord>) -> FormatVersion {
-    let is_newer = backups
-        .into_iter()
-        .any(|backup| backup.volume.is_some() || backup.generation.is_some() || backup.has_failed_test || backup.method.is_fallback());
-    if is_newer { FormatVersion::GENERATIONS } else { FormatVersion::BACKUPS }
-}
-
 impl Subject {
     /// Returns the repository's path within its target.
     #[must_use]
@@ -315,12 +279,6 @@ impl Repository {
             holders,
             shrunk_from: None,
         }
-    }
-
-    /// Returns the format that a node must support to read this record.
-    pub(crate) fn format(&self) -> FormatVersion {
-        let backups = self.backups.iter().chain(self.restored.iter().map(|(backup, _)| backup));
-        if self.shrunk_from.is_some() { FormatVersion::GENERATIONS } else { format_of(backups) }
     }
 
     /// Returns the backups of `volume`, oldest first.

@@ -1,14 +1,11 @@
-//! The settings of a service that older clients do not know. An update sends the whole spec, so the leader
-//! keeps each of these unless the request mentions it. Changing one replaces no task.
+//! The settings of a service that Docker's API does not have. Changing one replaces no task.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::FormatVersion;
-
-/// The settings that survive an update by an older client.
+/// The settings that survive an update through Docker's API.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Settings {
@@ -25,12 +22,5 @@ impl Settings {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
-    }
-
-    /// Returns the format that a node must support to read the settings.
-    #[must_use]
-    pub fn format(&self) -> FormatVersion {
-        let formats = [(!self.standbys.is_empty(), FormatVersion::STANDBY), (self.run_timeout.is_some(), FormatVersion::RUN_TIMEOUT)];
-        formats.into_iter().find_map(|(is_used, format)| is_used.then_some(format)).unwrap_or_default()
     }
 }

@@ -6,7 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::Volume;
-use crate::{FormatVersion, Generation, NodeId, RequestId, Timestamp};
+use crate::{Generation, NodeId, RequestId, Timestamp};
 
 /// The number of moves whose generations a volume remembers.
 const MAX_REMEMBERED_MOVES: usize = 32;
@@ -70,24 +70,7 @@ pub enum VolumeStep {
     Follow(NodeId),
 }
 
-impl VolumeStep {
-    /// Returns the format that a node must support to read this step.
-    pub(crate) fn format(&self) -> FormatVersion {
-        match self {
-            Self::Follow(_) => FormatVersion::STANDBY,
-            Self::Identify(_) | Self::Missing | Self::Reverted(_) | Self::Hold(_) | Self::Release(_) => FormatVersion::GENERATIONS,
-            Self::Leave(VolumeMove { is_restore: true, .. }) | Self::Restored(..) | Self::Renamed(_) => FormatVersion::BACKUPS,
-            Self::Leave(_) | Self::Arrive(_) | Self::Stay(_) | Self::Clear(_) => FormatVersion::VOLUME_MOVES,
-        }
-    }
-}
-
 impl Volume {
-    /// Returns whether the volume has any state related to a move.
-    pub(crate) fn has_moved(&self) -> bool {
-        self.moving.is_some() || !self.remains.is_empty() || self.returned
-    }
-
     /// Returns whether the volume's tasks are being stopped for a restore.
     #[must_use]
     pub fn is_being_restored(&self) -> bool {

@@ -39,7 +39,7 @@ fn the_service_lifecycle_works_from_creation_to_removal() {
 #[test]
 fn the_network_lifecycle_works_from_creation_to_removal() {
     let daemon = Daemon::start();
-    daemon.ok(&["init", "--advertise-addr", &daemon.address, "--addr-pool", "10.192.0.0/12", "--network-size", "20"]);
+    daemon.ok(&["init", "--advertise-addr", &daemon.address, "--addr-pool", "10.192.0.0/12", "--subnet-prefix", "20"]);
     let made = daemon.ok(&["network", "create", "--label", "team=shop", "back"]);
     daemon.ok(&["network", "create", "--subnet", "10.210.0.0/24", "front"]);
     daemon.ok(&["network", "create", "--internal", "quiet"]);

@@ -71,7 +71,7 @@ fn each_name_uses_a_working_challenge_and_a_wrong_name_is_not_ordered() {
 
     // The fallback issuer is used. It cannot connect to port 80, so the first order fails.
     lab.shell(WORLD, "nft 'add table ip t; add chain ip t c { type filter hook output priority 0; }; add rule ip t c tcp dport 80 reject'");
-    lab.start_acme_server("m1", QUARTER, &["--fallback", "--dns-program", &lab.world_path("dns-hook")]);
+    lab.start_acme_server("m1", QUARTER, &["--fallback", "--dns-hook", &lab.world_path("dns-hook")]);
     lab.until_served(&["m1", "w1"], "https://any.wild.test");
     lab.until_served(&["m1", "w1"], "https://shop.test");
     assert_eq!(lab.orders(), [3, 2]);

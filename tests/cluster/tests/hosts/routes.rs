@@ -38,7 +38,7 @@ fn stack_routes_are_served_monitored_and_cleaned_up() {
 
     assert!(lab.fetch("m1", "http://shop.test/admin").out.contains("password"));
     assert!(lab.fetch("w1", "--user ann:secret http://shop.test/admin").out.ends_with(&lab.ip(WORLD)));
-    let logged = lab.run_ok("m1", &["logs", "--requests", "--raw", "shop-admin"]).json();
+    let logged = lab.run_ok("m1", &["logs", "--access-log", "--raw", "shop-admin"]).json();
     assert_eq!(logged.iter().map(|line| &line["status"]).collect::<Vec<_>>(), [401, 200]);
     assert_eq!(lab.list("m1", &["route", "ls", "--filter", "service=shop-admin"])[0]["Requests"], 2);
     assert_eq!(lab.list("m1", &["top", "routes", "--filter", "name=shop-admin"])[0]["Revision"], 1);
@@ -139,17 +139,17 @@ fn canary_analysis_evaluates_the_responses_of_canaries() {
     lab.run_ok("m1", &[&["service", "create", "--name", "web", "--replicas", "2", "--route", "http://*"][..], &quick, &["site"]].concat());
     lab.until_served(&["m1"], "http://shop.test");
     let update = |variable, judge: &str| lab.try_run("m1", &["service", "update", "--env-add", variable, "--canary", "50%", judge, "web"]);
-    let unvisited = update("A=1", "--judge=1s");
+    let unvisited = update("A=1", "--analyze=1s");
     assert!(unvisited.err.contains("too few requests"), "{}", unvisited.err);
     lab.run_ok("m1", &["rollout", "promote", "web"]);
 
     let mut clients =
         lab.spawn_program(WORLD, "wrk", &["--threads=1", "--connections=4", "--duration=120", &format!("http://{}/", lab.ip("m1"))]);
-    let bad = update("FAIL=1", "--judge=50s");
-    let mute = update("MUTE=1", "--judge=50s");
+    let bad = update("FAIL=1", "--analyze=50s");
+    let mute = update("MUTE=1", "--analyze=50s");
     // Allow three times as long as this machine needs to send enough requests.
     let rate: f64 = lab.list("m1", &["top", "routes"]).iter().filter_map(|row| row["RequestsPerSecond"].as_f64()).sum();
-    let good = update("A=2", &format!("--judge={:.0}s", (15_000.0 / rate).clamp(2.0, 60.0)));
+    let good = update("A=2", &format!("--analyze={:.0}s", (15_000.0 / rate).clamp(2.0, 60.0)));
     lab.shell(WORLD, "kill $(pgrep -x wrk)");
     clients.wait().unwrap();
     for bad in [bad, mute] {

@@ -9,6 +9,7 @@ mod disk_images;
 mod fencing;
 mod migrations;
 mod takeovers;
+mod upgrade;
 
 use std::fs;
 use std::time::Duration;

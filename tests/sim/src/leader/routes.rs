@@ -21,7 +21,7 @@ impl Manager {
         let view = self.state.view();
         for event in &applied.events {
             wake.extend(versioned_files::affected_node(event, &view));
-            wake.extend(assignment::affected_nodes(&view, event));
+            wake.extend(assignment::affected_nodes(event));
             match (&event.object, event.kind) {
                 (Object::Node(node), EventKind::Removed) => self.forget(node.id, context),
                 (Object::Node(node), EventKind::Created | EventKind::Updated) => {

@@ -86,7 +86,7 @@ pub(crate) fn description(host: usize, joined: u64) -> NodeDescription {
         hostname: if joined == 0 { format!("host-{host}") } else { format!("host-{host}-{joined}") },
         capacity: Reservation { nano_cpus: 4_000_000_000, memory: 8 << 30 },
         data_address: Some(Ipv4Addr::from(0xC0A8_0000 + number)),
-        format: cluster_types::FormatVersion::NEWEST,
+        format: cluster_types::FormatVersion::CURRENT,
         registry: Some(5_000),
         ..NodeDescription::default()
     }

@@ -28,7 +28,7 @@ fn imbalance(view: &View, whole: &WholeServices, rates: &[(u128, u32)]) -> f64 {
     let fabric = Fabric::of(view);
     let mut loads: BTreeMap<Ipv4Addr, f64> = view.tasks_of_service(service_id(1)).map(|task| (task.addresses[0].address, 0.0)).collect();
     for (node, rate) in rates {
-        let service = web(&fabric.parts(view, node_id(*node), Some(&whole.of_node(node_id(*node)))).0);
+        let service = web(&fabric.parts(view, node_id(*node), &whole.of_node(node_id(*node))).0);
         let targets = Vec::from_iter(service.networks[0].targets().filter(|address| !service.groups.unwrap().is_spare(*address)));
         targets.iter().for_each(|address| *loads.get_mut(address).unwrap() += f64::from(*rate) / targets.len() as f64);
     }
@@ -78,8 +78,6 @@ fn a_group_has_an_endpoint_on_every_host_and_the_groups_cover_all_replicas() {
     }
     covered.sort();
     assert!(covered.iter().eq(hosts.keys()));
-    let older = web(&Fabric::of(&view).parts(&view, node_id(1), None).0);
-    assert_eq!((older.groups, older.networks[0].endpoints.len()), (None, 2_001));
 }
 
 #[test]

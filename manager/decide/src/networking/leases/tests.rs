@@ -2,9 +2,7 @@
 
 use std::sync::Arc;
 
-use cluster_types::{
-    Entry, EntryMode, FormatVersion, NetworkId, NetworkSpec, NodeState, Object, ObjectKey, RequestId, ServiceSpec, ViewItem, ViewKey,
-};
+use cluster_types::{Entry, EntryMode, NetworkId, NetworkSpec, NodeState, Object, ObjectKey, RequestId, ServiceSpec, ViewItem, ViewKey};
 
 use super::*;
 use crate::networking::network_view::{Fabric, affected_nodes, build};
@@ -53,9 +51,9 @@ fn a_node_leases_a_limited_number_of_attachable_network_blocks_idempotently() {
     assert!(matches!(grant(&bed.view(), node_id(1), "default", 1), Err(LeaseError::NotAttachable(_))));
     assert!(matches!(grant(&bed.view(), node_id(1), "", 1), Err(LeaseError::Unknown(_))));
     let by_id = grant(&bed.view(), node_id(1), &net().to_string(), 1).unwrap();
-    assert_eq!(by_id.iter().map(Change::format).max(), Some(FormatVersion::BLOCK_LEASES));
+    assert_eq!(by_id.len(), 1);
     [1, 1, 2, 3, 4, 4].into_iter().for_each(|lease_id| borrow(&mut bed, 1, lease_id).unwrap());
-    assert_eq!((lease_ids(&bed), bed.view().format()), (vec![1, 2, 3, 4], FormatVersion::BLOCK_LEASES));
+    assert_eq!(lease_ids(&bed), [1, 2, 3, 4]);
     assert!(borrow(&mut bed, 1, 5).unwrap_err().to_string().contains("at most 64"));
     let fifth = NetworkStep::Claim(9, BlockOwner::Leased { node: node_id(1), lease_id: 5 });
     assert!(refusal(&mut bed, Change::Network(net(), fifth)).contains("at most 4"), "concurrent requests cannot exceed the limit");
@@ -117,7 +115,7 @@ fn a_node_can_name_only_its_leased_addresses_and_release_removes_the_names() {
     bed.apply(tell(&bed, 1, &[(1, "db")]).into_iter().collect());
     let (from, greedy) = (bed.events.len(), [(1, "mine"), (17, "cache bank.example"), (18, "a.b"), (99, "free")]);
     bed.apply(tell(&bed, 2, &greedy).into_iter().collect());
-    assert_eq!((has(&bed), bed.view().format()), (names(&[(1, "db"), (17, "cache")]), FormatVersion::LEASED_NAMES));
+    assert_eq!(has(&bed), names(&[(1, "db"), (17, "cache")]));
     assert_eq!((tell(&bed, 2, &greedy), tell(&bed, 3, &greedy)), (None, None));
     let told = [1, 2, 3].map(|node| affected_nodes(&bed.events[from..=from], &bed.view()).includes(node_id(node)));
     assert_eq!(told, [true, true, false]);
@@ -125,5 +123,5 @@ fn a_node_can_name_only_its_leased_addresses_and_release_removes_the_names() {
     bed.apply(release(&bed.view(), node_id(1), &[1]));
     assert_eq!(has(&bed), names(&[(17, "cache")]));
     bed.apply(tell(&bed, 2, &[]).into_iter().collect());
-    assert_eq!((has(&bed), bed.view().format()), (names(&[]), FormatVersion::BLOCK_LEASES));
+    assert_eq!(has(&bed), names(&[]));
 }

@@ -107,7 +107,7 @@ impl Fabric {
     /// the node its number. `view` must be the cluster state with which `self` was last updated.
     #[must_use]
     pub fn node_view(&self, view: &View, node: NodeId) -> ViewItems {
-        let (mut items, peers) = self.parts(view, node, Some(&BTreeSet::new()));
+        let (mut items, peers) = self.parts(view, node, &BTreeSet::new());
         items.extend(peers.iter().filter(|(key, _)| **key != ViewKey::Peer(node)).map(|(key, peer)| (*key, Arc::clone(peer))));
         items
     }
@@ -116,10 +116,9 @@ impl Fabric {
     /// the node itself. All nodes share one peer map until a peer changes, so most comparisons can
     /// skip it.
     ///
-    /// `whole` lists the divided services of which the node gets all endpoints. It is `None` for a node
-    /// that does not support groups.
+    /// `whole` lists the divided services of which the node gets all endpoints.
     #[must_use]
-    pub fn parts(&self, view: &View, node: NodeId, whole: Option<&BTreeSet<ServiceId>>) -> (ViewItems, Arc<ViewItems>) {
+    pub fn parts(&self, view: &View, node: NodeId, whole: &BTreeSet<ServiceId>) -> (ViewItems, Arc<ViewItems>) {
         let Some(own) = own_view(view, node) else { return Default::default() };
         let local = self.local_networks(view, node);
         let mut items = ViewItems::from([(ViewKey::Own, Arc::new(ViewItem::Own(own)))]);
@@ -128,8 +127,7 @@ impl Fabric {
         items.extend(view.node(node).and_then(|node| self.for_routers.item(node)).map(|item| (ViewKey::Routing, item)));
         let in_local = local.iter().flat_map(|network| view.services_in_network(*network)).map(|service| service.id);
         for id in in_local.chain(self.published.iter().copied()) {
-            let portion =
-                whole.map_or(Portion::Undivided, |whole| if whole.contains(&id) { Portion::Whole } else { Portion::Group(own.number) });
+            let portion = if whole.contains(&id) { Portion::Whole } else { Portion::Group(own.number) };
             if let Some(item) = self.services.get(&id).and_then(|service| service.for_node(node, &local, portion)) {
                 items.insert(ViewKey::Service(id), item);
             }

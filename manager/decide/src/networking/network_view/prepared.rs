@@ -50,8 +50,6 @@ struct Divided {
 /// The endpoints of a divided service that a node gets.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Portion {
-    /// All of them, without the division.
-    Undivided,
     Whole,
     /// The group of the node with this number.
     Group(u16),
@@ -106,7 +104,7 @@ impl PreparedService {
     /// node does not need the service.
     pub(super) fn for_node(&self, node: NodeId, local: &BTreeSet<NetworkId>, portion: Portion) -> Option<Arc<ViewItem>> {
         let shared = match (&self.divided, portion) {
-            (None, _) | (_, Portion::Undivided) => &self.whole,
+            (None, _) => &self.whole,
             (Some(divided), Portion::Whole) => &divided.whole,
             (Some(divided), Portion::Group(number)) => divided.groups.get(usize::from(group_of_node(divided.count, number)))?,
         };

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use cluster_state::View;
-use cluster_types::{Event, FileContent, FormatVersion, NamedContent, Node, Object, RoutingView, SyncSet, ViewItem};
+use cluster_types::{Event, FileContent, NamedContent, Node, Object, RoutingView, SyncSet, ViewItem};
 
 use crate::networking::certificates;
 use crate::queries::routes::{self, are_changed_by};
@@ -47,7 +47,7 @@ impl RouterData {
 }
 
 pub(super) fn is_off(node: &Node) -> bool {
-    !node.spec.serves_routes() && node.supports(FormatVersion::ROUTES)
+    !node.spec.serves_routes()
 }
 
 /// Returns whether an event changes the router data.

@@ -1,7 +1,7 @@
 //! Tests of changes of transport, with nodes that apply their views late.
 
 use cluster_types::overlay::TunnelReport;
-use cluster_types::{FormatVersion, NodeDescription, NodeNetwork, NodeStep};
+use cluster_types::{NodeDescription, NodeNetwork, NodeStep};
 use proptest::prelude::*;
 
 use super::*;
@@ -12,8 +12,7 @@ const NODES: [u128; 3] = [1, 2, 3];
 fn bed(initial: fn(u16, Timestamp) -> OverlayConfig) -> Testbed {
     let mut bed = Testbed::new(3);
     for id in NODES.map(node_id) {
-        let description =
-            NodeDescription { format: FormatVersion::NEWEST, registry: Some(4750), ..bed.view().node(id).unwrap().description.clone() };
+        let description = NodeDescription { registry: Some(4750), ..bed.view().node(id).unwrap().description.clone() };
         bed.apply(vec![Change::Node(id, NodeStep::Describe(description))]);
     }
     let initial = initial(4789, bed.now);

@@ -17,7 +17,7 @@ mod traefik_v1;
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_state::View;
-use cluster_types::{FormatVersion, NetworkMode, Route, RoutingConfig, ServiceSpec, stack_of};
+use cluster_types::{NetworkMode, Route, RoutingConfig, ServiceSpec, stack_of};
 
 use self::label_set::LabelSet;
 use self::router::Candidate;
@@ -47,7 +47,7 @@ pub fn apply(view: &View, spec: &mut ServiceSpec) -> Vec<String> {
     if old.map_or(label_set.is_empty(), |old| LabelSet::of(&old.spec) == label_set) && !spec.routes.iter().any(is_closed) {
         return Vec::new();
     }
-    let is_new_in_stack = || stack_of(&spec.labels).is_some() && view.nodes().all(|node| node.supports(FormatVersion::COMPOSE));
+    let is_new_in_stack = || stack_of(&spec.labels).is_some();
     let raw_path = old.map_or_else(is_new_in_stack, |old| old.spec.routes.iter().any(|route| route.label.is_some() && route.raw_path));
     let others: Vec<&ServiceSpec> = view.services().map(|service| &*service.spec).filter(|other| other.name != spec.name).collect();
     apply_all(view, &mut [spec], &others, raw_path)

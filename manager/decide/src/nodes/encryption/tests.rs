@@ -2,15 +2,8 @@
 
 use cluster_types::*;
 
-use super::DOWNGRADE_WINDOW;
-use crate::testbed::{Testbed, node_id};
-
-/// Upgrades a node, which starts a new session.
-fn upgrade(bed: &mut Testbed, number: u128, format: FormatVersion) {
-    let description = NodeDescription { format, ..bed.view().node(node_id(number)).unwrap().description.clone() };
-    bed.apply(vec![Change::Node(node_id(number), NodeStep::Describe(description))]);
-    bed.set_node(number, NodeState::Ready);
-}
+use super::DELAY;
+use crate::testbed::Testbed;
 
 fn is_encrypted_after_pass(bed: &mut Testbed) -> bool {
     bed.pass();
@@ -20,18 +13,13 @@ fn is_encrypted_after_pass(bed: &mut Testbed) -> bool {
 #[test]
 fn an_older_cluster_is_encrypted_a_day_after_its_last_host_was_upgraded() {
     let mut bed = Testbed::new(2);
-    upgrade(&mut bed, 1, FormatVersion::ENCRYPTION);
-    bed.advance(2 * DOWNGRADE_WINDOW);
-    assert!(!is_encrypted_after_pass(&mut bed), "one node could not read encrypted data");
-    upgrade(&mut bed, 2, FormatVersion::ENCRYPTION);
-    bed.advance(DOWNGRADE_WINDOW / 2);
-    assert!(!is_encrypted_after_pass(&mut bed), "the upgrade may still be rolled back");
-    // One node is downgraded and upgraded again, which restarts the one-day wait.
-    upgrade(&mut bed, 2, FormatVersion::NAMED);
-    upgrade(&mut bed, 2, FormatVersion::ENCRYPTION);
-    bed.advance(DOWNGRADE_WINDOW / 2);
+    bed.advance(DELAY / 2);
+    assert!(!is_encrypted_after_pass(&mut bed), "the copy from before the upgrade is still kept");
+    // Another node is upgraded, which restarts the wait.
+    bed.set_node(2, NodeState::Ready);
+    bed.advance(DELAY / 2);
     assert!(!is_encrypted_after_pass(&mut bed));
-    bed.advance(DOWNGRADE_WINDOW / 2);
+    bed.advance(DELAY / 2);
     assert!(is_encrypted_after_pass(&mut bed));
     assert_eq!(bed.pass().changes, [], "once");
 }

@@ -66,8 +66,10 @@ fn raft_id(node: &Node) -> Option<u64> {
 
 /// Returns whether no other change of the membership and no upgrade of the managers is in progress.
 fn is_settled(view: &View, group: &RaftGroup) -> bool {
-    let mut versions =
-        view.nodes().filter(|node| node.is_manager() && node.status.state != NodeState::Down).map(|node| &node.description.version);
+    let mut versions = view
+        .nodes()
+        .filter(|node| node.is_manager() && node.status.state != NodeState::Down)
+        .map(|node| (node.description.format, &node.description.version));
     let first = versions.next();
     super::next_change(view, group).is_none() && versions.all(|version| Some(version) == first)
 }

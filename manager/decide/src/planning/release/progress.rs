@@ -158,7 +158,7 @@ impl Check<'_> {
     /// Returns a remark if new tasks lack resources while old tasks hold theirs, and otherwise an empty text.
     fn beside_old_tasks(&self, service: &Service, wanted: &[&Task]) -> &'static str {
         let lacks_resources =
-            |task: &&Task| matches!(task.status.cause(), Some(Cause::NoNode(filters)) if filters.contains_key(&NodeFilter::Resources));
+            |task: &&Task| matches!(task.status.cause(), Some(Cause::NoNode { counts, .. }) if counts.contains_key(&NodeFilter::Resources));
         let has_old_task = wanted.iter().any(|task| task.holds_resources() && !self.is_current(service, task));
         if service.spec.update.order == UpdateOrder::StartFirst && has_old_task && wanted.iter().any(lacks_resources) {
             " beside its old containers (`order: stop-first` in `update_config` frees their reservations first)"

@@ -6,8 +6,7 @@ use std::sync::Arc;
 use cluster_state::View;
 use cluster_types::release::{Release, ReleaseResult, ReleaseState, ReleaseStep, Traits};
 use cluster_types::{
-    Author, Change, FormatVersion, IdStream, JobStatus, Meta, Named, NamedContent, NamedId, NamedStep, Object, ObjectKey, Service,
-    Timestamp, stack_of,
+    Author, Change, IdStream, JobStatus, Meta, Named, NamedContent, NamedId, NamedStep, Object, ObjectKey, Service, Timestamp, stack_of,
 };
 
 use super::jobs::has_completed;
@@ -41,7 +40,7 @@ pub fn of_deploy(view: &View, desired: &StackSpec, public_variables: BTreeSet<St
 }
 
 /// Records the release that `plan` makes of a stack, and returns its number. There is none if no service
-/// changes, unless the stack has no release yet, or if a node is too old. A stack without services has no releases.
+/// changes, unless the stack has no release yet. A stack without services has no releases.
 ///
 /// The variables for previews belong to no stack. A plan that changes them makes a release of each preview that it updates.
 pub fn record(view: &View, stack: &str, plan: &mut Plan, new: &NewRelease, author: &Author, (now, seed): (Timestamp, u128)) -> Option<u64> {
@@ -67,7 +66,7 @@ fn record_one(view: &View, stack: &str, plan: &mut Plan, new: &NewRelease, autho
         plan.changes.extend(super::sign_on::revocations_at_removal(view, *last));
     }
     let mut first = if before.is_empty() || is_emptied { earlier.drain(..).map(|(named, _)| remove(named)).collect() } else { Vec::new() };
-    if is_emptied || !view.supports(FormatVersion::RELEASES) || touched.is_empty() && !earlier.is_empty() {
+    if is_emptied || touched.is_empty() && !earlier.is_empty() {
         plan.changes.extend(first);
         return None;
     }

@@ -18,7 +18,7 @@ use crate::testbed::{Testbed, node, spec, with_volume};
 pub(crate) fn cluster() -> Testbed {
     let mut bed = Testbed::new(0);
     let mut node = node(1);
-    node.description.format = FormatVersion::NEWEST;
+    node.description.format = FormatVersion::CURRENT;
     bed.apply(vec![Change::Create(Object::Node(Arc::new(node)))]);
     bed.broken.insert("broken".to_owned());
     bed
@@ -286,7 +286,7 @@ fn an_undoing_starts_no_database_whose_volume_is_gone() {
 fn migrating() -> (Testbed, ServiceId, u128) {
     let mut bed = cluster();
     let mut second = node(2);
-    second.description.format = FormatVersion::NEWEST;
+    second.description.format = FormatVersion::CURRENT;
     bed.apply(vec![Change::Create(Object::Node(Arc::new(second)))]);
     deploy(&mut bed, &[("web", "web:1")]);
     let mut next = stack_of_images("shop", &[("migrate", "web:2"), ("web", "web:2")]);

@@ -11,8 +11,8 @@ use std::sync::Arc;
 use cluster_state::View;
 use cluster_types::volume::{ANONYMOUS_LABEL, is_node_local};
 use cluster_types::{
-    Author, ContainerSpec, FormatVersion, IdStream, Meta, Mount, MountKind, Named, NamedContent, NamedKind, Node, NodeState, STACK_LABEL,
-    Service, ServiceSpec, Task, Volume, VolumeMount,
+    Author, ContainerSpec, IdStream, Meta, Mount, MountKind, Named, NamedContent, NamedKind, Node, NodeState, STACK_LABEL, Service,
+    ServiceSpec, Task, Volume, VolumeMount,
 };
 
 use super::{StackService, StackSpec};
@@ -50,20 +50,10 @@ fn name_volumes(view: &View, stack: &str, desired: &mut StackService, old: Optio
         ephemeral_paths(&desired.spec.task.container, &declared).into_iter().partition(|target| kept.contains(target));
     added.sort();
     let (service, paths) = (desired.spec.name.clone(), added.join(", "));
-    let outdated = old.and_then(|old| placed(view, old).find(|(_, node)| !node.supports(FormatVersion::SERVERS)));
-    let warning = match outdated {
-        Some((_, node)) => format!(
-            "{service} loses the data in {paths} when a container is replaced: to keep the data, \
-             upgrade node {} and deploy again",
-            node.description.hostname
-        ),
-        None => {
-            targets.extend(added);
-            format!(
-                "{service} keeps {paths} in an anonymous volume, which ties each replica to its node. If the data is disposable, mount a tmpfs there"
-            )
-        }
-    };
+    let warning = format!(
+        "{service} keeps {paths} in an anonymous volume, which ties each replica to its node. If the data is disposable, mount a tmpfs there"
+    );
+    targets.extend(added);
     targets.sort();
     let mut warnings: Vec<String> = (!paths.is_empty()).then_some(warning).into_iter().collect();
     for target in &targets {

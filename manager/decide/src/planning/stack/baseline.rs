@@ -30,14 +30,11 @@ impl Baseline {
     #[must_use]
     pub fn changed_services(&self, view: &View, stack: &str) -> Vec<String> {
         let changed = view.services().filter(|service| belongs_to(service, stack) && service.spec_version > self.index);
-        changed.filter(|service| !self.was_only_autoscaled(view, service)).map(|service| service.spec.name.clone()).collect()
+        changed.filter(|service| !self.was_only_autoscaled(service)).map(|service| service.spec.name.clone()).collect()
     }
 
-    /// Older clients send no revisions, so a task from before the plan can also show that the revision is the same.
-    fn was_only_autoscaled(&self, view: &View, service: &Service) -> bool {
-        let old_tasks = view.tasks_of_service(service.id).filter(|task| task.spec_version <= self.index);
-        let planned = self.revisions.get(&service.id.to_string()).copied();
-        let revision = planned.or_else(|| old_tasks.map(|task| service.revision_of(task.spec_version)).max());
+    fn was_only_autoscaled(&self, service: &Service) -> bool {
+        let revision = self.revisions.get(&service.id.to_string()).copied();
         service.spec.autoscale().is_some() && revision == Some(service.revision_of(service.spec_version))
     }
 }

@@ -1,9 +1,9 @@
 //! Completes the services of a Compose file with what only the managers know: the volumes of their
-//! images, their routes, their stored specs and the versions of the nodes.
+//! images, their routes and their stored specs.
 
 use cluster_state::View;
 use cluster_types::compose::default_hostname;
-use cluster_types::{ComposeOptions, FailureAction, FormatVersion, Mount, MountKind, Service, ServiceSpec, UpdateOrder};
+use cluster_types::{FailureAction, Mount, MountKind, Service, ServiceSpec, UpdateOrder};
 
 use super::{REQUESTED_REPLICAS_LABEL, StackService, StackSpec, uploads};
 use crate::base::stack_objects::belongs_to;
@@ -16,20 +16,18 @@ impl StackSpec {
     /// Completes the services after their routes and volumes are known. Returns warnings for the user.
     ///
     /// # Errors
-    /// Fails if a service needs a setting that some node is too old for.
+    /// Fails if a service cannot have its uploads or its adopted host.
     pub fn complete_services(&mut self, view: &View) -> Result<Vec<String>, Vec<Problem>> {
         self.share_anonymous_volumes();
-        let (outdated, mut warnings) = (view.nodes().find(|node| !node.supports(FormatVersion::COMPOSE)), Vec::new());
+        let mut warnings = Vec::new();
         let is_listed = |name: &String| self.services.iter().any(|service| service.spec.name == *name);
         let kept = view.services().filter(|old| belongs_to(old, &self.name) && self.keeps(old) && !is_listed(&old.spec.name));
         let kept: Vec<&ServiceSpec> = kept.map(|old| &*old.spec).collect();
         let mounted = uploads::mounted_paths(self.specs_with(&kept).into_iter());
         for service in &mut self.services {
             let old = view.service_by_name(&service.spec.name).filter(|old| belongs_to(old, &self.name));
-            if outdated.is_none() {
-                let completed = uploads::complete(view, &mounted, old.map(|old| &*old.spec), &mut service.spec);
-                warnings.extend(completed.map_err(|problem| vec![problem])?);
-            }
+            let completed = uploads::complete(view, &mounted, old.map(|old| &*old.spec), &mut service.spec);
+            warnings.extend(completed.map_err(|problem| vec![problem])?);
             choose_update(service);
             let completed = adopted_hosts::complete(view, &self.name, &mut service.spec);
             warnings.extend(completed.map_err(|reason| vec![Problem { field: service.spec.name.clone(), reason }])?);
@@ -45,10 +43,7 @@ impl StackSpec {
         warnings.extend(uploads::left_behind::exchanged(view, &specs));
         warnings.extend(uploads::left_behind::unclaimed(view, &self.name, &specs));
         warnings.extend(crate::queries::file_copies::fork_warnings(view, &specs));
-        match outdated.filter(|_| self.services.iter().any(|service| service.spec.compose().is_some())) {
-            Some(node) => self.remove_compose_options(&node.description.hostname).map(|warning| vec![warning]),
-            None => Ok(warnings),
-        }
+        Ok(warnings)
     }
 
     fn specs_with<'s>(&'s self, kept: &[&'s ServiceSpec]) -> Vec<&'s ServiceSpec> {
@@ -72,23 +67,6 @@ impl StackSpec {
             }
         }
     }
-
-    fn remove_compose_options(&mut self, node: &str) -> Result<String, Vec<Problem>> {
-        let mut problems = Vec::new();
-        for StackService { spec, .. } in &mut self.services {
-            let options = spec.task.container.compose.take();
-            if let Some(feature) = options.and_then(|options| essential_feature(&options)) {
-                let reason = format!("node {node} is too old to {feature}: upgrade it with `cluster upgrade`");
-                problems.push(Problem { field: spec.name.clone(), reason });
-            }
-        }
-        let warning = format!(
-            "node {node} runs an older version, so links, CPU weights and tmpfs options are ignored, local files are read-only, \
-             writable directories are populated only once, and names, health checks and \
-             exit codes work as in Swarm: to get Compose's behavior, upgrade all nodes and deploy again"
-        );
-        if problems.is_empty() { Ok(warning) } else { Err(problems) }
-    }
 }
 
 /// A rollback brings a completed service back as a job, so that it does not run. It stays one until its container changes.
@@ -97,17 +75,6 @@ fn keep_restored_job(old: &Service, spec: &mut ServiceSpec) {
         spec.mode = old.spec.mode;
         spec.labels.extend(old.spec.labels.get_key_value(REQUESTED_REPLICAS_LABEL).map(|(key, count)| (key.clone(), count.clone())));
     }
-}
-
-/// Returns a feature without which the container would not work, if it uses one.
-fn essential_feature(options: &ComposeOptions) -> Option<&'static str> {
-    let features = [
-        (options.mounts.values().any(|mount| !mount.subpath.is_empty()), "mount a subpath of a volume"),
-        (options.uploads.values().any(|upload| !upload.image.is_empty()), "mount large local files"),
-        (!options.post_start.is_empty() || !options.pre_stop.is_empty(), "run lifecycle hooks"),
-        (options.joins.is_some(), "share the PID or IPC namespace of another service"),
-    ];
-    features.into_iter().find_map(|(is_used, feature)| is_used.then_some(feature))
 }
 
 /// Returns an anonymous volume's mount with the name that it has in the first replica.
@@ -163,10 +130,10 @@ fn keep_bind_sources(old: &ServiceSpec, new: &mut ServiceSpec) {
 
 #[cfg(test)]
 mod tests {
-    use cluster_types::{MountOptions, Protocol, PublishMode, PublishedPort, VolumeMount};
+    use cluster_types::{ComposeOptions, MountOptions, Protocol, PublishMode, PublishedPort, VolumeMount};
 
     use super::*;
-    use crate::testbed::{Testbed, spec};
+    use crate::testbed::spec;
 
     fn service(mounts: &[(MountKind, &str)]) -> StackService {
         let mut spec = spec("shop-web", 1);
@@ -226,21 +193,5 @@ mod tests {
         keep_hostname(&wanted, &mut next);
         keep_bind_sources(&wanted, &mut next);
         assert_eq!(next, wanted);
-    }
-
-    #[test]
-    fn old_nodes_get_no_compose_options_and_no_subpath() {
-        let mut bed = Testbed::new(1);
-        let node = bed.view().nodes().next().unwrap().clone();
-        let description = cluster_types::NodeDescription { format: FormatVersion::SERVERS, ..node.description.clone() };
-        bed.apply(vec![cluster_types::Change::Node(node.id, cluster_types::NodeStep::Describe(description))]);
-        let mut stack = StackSpec { name: "shop".to_owned(), services: vec![service(&[])], ..StackSpec::default() };
-        let mut partial = stack.clone();
-        assert_eq!(stack.complete_services(&bed.view()).unwrap().len(), 1);
-        assert!(stack.services[0].spec.format() <= FormatVersion::SERVERS);
-        options(&mut partial.services[0].spec)
-            .mounts
-            .insert("/d".to_owned(), MountOptions { subpath: "a".to_owned(), ..MountOptions::default() });
-        assert_eq!(partial.complete_services(&bed.view()).unwrap_err().len(), 1);
     }
 }

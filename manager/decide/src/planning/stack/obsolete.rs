@@ -4,20 +4,15 @@
 use std::sync::Arc;
 
 use cluster_state::View;
-use cluster_types::{
-    Change, FormatVersion, Named, NamedContent, NamedKind, Network, NetworkSpec, OBSOLETE_LABEL, Object, VersionedFile, stack_of,
-};
+use cluster_types::{Change, Named, NamedContent, NamedKind, Network, NetworkSpec, OBSOLETE_LABEL, Object, VersionedFile, stack_of};
 
 use super::StackSpec;
 use crate::base::stack_objects::{belongs_to, candidates, labels, uses};
 
 /// Returns the label changes for a deploy. `view` already includes the deploy's other changes.
 pub(super) fn marks(view: &View, desired: &StackSpec) -> Vec<Change> {
-    // Mark objects only if every node supports pruning. A leader that runs an older version would
-    // not unmark an object that a later deploy adds back.
-    let prunes = view.nodes().all(|node| node.supports(FormatVersion::SERVERS));
     let is_own = |object: &Object| labels(object).and_then(stack_of) == Some(&desired.name);
-    candidates(view).filter(is_own).filter_map(|object| relabel(&object, prunes && has_left(view, desired, &object))).collect()
+    candidates(view).filter(is_own).filter_map(|object| relabel(&object, has_left(view, desired, &object))).collect()
 }
 
 /// Returns whether the deploy prunes an object. An object that the stack's services use stays even

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use cluster_state::View;
+use cluster_types::ServiceSpec;
 use cluster_types::route::{ServiceUrl, covers};
-use cluster_types::{FormatVersion, ServiceSpec};
 
 use super::{StackService, StackSpec};
 use crate::base::stack_objects::belongs_to;
@@ -12,25 +12,13 @@ use crate::networking::routes::{labels, ports};
 use crate::queries::routes::{is_routable, routing, unroutable_message};
 
 impl StackSpec {
-    /// Converts the services' Traefik labels to routes, and removes the options that some node
-    /// does not support yet. Returns warnings.
+    /// Converts the services' Traefik labels to routes. Returns warnings.
     pub fn apply_labels(&mut self, view: &View) -> Vec<String> {
         let is_deployed = |name: &str| self.services.iter().any(|new| new.spec.name == name);
         let stays = view.services().filter(|old| !is_deployed(&old.spec.name) && (self.keeps(old) || !belongs_to(old, &self.name)));
         let others: Vec<&ServiceSpec> = stays.map(|old| &*old.spec).collect();
         let mut specs: Vec<&mut ServiceSpec> = self.services.iter_mut().map(|service| &mut service.spec).collect();
         let mut warnings = labels::apply_all(view, &mut specs, &others, true);
-        warnings.extend(specs.iter_mut().filter_map(|spec| crate::planning::older_nodes::remove_ignored_options(view, spec)));
-        if let Some(node) = view.nodes().find(|node| !node.supports(FormatVersion::COMPOSE)) {
-            let raw = specs.iter_mut().flat_map(|spec| &mut spec.routes).map(|route| std::mem::take(&mut route.raw_path));
-            if raw.filter(|was_raw| *was_raw).count() > 0 {
-                warnings.push(format!(
-                    "routes forward normalized paths, in which `//` becomes `/`: to forward paths as they are sent, upgrade node {} \
-                     and deploy again",
-                    node.description.hostname
-                ));
-            }
-        }
         warnings.extend(self.services.iter().filter_map(|service| self.missing_target(view, &service.spec)));
         warnings.extend(self.services.iter().filter_map(|service| maintenance_warning(view, &service.spec)));
         warnings

@@ -4,7 +4,7 @@ use cluster_diagnosis::{Finding, Origin, blocked_route, in_maintenance, unapplie
 use cluster_state::View;
 use cluster_types::alert::Rule;
 use cluster_types::route::Middleware;
-use cluster_types::wording::RouteObstacle;
+use cluster_types::route::RouteObstacle;
 use cluster_types::{Certificate, Route, Service, Timestamp};
 
 use super::condition::{Condition, minutes};

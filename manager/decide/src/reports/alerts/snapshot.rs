@@ -19,7 +19,6 @@ use crate::queries::job_order::awaited_job;
 use crate::queries::releases::stack_to_roll_back;
 use crate::queries::targets::have_moved;
 use crate::queries::users::{bound_volumes, is_awaiting_start, may_start_empty};
-use crate::schedule::TaskExplainer;
 use crate::services::counts;
 use crate::storage::backup::volume_problems::{is_unreachable, remedy};
 
@@ -50,8 +49,8 @@ fn related<'v>(view: &'v View, service: &'v Arc<Service>) -> BTreeMap<ServiceId,
 }
 
 fn service_facts(view: &View, service: &Arc<Service>, readings: &Readings, now: Timestamp) -> ServiceFacts {
-    let (mut explainer, counts) = (TaskExplainer::new(view), counts::of(view, service));
-    let tasks = Vec::from_iter(view.tasks_of_service(service.id).map(|task| explainer.explain(task)));
+    let counts = counts::of(view, service);
+    let tasks = Vec::from_iter(view.tasks_of_service(service.id).map(|task| view.with_pending_reason(task)));
     let mut outdated = BTreeSet::from_iter(tasks.iter().map(|task| task.spec_version).filter(|version| *version != service.spec_version));
     outdated.retain(|version| view.spec(service.id, *version).is_none_or(|spec| needs_restart(spec, &service.spec)));
     let has_moved = |version: &Version| view.spec(service.id, *version).is_some_and(|spec| have_moved(spec, &service.spec));

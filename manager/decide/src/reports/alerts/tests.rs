@@ -314,7 +314,7 @@ impl Watched {
         use crate::planning::release::{NewRelease, record};
         let (view, author) = (self.bed.view(), Author::default());
         for node in view.nodes() {
-            let description = NodeDescription { format: FormatVersion::NEWEST, ..node.description.clone() };
+            let description = NodeDescription { format: FormatVersion::CURRENT, ..node.description.clone() };
             self.bed.apply(vec![Change::Node(node.id, NodeStep::Describe(description))]);
         }
         let mut changed = Service::clone(view.service(service).unwrap());

@@ -76,8 +76,8 @@ fn suggestions_name_missing_labels_and_resources() {
 #[test]
 fn a_network_failure_ranks_a_node_last_but_a_router_port_conflict_does_not() {
     let mut bed = Testbed::new(3);
-    for (number, last_error) in [(1, "containers reach no other node"), (2, "port 80 cannot be opened for routes: in use")] {
-        let network = NodeNetwork { last_error: Some(last_error.to_owned()), ..NodeNetwork::default() };
+    for (number, failing_part) in [(1, NetworkPart::DataPath), (2, NetworkPart::RouterPort)] {
+        let network = NodeNetwork { last_error: Some("it fails".to_owned()), failing_part, ..NodeNetwork::default() };
         bed.apply(vec![Change::Node(node_id(number), NodeStep::Network(network))]);
     }
     let web = create(&mut bed, 1, 4, |_| {});

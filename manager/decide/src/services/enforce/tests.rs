@@ -67,7 +67,7 @@ fn the_keep_policy_retains_a_task_until_the_policy_changes_or_its_node_is_remove
         bed.set_node(2, NodeState::Down);
         for _ in 0..72 {
             bed.advance(HOUR);
-            assert!(bed.pass().changes.is_empty());
+            assert!(bed.pass().changes.iter().all(|change| matches!(change.key(), ObjectKey::Cluster(_))), "only encryption is enabled");
         }
         if is_removed {
             bed.remove(ObjectKey::Node(node_id(2)));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use cluster_types::*;
 
 use crate::planning::stack::{StackService, StackSpec, plan};
-use crate::testbed::{Testbed, node, node_id, spec};
+use crate::testbed::{Testbed, spec};
 
 fn labels(stack: &str) -> std::collections::BTreeMap<String, String> {
     [(STACK_LABEL.to_owned(), stack.to_owned())].into()
@@ -18,10 +18,6 @@ fn add_secret(bed: &mut Testbed, number: u128, name: &str, stack: &str) -> FileM
     let write = NamedStep::Write { number: 1, author: Author::default(), data: vec![1].into() };
     bed.apply(vec![Change::Create(Object::Named(Arc::new(named))), Change::Named(id, write)]);
     FileMount { object: id, number: 1, ..FileMount::newest(kind, name, name) }
-}
-
-fn set_format(bed: &mut Testbed, format: FormatVersion) {
-    bed.apply(vec![Change::Node(node_id(1), NodeStep::Describe(NodeDescription { format, ..node(1).description }))]);
 }
 
 /// Returns the stack with one service in the given network.
@@ -50,7 +46,6 @@ fn deploy(bed: &mut Testbed, desired: &StackSpec) {
 /// Returns a cluster that runs the stack with the secret `key` and the network `old`.
 fn running() -> (Testbed, StackSpec) {
     let mut bed = Testbed::new(1);
-    set_format(&mut bed, FormatVersion::NEWEST);
     let first = shop("web:1", "old", Some(add_secret(&mut bed, 1, "key", "shop")));
     deploy(&mut bed, &first);
     bed.settle();
@@ -121,13 +116,4 @@ fn a_secret_is_not_pruned_while_a_service_outside_the_stack_uses_it() {
     bed.remove(ObjectKey::Service(outside));
     bed.settle();
     assert_eq!(remaining(&bed), [false, false]);
-}
-
-#[test]
-fn nothing_is_pruned_while_a_node_runs_an_older_version() {
-    let (mut bed, _) = running();
-    set_format(&mut bed, FormatVersion::LEASED_NAMES);
-    deploy(&mut bed, &shop("web:2", "new", None));
-    bed.settle();
-    assert_eq!(remaining(&bed), [true, true]);
 }

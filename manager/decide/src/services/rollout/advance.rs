@@ -1,7 +1,6 @@
 //! Determines the size of an update's next batch, and detects the end of the update or of its
 //! canary stage.
 
-use cluster_types::wording::STOP_FIRST_NOTE;
 use cluster_types::{FailureAction, Service, Timestamp, UpdateConfig, UpdateOrder, UpdateState, UpdateStatus, bug};
 
 use super::slot_states::{StaleSlot, UpdateSlotStates};
@@ -135,10 +134,11 @@ fn await_promotion(draft: &Draft<'_>, service: &Service, config: UpdateConfig, s
     status.state = UpdateState::Canary;
     let next = if config.judge.is_some() && status.verdict.is_none() { "analyzed" } else { "promoted" };
     let total = service.spec.mode.tasks().unwrap_or(status.places);
-    status.message = format!("{} of {total} tasks updated: waiting to be {next}", survey.taken);
+    let mut message = format!("{} of {total} tasks updated: waiting to be {next}", survey.taken);
     if draft.view.spec(service.id, status.base).is_some_and(|earlier| have_moved(earlier, &service.spec)) {
-        status.message += "; until then they get no traffic, because they have another target port";
+        message += "; until then they get no traffic, because they have another target port";
     }
+    status.describe("", &message);
 }
 
 fn complete(
@@ -157,15 +157,17 @@ fn complete(
     let cause = Some(&service.author.message).filter(|why| status.state.is_rollback() && !why.is_empty()).map(|why| format!(": {why}"));
     let verdict = status.verdict.as_ref().map(|verdict| format!("; {verdict}"));
     let extras = [shortfall, cause, order, verdict].into_iter().flatten().collect::<String>();
-    status.message = explain::truncate(format!("{} completed{extras}", noun(status.state)));
+    status.describe(&format!("{} completed", noun(status.state)), &explain::truncate(extras));
     status.state = if status.state.is_rollback() { UpdateState::RollbackCompleted } else { UpdateState::Completed };
     (status.completed, status.not_before) = (Some(now), None);
 }
 
 /// Adds a note to the status message if start-first order is not possible.
 fn note_order_change(draft: &Draft<'_>, service: &Service, config: UpdateConfig, status: &mut UpdateStatus) {
-    match replace::why_stop_first(draft, service, config) {
-        Some(why) if !status.mentions_order() => status.message = format!("{}{STOP_FIRST_NOTE}{why}", status.message),
-        Some(_) | None => {}
+    if let Some(why) = replace::why_stop_first(draft, service, config).filter(|_| !status.has_order_note) {
+        let note = format!("; old tasks stop first, because {why}");
+        status.message.push_str(&note);
+        status.addition.push_str(&note);
+        status.has_order_note = true;
     }
 }

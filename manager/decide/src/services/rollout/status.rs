@@ -96,6 +96,8 @@ fn reopened_status(draft: &Draft<'_>, update: UpdateStatus) -> UpdateStatus {
         completed: None,
         not_before: Some(draft.now),
         message: message.to_owned(),
+        addition: String::new(),
+        has_order_note: false,
         places: 0,
         failed: 0,
         progressed: draft.now,

@@ -50,18 +50,17 @@ pub(super) fn evaluate(
 }
 
 fn tolerate(status: &mut UpdateStatus, why: &str) -> RolloutVerdict {
-    status.message = format!("{} continues despite a failure: {why}", noun(status.state));
+    status.describe("", &format!("{} continues despite a failure: {why}", noun(status.state)));
     RolloutVerdict::Continue
 }
 
 fn pause(status: &mut UpdateStatus, why: &str) -> RolloutVerdict {
-    status.message = format!("{} paused: {why}", noun(status.state));
+    status.describe(&format!("{} paused", noun(status.state)), &format!(": {why}"));
     status.state = if status.state.is_rollback() { UpdateState::RollbackPaused } else { UpdateState::Paused };
     RolloutVerdict::Stop
 }
 
-/// Returns the first word of status messages. `UpdateStatus::detail` and older clients parse these
-/// messages, so their prefixes must not change.
+/// Returns the first word of status messages.
 pub(super) fn noun(state: UpdateState) -> &'static str {
     if state.is_rollback() { "rollback" } else { "update" }
 }

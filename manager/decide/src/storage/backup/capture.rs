@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use cluster_state::View;
 use cluster_types::backup::{BackupPolicy, Retention, Subject};
-use cluster_types::{FormatVersion, Generation, Named, NamedId, NodeId, NodeState, ServiceSpec, TaskId, TaskState, Timestamp};
+use cluster_types::{Generation, Named, NamedId, NodeId, NodeState, ServiceSpec, TaskId, TaskState, Timestamp};
 
 use crate::queries::backup_policy::{Policies, is_eligible};
 use crate::queries::backups::{repositories_of, repository};
@@ -59,7 +59,7 @@ pub fn plan_capture(view: &View, target: NamedId, volume: NamedId) -> Result<Cap
         node,
         max_pause: volumes.iter().filter_map(|named| settings(named).pause_limit()).min(),
         may_be_unused: !volumes.iter().any(had_data),
-        writers: if view.supports(FormatVersion::GENERATIONS) { writers(view, &volumes) } else { Vec::new() },
+        writers: writers(view, &volumes),
         volumes: volumes.into_iter().map(|named| (Arc::clone(named), settings(named).retention.unwrap_or(Retention::DEFAULT))).collect(),
         dump,
     })

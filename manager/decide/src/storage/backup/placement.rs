@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use cluster_state::View;
 use cluster_types::backup::Repository;
-use cluster_types::{Availability, FormatVersion, Named, NamedKind, Node, NodeId, NodeState, Timestamp, rank_blob_holders};
+use cluster_types::{Availability, Named, NamedKind, Node, NodeId, NodeState, Timestamp, rank_blob_holders};
 
 use crate::base::constraint;
 use crate::queries::users::services_using;
@@ -17,7 +17,7 @@ use crate::storage::volume::moves::tasks_using;
 const COPIES: usize = 2;
 
 fn can_run_backups(node: &Node) -> bool {
-    node.status.state == NodeState::Ready && node.supports(FormatVersion::BACKUPS)
+    node.status.state == NodeState::Ready
 }
 
 /// The number of bytes that a restore may write on each node that has reported it.

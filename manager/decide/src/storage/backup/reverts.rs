@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use cluster_state::View;
 use cluster_types::backup::{BackupRecord, Repository, Subject};
-use cluster_types::{Change, FormatVersion, Generation, Named, NamedKind, Timestamp, VolumeStep};
+use cluster_types::{Change, Generation, Named, NamedKind, Timestamp, VolumeStep};
 
 use super::volume_problems::{is_unreachable, reference};
 use super::{BackupProblem, is_known};
@@ -68,7 +68,7 @@ pub(crate) fn replace_data(view: &View, named: &Named, new: NewData) -> Vec<Volu
 #[must_use]
 pub fn notice_newer_backups(view: &View, stored: &Repository, listed: &[(u64, BackupRecord)]) -> Vec<Change> {
     let Subject::Volume(key) = &stored.subject else { return Vec::new() };
-    let named = view.named_by_name(NamedKind::Volume, key).filter(|_| view.supports(FormatVersion::GENERATIONS));
+    let named = view.named_by_name(NamedKind::Volume, key);
     let Some((named, cluster)) = named.zip(view.cluster()) else { return Vec::new() };
     let since = start_after_recovery(view, named);
     let unknown = || listed.iter().filter(|(_, backup)| !is_known(stored, &backup.id));

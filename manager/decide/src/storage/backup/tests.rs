@@ -44,7 +44,7 @@ fn cluster(edit: impl FnOnce(&mut ServiceSpec)) -> (Testbed, ServiceId) {
     spec.task.container.mounts =
         vec![Mount { kind: MountKind::Volume(volume), target: "/data".to_owned(), read_only: false, sharing: Default::default() }];
     edit(&mut spec);
-    let describe = |node: &Arc<Node>| NodeStep::Describe(NodeDescription { format: FormatVersion::BACKUPS, ..node.description.clone() });
+    let describe = |node: &Arc<Node>| NodeStep::Describe(NodeDescription { format: FormatVersion::CURRENT, ..node.description.clone() });
     bed.apply(bed.view().nodes().map(|node| Change::Node(node.id, describe(node))).collect());
     let db = bed.create(1, spec);
     let target = BackupTarget { bucket: None, passphrase: vec![1].into(), defaults: BackupPolicy::default(), recovery: None };
@@ -381,7 +381,7 @@ fn an_unconfirmed_recovery_is_an_alert_and_waits_for_its_restores() {
 
     // A removed node has no address. Its volume is restored only if the recovered cluster has never seen it.
     let generation = Some(Generation::from_bits(1));
-    let describe = |node: &Arc<Node>| NodeStep::Describe(NodeDescription { format: FormatVersion::NEWEST, ..node.description.clone() });
+    let describe = |node: &Arc<Node>| NodeStep::Describe(NodeDescription { format: FormatVersion::CURRENT, ..node.description.clone() });
     bed.apply(bed.view().nodes().map(|node| Change::Node(node.id, describe(node))).collect());
     bed.apply(vec![crate::queries::volumes::step(volume(&bed).id, VolumeStep::Identify(generation))]);
     bed.now = bed.now.plus(HOUR);
@@ -494,7 +494,7 @@ fn the_state_is_backed_up_at_once_after_the_first_backup_of_a_volume() {
 #[test]
 fn other_data_than_that_of_the_last_backup_is_backed_up_within_a_minute() {
     let (mut bed, _) = cluster(|_| {});
-    let describe = |node: &Arc<Node>| NodeStep::Describe(NodeDescription { format: FormatVersion::NEWEST, ..node.description.clone() });
+    let describe = |node: &Arc<Node>| NodeStep::Describe(NodeDescription { format: FormatVersion::CURRENT, ..node.description.clone() });
     bed.apply(bed.view().nodes().map(|node| Change::Node(node.id, describe(node))).collect());
     let backup = BackupRecord { id: "a".to_owned(), at: bed.now, generation: Some(Generation::from_bits(1)), ..BackupRecord::default() };
     step(&mut bed, RepositoryStep::Stored(backup));

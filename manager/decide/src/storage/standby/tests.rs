@@ -29,7 +29,7 @@ impl Leader {
     /// Returns four nodes, of which the first has the volumes `data` and `logs`, and the service `db` with a standby.
     fn new() -> Self {
         let mut bed = Testbed::new(4);
-        let describe = |it: &NodeDescription| NodeDescription { format: FormatVersion::NEWEST, registry: Some(1), ..it.clone() };
+        let describe = |it: &NodeDescription| NodeDescription { registry: Some(1), ..it.clone() };
         bed.apply(bed.view().nodes().map(|node| Change::Node(node.id, NodeStep::Describe(describe(&node.description)))).collect());
         for (number, name) in [(1, "data"), (2, "logs")] {
             bed.create_volume(number, name, 1);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use cluster_state::View;
 use cluster_types::backup::SCRATCH_LABEL;
 use cluster_types::volume::{Deletion, VolumeInventory};
-use cluster_types::{ContainerSpec, FormatVersion, Generation, MountKind, Named, NamedKind, Node, NodeId, Task, bug};
+use cluster_types::{ContainerSpec, Generation, MountKind, Named, NamedKind, Node, NodeId, Task, bug};
 
 use crate::queries::file_copies;
 use crate::queries::standbys::awaits_conversion;
@@ -15,12 +15,12 @@ use crate::queries::volumes::node_of;
 /// Returns whether a node reports its directories. One without a registry has the fake runtime.
 #[must_use]
 pub fn has_inventory(node: &Node) -> bool {
-    node.supports(FormatVersion::GENERATIONS) && node.description.registry.is_some()
+    node.description.registry.is_some()
 }
 
 /// Returns whether the state records the generations of a node's directories.
 fn is_tracked(view: &View, node: NodeId) -> bool {
-    view.node(node).is_some_and(|node| has_inventory(node)) && view.supports(FormatVersion::GENERATIONS)
+    view.node(node).is_some_and(|node| has_inventory(node))
 }
 
 /// Returns the generation of each volume that a task must not start without. It is `None` for a new
@@ -38,7 +38,8 @@ pub(crate) fn required_by(view: &View, task: &Task) -> BTreeMap<String, Option<G
     required.collect()
 }
 
-/// Returns whether an older client has sent files that only a volume without a directory gets.
+/// Returns whether a spec has files without an upload,
+/// which that only a volume without a directory gets.
 fn is_filled_at_launch(container: &ContainerSpec, name: &str) -> bool {
     let mut mounts = container.mounts.iter().filter(|mount| matches!(&mount.kind, MountKind::Volume(volume) if volume.name == name));
     mounts.any(|mount| container.upload(&mount.target).is_none() && container.values.iter().any(|it| it.fills && it.target == mount.target))

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use cluster_state::View;
-use cluster_types::{Change, FormatVersion, IdStream, Named, NamedKind, NodeId, Object, Timestamp, Volume, VolumeMove, VolumeStep};
+use cluster_types::{Change, IdStream, Named, NamedKind, NodeId, Object, Timestamp, Volume, VolumeMove, VolumeStep};
 
 use super::renames::set_aside;
 use crate::queries::volumes::step;
@@ -51,7 +51,7 @@ impl<'v> Keeper<'v> {
     /// old for that, the directory stays where it is.
     pub fn keep(&mut self, named: &Named, node: NodeId) -> Vec<Change> {
         let mut changes = vec![step(named.id, VolumeStep::Clear(node))];
-        if self.view.node(node).is_some() && self.view.supports(FormatVersion::BACKUPS) {
+        if self.view.node(node).is_some() {
             let kept = set_aside(self.view, self.now, self.ids.next_id(), (&named.name, node), &self.names);
             self.names.insert(kept.name.clone());
             changes.push(Change::Create(Object::Named(kept)));
@@ -110,7 +110,8 @@ mod tests {
     /// and then took the `later` steps.
     fn recovered(later: &[VolumeStep]) -> Testbed {
         let mut bed = Testbed::new(2);
-        let describe = |description: &NodeDescription| NodeDescription { format: FormatVersion::BACKUPS, ..description.clone() };
+        let describe =
+            |description: &NodeDescription| NodeDescription { format: cluster_types::FormatVersion::CURRENT, ..description.clone() };
         bed.apply(bed.view().nodes().map(|node| Change::Node(node.id, NodeStep::Describe(describe(&node.description)))).collect());
         let content = NamedContent::Volume(Volume { node: Some(node_id(1)), ..Volume::default() });
         let named = Named { meta: Meta::default(), id: DATA, name: "data".into(), labels: [].into(), author: Author::default(), content };

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use cluster_state::View;
-use cluster_types::{Event, EventKind, FormatVersion, NamedKind, NodeId, Object, Task, TaskState, Volume};
+use cluster_types::{Event, NamedKind, NodeId, Object, Task, TaskState, Volume};
 
 use super::generations::required_by;
 use crate::queries::volumes::node_of;
@@ -24,13 +24,6 @@ pub fn affected_nodes(view: &View, event: &Event) -> Vec<NodeId> {
     match (&event.object, &event.before) {
         (Object::Task(task), Some(Object::Task(before))) if !task.volumes.is_empty() && task.status.state != before.status.state => {
             task.node.filter(|_| task.status.state >= TaskState::Running || awaits_generation(view, task)).into_iter().collect()
-        }
-        // This may have been the last node that was too old for generations.
-        (Object::Node(node), Some(Object::Node(before)))
-            if (event.kind == EventKind::Removed || node.supports(FormatVersion::GENERATIONS))
-                && !before.supports(FormatVersion::GENERATIONS) =>
-        {
-            view.nodes().map(|node| node.id).collect()
         }
         (Object::Node(node), Some(Object::Node(before))) if node.status != before.status || node.description != before.description => {
             vec![node.id]

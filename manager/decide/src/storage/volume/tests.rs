@@ -17,9 +17,7 @@ use crate::testbed::{Testbed, node_id, with_volume};
 fn cluster(edit: impl FnOnce(&mut ServiceSpec)) -> (Testbed, ServiceId, NodeId, NodeId) {
     let (mut bed, mut spec) = (Testbed::new(3), with_volume("db", "data"));
     edit(&mut spec);
-    let describe = |node: &Arc<Node>| {
-        NodeStep::Describe(NodeDescription { format: FormatVersion::NEWEST, registry: Some(1), ..node.description.clone() })
-    };
+    let describe = |node: &Arc<Node>| NodeStep::Describe(NodeDescription { registry: Some(1), ..node.description.clone() });
     bed.apply(bed.view().nodes().map(|node| Change::Node(node.id, describe(node))).collect());
     let db = bed.create(1, spec);
     bed.settle();

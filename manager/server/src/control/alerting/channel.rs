@@ -7,11 +7,11 @@ use cluster_decide::validate;
 use cluster_state::View;
 use cluster_types::alert::{Channel, ChannelKind, Notification, Severity};
 use cluster_types::stack::check_pattern;
-use cluster_types::{FormatVersion, NamedContent, NamedKind, Version};
+use cluster_types::{NamedContent, NamedKind, Version};
 
 use crate::control::caller::Requester;
 use crate::control::{named, reference};
-use crate::core::{Core, Freshness, check_format_supported};
+use crate::core::{Core, Freshness};
 use crate::request::IdempotencyKey;
 
 const MAX_CHANNELS: usize = 32;
@@ -23,11 +23,7 @@ pub(super) async fn add(core: &Core, key: IdempotencyKey, by: &Requester, reques
     if let Some(added) = view.named(key.object_id()) {
         return Ok((&**added).into());
     }
-    check_format_supported(&view, FormatVersion::MONITORING)?;
     let channel = select(parse(&request)?, &request, view.index())?;
-    if channel.has_selection() {
-        check_format_supported(&view, FormatVersion::RELEASES)?;
-    }
     let name = if request.name.is_empty() { unused_name(&view, channel.kind.word()) } else { request.name };
     let content = NamedContent::Channel(Box::new(channel.clone()));
     named::reject_problems(validate::content(&name, &content))?;

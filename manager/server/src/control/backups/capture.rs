@@ -12,7 +12,7 @@ use cluster_backup_store::Access;
 use cluster_decide::storage::backup::{CapturePlan, DataVersion, detect_shrink, expired_backups, is_dumped, long_pause, plan_capture};
 use cluster_types::backup::{BackupRecord, CaptureMethod, Operation, RepositoryStep, Retention, Subject};
 use cluster_types::bytes::format_bytes;
-use cluster_types::{FormatVersion, Named, NamedId, NodeId};
+use cluster_types::{Named, NamedId, NodeId};
 use futures::FutureExt as _;
 use futures::future::{OptionFuture, join_all, select_all};
 
@@ -67,7 +67,7 @@ async fn capture(
             max_pause_ms: plan.max_pause.map_or(0, |limit| u64::try_from(limit.as_millis()).unwrap_or(u64::MAX)),
             may_be_unused: plan.may_be_unused,
             writers: plan.writers.iter().map(ToString::to_string).collect(),
-            may_add_uploads: run.view().supports(FormatVersion::GENERATIONS),
+            may_add_uploads: true,
         }),
     };
     inventory::check_generations(&run.control.core, &Vec::from_iter(plan.volumes.iter().map(|(named, _)| named.id))).await?;

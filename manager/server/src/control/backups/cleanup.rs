@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cluster_api::pb::errand::What;
+use cluster_api::pb::relay_request::What;
 use cluster_api::{ApiError, pb};
 use cluster_decide::storage::backup::next_renames;
 use cluster_decide::storage::volume::renames::awaits_rename;

@@ -11,7 +11,7 @@ use cluster_backup_store::{File, MirroredStore, RemoteStore, Store};
 use cluster_decide::storage::backup::{absent_holders, choose_holders, is_known, was_recovered};
 use cluster_state::View;
 use cluster_types::backup::RepositoryStep;
-use cluster_types::{Change, FormatVersion, NamedKind, NodeId, NodeState, ObjectKey};
+use cluster_types::{Change, NamedKind, NodeId, NodeState, ObjectKey};
 use futures::future::join_all;
 
 use super::failed;
@@ -125,7 +125,7 @@ async fn find_copies(run: &Run, location: &Location) -> Result<(), ApiError> {
     if record.holders.is_empty() || (record.key.is_some() && record.holders.iter().any(|node| run.view().node(*node).is_some())) {
         return Ok(());
     }
-    let nodes = Vec::from_iter(run.view().nodes().filter(|node| node.supports(FormatVersion::BACKUPS)).map(|node| node.id));
+    let nodes = Vec::from_iter(run.view().nodes().map(|node| node.id));
     run.control.core.wait_for_reconnects(&nodes).await;
     record_copies(run, location, nodes).await
 }

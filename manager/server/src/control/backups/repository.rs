@@ -15,7 +15,7 @@ use cluster_decide::storage::backup::reverts::notice_newer_backups;
 use cluster_decide::storage::backup::{complete_list, detect_missed_shrink, is_known};
 use cluster_state::View;
 use cluster_types::backup::{BackupRecord, BackupTarget, CaptureMethod, INCARNATION_TAG, Operation, Repository, RepositoryStep, Subject};
-use cluster_types::{Author, Change, FormatVersion, Meta, Named, NamedContent, NamedId, NamedKind, NamedStep, NodeId, Object, Timestamp};
+use cluster_types::{Author, Change, Meta, Named, NamedContent, NamedId, NamedKind, NamedStep, NodeId, Object, Timestamp};
 use futures::FutureExt as _;
 use tokio::sync::{OwnedMutexGuard, OwnedRwLockReadGuard};
 
@@ -90,10 +90,9 @@ impl Location {
 
     fn changes_for(&self, view: &View, steps: impl IntoIterator<Item = RepositoryStep>) -> Result<Vec<Change>, ApiError> {
         self.target(view)?;
-        let readable = |step: RepositoryStep| if view.supports(FormatVersion::GENERATIONS) { Some(step) } else { step.for_older_nodes() };
         let existing = view.named_by_name(NamedKind::BackupRepository, &self.name());
         let id = existing.map_or_else(|| NamedId::from_bits(rand::random()), |record| record.id);
-        let mut changes = Vec::from_iter(steps.into_iter().filter_map(readable).map(|step| Change::Named(id, NamedStep::Repository(step))));
+        let mut changes = Vec::from_iter(steps.into_iter().map(|step| Change::Named(id, NamedStep::Repository(step))));
         if existing.is_none() && !changes.is_empty() {
             let stored = self.record(view);
             let labels = if let Subject::Volume(key) = &stored.subject { labels_of_backups(view, key) } else { BTreeMap::new() };

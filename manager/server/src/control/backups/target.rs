@@ -10,7 +10,7 @@ use cluster_decide::queries::backups::{repositories, repository, targets};
 use cluster_decide::storage::backup::unfinished_recovery;
 use cluster_state::View;
 use cluster_types::backup::{BackupTarget, Subject};
-use cluster_types::{Author, Change, FormatVersion, Meta, Named, NamedContent, NamedId, NamedKind, ObjectKey};
+use cluster_types::{Author, Change, Meta, Named, NamedContent, NamedId, NamedKind, ObjectKey};
 
 use super::repository::{Location, bucket_store, lock_owner, unlock};
 use super::run::{self, ProgressStream, Run};
@@ -44,10 +44,6 @@ fn check_new(view: &View, target: &BackupTarget) -> Result<(), ApiError> {
     let place = |target: &BackupTarget| (target.location(), target.bucket.as_ref().map(|bucket| bucket.endpoint.clone()));
     if let Some((other, _)) = targets(view).find(|(_, other)| place(other) == place(target)) {
         return Err(failed(format!("backup target {} already uses {}", other.name, target.location())));
-    }
-    if let Some(old) = view.nodes().find(|node| node.manager.is_some() && !node.supports(FormatVersion::BACKUPS)) {
-        let error = failed(format!("manager {} has an older version of cluster, which does not support backups", old.description.hostname));
-        return Err(error.hint("upgrade the cluster first: cluster upgrade FILE"));
     }
     if target.bucket.is_none() && view.node_count() < 2 {
         let error = failed("the cluster has only one host, so no other host can store its backups");

@@ -11,10 +11,9 @@ use cluster_decide::validate;
 use cluster_state::View;
 use cluster_types::release::{LocalInputs, Origin, Release, Traits};
 use cluster_types::stack::check_pattern;
-use cluster_types::{Author, FormatVersion, Timestamp, limits};
+use cluster_types::{Author, Timestamp, limits};
 
 use super::outcome::{Outcome, refused};
-use crate::core::check_format_supported;
 use crate::scope;
 
 const MAX_COMMIT_BYTES: usize = 80;
@@ -37,9 +36,6 @@ impl Options {
             request.release.clone().unwrap_or_default();
         if commit.len() > MAX_COMMIT_BYTES || !commit.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Err(FieldError::new("commit", format!("must have at most {MAX_COMMIT_BYTES} ASCII characters, and no spaces")).into());
-        }
-        if source.is_some() || preview.is_some() {
-            check_format_supported(view, FormatVersion::RELEASES)?;
         }
         source.iter().try_for_each(|source| scope::check_stack(view, &source.stack))?;
         let source = source.map(|source| promotion::source(view, &source.stack, source.number).cloned()).transpose().map_err(refused)?;

@@ -83,7 +83,6 @@ impl Outcome {
             revisions: baseline.revisions.into_iter().collect(),
             warnings: self.warnings,
             changes_pruning: self.plan.changes_marks,
-            knows_compose_options: true,
             release,
             origin,
             notes: self.notes,
@@ -112,11 +111,11 @@ pub(super) fn step_message(step: &PlanStep) -> pb::StackStep {
 
 pub(in crate::control) fn action_message(noun: &str, name: &str, action: &StepAction) -> pb::StackStep {
     let (action, fields) = match action {
-        StepAction::Create => (pb::stack_step::Deed::Create, Vec::new()),
-        StepAction::Update(fields) => (pb::stack_step::Deed::Update, fields.iter().map(field_change_message).collect()),
-        StepAction::Remove => (pb::stack_step::Deed::Remove, Vec::new()),
+        StepAction::Create => (pb::stack_step::Action::Create, Vec::new()),
+        StepAction::Update(fields) => (pb::stack_step::Action::Update, fields.iter().map(field_change_message).collect()),
+        StepAction::Remove => (pb::stack_step::Action::Remove, Vec::new()),
     };
-    pb::StackStep { deed: action.into(), noun: noun.to_owned(), name: name.to_owned(), fields }
+    pb::StackStep { action: action.into(), noun: noun.to_owned(), name: name.to_owned(), fields }
 }
 
 pub(in crate::control) fn refused(Refusal { is_missing, what, hint }: Refusal) -> ApiError {

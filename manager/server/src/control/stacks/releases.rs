@@ -47,7 +47,7 @@ pub(super) async fn compare(
     let steps = release::compare(&old, &later.services).into_iter().filter_map(|(name, action)| {
         let mut step = action_message("service", name, &action);
         later.services.get(name).into_iter().for_each(|new| mask(&mut step, old.get(name).map(|spec| &**spec), new, &public));
-        (step.deed() != pb::stack_step::Deed::Update || !step.fields.is_empty()).then_some(step)
+        (step.action() != pb::stack_step::Action::Update || !step.fields.is_empty()).then_some(step)
     });
     let mut steps = Vec::from_iter(steps);
     mask_secret_variables(&view, stack, &mut steps);

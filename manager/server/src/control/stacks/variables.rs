@@ -8,13 +8,13 @@ use cluster_state::View;
 use cluster_types::release::Origin;
 use cluster_types::stack::check_pattern;
 use cluster_types::variable::{PLAIN_LABEL, secret_name};
-use cluster_types::{Author, FileKind, FormatVersion, Named, Service};
+use cluster_types::{Author, FileKind, Named, Service};
 
 use super::releases::change;
 use crate::control::caller::Requester;
 use crate::control::page;
 use crate::control::stack::outcome::refused;
-use crate::core::{Core, Freshness, check_format_supported};
+use crate::core::{Core, Freshness};
 use crate::request::IdempotencyKey;
 use crate::scope;
 
@@ -34,7 +34,6 @@ pub(super) async fn set(
     // A repeated request cannot tell what the first one has changed, and reports all its variables.
     let changed = Mutex::new(Vec::from_iter(wanted.values.keys().cloned()));
     let plan = |view: &View, author: &Author| {
-        check_format_supported(view, FormatVersion::RELEASES)?;
         let planned = variables::plan(view, &stack, &wanted, author, key.request().bits()).map_err(refused)?;
         if let Origin::Variables(names) = &planned.release.origin {
             changed.lock().unwrap_or_else(PoisonError::into_inner).clone_from(names);

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_api::pb::errand::What;
+use cluster_api::pb::relay_request::What;
 use cluster_api::{ApiError, pb};
 use cluster_decide::queries::volumes::node_of;
 use cluster_decide::storage::backup::SpareBytes;
@@ -15,7 +15,7 @@ use cluster_decide::storage::volume::renames::awaits_rename;
 use cluster_decide::storage::volume::surveys::{affected_nodes, is_unsettled, nodes_with_data};
 use cluster_raft::StateUpdate;
 use cluster_types::volume::{Deletion, VolumeInventory};
-use cluster_types::{FormatVersion, Generation, Named, NamedId, Node, NodeId, NodeState, PendingRename};
+use cluster_types::{Generation, Named, NamedId, Node, NodeId, NodeState, PendingRename};
 use tokio::time::{Instant, sleep_until};
 
 use crate::control::explain::hostname;
@@ -77,7 +77,7 @@ pub(crate) async fn run(control: &ControlService) {
 async fn survey(control: &ControlService, mut nodes: BTreeSet<NodeId>) -> BTreeSet<NodeId> {
     let (core, before) = (&control.core, control.core.raft.view());
     nodes.retain(|node| before.node(*node).is_some_and(|node| has_inventory(node) && node.status.state == NodeState::Ready));
-    if nodes.is_empty() || !before.supports(FormatVersion::GENERATIONS) {
+    if nodes.is_empty() {
         return BTreeSet::new();
     }
     let inventories = fetch(core, nodes.iter().copied()).await;
@@ -132,7 +132,7 @@ pub(crate) async fn confirm(core: &Arc<Core>, node: NodeId, names: &[&str]) -> R
     let lacks = |name| ApiError::precondition(format!("{} no longer has the data of volume {name}", hostname(&view, node)));
     let generation = |name: &&str| match inventory.as_ref().map(|inventory| inventory.directories.get(*name)) {
         Some(None) => Err(lacks((*name).to_owned())),
-        directory => Ok(directory.flatten().and_then(|it| it.generation).filter(|_| view.supports(FormatVersion::GENERATIONS))),
+        directory => Ok(directory.flatten().and_then(|it| it.generation)),
     };
     names.iter().map(generation).collect()
 }

@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use cluster_api::pb::errand::What;
+use cluster_api::pb::relay_request::What;
 use cluster_api::{ApiError, pb};
 use cluster_decide::planning::influence::Target;
 use cluster_decide::queries::volumes::{node_of, step};
@@ -24,7 +24,7 @@ use cluster_decide::storage::backup::DataVersion;
 use cluster_decide::storage::volume::moves::find_blocker;
 use cluster_state::View;
 use cluster_types::bytes::format_bytes;
-use cluster_types::{FormatVersion, Named, NamedContent, NamedId, Node, NodeId, NodeState, RequestId, VolumeMove, VolumeStep};
+use cluster_types::{Named, NamedContent, NamedId, Node, NodeId, NodeState, RequestId, VolumeMove, VolumeStep};
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use tokio::sync::{RwLock, mpsc};
@@ -279,9 +279,7 @@ impl MoveJob {
     async fn precopy(&self, size: u64) -> Result<Vec<Precopy>, ApiError> {
         let (view, homes) = (self.control.core.raft.view(), self.current_nodes());
         // A node without a registry has the fake runtime, which has no backup process.
-        let is_able = |node: &NodeId| {
-            view.node(*node).is_some_and(|node| node.supports(FormatVersion::BACKUPS) && node.description.registry.is_some())
-        };
+        let is_able = |node: &NodeId| view.node(*node).is_some_and(|node| node.description.registry.is_some());
         if !homes.values().chain([&self.to.id]).all(is_able) {
             return Ok(Vec::new());
         }

@@ -5,7 +5,7 @@ pub(crate) mod requests;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cluster_api::pb::errand::What;
+use cluster_api::pb::relay_request::What;
 use cluster_api::{ApiErrorKind, pb};
 use cluster_decide::storage::standby::{new_sets, next, orders_for};
 use cluster_raft::{StateUpdate, Subscription};

@@ -1,7 +1,7 @@
 //! Records a node's description, whose usage by standalone containers changes during a session.
 
 use cluster_api::{FieldError, pb};
-use cluster_types::{Change, FormatVersion, NodeDescription, NodeStep, StandaloneUsage};
+use cluster_types::{Change, NodeDescription, NodeStep, StandaloneUsage};
 
 use super::Session;
 use crate::node_description;
@@ -34,22 +34,10 @@ impl Session {
         self.record_description();
     }
 
-    /// Records the usage that was withheld because of an older node, if that node has been upgraded
-    /// or removed.
-    pub(super) fn record_withheld_usage(&mut self) {
-        let HostDescription { reported: Some(reported), queued: Some(queued) } = &self.host else { return };
-        if queued.standalone.is_empty() && !reported.standalone.is_empty() {
-            self.record_description();
-        }
-    }
-
     /// Queues the description if it has changed.
     fn record_description(&mut self) {
         let view = self.core.raft.view();
-        let (Some(node), Some(mut description)) = (view.node(self.handle.node), self.host.reported.clone()) else { return };
-        if !description.standalone.is_empty() && !view.nodes().all(|node| node.supports(FormatVersion::COMPOSE)) {
-            description.standalone = StandaloneUsage::default();
-        }
+        let (Some(node), Some(description)) = (view.node(self.handle.node), self.host.reported.clone()) else { return };
         if *self.host.queued.as_ref().unwrap_or(&node.description) != description {
             self.core.reports.push_change(Change::Node(node.id, NodeStep::Describe(description.clone())));
         }

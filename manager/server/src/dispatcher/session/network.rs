@@ -27,10 +27,6 @@ pub(super) struct SentNetworkView {
     items: Option<ViewItems>,
     /// The peer entries of all nodes, including this node. The value is shared between sessions.
     peers: Arc<ViewItems>,
-    takes_turnovers: bool,
-    takes_packed_endpoints: bool,
-    /// Whether the agent supports groups of endpoints and runs of blocks.
-    takes_groups: bool,
     /// The divided services that the view has whole.
     whole: BTreeSet<ServiceId>,
     /// The log index up to which the view has been evaluated.
@@ -41,30 +37,20 @@ pub(super) struct SentNetworkView {
 }
 
 impl SentNetworkView {
-    /// Creates the initial state for an agent, with nothing sent.
-    pub(super) fn for_agent(hello: &pb::Hello) -> Self {
-        Self {
-            takes_turnovers: hello.takes_turnovers,
-            takes_packed_endpoints: hello.takes_packed_endpoints,
-            takes_groups: hello.demands.is_some(),
-            ..Self::default()
-        }
-    }
-
     /// Returns whether the node has endpoints of a service that it does not know to be divided.
     fn has_undivided(&self, service: ServiceId) -> bool {
-        let item = self.items.as_ref().and_then(|items| items.get(&ViewKey::Service(service))).filter(|_| self.takes_groups);
+        let item = self.items.as_ref().and_then(|items| items.get(&ViewKey::Service(service)));
         let has_endpoints = |service: &cluster_types::ServiceView| service.networks.iter().any(|network| !network.endpoints.is_empty());
         matches!(item.map(|item| &**item), Some(ViewItem::Service(service)) if service.groups.is_none() && has_endpoints(service))
     }
 
     /// Returns the messages that bring a node's view up to date.
     fn diff(&mut self, node: NodeId, look: &ViewRound) -> Vec<pb::NetworkPiece> {
-        let (wanted, peers) = look.fabric.parts(&look.view, node, self.takes_groups.then_some(&self.whole));
+        let (wanted, peers) = look.fabric.parts(&look.view, node, &self.whole);
         let mut delivery = self.items.as_ref().map_or_else(|| SyncUpdate::full(&wanted), |sent| SyncUpdate::between(sent, &wanted));
         let mut added_blocks = Vec::new();
         if !Arc::ptr_eq(&self.peers, &peers) {
-            let changed = if self.takes_groups && !self.peers.is_empty() {
+            let changed = if !self.peers.is_empty() {
                 let change = look.peer_changes.between(&self.peers, &peers);
                 added_blocks.clone_from(&change.added_blocks);
                 change.update.clone()
@@ -75,9 +61,8 @@ impl SentNetworkView {
             delivery.remove.extend(changed.remove);
             self.peers = peers;
         }
-        let known = self.items.replace(wanted).filter(|_| self.takes_turnovers);
-        let cache = if self.takes_packed_endpoints { &look.packed } else { &look.unpacked };
-        cache.chunks_after(added_blocks, &delivery, known.as_ref(), look.index)
+        let known = self.items.replace(wanted);
+        look.encoded.chunks_after(added_blocks, &delivery, known.as_ref(), look.index)
     }
 }
 

@@ -145,13 +145,13 @@ async fn reports_of_the_data_path_reach_every_session() {
     for repairs in 1..3 {
         let mut session = lab.manager.welcome(1).await;
         let Said::Network(first) = session.next().await else { panic!("no report of the data path") };
-        assert_eq!((first.repairs, first.trouble), (repairs, None));
+        assert_eq!((first.repairs, first.last_error), (repairs, None));
         path.report.send_modify(|report| (report.repairs, report.last_error) = (repairs + 1, Some("a link is gone".to_owned())));
         let Said::Network(second) = session.next().await else { panic!("no report of the data path") };
-        assert_eq!((second.repairs, second.trouble.as_deref()), (repairs + 1, Some("a link is gone")));
+        assert_eq!((second.repairs, second.last_error.as_deref()), (repairs + 1, Some("a link is gone")));
         path.report.send_modify(|report| report.last_error = None);
         let Said::Network(third) = session.next().await else { panic!("no report of the data path") };
-        assert_eq!(third.trouble, None);
+        assert_eq!(third.last_error, None);
     }
 }
 

@@ -62,8 +62,9 @@ pub(super) fn task_address() -> impl Strategy<Value = TaskAddress> {
 
 pub(super) fn data_path() -> impl Strategy<Value = NodeNetwork> {
     let conflict = (any::<u16>(), select(vec![Protocol::Tcp, Protocol::Udp]));
-    (vec(conflict, 0..3), option::of(text()), any::<u64>(), option::of(text()))
-        .prop_map(|(conflicts, last_error, repairs, repaired)| NodeNetwork { conflicts, last_error, repairs, repaired, tunnel: None })
+    (vec(conflict, 0..3), option::of(text()), any::<u64>(), option::of(text())).prop_map(|(conflicts, last_error, repairs, repaired)| {
+        NodeNetwork { failing_part: cluster_types::NetworkPart::Router, conflicts, last_error, repairs, repaired, tunnel: None }
+    })
 }
 
 prop_compose! {

@@ -30,7 +30,7 @@ impl Site {
         let mut bed = cluster();
         for number in [2, 3] {
             let mut node = node(number);
-            node.description.format = FormatVersion::NEWEST;
+            node.description.format = FormatVersion::CURRENT;
             bed.apply(vec![Change::Create(Object::Node(Arc::new(node)))]);
         }
         let mut stack = stack_of_images("shop", &[("web", "web:1")]);

@@ -27,14 +27,7 @@ fn volume(name: &str, target: &str, read_only: bool) -> Mount {
 }
 
 fn bed() -> Testbed {
-    let mut bed = Testbed::new(3);
-    (1..=3).for_each(|node| describe(&mut bed, node, FormatVersion::NEWEST));
-    bed
-}
-
-fn describe(bed: &mut Testbed, node: u128, format: FormatVersion) {
-    let description = NodeDescription { format, ..bed.view().node(node_id(node)).unwrap().description.clone() };
-    bed.apply(vec![Change::Node(node_id(node), NodeStep::Describe(description))]);
+    Testbed::new(3)
 }
 
 /// Deploys and lets the cluster settle. Returns the warnings and the number of changes.
@@ -101,15 +94,6 @@ fn replicas_that_already_run_get_their_volumes_on_their_own_nodes() {
     let before = replicas(&bed);
     assert_eq!(deploy(&mut bed, stack_spec("db", Some(&["/data"]), Vec::new())).1, 3, "two volumes and the service");
     assert_eq!(replicas(&bed), before.into_iter().map(|(slot, node, _)| (slot, node, 1)).collect::<Vec<_>>());
-}
-
-#[test]
-fn a_replica_on_a_node_too_old_to_migrate_its_data_is_left_unchanged() {
-    let mut bed = bed();
-    deploy(&mut bed, stack_spec("db", Some(&[]), Vec::new()));
-    (1..=3).for_each(|node| describe(&mut bed, node, FormatVersion::LEASED_NAMES));
-    let (warnings, changes) = deploy(&mut bed, stack_spec("db", Some(&["/data"]), Vec::new()));
-    assert!(changes == 0 && warnings[0].contains("loses the data in /data"), "{warnings:?}");
 }
 
 #[test]

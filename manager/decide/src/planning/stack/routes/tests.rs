@@ -72,18 +72,6 @@ fn a_chosen_port_is_stable_and_survives_a_failed_inspection() {
 }
 
 #[test]
-fn paths_stay_normalized_while_a_node_is_too_old() {
-    let mut bed = Testbed::new(0);
-    let mut node = crate::testbed::node(1);
-    node.description.format = FormatVersion::SERVERS;
-    bed.apply(vec![cluster_types::Change::Create(cluster_types::Object::Node(node.into()))]);
-    let web = ServiceSpec { routes: vec!["http://b,raw-path".parse().unwrap()], ..service("shop", "web", RULE) };
-    assert_eq!(web.format(), FormatVersion::COMPOSE);
-    let (specs, warnings) = complete(&bed, &[web], Some(&[80]));
-    assert!(specs[0].format() < FormatVersion::COMPOSE && warnings.contains("upgrade node"), "{warnings}");
-}
-
-#[test]
 fn a_route_that_another_service_has_is_left_to_that_service() {
     let mut bed = Testbed::new(0);
     let (specs, warnings) = complete(&bed, &[service("shop", "one", RULE), service("shop", "two", RULE)], Some(&[80]));

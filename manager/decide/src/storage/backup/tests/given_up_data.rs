@@ -57,7 +57,7 @@ fn restore_backup(bed: &mut Testbed, id: &str, generation: u128) {
 fn upgrade(bed: &mut Testbed) {
     let cluster = Cluster { incarnation: 1, ..Cluster::clone(bed.view().cluster().unwrap()) };
     bed.apply(vec![Change::Update { expect: cluster.meta.version, object: Object::Cluster(Arc::new(cluster)) }]);
-    let describe = |node: &Arc<Node>| NodeStep::Describe(NodeDescription { format: FormatVersion::NEWEST, ..node.description.clone() });
+    let describe = |node: &Arc<Node>| NodeStep::Describe(NodeDescription { format: FormatVersion::CURRENT, ..node.description.clone() });
     bed.apply(bed.view().nodes().map(|node| Change::Node(node.id, describe(node))).collect());
 }
 

@@ -5,7 +5,7 @@ use super::*;
 #[test]
 fn a_copy_on_a_former_standby_prevents_an_automatic_restore_while_its_node_is_up() {
     let (mut bed, _) = cluster(|spec| spec.task.on_node_lost = "restore=1h".parse().unwrap());
-    let describe = |node: &Arc<Node>| NodeStep::Describe(NodeDescription { format: FormatVersion::NEWEST, ..node.description.clone() });
+    let describe = |node: &Arc<Node>| NodeStep::Describe(NodeDescription { format: FormatVersion::CURRENT, ..node.description.clone() });
     bed.apply(bed.view().nodes().map(|node| Change::Node(node.id, describe(node))).collect());
     store(&mut bed, "a");
     let (owner, id, record) = (home(&bed), volume(&bed).id, NamedId::from_bits(9));

@@ -10,7 +10,7 @@ use cluster_decide::queries::standbys::{awaited_nodes, set_of};
 use cluster_decide::storage::standby::{describe_plan, force_takeover, handover_obstacle, hosts_to_check};
 use cluster_state::View;
 use cluster_types::standby::{Phase, Stage, StandbySet};
-use cluster_types::{FormatVersion, Named, NamedId, Node, NodeState, ServiceSpec};
+use cluster_types::{Named, NamedId, Node, NodeState, ServiceSpec};
 use futures::StreamExt as _;
 use tokio::time::Instant;
 
@@ -30,9 +30,6 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Checks the hosts of the new standby volumes in a stack, and returns the plan's warnings about them.
 pub(crate) async fn plan(control: &ControlService, view: &View, specs: &[&ServiceSpec]) -> Result<Vec<String>, ApiError> {
     let mut hosts = hosts_to_check(view, specs);
-    if !hosts.is_empty() {
-        crate::core::check_format_supported(view, FormatVersion::STANDBY)?;
-    }
     let checks = futures::stream::iter(Vec::from_iter(hosts.keys().copied()))
         .map(|node| async move { Some((node, super::wake(control, node).await?)) });
     let unfit = checks.buffer_unordered(MAX_CONCURRENT_CHECKS).filter_map(std::future::ready).collect().await;
