@@ -3,3 +3,4 @@
 mod examples;
 mod logs;
 mod samples;
+mod snapshots;

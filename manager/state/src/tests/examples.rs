@@ -261,17 +261,6 @@ fn an_entry_at_an_already_applied_index_is_ignored() {
     assert_eq!((applied.outcomes.len(), applied.events.len(), state.hash()), (0, 0, hash));
 }
 
-#[test]
-fn a_corrupt_snapshot_is_rejected_with_the_reason() {
-    let bytes = web().encode();
-    let message = |bytes: &[u8]| State::decode(bytes).unwrap_err().to_string();
-    assert!(message(&bytes[..3]).contains("truncated"));
-    assert!(message(&bytes[..bytes.len() - 1]).contains("checksum"));
-    let mut newer = bytes.clone();
-    newer[0] = 200;
-    assert!(message(&newer).contains("format 200"));
-}
-
 const NET: NetworkId = NetworkId::from_bits(2);
 
 /// Returns [`web`] plus a network with four blocks of four addresses. The first block belongs to
