@@ -126,6 +126,7 @@ async fn an_older_node_cannot_join_and_changes_wait_while_one_is_connected() {
 
     let is_stored = async |format: FormatVersion| bed.node("w1").await.description.unwrap().format == format.0;
     let older = connect(FormatVersion::OLDEST_PEER).await.unwrap();
+    bed.until_ready("w1").await;
     bed.until("the format is stored", async || is_stored(FormatVersion::OLDEST_PEER).await).await;
     let error = ApiError::from(token(&bed, "ci", pb::Access::Read, None).await.unwrap_err());
     assert!(error.code == code::UPGRADING && error.message.starts_with("node w1 runs"), "{error}");
