@@ -27,6 +27,8 @@ use crate::{DecodeError, State, codec};
 const POSITIONAL: FormatVersion = FormatVersion(0);
 /// The format of other data without a number. Each format up to this one only added to the one before.
 const UNNUMBERED: FormatVersion = FormatVersion(27);
+/// The first bytes of snapshots without a number.
+const UNNUMBERED_SNAPSHOTS: [u8; 2] = [3, 4];
 
 /// One change of the stored data. It applies to data that is older than `format`.
 struct Step {
@@ -55,9 +57,16 @@ pub(crate) fn format_of_unnumbered_entry(entry: &[u8]) -> FormatVersion {
     if entry.first() == Some(&ARRAY_OF_FOUR) { POSITIONAL } else { UNNUMBERED }
 }
 
-/// Returns the format of a snapshot with this first byte, which was 3 or 4 in all formats without a number.
+/// Returns the format of a snapshot with this first byte.
 pub(crate) fn format_of_snapshot(first_byte: u8) -> FormatVersion {
-    FormatVersion(first_byte.into()).max(UNNUMBERED)
+    if UNNUMBERED_SNAPSHOTS.contains(&first_byte) { UNNUMBERED } else { FormatVersion(first_byte.into()) }
+}
+
+/// Returns the checksum of a snapshot. It covers the number of the format, because a damaged number would select the
+/// wrong steps.
+pub(crate) fn checksum_of_snapshot(first_byte: u8, body: &[u8]) -> u32 {
+    let header: &[u8] = if UNNUMBERED_SNAPSHOTS.contains(&first_byte) { &[] } else { &[first_byte] };
+    crc32c::crc32c_append(crc32c::crc32c(header), body)
 }
 
 /// Decodes the body of a log entry or a snapshot that was written in `format`.

@@ -1,6 +1,6 @@
 //! Encodes the entire state as a snapshot, and decodes it.
 //!
-//! A snapshot consists of a one-byte format version, a little-endian CRC-32C of the body, and the
+//! A snapshot consists of a one-byte format version, a little-endian CRC-32C of that byte and the body, and the
 //! body in the encoding of [`crate::codec`]. Each spec is written once, as a revision, and services
 //! are written without their spec. The encoding is deterministic.
 
@@ -36,7 +36,7 @@ pub enum DecodeError {
     Checksum {
         /// The checksum in the header.
         expected: u32,
-        /// The checksum computed from the body.
+        /// The checksum computed from the data.
         found: u32,
     },
     /// The checksum matches, but the body cannot be deserialized.
@@ -113,7 +113,7 @@ impl State {
         bytes.extend([codec::FORMAT_BYTE, 0, 0, 0, 0]);
         #[expect(clippy::expect_used, reason = "serializing plain data to memory cannot fail; the property tests cover every kind")]
         codec::write(bytes, &self.snapshot_body()).expect("serializing to memory cannot fail");
-        let checksum = crc32c::crc32c(&bytes[start + HEADER_LEN..]);
+        let checksum = migrate::checksum_of_snapshot(codec::FORMAT_BYTE, &bytes[start + HEADER_LEN..]);
         bytes[start + 1..start + HEADER_LEN].copy_from_slice(&checksum.to_le_bytes());
     }
 
@@ -127,8 +127,8 @@ impl State {
     /// [`State::check`].
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let [format, c0, c1, c2, c3, content @ ..] = bytes else { return Err(DecodeError::Truncated(bytes.len())) };
+        let (expected, found) = (u32::from_le_bytes([*c0, *c1, *c2, *c3]), migrate::checksum_of_snapshot(*format, content));
         let format = migrate::format_of_snapshot(*format);
-        let (expected, found) = (u32::from_le_bytes([*c0, *c1, *c2, *c3]), crc32c::crc32c(content));
         if expected != found {
             return Err(DecodeError::Checksum { expected, found });
         }

@@ -287,7 +287,7 @@ proptest! {
         bytes[place] ^= flip;
         prop_assert!(State::decode(&bytes).is_err());
         // With a matching checksum, the content itself is validated.
-        let checksum = crc32c::crc32c(&bytes[5..]);
+        let checksum = crate::migrate::checksum_of_snapshot(format, &bytes[5..]);
         bytes[0] = format;
         bytes[1..5].copy_from_slice(&checksum.to_le_bytes());
         if let Ok(state) = State::decode(&bytes) {

@@ -10,7 +10,17 @@ fn a_corrupt_or_later_snapshot_is_rejected_with_the_reason() {
     assert!(message(&bytes[..bytes.len() - 1]).contains("checksum"));
     let mut later = bytes.clone();
     later[0] = 200;
+    later[1..5].copy_from_slice(&crate::migrate::checksum_of_snapshot(200, &bytes[5..]).to_le_bytes());
     assert!(message(&later).contains("format 200"));
+}
+
+#[test]
+fn a_damaged_format_number_is_not_taken_for_another_format() {
+    let mut bytes = State::new().encode();
+    for damaged in (0..=u8::MAX).filter(|byte| *byte != crate::codec::FORMAT_BYTE) {
+        bytes[0] = damaged;
+        assert!(matches!(State::decode(&bytes), Err(crate::DecodeError::Checksum { .. })), "{damaged}");
+    }
 }
 
 #[test]
