@@ -44,6 +44,26 @@ pub enum BuildError {
     NoImage,
 }
 
+/// Why a step has failed.
+#[derive(Debug)]
+pub(crate) struct StepError {
+    pub(crate) reason: String,
+    /// The exit code of its command, if that is the reason.
+    pub(crate) exit_code: Option<i32>,
+}
+
+impl From<String> for StepError {
+    fn from(reason: String) -> Self {
+        Self { reason, exit_code: None }
+    }
+}
+
+impl From<&str> for StepError {
+    fn from(reason: &str) -> Self {
+        reason.to_owned().into()
+    }
+}
+
 /// A failed step, with its location, the reason and its last output.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StepFailure {

@@ -45,7 +45,7 @@ pub use commit::CommitRequest;
 pub use concurrency::BuildConcurrency;
 pub use context::view;
 pub use error::{BuildError, StepFailure};
-pub use progress::{ProgressEvent, ProgressKind};
+pub use progress::{FailedCommand, ProgressEvent, ProgressKind};
 pub use remote_context::RemoteContext;
 
 /// Builds images into one image store.

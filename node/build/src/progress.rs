@@ -36,7 +36,16 @@ pub enum ProgressKind {
     /// The step succeeded after this duration.
     Done(Duration),
     /// The step failed. The build's result has the reason.
-    Failed,
+    Failed(Option<FailedCommand>),
+}
+
+/// A `RUN` instruction whose command has exited with an error.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FailedCommand {
+    /// The first line of the instruction.
+    pub instruction: String,
+    /// The exit code.
+    pub exit_code: i32,
 }
 
 /// Receives a command's output, line by line.
@@ -101,12 +110,11 @@ impl StepProgress<'_> {
         tokio::join!(work(say), passing)
     }
 
-    pub(crate) async fn end(self, is_cached: bool, is_good: bool) {
-        self.emit(match (is_good, is_cached) {
-            (false, _) => ProgressKind::Failed,
-            (true, true) => ProgressKind::Cached,
-            (true, false) => ProgressKind::Done(self.since.elapsed()),
-        })
-        .await;
+    pub(crate) async fn succeed(self, is_cached: bool) {
+        self.emit(if is_cached { ProgressKind::Cached } else { ProgressKind::Done(self.since.elapsed()) }).await;
+    }
+
+    pub(crate) async fn fail(self, command: Option<FailedCommand>) {
+        self.emit(ProgressKind::Failed(command)).await;
     }
 }

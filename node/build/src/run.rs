@@ -20,6 +20,7 @@ use cluster_types::{
 use futures::StreamExt as _;
 use futures::future::join_all;
 
+use crate::error::StepError;
 use crate::files::StageLayers;
 use crate::progress::{OutputSender, ProgressKind};
 use crate::run_mounts::RunMounts;
@@ -91,7 +92,7 @@ impl Runner {
         (run, mounted): (&Run, &RunMounts),
         (step, say): (usize, &OutputSender),
         sandbox: Option<&Sandbox>,
-    ) -> Result<(), String> {
+    ) -> Result<(), StepError> {
         let mut config = config(step, settings, (run, mounted), self.limits, &self.containers);
         if let Some(sandbox) = sandbox.filter(|_| run.network == Network::Isolated) {
             config.addresses.push(sandbox.address(config.task).await?);
@@ -100,12 +101,17 @@ impl Runner {
         self.stacks.lock().insert(config.spec.container.image.clone(), (files.layers().to_vec(), mounted.trees.clone()));
         let ended = self.run_container(&config, (run, mounted), say).await;
         let written = self.runtime.upper_dir(config.task);
-        let kept = ended.and_then(|()| stubs.clear(&written).and_then(|()| files.add(&written)).map_err(|error| error.to_string()));
-        let removed = self.runtime.remove(config.task).await.map_err(|error| error.to_string());
+        let kept = ended.and_then(|()| stubs.clear(&written).and_then(|()| files.add(&written)).map_err(|error| error.to_string().into()));
+        let removed = self.runtime.remove(config.task).await.map_err(|error| error.to_string().into());
         kept.and(removed)
     }
 
-    async fn run_container(&self, config: &ContainerConfig, (run, mounted): (&Run, &RunMounts), say: &OutputSender) -> Result<(), String> {
+    async fn run_container(
+        &self,
+        config: &ContainerConfig,
+        (run, mounted): (&Run, &RunMounts),
+        say: &OutputSender,
+    ) -> Result<(), StepError> {
         let script = run.script.iter().map(|(_, script)| Payload::from(script.clone().into_bytes()));
         let secrets = mounted.files.iter().map(|(_, content)| content).chain(&mounted.variables).cloned();
         let values: Vec<Payload> = script.chain(secrets).collect();
@@ -129,7 +135,8 @@ impl Runner {
         };
         match (ended.container.exit_code, ended.error) {
             (Some(0), None) => Ok(()),
-            (code, why) => Err(why.unwrap_or_else(|| format!("it ended with exit code {}", code.unwrap_or(-1)))),
+            (_, Some(why)) => Err(why.into()),
+            (exit_code, None) => Err(StepError { reason: format!("it ended with exit code {}", exit_code.unwrap_or(-1)), exit_code }),
         }
     }
 

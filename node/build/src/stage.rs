@@ -11,10 +11,10 @@ use cluster_types::ImageRef;
 use crate::build::Build;
 use crate::caches::{CacheMounts, CacheScope};
 use crate::copy::{self, SourceTree};
-use crate::error::StepFailure;
+use crate::error::{StepError, StepFailure};
 use crate::fetch::RemoteSources;
 use crate::files::StageLayers;
-use crate::progress::OutputSender;
+use crate::progress::{FailedCommand, OutputSender};
 use crate::rooted_dir::RootedDir;
 use crate::run_mounts::RunMounts;
 use crate::{BuildError, RunSettings, TagLookup};
@@ -90,7 +90,11 @@ impl Stage {
             Base::Image(name) => {
                 let told = build.teller.begin(stand.title(1, &format!("FROM {name}"))).await;
                 let found = build.image(name).await;
-                told.end(false, found.is_ok()).await;
+                if found.is_ok() {
+                    told.succeed(false).await
+                } else {
+                    told.fail(None).await
+                }
                 let (digest, hold) = found.map_err(|error| BuildError::Fetch(name.clone(), error))?;
                 let image = build.builder.images.base_image(&digest)?;
                 let settings =
@@ -116,8 +120,15 @@ impl Stage {
             let told = build.teller.begin(stand.title(number, &instruction.title())).await;
             let at = told.step();
             let (done, last) = told.forward_output(|say| self.step(build, &step, stand.place, (at, say))).await;
-            told.end(done == Ok(true), done.is_ok()).await;
-            done.map_err(|reason| StepFailure::new(instruction, reason, last, &build.order.recipe))?;
+            match done {
+                Ok(is_cached) => told.succeed(is_cached).await,
+                Err(StepError { reason, exit_code }) => {
+                    let failure = StepFailure::new(instruction, reason, last, &build.order.recipe);
+                    let instruction = failure.text.lines().next().unwrap_or_default().to_owned();
+                    told.fail(exit_code.map(|exit_code| FailedCommand { instruction, exit_code })).await;
+                    return Err(failure.into());
+                }
+            }
         }
         let created = self.created.clone().unwrap_or_else(|| build.now());
         let entry = |what| HistoryEntry { what, is_layer: step != Step::ConfigOnly, created, comment: None };
@@ -126,9 +137,9 @@ impl Stage {
     }
 
     /// Executes a step or takes its layer from the cache. Returns true on a cache hit.
-    async fn step(&mut self, build: &Build<'_>, step: &Step, place: usize, say: (usize, OutputSender)) -> Result<bool, String> {
+    async fn step(&mut self, build: &Build<'_>, step: &Step, place: usize, say: (usize, OutputSender)) -> Result<bool, StepError> {
         if self.layers.len() >= MAX_STAGE_LAYERS {
-            return Err(format!("the stage has more than {MAX_STAGE_LAYERS} layers: combine instructions"));
+            return Err(format!("the stage has more than {MAX_STAGE_LAYERS} layers: combine instructions").into());
         }
         let (images, turns) = (&build.builder.images, &build.builder.turns);
         let mut remotes = RemoteSources::of(step)?;
@@ -227,7 +238,7 @@ impl Stage {
         (step, place): (&Step, usize),
         from: Option<SourceTree>,
         (at, say): (usize, OutputSender),
-    ) -> Result<(), String> {
+    ) -> Result<(), StepError> {
         let settings = &self.stage_state.settings;
         match step {
             Step::Run(run) => {
@@ -237,11 +248,11 @@ impl Stage {
             }
             Step::Workdir(path) => {
                 let (path, user) = (path.clone(), settings.user.clone());
-                self.change(false, move |place| place.ensure_dir(&path, &place.owner(&user)?).map(drop)).await
+                Ok(self.change(false, move |place| place.ensure_dir(&path, &place.owner(&user)?).map(drop)).await?)
             }
             Step::Copy(copy) => {
                 let (copy, from) = (copy.clone(), from.ok_or("the copy has no source")?);
-                self.change(copy.is_link(), move |place| copy::copy(&copy, &from, place)).await
+                Ok(self.change(copy.is_link(), move |place| copy::copy(&copy, &from, place)).await?)
             }
             Step::ConfigOnly => Ok(()),
         }

@@ -259,16 +259,22 @@ async fn receive_context(mut incoming: BuildRequests, into: PathBuf, sent: Optio
 
 fn response(ProgressEvent { step, what }: ProgressEvent) -> pb::BuildImageResponse {
     let stderr = matches!(what, ProgressKind::ErrorLine(_));
+    let failed_command = match &what {
+        ProgressKind::Failed(Some(command)) => {
+            Some(pb::FailedCommand { instruction: command.instruction.clone(), exit_code: command.exit_code })
+        }
+        _ => None,
+    };
     let (event, line, took) = match what {
         ProgressKind::Started(title) => (pb::BuildEvent::Began, title, Duration::ZERO),
         ProgressKind::Line(line) | ProgressKind::ErrorLine(line) => (pb::BuildEvent::Line, line, Duration::ZERO),
         ProgressKind::Cached => (pb::BuildEvent::Cached, String::new(), Duration::ZERO),
         ProgressKind::Done(took) => (pb::BuildEvent::Done, String::new(), took),
-        ProgressKind::Failed => (pb::BuildEvent::Failed, String::new(), Duration::ZERO),
+        ProgressKind::Failed(_) => (pb::BuildEvent::Failed, String::new(), Duration::ZERO),
     };
     let milliseconds = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
     let step = u32::try_from(step).unwrap_or(u32::MAX);
-    pb::BuildImageResponse { line, step, event: event.into(), milliseconds, stderr, ..Default::default() }
+    pb::BuildImageResponse { line, step, event: event.into(), milliseconds, stderr, failed_command, ..Default::default() }
 }
 
 pub(crate) fn to_status(error: BuildError) -> Status {

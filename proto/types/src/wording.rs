@@ -1,4 +1,4 @@
-//! The only module that draws conclusions from the wording of the project's current messages. Both texts cross
+//! The only module that draws conclusions from the wording of the project's current messages. This text crosses
 //! processes that pass errors as strings. A test in `tests/tidy` keeps new code from doing the same.
 
 use crate::backup::COMMAND_FAILED;
@@ -10,13 +10,6 @@ pub fn split_command_output(failure: &str) -> (&str, &str) {
         [COMMAND_FAILED, "unhealthy", " is not ready", " is starting", " hook"].iter().filter_map(|words| failure.find(words)).min();
     let end = start.and_then(|start| Some(start + failure[start..].find(": ")?));
     end.map_or((failure, ""), |end| (&failure[..end], &failure[end + ": ".len()..]))
-}
-
-/// Returns the command and the exit code in the error of a build whose `RUN` instruction failed.
-#[must_use]
-pub fn failed_build_command(error: &str) -> Option<(&str, u8)> {
-    let (step, code) = error.lines().next()?.rsplit_once(": it ended with exit code ")?;
-    Some((step.split_once(": ")?.1.split_once(' ')?.1, code.parse().ok()?))
 }
 
 #[cfg(test)]

@@ -33,7 +33,8 @@ fn an_image_built_with_docker_is_available_on_all_hosts() {
     assert_eq!(script_ok(&lab, "m1", "docker load -i named.tar"), "Loaded image: app:1");
 
     write(&lab, "failing", "FROM web\nRUN exit 3\n");
-    assert_eq!(script(&lab, "m1", "DOCKER_BUILDKIT=0 docker build - <failing").code, 3);
+    let failed = script(&lab, "m1", "DOCKER_BUILDKIT=0 docker build - <failing");
+    assert!(failed.code == 3 && failed.err.contains("The command '/bin/sh -c exit 3' returned a non-zero code: 3"), "{failed:?}");
     // This uses buildx if it is installed, and the classic builder otherwise.
     script_ok(&lab, "m1", "docker build -t app:2 --build-arg WORD=three app");
     assert_eq!(script_ok(&lab, "m1", "docker run --rm --entrypoint sh app:2 -c 'ls -A /app; cat /app/a'"), "a\none\nthree");

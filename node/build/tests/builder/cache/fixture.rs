@@ -65,7 +65,7 @@ impl BuildFixture {
                     ProgressKind::Started(title) => drop(titles.insert(step, title)),
                     ProgressKind::Cached => steps.push((titles[&step].clone(), true)),
                     ProgressKind::Done(_) => steps.push((titles[&step].clone(), false)),
-                    ProgressKind::Line(_) | ProgressKind::ErrorLine(_) | ProgressKind::Failed => {}
+                    ProgressKind::Line(_) | ProgressKind::ErrorLine(_) | ProgressKind::Failed(_) => {}
                 }
             }
             steps

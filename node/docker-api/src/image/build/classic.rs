@@ -176,12 +176,16 @@ impl ClassicBuild {
         let (progress, mut events) = Progress::new();
         let passing = async {
             self.print(warnings, &say).await;
+            let mut failed_command = None;
             while let Some(event) = events.recv().await {
                 self.print(transcript.lines_for(&event), &say).await;
+                failed_command = failed_command.or(event.failed_command);
             }
+            failed_command
         };
-        let last = match tokio::join!(self.build(progress), passing).0 {
-            Err(fault) => build_error_line(&fault),
+        let (built, failed_command) = tokio::join!(self.build(progress), passing);
+        let last = match built {
+            Err(fault) => failed_command.as_ref().map_or_else(|| error_line(&fault), failed_command_line),
             Ok(image) if self.is_quiet => json!({ "stream": format!("{}\n", image.id) }),
             Ok(image) => {
                 let id = short_id(&image.id);
@@ -207,10 +211,9 @@ impl ClassicBuild {
     }
 }
 
-/// Formats a build error. For a failed `RUN` command, the message uses Docker's wording, because
-/// scripts match it. The command's exit code is included, and the client exits with that code.
-fn build_error_line(fault: &ApiError) -> Value {
-    let Some((command, code)) = cluster_types::wording::failed_build_command(&fault.message) else { return error_line(fault) };
+/// Formats the error of a `RUN` command in Docker's wording, because scripts match it. The client exits with its code.
+fn failed_command_line(pb::FailedCommand { instruction, exit_code: code }: &pb::FailedCommand) -> Value {
+    let command = instruction.split_once(' ').map_or("", |(_keyword, command)| command);
     let shell = if command.starts_with('[') { "" } else { "/bin/sh -c " };
     let message = format!("The command '{shell}{command}' returned a non-zero code: {code}");
     json!({ "errorDetail": { "code": code, "message": message }, "error": message })
