@@ -6,7 +6,6 @@
 //! process on the node. When one side disconnects, the other side's stream ends.
 
 mod stream;
-mod transfer;
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -24,7 +23,6 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
 pub(crate) use stream::pump;
-pub(crate) use transfer::transfer;
 
 /// The maximum number of clients that wait for a node at the same time.
 const MAX_WAITING_CLIENTS: usize = 2_000;

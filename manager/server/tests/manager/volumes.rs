@@ -4,16 +4,18 @@
 use cluster_api::Credentials;
 use cluster_api::pb;
 use cluster_api::pb::agent_message::Item as Up;
+use cluster_api::pb::backup_frame::Item as Frame;
 use cluster_api::pb::dispatcher_client::DispatcherClient;
 use cluster_api::pb::from_node::Item as Said;
 use cluster_api::pb::relay_request::What;
 use cluster_api::pb::to_node::Item as Asked;
+use cluster_backup_store::frame;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
 use crate::agent::Agent;
-use crate::relay::{connect_back, next_connect_back_request};
+use crate::relay::next_connect_back_request;
 use crate::testbed::{TestBed, WAIT_TIMEOUT};
 use crate::usage::next_usage_request;
 
@@ -22,30 +24,21 @@ use crate::usage::next_usage_request;
 #[tokio::test(flavor = "multi_thread")]
 async fn a_volume_cannot_be_moved_while_it_is_being_removed() {
     let bed = TestBed::new().await;
-    let [own, other] = [bed.join("w1").await, bed.join("w2").await];
-    let [from, to] = [("w1", &own), ("w2", &other)].map(|(name, node)| Agent::start(name, "n", bed.channel(node)));
-    bed.until_ready("w1").await;
-    bed.until_ready("w2").await;
-    let [mut control, mut remover] = [bed.control.clone(), bed.control.clone()];
-    control.create_volume(pb::CreateVolumeRequest { name: "db".into(), node: "w1".into(), ..Default::default() }).await.unwrap();
+    let hosts = hosts(&bed, ["w1", "w2"]).await;
+    let (mut control, request) = (bed.control.clone(), pb::RemoveVolumeRequest { reference: "db".into(), ..Default::default() });
+    let removal = tokio::spawn(async move { control.remove_volume(request).await });
+    let _deletes = accept_request(&bed, &hosts[0], |what| *what == What::RemoveVolume("db".into())).await;
 
-    let request = pb::RemoveVolumeRequest { reference: "db".into(), ..Default::default() };
-    let removal = tokio::spawn(async move { remover.remove_volume(request).await });
-    let connect_request = next_connect_back_request(&from).await;
-    assert_eq!(connect_request.request.unwrap().what, Some(What::RemoveVolume("db".into())));
-    let _deletes = connect_back(&bed, &own, &connect_request.id, &[]).await.unwrap();
-
-    let request = pb::MoveVolumesRequest { references: vec!["db".into()], node: "w2".into() };
-    let mut moving = control.move_volumes(request).await.unwrap().into_inner();
-    for agent in [&from, &to] {
-        let question = next_usage_request(agent).await.question;
-        agent.send(Up::Usage(pb::NodeUsage { question, disk_size: 1 << 30, ..Default::default() })).await;
-    }
-    let refused = moving.message().await.unwrap_err();
-    assert_eq!(refused.message(), "a volume is currently being removed");
+    let mut moving = move_to(&bed, "w2").await;
+    report_volumes(&hosts[0].1, &["db"]).await;
+    report_volumes(&hosts[1].1, &[]).await;
+    let _copy = precopy(&bed, &hosts[0], &hosts[1]).await;
+    assert_eq!(moving.message().await.unwrap().unwrap().now, "copying db");
+    assert_eq!(moving.message().await.unwrap_err().message(), "a volume is currently being removed");
     assert!(!removal.is_finished());
 }
 
+type Connection = (mpsc::Sender<pb::FromNode>, Streaming<pb::ToNode>);
 type ProgressStream = Streaming<pb::MoveVolumesResponse>;
 
 /// Starts one host per name, with the volume `db` on the first.
@@ -89,16 +82,44 @@ async fn next_request_id(agent: &Agent, is_it: fn(&What) -> bool) -> String {
 }
 
 /// Connects back for a matching request. The caller sends the result later.
-async fn accept_request(
-    bed: &TestBed,
-    (own, agent): &(Credentials, Agent),
-    is_it: fn(&What) -> bool,
-) -> (mpsc::Sender<pb::FromNode>, Streaming<pb::ToNode>) {
+async fn accept_request(bed: &TestBed, (own, agent): &(Credentials, Agent), is_it: fn(&What) -> bool) -> Connection {
     let id = next_request_id(agent, is_it).await;
     let (says, said) = mpsc::channel(4);
-    says.send(pb::FromNode { item: Some(Said::Request(id)), takes: 9 }).await.unwrap();
+    says.send(pb::FromNode { item: Some(Said::Request(id)), takes: 1 << 16 }).await.unwrap();
     let heard = DispatcherClient::new(bed.channel(own)).serve(ReceiverStream::new(said)).await.unwrap().into_inner();
     (says, heard)
+}
+
+fn is_backup_process(what: &What) -> bool {
+    matches!(what, What::BackupProcess(_))
+}
+
+async fn send_frame((says, _): &Connection, item: Frame) {
+    says.send(pb::FromNode { item: Some(Said::Output(frame::encode(item).into())), takes: 0 }).await.unwrap();
+}
+
+/// Plays the processes of both hosts until the data is copied for the first time. Returns the sender and the receiver.
+async fn precopy(bed: &TestBed, from: &(Credentials, Agent), to: &(Credentials, Agent)) -> [Connection; 2] {
+    let receiver = accept_request(bed, to, is_backup_process).await;
+    let sender = accept_request(bed, from, is_backup_process).await;
+    send_frame(&sender, Frame::PhaseEnd(pb::PhaseEnd {})).await;
+    [sender, receiver]
+}
+
+/// Waits until the state records the move.
+async fn until_recorded(moving: &mut ProgressStream) {
+    while moving.message().await.unwrap().unwrap().now != "copying the last changes" {}
+}
+
+async fn finish_copy([sender, receiver]: &mut [Connection; 2]) {
+    send_frame(sender, Frame::PhaseEnd(pb::PhaseEnd {})).await;
+    let (end, mut heard) = (frame::encode(Frame::PhaseEnd(pb::PhaseEnd {})), Vec::new());
+    while !heard.ends_with(&end) {
+        if let Some(Asked::Input(bytes)) = receiver.1.message().await.unwrap().unwrap().item {
+            heard.extend(bytes);
+        }
+    }
+    send_frame(receiver, Frame::Result(pb::JobResult::default())).await;
 }
 
 /// A failed move makes the target node delete what the move left there, which must not include
@@ -122,11 +143,12 @@ async fn a_volume_that_was_moved_concurrently_is_copied_from_its_current_node() 
     let bed = TestBed::new().await;
     let hosts = hosts(&bed, ["w1", "w2", "w3"]).await;
     let [first, second, third] = &hosts[..] else { panic!("three hosts") };
-    let given_up = move_to(&bed, "w3").await;
+    let mut given_up = move_to(&bed, "w3").await;
     report_volumes(&first.1, &["db"]).await;
     report_volumes(&third.1, &[]).await;
-    let takes = |what: &What| matches!(what, What::ImportVolume(_));
-    drop((accept_request(&bed, third, takes).await, given_up));
+    let copy = precopy(&bed, first, third).await;
+    until_recorded(&mut given_up).await;
+    drop((copy, given_up));
     // The source confirms that it still has the data.
     report_volumes(&first.1, &["db"]).await;
     let (deletes, _heard) = accept_request(&bed, third, |what| matches!(what, What::RemoveVolume(_))).await;
@@ -135,17 +157,9 @@ async fn a_volume_that_was_moved_concurrently_is_copied_from_its_current_node() 
     let mut early = move_to(&bed, "w2").await;
     report_volumes(&first.1, &["db"]).await;
     report_volumes(&second.1, &[]).await;
-    let (done, mut heard) = accept_request(&bed, second, takes).await;
-    // The abandoned move may also have sent this host a request, which no longer has a waiting
-    // client.
-    let _gives = loop {
-        let gives = next_request_id(&first.1, |what| matches!(what, What::ExportVolume(_))).await;
-        if let Ok(heard) = connect_back(&bed, &first.0, &gives, &[Said::Output(b"all".as_slice().into()), Said::Exited(0)]).await {
-            break heard;
-        }
-    };
-    while heard.message().await.unwrap().unwrap().item != Some(Asked::InputEnds(pb::InputEnds {})) {}
-    done.send(pb::FromNode { item: Some(Said::Exited(0)), takes: 0 }).await.unwrap();
+    let mut copy = precopy(&bed, first, second).await;
+    until_recorded(&mut early).await;
+    finish_copy(&mut copy).await;
     while !early.message().await.unwrap().unwrap().is_done {}
 
     deletes.send(pb::FromNode { item: Some(Said::Exited(0)), takes: 0 }).await.unwrap();
@@ -153,8 +167,7 @@ async fn a_volume_that_was_moved_concurrently_is_copied_from_its_current_node() 
     report_volumes(&second.1, &["db"]).await;
     report_volumes(&second.1, &["db"]).await;
     report_volumes(&third.1, &[]).await;
-    let _takes = accept_request(&bed, third, takes).await;
-    next_request_id(&second.1, |what| matches!(what, What::ExportVolume(_))).await;
+    let _copy = precopy(&bed, second, third).await;
     assert!(late.message().await.unwrap().is_some());
 }
 
@@ -162,10 +175,12 @@ async fn a_volume_that_was_moved_concurrently_is_copied_from_its_current_node() 
 async fn a_copy_is_kept_as_a_volume_if_the_volumes_own_node_lacks_the_data() {
     let bed = TestBed::new().await;
     let hosts = hosts(&bed, ["w1", "w2"]).await;
-    let given_up = move_to(&bed, "w2").await;
+    let mut given_up = move_to(&bed, "w2").await;
     report_volumes(&hosts[0].1, &["db"]).await;
     report_volumes(&hosts[1].1, &[]).await;
-    drop((accept_request(&bed, &hosts[1], |what| matches!(what, What::ImportVolume(_))).await, given_up));
+    let copy = precopy(&bed, &hosts[0], &hosts[1]).await;
+    until_recorded(&mut given_up).await;
+    drop((copy, given_up));
     report_volumes(&hosts[0].1, &[]).await;
     report_volumes(&hosts[1].1, &["db"]).await;
     let request = next_connect_back_request(&hosts[1].1).await.request.unwrap().what;

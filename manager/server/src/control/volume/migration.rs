@@ -16,7 +16,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use cluster_api::pb::relay_request::What;
 use cluster_api::{ApiError, pb};
 use cluster_decide::planning::influence::Target;
 use cluster_decide::queries::volumes::{node_of, step};
@@ -34,11 +33,10 @@ use tonic::Status;
 
 use self::precopy::Precopy;
 use super::super::caller::Requester;
-use super::super::{ControlService, connect_back, reference};
+use super::super::{ControlService, reference};
 use super::inventory;
 use super::standby::requests::{hand_over, set_to_move};
 use crate::core::{Core, LeaderTerm};
-use crate::relay;
 use crate::request::IdempotencyKey;
 use crate::usage;
 
@@ -187,7 +185,7 @@ impl MoveJob {
             return Err(ApiError::conflict("a volume was moved or restored in the meantime").hint("run the command again"));
         }
         tokio::select! {
-            copied = self.copy(started, size) => copied?,
+            copied = self.finish_copies(started, size) => copied?,
             error = self.wait_for_node_loss() => return Err(error),
         }
         let generations = inventory::confirm(core, self.to.id, &Vec::from_iter(self.volumes.iter().map(|it| it.name.as_str()))).await?;
@@ -275,14 +273,9 @@ impl MoveJob {
             .hint(format!("see whether that data is listed: cluster status; if it belongs to standalone containers, run `docker volume rm {name}` on {host}"))
     }
 
-    /// Copies the volumes while they are in use. Returns no copies if a node cannot do that.
+    /// Copies the volumes while they are in use.
     async fn precopy(&self, size: u64) -> Result<Vec<Precopy>, ApiError> {
-        let (view, homes) = (self.control.core.raft.view(), self.current_nodes());
-        // A node without a registry has the fake runtime, which has no backup process.
-        let is_able = |node: &NodeId| view.node(*node).is_some_and(|node| node.description.registry.is_some());
-        if !homes.values().chain([&self.to.id]).all(is_able) {
-            return Ok(Vec::new());
-        }
+        let homes = self.current_nodes();
         let (mut copies, mut copied) = (Vec::new(), 0);
         for named in &self.volumes {
             let from = homes.get(&named.id).ok_or_else(|| ApiError::not_found("volume", &named.name))?;
@@ -306,48 +299,23 @@ impl MoveJob {
         }
     }
 
-    /// Waits for the tasks to stop. Then completes the started copies, or else copies everything.
-    async fn copy(&self, started: Vec<Precopy>, size: u64) -> Result<(), ApiError> {
-        self.wait_for_tasks_to_stop(if started.is_empty() { 0 } else { size }, size).await;
-        if !started.is_empty() {
-            self.send_progress("copying the last changes", size, size).await;
-            return futures::future::try_join_all(started.into_iter().map(Precopy::finish)).await.map(drop);
-        }
-        let mut copied = 0;
-        for named in &self.volumes {
-            copied = self.copy_volume(named, copied, size).await?;
-        }
-        Ok(())
+    /// Waits for the tasks to stop, and then completes the started copies.
+    async fn finish_copies(&self, started: Vec<Precopy>, size: u64) -> Result<(), ApiError> {
+        self.wait_for_tasks_to_stop(size).await;
+        self.send_progress("copying the last changes", size, size).await;
+        futures::future::try_join_all(started.into_iter().map(Precopy::finish)).await.map(drop)
     }
 
-    async fn wait_for_tasks_to_stop(&self, copied: u64, size: u64) {
+    async fn wait_for_tasks_to_stop(&self, size: u64) {
         let (view, mut known) = (|| self.control.core.raft.view(), String::new());
         while let Some(task) = self.volumes.iter().find_map(|named| view().volume_user(named.id).cloned()) {
             let name = view().service(task.service).map(|service| task.name(&service.spec.name)).unwrap_or_default();
             if known != name {
-                self.send_progress(&format!("stopping {name}"), copied, size).await;
+                self.send_progress(&format!("stopping {name}"), size, size).await;
                 known = name;
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
-    }
-
-    /// Copies one volume. Takes the number of bytes copied so far and returns the new total.
-    async fn copy_volume(&self, named: &Named, mut copied: u64, size: u64) -> Result<u64, ApiError> {
-        let (name, now) = (named.name.clone(), format!("copying {}", named.name));
-        self.send_progress(&now, copied, size).await;
-        let view = self.control.core.raft.view();
-        let from = self.current_nodes().get(&named.id).and_then(|node| view.node(*node));
-        let from = from.ok_or_else(|| ApiError::precondition(format!("the node that had volume {name} no longer exists")))?;
-        let call = async |node: &Node, what| {
-            let host = &node.description.hostname;
-            let called = connect_back::connect(&self.control, node, what).await;
-            called.map_err(|error| ApiError { message: format!("{host}: {}", error.message), ..error })
-        };
-        let to = call(&self.to, What::ImportVolume(pb::ImportVolume { name: name.clone(), ..Default::default() })).await?;
-        let from = call(from, What::ExportVolume(pb::ExportVolume { name, ..Default::default() })).await?;
-        relay::transfer(from, to, self.counter(&now, &mut copied, size)).await?;
-        Ok(copied)
     }
 
     async fn send_progress(&self, now: &str, copied: u64, size: u64) {
