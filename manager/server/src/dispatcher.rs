@@ -98,20 +98,20 @@ impl Dispatcher for DispatcherService {
         Ok(Response::new(pb::MoveManagerResponse {}))
     }
 
-    async fn lease_block(&self, request: Request<pb::LeaseBlockRequest>) -> Result<Response<pb::LeaseBlockResponse>, Status> {
+    async fn borrow(&self, request: Request<pb::LeaseBlockRequest>) -> Result<Response<pb::LeaseBlockResponse>, Status> {
         let node = Caller::from_request(&request)?.node.ok_or_else(|| Status::unauthenticated("only a node can lease an address block"))?;
         block_leases::acquire(&self.core, node, request.get_ref()).await?;
         Ok(Response::new(pb::LeaseBlockResponse {}))
     }
 
-    async fn release_blocks(&self, request: Request<pb::ReleaseBlocksRequest>) -> Result<Response<pb::ReleaseBlocksResponse>, Status> {
+    async fn give_back(&self, request: Request<pb::ReleaseBlocksRequest>) -> Result<Response<pb::ReleaseBlocksResponse>, Status> {
         let node =
             Caller::from_request(&request)?.node.ok_or_else(|| Status::unauthenticated("only a node can release an address block"))?;
         block_leases::release(&self.core, node, &request.get_ref().loans).await?;
         Ok(Response::new(pb::ReleaseBlocksResponse {}))
     }
 
-    async fn set_leased_names(&self, request: Request<pb::SetLeasedNamesRequest>) -> Result<Response<pb::SetLeasedNamesResponse>, Status> {
+    async fn tell_names(&self, request: Request<pb::SetLeasedNamesRequest>) -> Result<Response<pb::SetLeasedNamesResponse>, Status> {
         let node = Caller::from_request(&request)?.node.ok_or_else(|| Status::unauthenticated("only a node can report container names"))?;
         block_leases::set_names(&self.core, node, request.into_inner()).await?;
         Ok(Response::new(pb::SetLeasedNamesResponse {}))

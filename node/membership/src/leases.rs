@@ -38,7 +38,7 @@ impl BlockLeaseClient for ManagerLeaseClient {
                 self.connection_info().await.ok_or_else(|| StandaloneError::Missing(format!("network {network} not found")))?;
             let leased = managers::call_any(&managers, &credentials, |channel| {
                 let request = pb::LeaseBlockRequest { network: network.to_owned(), loan: lease_id };
-                async move { DispatcherClient::new(channel).lease_block(request).await }.boxed()
+                async move { DispatcherClient::new(channel).borrow(request).await }.boxed()
             });
             leased.await.map(drop).map_err(|error| lease_error(network, error))
         })
@@ -49,7 +49,7 @@ impl BlockLeaseClient for ManagerLeaseClient {
             let Some((managers, credentials)) = self.connection_info().await else { return Ok(()) };
             let taken = managers::call_any(&managers, &credentials, |channel| {
                 let request = pb::ReleaseBlocksRequest { loans: lease_ids.to_vec() };
-                async move { DispatcherClient::new(channel).release_blocks(request).await }.boxed()
+                async move { DispatcherClient::new(channel).give_back(request).await }.boxed()
             });
             taken.await.map(drop).map_err(|error| StandaloneError::Failed(error.message))
         })
@@ -60,7 +60,7 @@ impl BlockLeaseClient for ManagerLeaseClient {
             let Some((managers, credentials)) = self.connection_info().await else { return Ok(()) };
             let told = managers::call_any(&managers, &credentials, |channel| {
                 let request = pb::SetLeasedNamesRequest { network: network.to_string(), names: names.iter().map(Into::into).collect() };
-                async move { DispatcherClient::new(channel).set_leased_names(request).await }.boxed()
+                async move { DispatcherClient::new(channel).tell_names(request).await }.boxed()
             });
             told.await.map(drop).map_err(|error| StandaloneError::Failed(error.message))
         })

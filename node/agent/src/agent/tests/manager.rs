@@ -108,11 +108,11 @@ impl Dispatcher for Service {
         Ok(Response::new(pb::LeaveClusterResponse {}))
     }
 
-    async fn lease_block(&self, _: Request<pb::LeaseBlockRequest>) -> Result<Response<pb::LeaseBlockResponse>, Status> {
+    async fn borrow(&self, _: Request<pb::LeaseBlockRequest>) -> Result<Response<pb::LeaseBlockResponse>, Status> {
         Err(Status::unimplemented("no agent borrows"))
     }
 
-    async fn set_leased_names(&self, _: Request<pb::SetLeasedNamesRequest>) -> Result<Response<pb::SetLeasedNamesResponse>, Status> {
+    async fn tell_names(&self, _: Request<pb::SetLeasedNamesRequest>) -> Result<Response<pb::SetLeasedNamesResponse>, Status> {
         Err(Status::unimplemented("no agent borrows"))
     }
 
@@ -124,7 +124,7 @@ impl Dispatcher for Service {
         Err(Status::unimplemented("an agent does not make this request"))
     }
 
-    async fn release_blocks(&self, _: Request<pb::ReleaseBlocksRequest>) -> Result<Response<pb::ReleaseBlocksResponse>, Status> {
+    async fn give_back(&self, _: Request<pb::ReleaseBlocksRequest>) -> Result<Response<pb::ReleaseBlocksResponse>, Status> {
         Err(Status::unimplemented("no agent borrows"))
     }
 }
