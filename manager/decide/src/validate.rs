@@ -5,7 +5,6 @@
 //! node lacks something, such as a path or an image. Name conflicts are detected when the change is
 //! applied. Called by the control API.
 
-pub(crate) mod alerts;
 mod compose;
 mod container;
 mod health;
@@ -33,11 +32,10 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use cluster_types::backup::POLICY_LABEL;
 use cluster_types::{FileKind, Named, NamedContent, NetworkSpec, NodeSpec, ServiceSpec, limits};
 
 use self::syntax::Quoted;
-use crate::queries::backup_policy::check_service_label;
+use crate::queries::backup_policy::check_service_policies;
 
 pub use self::references::{namesake, service_in_cluster};
 pub(crate) use self::routes::check_route as route;
@@ -68,8 +66,8 @@ pub fn service(spec: &ServiceSpec) -> Vec<Problem> {
     }
     name_in_any_case(&mut problems, "name", &spec.name);
     labels(&mut problems, &spec.labels);
-    check_service_label(spec).unwrap_or_else(|why| problems.add("labels", format!("{POLICY_LABEL}: {why}")));
-    crate::validate::alerts::check_policy(spec).unwrap_or_else(|why| problems.add("labels", why));
+    check_service_policies(spec).unwrap_or_else(|why| problems.add("settings.backups", why));
+    spec.settings.alerts.check().unwrap_or_else(|(key, why)| problems.add("settings.alerts", format!("{key}: {why}")));
     spec.declared_database().map(drop).unwrap_or_else(|why| problems.add("labels", why));
     job::check(&mut problems, spec);
     problems.within("task", |problems| task::check(problems, &spec.task));

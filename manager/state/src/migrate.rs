@@ -13,6 +13,7 @@ mod causes;
 mod field_names;
 mod first_releases;
 mod parts;
+mod settings;
 mod standard_names;
 mod tree;
 
@@ -48,6 +49,7 @@ const STEPS: &[Step] = &[
     Step { format: FormatVersion(1), change: Rewrite::Data(field_names::add) },
     Step { format: FormatVersion(28), change: Rewrite::Data(standard_names::apply) },
     Step { format: FormatVersion(28), change: Rewrite::Data(causes::add) },
+    Step { format: FormatVersion(28), change: Rewrite::Data(settings::apply) },
     Step { format: FormatVersion(28), change: Rewrite::State(first_releases::add) },
 ];
 

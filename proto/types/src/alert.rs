@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 pub use self::channel::{Channel, ChannelKind, DeliveryError, DeliveryFailure};
-pub use self::policy::{AlertPolicy, POLICY_LABEL, Thresholds, UsageLimit};
+pub use self::policy::{AlertPolicy, Thresholds, UsageLimit};
 use crate::route::words;
 use crate::{NamedId, Timestamp};
 

@@ -62,12 +62,12 @@ impl Set {
                 print::status("The next deploy replaces these settings. To keep them, add x-alerts to the Compose file.");
             }
         }
-        print::data(&format!("{}\n", serde_json::to_string(&edited.alert_policy()).unwrap_or_default()))
+        print::data(&format!("{}\n", serde_json::to_string(&edited.settings.alerts).unwrap_or_default()))
     }
 
     fn edit(&self, spec: &ServiceSpec) -> Result<ServiceSpec, Failure> {
         let mut spec = spec.clone();
-        let old = if self.reset { AlertPolicy::default() } else { spec.alert_policy() };
+        let old = if self.reset { AlertPolicy::default() } else { spec.settings.alerts.clone() };
         let policy = AlertPolicy {
             off: self.off.unwrap_or(old.off),
             cpu: self.cpu.clone().or(old.cpu),
@@ -80,7 +80,7 @@ impl Set {
         policy.check().map_err(|(key, help)| {
             Failure::usage(format!("invalid value for --{}: {help}", key.trim_end_matches('s').replace('_', "-")))
         })?;
-        spec.set_alert_policy(Some(&policy).filter(|policy| **policy != AlertPolicy::default()));
+        spec.settings.alerts = policy;
         Ok(spec)
     }
 }

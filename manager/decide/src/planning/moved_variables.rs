@@ -5,6 +5,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_state::View;
+use cluster_types::backup::BackupPolicy;
 use cluster_types::variable::{fill, names_in, placeholder};
 use cluster_types::{ContainerSpec, HealthTest, ServiceSpec, stack_of};
 
@@ -51,8 +52,12 @@ fn replace_values(mut spec: ServiceSpec, mut current: ServiceSpec, mut variables
         container.values.extend(mounts.into_values());
         container.values.sort_by(|one, other| one.variable().cmp(&other.variable()));
     }
-    // A label cannot use a secret, so its placeholder is never filled.
-    spec.labels.values_mut().chain(container.labels.values_mut()).for_each(|text| *text = by_value(text, &searched).text);
+    // These texts cannot use a secret, so their placeholders are never filled.
+    let labels = spec.labels.values_mut().chain(container.labels.values_mut());
+    let backup_commands = spec.settings.backups.values_mut().flat_map(BackupPolicy::words_mut);
+    for text in labels.chain(backup_commands).chain(&mut spec.settings.alerts.log_patterns) {
+        *text = by_value(text, &searched).text;
+    }
     spec
 }
 
@@ -120,7 +125,10 @@ mod tests {
         earlier.task.container.args = ["postgres", "--url=db://hunter2@old", "--retries=17"].map(str::to_owned).into();
         earlier.task.container.env = ["CODE=a17", "DEBUG=true", "CACHE=true"].map(str::to_owned).into();
         earlier.task.container.health.test = HealthTest::CmdShell("check hunter2".to_owned());
+        let backup = |word: &str| serde_json::json!({"data": {"dump": {"command": [word], "restore": [word]}, "verify_command": [word]}});
+        earlier.settings.backups = serde_json::from_value(backup("-phunter2")).unwrap();
         let spec = replace_values(earlier, current, variables.into());
+        assert_eq!(serde_json::json!(spec.settings.backups), backup("-p${stored:PW}"));
         let container = &spec.task.container;
         assert_eq!(container.args, ["postgres", "--url=db://${stored:PW}@old", "--retries=17"]);
         assert_eq!(container.env, ["CODE=a${stored:PIN}", "DEBUG=${stored:DEBUG}", "CACHE=true"]);

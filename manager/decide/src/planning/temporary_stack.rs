@@ -159,7 +159,7 @@ pub fn mark_volumes_if_preview(view: &View, spec: &mut ServiceSpec) {
 }
 
 fn mark_volumes(spec: &mut ServiceSpec, preview: &str) {
-    spec.labels.remove(POLICY_LABEL);
+    spec.settings.backups.clear();
     spec.settings.standbys.clear();
     for mount in &mut spec.task.container.mounts {
         if let MountKind::Volume(volume) = &mut mount.kind

@@ -1,4 +1,4 @@
-//! Determines the policy of a volume, and validates the labels that hold policies.
+//! Determines the policy of a volume, and validates policies.
 //!
 //! A setting comes from the volume's own label, or else from a service that mounts the volume, or
 //! else from the target.
@@ -32,17 +32,15 @@ pub struct VolumePolicy {
 pub struct Policies<'v> {
     view: &'v View,
     /// Each policy with its service and the volume name in the mount, which may be a template.
-    of_services: Vec<(&'v Service, String, BackupPolicy)>,
+    of_services: Vec<(&'v Service, &'v String, &'v BackupPolicy)>,
 }
 
 impl<'v> Policies<'v> {
-    /// Parses the labels of all services.
+    /// Collects the policies of all services.
     #[must_use]
     pub fn of(view: &'v View) -> Self {
-        let entries = |service: &'v Arc<Service>| {
-            let policies = service.spec.try_backup_policies().unwrap_or_default();
-            policies.into_iter().map(move |(name, policy)| (&**service, name, policy))
-        };
+        let entries =
+            |service: &'v Arc<Service>| service.spec.settings.backups.iter().map(move |(name, policy)| (&**service, name, policy));
         let mut of_services: Vec<_> = view.services().flat_map(entries).collect();
         of_services.sort_by_key(|(service, _, policy)| (policy.dump.is_none(), policy.verify_command.is_none(), &service.spec.name));
         Self { view, of_services }
@@ -84,7 +82,7 @@ impl<'v> Policies<'v> {
                 && may_use_volume(view, spec, name)
                 && (mount == name || !is_declared_elsewhere(view, spec, name) && !is_coincidence(view, service, mount, name))
         };
-        self.of_services.iter().filter(move |(service, mount, _)| applies(service, mount)).map(|(service, _, policy)| (*service, policy))
+        self.of_services.iter().filter(move |(service, mount, _)| applies(service, mount)).map(|(service, _, policy)| (*service, *policy))
     }
 }
 
@@ -141,10 +139,10 @@ pub fn check_policy(policy: &BackupPolicy) -> Result<(), String> {
     Ok(())
 }
 
-/// Validates the policies in a service's labels.
-pub(crate) fn check_service_label(spec: &ServiceSpec) -> Result<(), String> {
+/// Validates a service's policies.
+pub(crate) fn check_service_policies(spec: &ServiceSpec) -> Result<(), String> {
     let check = |(name, policy): (&String, &BackupPolicy)| check_policy(policy).map_err(|reason| format!("volume {name}: {reason}"));
-    spec.try_backup_policies()?.iter().try_for_each(check)
+    spec.settings.backups.iter().try_for_each(check)
 }
 
 /// Validates the policy in a volume's labels.

@@ -54,6 +54,7 @@ pub(crate) fn recovery_time(view: &View) -> Timestamp {
 
 /// Returns whether a node has connected since the last recovery. A recovery from a backup, or of a state with standbys,
 /// clears the addresses of the other nodes, and makes them workers.
-pub(crate) fn has_survived(node: &Node) -> bool {
+#[must_use]
+pub fn has_survived(node: &Node) -> bool {
     !node.status.address.is_empty() || node.is_manager()
 }

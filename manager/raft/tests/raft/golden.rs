@@ -4,6 +4,7 @@
 
 use std::fs;
 use std::sync::Arc;
+use std::time::Duration;
 
 use cluster_raft::{KeySet, RecoveredState};
 use cluster_state::{State, codec};
@@ -110,6 +111,34 @@ fn the_tunnels_and_rotations_of_format_19_are_migrated() {
     let report = variant("Node", vec![encoded(&NodeId::from_bits(1)), variant("Network", stored[1].clone())].into());
     let [Change::Node(_, NodeStep::Network(report))] = &migrated(vec![report])[..] else { panic!() };
     assert_eq!(report.tunnel.as_ref().unwrap().keys[0].public, [7; 32]);
+}
+
+#[test]
+fn alert_and_backup_labels_become_settings_in_services_and_releases() {
+    let alerts = r#"{"off":true,"cpu":"80%","memory":"1g","error_rate":"2%","latency":"1s","for":"30s","log_patterns":["panic"]}"#;
+    let backups = r#"{"data":{"enabled":true,"schedule":"1h","retention":{"daily":7},"max_pause":"5s","live":false,
+        "dump":{"command":["save"],"restore":["load"]},"verify":"1d","verify_start":true,"verify_command":["check"]},"cache":{}}"#;
+    let labeled = |labels: &[(&str, &str)], settings| {
+        let labels = labels.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect();
+        Arc::new(ServiceSpec { labels, settings, ..ServiceSpec::default() })
+    };
+    let objects = |spec: Arc<ServiceSpec>| {
+        let changed = release::ChangedService { before: Some(spec.clone()), since: Version(1) };
+        let (services, changed) = ([("db".to_owned(), spec.clone())].into(), [("db".to_owned(), changed)].into());
+        let content = NamedContent::Release(Box::new(release::Release { services, changed, ..Default::default() }));
+        let (meta, id, name) = (Meta::default(), NamedId::from_bits(1), "shop.1".to_owned());
+        let named = Named { meta, id, name, labels: Default::default(), author: Author::default(), content };
+        let service = Service::new(ServiceId::from_bits(1), (*spec).clone(), Author::default());
+        vec![Change::Create(Object::Service(Arc::new(service))), Change::Create(Object::Named(Arc::new(named)))]
+    };
+    let migrate = |spec| migrated(objects(spec).iter().map(encoded).collect());
+    for before in [spec::Settings::default(), spec::Settings { run_timeout: Some(Duration::from_secs(5)), ..Default::default() }] {
+        let old = labeled(&[("cluster.alert-policy", alerts), ("cluster.backup", backups), ("team", "a")], before.clone());
+        let (alerts, backups) = (serde_json::from_str(alerts).unwrap(), serde_json::from_str(backups).unwrap());
+        assert_eq!(migrate(old), objects(labeled(&[("team", "a")], spec::Settings { alerts, backups, ..before })));
+    }
+    let ineffective = labeled(&[("cluster.alert-policy", r#"{"pager":"on"}"#), ("cluster.backup", "true")], Default::default());
+    assert_eq!(migrate(ineffective.clone()), objects(ineffective));
 }
 
 #[test]

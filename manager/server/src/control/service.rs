@@ -292,7 +292,7 @@ pub(super) fn check_spec(view: &View, spec: &mut ServiceSpec, of: Option<&Servic
         notes.extend(adopted_hosts::complete(view, &stack, spec).map_err(ApiError::precondition)?);
     }
     let check = || of.map_or_else(|| validate::service(spec), |service| validate::update(&service.spec, spec));
-    let may_have_patterns = !spec.routes.is_empty() || !spec.alert_policy().log_patterns.is_empty();
+    let may_have_patterns = !spec.routes.is_empty() || !spec.settings.alerts.log_patterns.is_empty();
     let mut problems = if may_have_patterns { blocking::run(check) } else { check() };
     problems.extend(validate::service_in_cluster(view, spec, of.map(|service| service.id)));
     reject_problems(problems)?;

@@ -2,6 +2,7 @@
 
 use cluster_api::status::{ApiError, ApiErrorKind, code};
 use cluster_api::versions;
+use cluster_decide::queries::backups::has_survived;
 use cluster_state::View;
 use cluster_types::{FormatVersion, NodeState};
 
@@ -22,10 +23,9 @@ impl Core {
 }
 
 /// Fails while a node that is not down has an earlier format. After a recovery, a node counts only once it has
-/// connected, which gives it an address again. The state may be that of an earlier version, whose hosts are all lost.
+/// connected, because the state may be that of an earlier version, whose hosts are all lost.
 fn check_all_upgraded(view: &View) -> Result<(), ApiError> {
-    let outdated =
-        view.nodes().filter(|node| node.is_outdated() && node.status.state != NodeState::Down && !node.status.address.is_empty());
+    let outdated = view.nodes().filter(|node| node.is_outdated() && node.status.state != NodeState::Down && has_survived(node));
     let hosts = Vec::from_iter(outdated.map(|node| node.description.hostname.as_str()).take(MAX_HOSTS_IN_ERROR));
     match hosts.as_slice() {
         [] => Ok(()),

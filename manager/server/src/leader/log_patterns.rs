@@ -25,7 +25,7 @@ pub(super) async fn run(control: &ControlService) {
     loop {
         cluster_async::tick(SEARCH_INTERVAL).await;
         let since_ms = std::mem::replace(&mut next_since_ms, before(OVERLAP));
-        let watched = |service: &Arc<Service>| Some((Arc::clone(service), service.spec.alert_policy().log_pattern()?));
+        let watched = |service: &Arc<Service>| Some((Arc::clone(service), service.spec.settings.alerts.log_pattern()?));
         let services = Vec::from_iter(control.core.raft.view().services().filter_map(watched));
         let searches = futures::stream::iter(services).for_each_concurrent(MAX_CONCURRENT_SEARCHES, |(service, pattern)| async move {
             let _ = tokio::time::timeout(SEARCH_INTERVAL, search(control, &service, pattern, since_ms)).await;

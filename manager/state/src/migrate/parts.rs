@@ -62,3 +62,10 @@ pub(super) fn task_statuses(data: &mut Value, visit: Visit<'_>) {
     tasks(data, "status", visit);
     steps(data, "Task", "Report.1", visit);
 }
+
+pub(super) fn service_specs(data: &mut Value, visit: Visit<'_>) {
+    services(data, "spec", visit);
+    each(data, "revisions.*.spec", visit);
+    named(data, "content.Release.services.*", visit);
+    named(data, "content.Release.changed.*.before", visit);
+}

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use cluster_types::spec::Settings;
 use cluster_types::{Dependency, DependencyCondition, Protocol, PublishMode, PublishedPort, Service, ServiceMode, ServiceSpec, Version};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 use super::route::{parse_routes, raw_path_positions, route_texts};
 use super::{FieldError, list, optional, parsed, required, same_values, to_map, variant};
@@ -86,24 +88,49 @@ impl TryFrom<pb::service_spec::Mode> for ServiceMode {
 impl From<&Settings> for pb::Settings {
     fn from(settings: &Settings) -> Self {
         let standbys = settings.standbys.iter().map(|(volume, max_loss)| (volume.clone(), super::millis(*max_loss))).collect();
-        Self { run_timeout_ms: Some(settings.run_timeout.map_or(0, super::millis)), standbys: Some(pb::Standbys { max_loss_ms: standbys }) }
+        Self {
+            run_timeout_ms: Some(settings.run_timeout.map_or(0, super::millis)),
+            standbys: Some(pb::Standbys { max_loss_ms: standbys }),
+            alerts: Some(to_json(&settings.alerts)),
+            backups: Some(to_json(&settings.backups)),
+        }
     }
 }
 
-impl From<pb::Settings> for Settings {
-    fn from(settings: pb::Settings) -> Self {
+impl TryFrom<pb::Settings> for Settings {
+    type Error = FieldError;
+
+    fn try_from(settings: pb::Settings) -> Result<Self, FieldError> {
         let standbys = settings.standbys.into_iter().flat_map(|standbys| standbys.max_loss_ms);
-        let standbys = standbys.map(|(volume, ms)| (volume, Duration::from_millis(ms))).collect();
-        Self { run_timeout: settings.run_timeout_ms.filter(|ms| *ms > 0).map(Duration::from_millis), standbys }
+        Ok(Self {
+            run_timeout: settings.run_timeout_ms.filter(|ms| *ms > 0).map(Duration::from_millis),
+            standbys: standbys.map(|(volume, ms)| (volume, Duration::from_millis(ms))).collect(),
+            alerts: from_json("alerts", settings.alerts)?,
+            backups: from_json("backups", settings.backups)?,
+        })
     }
+}
+
+/// Encodes a setting. The empty text stands for its default.
+fn to_json<T: Serialize + Default + PartialEq>(setting: &T) -> String {
+    if *setting == T::default() { String::new() } else { serde_json::to_string(setting).unwrap_or_default() }
+}
+
+fn from_json<T: DeserializeOwned + Default>(field: &'static str, text: Option<String>) -> Result<T, FieldError> {
+    let Some(text) = text.filter(|text| !text.is_empty()) else { return Ok(T::default()) };
+    serde_json::from_str(&text).map_err(|error| FieldError::new(field, error.to_string()))
 }
 
 impl pb::ServiceSpec {
     /// Adds the stored settings that this spec does not mention.
     pub fn keep_settings(&mut self, stored: &Settings) {
-        let (pb::Settings { run_timeout_ms, standbys }, stored) = (self.settings.take().unwrap_or_default(), pb::Settings::from(stored));
-        self.settings =
-            Some(pb::Settings { run_timeout_ms: run_timeout_ms.or(stored.run_timeout_ms), standbys: standbys.or(stored.standbys) });
+        let (sent, stored) = (self.settings.take().unwrap_or_default(), pb::Settings::from(stored));
+        self.settings = Some(pb::Settings {
+            run_timeout_ms: sent.run_timeout_ms.or(stored.run_timeout_ms),
+            standbys: sent.standbys.or(stored.standbys),
+            alerts: sent.alerts.or(stored.alerts),
+            backups: sent.backups.or(stored.backups),
+        });
     }
 }
 
@@ -142,7 +169,7 @@ impl TryFrom<pb::ServiceSpec> for ServiceSpec {
             ports: list("ports", spec.ports)?,
             endpoint: required("endpoint", spec.endpoint)?,
             depends_on: list("depends_on", spec.depends_on)?,
-            settings: spec.settings.unwrap_or_default().into(),
+            settings: optional("settings", spec.settings)?.unwrap_or_default(),
             routes: parse_routes(&spec.routes, &spec.raw_path_routes)?,
         })
     }

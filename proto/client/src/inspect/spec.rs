@@ -33,6 +33,12 @@ pub fn service(spec: &ServiceSpec) -> Value {
     if let Some(limit) = spec.settings.run_timeout {
         object["RunTimeout"] = json!(u64::try_from(limit.as_nanos()).unwrap_or(u64::MAX));
     }
+    if !spec.settings.alerts.is_default() {
+        object["Alerts"] = json!(spec.settings.alerts);
+    }
+    if !spec.settings.backups.is_empty() {
+        object["Backups"] = json!(spec.settings.backups);
+    }
     if let Some(schedule) = &spec.schedule {
         // Docker has no equivalent of this key.
         object["Schedule"] = json!({ "Cron": schedule.cron, "TimeZone": schedule.time_zone, "Overlap": schedule.overlap });

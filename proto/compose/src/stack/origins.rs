@@ -6,7 +6,7 @@ use crate::diagnostic::Diagnostic;
 use crate::load::LoadedProject;
 
 /// The fields of a spec, each with the keys that can set it. The first matching field applies.
-const ORIGINS: [(&str, &[&str]); 52] = [
+const ORIGINS: [(&str, &[&str]); 53] = [
     ("task.container.command", &["entrypoint"]),
     ("task.container.args", &["command"]),
     ("task.container.env", &["environment", "env_file"]),
@@ -59,6 +59,7 @@ const ORIGINS: [(&str, &[&str]); 52] = [
     ("routes", &["x-route", "deploy.labels", "labels"]),
     ("schedule", &["x-schedule"]),
     ("settings.run_timeout", &["x-run-timeout"]),
+    ("settings.alerts", &["x-alerts"]),
 ];
 
 /// The keys whose items have the same positions in the spec.

@@ -276,8 +276,8 @@ fn shared_volume(keys: &str) -> String {
 }
 
 #[test]
-fn the_backup_settings_of_a_volume_become_a_label_of_its_services() {
-    let label = |keys: &str| web(&shared_volume(keys)).labels["cluster.backup"].clone();
+fn the_backup_settings_of_a_volume_become_settings_of_its_services() {
+    let label = |keys: &str| serde_json::to_string(&web(&shared_volume(keys)).settings.backups).unwrap();
     assert_eq!(label("x-backup: no"), r#"{"project_data":{"enabled":false}}"#);
     let dump = "schedule: 15m, dump: {command: save, restore: [load, -]}";
     assert_eq!(label(&format!("x-backup: {{service: cron, {dump}}}")), r#"{"project_data":{"schedule":"15m"}}"#);
@@ -308,7 +308,7 @@ fn invalid_backup_settings_are_reported_once_with_their_line() {
 
 #[test]
 fn alert_settings_are_checked_and_reach_the_managers() {
-    let policy = |keys| web(&service(keys)).alert_policy();
+    let policy = |keys| web(&service(keys)).settings.alerts;
     assert!(policy("x-alerts: false").off);
     let full = policy("x-alerts: {cpu: 1.5, memory: 90%, for: 2m, log_patterns: [' 500 ', panic]}");
     assert_eq!((full.cpu.as_deref(), full.log_pattern().as_deref()), (Some("1.5"), Some("(?: 500 )|(?:panic)")));

@@ -86,9 +86,10 @@ services:
     deploy: {endpoint_mode: dnsrr}
     x-schedule: '@daily'
     x-run-timeout: 1h
+    x-alerts: false
     volumes: ['reports:/reports']
 volumes:
-  reports: {x-standby: true}
+  reports: {x-standby: true, x-backup: false}
 configs:
   settings: {content: a}
 ";
@@ -114,7 +115,7 @@ fn parts<T>(part: impl Fn(ServiceSpec) -> T) -> Vec<T> {
 #[test]
 fn every_field_of_a_service_has_a_key() {
     assert_set! { specs(), ServiceSpec { name, labels, task, mode, update, rollback, schedule, ports, endpoint, depends_on, routes, settings } }
-    assert_set! { parts(|spec| spec.settings), Settings { run_timeout, standbys } }
+    assert_set! { parts(|spec| spec.settings), Settings { run_timeout, standbys, alerts, backups } }
     assert_set! { parts(|spec| spec.endpoint), EndpointSpec { mode, affinity } }
     assert_set! {
         parts(|spec| spec.update),

@@ -1,4 +1,4 @@
-//! The alert settings of a service. They are stored in a label, so that changing them restarts nothing.
+//! The alert settings of a service.
 
 use std::time::Duration;
 
@@ -7,8 +7,6 @@ use serde::{Deserialize, Serialize};
 use crate::bytes::parse_bytes;
 use crate::log_filter::{MAX_PATTERN_BYTES, check_pattern, check_syntax};
 
-/// The label that holds an [`AlertPolicy`] as JSON.
-pub const POLICY_LABEL: &str = "cluster.alert-policy";
 const DEFAULT_ERROR_RATE: f64 = 0.05;
 const DEFAULT_DELAY: Duration = Duration::from_secs(300);
 
@@ -64,6 +62,12 @@ pub struct Thresholds {
 }
 
 impl AlertPolicy {
+    /// Returns whether nothing is set.
+    #[must_use]
+    pub fn is_default(&self) -> bool {
+        *self == Self::default()
+    }
+
     /// Parses the thresholds.
     ///
     /// # Errors

@@ -10,8 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::duration;
 
-/// On a volume, this label holds a [`BackupPolicy`] or `false`. On a service, it holds an object
-/// with a policy for each of the service's volumes, by the name in the mount.
+/// The volume label that holds a [`BackupPolicy`] or `false`.
 pub const POLICY_LABEL: &str = "cluster.backup";
 
 /// The volume label in which the leader remembers the services' policy, so that the policy still
@@ -112,6 +111,12 @@ impl FromStr for Retention {
 }
 
 impl BackupPolicy {
+    /// Returns the words of all its commands.
+    pub fn words_mut(&mut self) -> impl Iterator<Item = &mut String> {
+        let dump = self.dump.iter_mut().flat_map(|dump| [&mut dump.command, &mut dump.restore]);
+        dump.chain(&mut self.verify_command).flatten()
+    }
+
     /// Returns the policy of a volume that opts out.
     #[must_use]
     pub fn disabled() -> Self {

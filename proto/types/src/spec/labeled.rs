@@ -1,25 +1,17 @@
-//! The settings of a service that released versions keep in labels. Only this module reads and writes those
-//! labels, so all other code works with typed values. A new setting belongs in [`super::Settings`].
+//! The settings that users can write as labels. The label is the only copy, so it reads and changes alike through every
+//! client. Only this module parses it. A new setting belongs in [`super::Settings`].
 //!
 //! The leader rejects a spec with a label that cannot be parsed. The getters without `try` treat one as absent.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use serde::Serialize;
-
-use crate::alert::{self, AlertPolicy};
-use crate::backup::{self, BackupPolicy};
 use crate::scaling::{AUTOSCALE_LABEL, Autoscale, SLEEP_LABEL, parse_sleep_after};
 use crate::{ContainerSpec, ServiceSpec};
 
 fn set(labels: &mut BTreeMap<String, String>, key: &str, text: Option<String>) {
     labels.remove(key);
     labels.extend(text.map(|text| (key.to_owned(), text)));
-}
-
-fn json(value: &impl Serialize) -> String {
-    serde_json::to_string(value).unwrap_or_default()
 }
 
 impl ContainerSpec {
@@ -68,32 +60,5 @@ impl ServiceSpec {
     /// Sets or removes the autoscaling settings.
     pub fn set_autoscale(&mut self, policy: Option<Autoscale>) {
         set(&mut self.labels, AUTOSCALE_LABEL, policy.map(|policy| policy.to_string()));
-    }
-
-    /// Returns the alert settings if there are any, or why their label is invalid.
-    pub fn try_alert_policy(&self) -> Result<Option<AlertPolicy>, String> {
-        self.labels.get(alert::POLICY_LABEL).map(|text| serde_json::from_str(text)).transpose().map_err(|error| error.to_string())
-    }
-
-    /// Returns the alert settings.
-    #[must_use]
-    pub fn alert_policy(&self) -> AlertPolicy {
-        self.try_alert_policy().ok().flatten().unwrap_or_default()
-    }
-
-    /// Sets or removes the alert settings.
-    pub fn set_alert_policy(&mut self, policy: Option<&AlertPolicy>) {
-        set(&mut self.labels, alert::POLICY_LABEL, policy.map(json));
-    }
-
-    /// Returns the backup settings by the name of a mounted volume, or why their label is invalid.
-    pub fn try_backup_policies(&self) -> Result<BTreeMap<String, BackupPolicy>, String> {
-        let parsed = self.labels.get(backup::POLICY_LABEL).map_or(Ok(BTreeMap::new()), |text| serde_json::from_str(text));
-        parsed.map_err(|error| format!("must be a JSON object with backup settings by volume name: {error}"))
-    }
-
-    /// Sets the backup settings of the mounted volumes.
-    pub fn set_backup_policies(&mut self, policies: &BTreeMap<String, BackupPolicy>) {
-        set(&mut self.labels, backup::POLICY_LABEL, Some(json(policies)));
     }
 }

@@ -5,6 +5,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::alert::AlertPolicy;
+use crate::backup::BackupPolicy;
+
 /// The settings that survive an update through Docker's API.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
@@ -15,6 +18,12 @@ pub struct Settings {
     /// The mounted volumes that have a standby, each with the longest span of writes that a takeover may lose.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub standbys: BTreeMap<String, Duration>,
+    /// When the service opens alerts.
+    #[serde(skip_serializing_if = "AlertPolicy::is_default")]
+    pub alerts: AlertPolicy,
+    /// The backup settings of the mounted volumes, by the name in the mount.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub backups: BTreeMap<String, BackupPolicy>,
 }
 
 impl Settings {

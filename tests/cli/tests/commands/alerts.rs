@@ -56,7 +56,6 @@ fn bad_input_is_explained_and_stores_nothing() {
         ("alerts silence web --rule down", "service-down"),
         ("alerts set web --memory 90", "512m"),
         ("alerts set web --log-pattern (", "unclosed group"),
-        ("service update --label-add cluster.alert-policy=x web", "cluster.alert-policy"),
     ] {
         assert_fails(&daemon.try_run(&words(line)), reason);
     }

@@ -40,7 +40,7 @@ fn of_service(view: &View, facts: &ServiceFacts, diagnosis: &Diagnosis) -> Vec<C
             let is_symptom = diagnosis.health == Health::Down && finding.kind >= FindingKind::ScalingStopped;
             let cause = if is_symptom { diagnosis.findings.first().and_then(cause_key).or(Some(key(finding))) } else { cause_key(finding) };
             condition.cause = cause.filter(|cause| *cause != condition.problem.key);
-            condition.is_muted = finding.attention != Attention::Alert || service.spec.alert_policy().off;
+            condition.is_muted = finding.attention != Attention::Alert || service.spec.settings.alerts.off;
             (condition.finding, condition.problem.revision) = (Some((rank, finding.kind)), deploy.map_or(0, |revision| revision.number));
             all.push(describe(condition, finding).details(deploy.map(|revision| describe_deploy(view, service, revision))));
         }
@@ -57,7 +57,7 @@ fn describe(condition: Condition, finding: &Finding) -> Condition {
 
 fn by_rule(service: &Service, rule: Rule, headline: String) -> Condition {
     let condition = Condition::new(rule, ("service", &service.spec.name), headline);
-    let threshold_delay = || service.spec.alert_policy().thresholds().map(|thresholds| thresholds.delay).unwrap_or_default();
+    let threshold_delay = || service.spec.settings.alerts.thresholds().map(|thresholds| thresholds.delay).unwrap_or_default();
     match rule {
         Rule::ServiceDown => condition.critical().after(minutes(1)),
         Rule::ServiceDegraded => condition.after(minutes(5)),

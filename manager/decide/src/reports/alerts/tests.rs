@@ -188,7 +188,7 @@ fn errors_must_last_and_a_service_can_set_its_own_thresholds() {
         assert_eq!(cluster.run(minutes), NOTHING);
     }
     let policy = r#"{"error_rate": "2%", "memory": "1g", "for": "30s", "log_patterns": ["panic"]}"#;
-    cluster.bed.update(web, |spec| spec.labels = [(cluster_types::alert::POLICY_LABEL.to_owned(), policy.to_owned())].into());
+    cluster.bed.update(web, |spec| spec.settings.alerts = serde_json::from_str(policy).unwrap());
     assert_eq!(cluster.run(1), ["critical: 3% of the requests to http://web.test fail"]);
     cluster.readings.add_replica(cluster.bed.now, "web.1", ReplicaReading { cpus: 4.0, memory: 2 << 30 });
     cluster.readings.add_log_match(cluster.bed.now, "web", "panic: secret".to_owned());
@@ -201,12 +201,11 @@ fn a_silence_postpones_the_message_and_a_muted_service_sends_none() {
     let mut cluster = Watched::new();
     let until = cluster.bed.now.plus(Duration::from_secs(600));
     cluster.add(2, NamedContent::Silence(Silence { target: Some("shop".to_owned()), rule: None, until }));
-    for (number, name, label, value) in
-        [(1, "web", STACK_LABEL, "shop"), (2, "test", cluster_types::alert::POLICY_LABEL, r#"{"off": true}"#)]
-    {
+    for (number, name, stack, off) in [(1, "web", "shop", false), (2, "test", "other", true)] {
         cluster.deploy(number, name, |spec| {
             on_node(spec, 9);
-            spec.labels = [(label.to_owned(), value.to_owned())].into();
+            spec.labels = [(STACK_LABEL.to_owned(), stack.to_owned())].into();
+            spec.settings.alerts.off = off;
         });
     }
     assert_eq!((cluster.run(7).len(), cluster.problems().len()), (0, 2));

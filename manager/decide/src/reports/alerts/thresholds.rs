@@ -26,7 +26,7 @@ const MIN_UNANSWERED_TIME: Duration = Duration::from_secs(2);
 const READING_PERIOD: Duration = Duration::from_secs(10);
 
 pub(super) fn findings(view: &View, service: &Service, readings: &Readings, now: Timestamp) -> Vec<Finding> {
-    let (name, policy, mut all) = (&service.spec.name, service.spec.alert_policy(), Vec::new());
+    let (name, policy, mut all) = (&service.spec.name, &service.spec.settings.alerts, Vec::new());
     let is_stopped = service.spec.mode.tasks() == Some(0) && !service.spec.starts_on_request();
     let Some(thresholds) = policy.thresholds().ok().filter(|_| !is_stopped) else { return all };
     for route in service.spec.routes.iter().map(Route::name).collect::<BTreeSet<_>>() {
@@ -45,7 +45,7 @@ pub(super) fn findings(view: &View, service: &Service, readings: &Readings, now:
     if thresholds.cpu.is_some() || thresholds.memory.is_some() {
         all.extend(running_tasks(view, service).filter_map(|task| usage(view, service, task, readings, &thresholds)).flatten().flatten());
     }
-    all.into_iter().chain(stopped_scaling(service, readings)).chain(log_match(service, &policy, readings)).collect()
+    all.into_iter().chain(stopped_scaling(service, readings)).chain(log_match(service, policy, readings)).collect()
 }
 
 /// Returns the last minute, without the part before a deploy or the end of an outage, which no longer says anything.

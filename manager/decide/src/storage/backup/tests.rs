@@ -100,7 +100,7 @@ fn backups_are_hourly_and_failures_are_retried_with_a_growing_delay() {
 
 #[test]
 fn a_volume_that_opts_out_is_neither_backed_up_nor_reported() {
-    let (bed, _) = cluster(|spec| spec.labels.extend([(POLICY_LABEL.to_owned(), r#"{"data":{"enabled":false}}"#.to_owned())]));
+    let (bed, _) = cluster(|spec| spec.settings.backups = [("data".to_owned(), parse_policy("false").unwrap())].into());
     assert_eq!((due_in(&bed, &Job::BackUp(TARGET, subject())), problems(&bed.view())), (None, Vec::new()));
     assert!(due_in(&bed, &Job::Inherit(volume(&bed).id)).is_some());
 }
@@ -214,7 +214,7 @@ fn scaling_and_node_labels_change_the_state_but_liveness_does_not() {
 
 fn with_policy(name: &str, volume: &str, policy: &str) -> ServiceSpec {
     let mut spec = crate::testbed::with_volume(name, volume);
-    spec.labels.insert(POLICY_LABEL.to_owned(), format!(r#"{{"{volume}": {policy}}}"#));
+    spec.settings.backups.insert(volume.to_owned(), serde_json::from_str(policy).unwrap());
     spec
 }
 
@@ -251,7 +251,7 @@ fn a_test_command_runs_only_in_the_service_that_has_it() {
     bed.create(2, ServiceSpec { mode, ..with_policy("a-job", "data", r#"{"verify_command": ["of-job"]}"#) });
     let command = |bed: &Testbed| format!("{:?}", plan_test(&bed.view(), bed.now, &newest(bed), &SpareBytes::new()).unwrap().command);
     assert!(!command(&bed).contains("of-job"), "{}", command(&bed));
-    bed.update(db, |spec| spec.labels = with_policy("db", "data", r#"{"verify_command": ["of-db"]}"#).labels);
+    bed.update(db, |spec| spec.settings = with_policy("db", "data", r#"{"verify_command": ["of-db"]}"#).settings);
     assert!(command(&bed).contains("of-db"), "{}", command(&bed));
 }
 

@@ -136,13 +136,16 @@ pub(super) fn drain() -> impl Strategy<Value = DrainSpec> {
 #[test]
 fn a_setting_is_kept_unless_the_request_mentions_it() {
     let standbys = [("data".to_owned(), std::time::Duration::from_secs(60))].into();
-    let stored = cluster_types::spec::Settings { run_timeout: Some(std::time::Duration::from_secs(5)), standbys };
+    let (alerts, backups) =
+        (serde_json::from_str(r#"{"for": "1m"}"#).unwrap(), serde_json::from_str(r#"{"data": {"live": true}}"#).unwrap());
+    let stored = cluster_types::spec::Settings { run_timeout: Some(std::time::Duration::from_secs(5)), standbys, alerts, backups };
     for (sent, seconds) in [(None, Some(5)), (Some(None), Some(5)), (Some(Some(0)), None), (Some(Some(9_000)), Some(9))] {
-        let settings = sent.map(|run_timeout_ms| crate::pb::Settings { run_timeout_ms, standbys: None });
+        let settings = sent.map(|run_timeout_ms| crate::pb::Settings { run_timeout_ms, ..Default::default() });
         let mut spec = crate::pb::ServiceSpec { settings, ..(&cluster_types::ServiceSpec::default()).into() };
         spec.keep_settings(&stored);
         let settings = cluster_types::ServiceSpec::try_from(spec).unwrap().settings;
         assert_eq!((settings.run_timeout.map(|limit| limit.as_secs()), &settings.standbys), (seconds, &stored.standbys));
+        assert_eq!((&settings.alerts, &settings.backups), (&stored.alerts, &stored.backups));
     }
     let mut spec = crate::pb::ServiceSpec::from(&cluster_types::ServiceSpec::default());
     spec.keep_settings(&stored);

@@ -15,7 +15,7 @@ pub(super) fn alerts(target: &mut Target<'_, '_>, setting: &Setting) -> Result<(
             ..AlertPolicy::default()
         },
     };
-    target.spec.set_alert_policy(Some(&policy));
+    target.spec.settings.alerts = policy;
     Ok(())
 }
 

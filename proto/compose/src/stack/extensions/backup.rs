@@ -1,5 +1,5 @@
 //! Converts `x-backup`, a key of top-level volumes. Each service that mounts such a volume carries the
-//! settings in a label, so that changing them restarts nothing.
+//! settings.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use crate::model::Project;
 pub(super) const KEY: &str = "x-backup";
 const KEYS: [&str; 9] = ["schedule", "retention", "max_pause", "live", "dump", "verify", "verify_start", "verify_command", "service"];
 
-/// Adds the settings of the service's volumes to its labels.
+/// Adds the settings of the service's volumes to its spec.
 pub(super) fn apply(target: &mut Target<'_, '_>) {
     let (project, mut policies) = (&target.converter.loaded.project, BTreeMap::new());
     for (key, volume) in &project.volumes {
@@ -27,9 +27,7 @@ pub(super) fn apply(target: &mut Target<'_, '_>) {
             Err(_) => {}
         }
     }
-    if !policies.is_empty() {
-        target.spec.set_backup_policies(&policies);
-    }
+    target.spec.settings.backups = policies;
 }
 
 pub(super) fn mounts(spec: &ServiceSpec, name: &str) -> bool {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use cluster_decide::planning::stack::{StackService, StackSpec};
 use cluster_seeds::SeededRng;
 use cluster_state::View;
-use cluster_types::backup::POLICY_LABEL;
+use cluster_types::backup::BackupPolicy;
 use cluster_types::scaling::{AUTOSCALE_LABEL, SLEEP_LABEL};
 use cluster_types::{
     Mount, MountKind, NamedAttachment, NamedKind, NetworkSpec, NodeLossPolicy, STACK_LABEL, ServiceMode, ServiceSpec, VolumeMount, stack_of,
@@ -104,19 +104,18 @@ impl Project {
         spec.task.on_node_lost = self.on_node_lost;
         let cache = format!("{}_cache{}", self.name, if self.can_have_replicas() { "-{{.Task.Slot}}" } else { "" });
         let volumes = [(self.volume(), "/data", self.backups), (cache, "/cache", Backups::Off)];
-        let mut policies = Vec::new();
         for (name, target, backups) in volumes.into_iter().take(1 + usize::from(self.has_cache)) {
-            policies.extend(match backups {
+            let policy = match backups {
                 Backups::Absent => None,
-                Backups::Schedule => Some(format!(r#""{name}":{{"schedule":"10s"}}"#)),
-                Backups::Off => Some(format!(r#""{name}":{{"enabled":false}}"#)),
-            });
+                Backups::Schedule => Some(BackupPolicy { schedule: Some("10s".to_owned()), ..BackupPolicy::default() }),
+                Backups::Off => Some(BackupPolicy { enabled: Some(false), ..BackupPolicy::default() }),
+            };
+            spec.settings.backups.extend(policy.map(|policy| (name.clone(), policy)));
             let is_external = self.storage == Storage::External && name == self.volume();
             let labels = if is_external { BTreeMap::new() } else { self.labels() };
             let kind = MountKind::Volume(VolumeMount { name, labels, ..VolumeMount::default() });
             spec.task.container.mounts.push(Mount { kind, target: target.to_owned(), read_only: false, sharing: Default::default() });
         }
-        spec.labels.extend((!policies.is_empty()).then(|| (POLICY_LABEL.to_owned(), format!("{{{}}}", policies.join(",")))));
         if self.sleeps {
             spec.labels.insert(AUTOSCALE_LABEL.to_owned(), "0..1".to_owned());
             spec.task.container.labels.insert(SLEEP_LABEL.to_owned(), "20s".to_owned());
