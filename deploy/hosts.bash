@@ -1,5 +1,5 @@
 # Five hosts on this machine with a cluster on them, for the scripts that show one. They source this from the project's folder, and may set `keep` (what
-# is up at the end stays) and `profile` (debug or release). Everything is gone when the script ends.
+# is up at the end stays), `profile` (debug or release) and `address_pool`. Everything is gone when the script ends.
 
 keep=${keep:-} profile=${profile:-debug}
 lab=$(mktemp -d /tmp/cluster-demo.XXXXXX)
@@ -49,7 +49,7 @@ boot_cluster() { # its name, further hosts without a daemon
   for host in $hosts; do until_true 20 "a daemon on $host" answers "$host"; done
 
   step "A cluster of three managers and two workers"
-  on m1 init --name "$name"
+  on m1 init --name "$name" ${address_pool:+--addr-pool "$address_pool"}
   address=$(deploy/lab address "$lab" m1):4740
   manager=$(quiet m1 join-token manager -q) worker=$(quiet m1 join-token worker -q)
   for host in m2 m3; do on "$host" join --token "$manager" "$address"; done

@@ -70,7 +70,7 @@ fn run(arguments: Arguments, parsed: (clap::Command, clap::ArgMatches)) -> Resul
             drop(parsed);
             #[cfg(feature = "node")]
             allocator::use_mimalloc();
-            command.run(|| target(selection))?;
+            command.run()?;
         }
         Command::Completions(completions) => completions.run()?,
         Command::ManPages(pages) => pages.run()?,

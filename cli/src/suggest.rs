@@ -151,10 +151,10 @@ fn mean_similarity(words: &[&str], path: &[String]) -> Option<f64> {
     all.then_some(mean)
 }
 
-/// Returns the paths of all commands, up to two levels deep. Benchmarks are never suggested.
+/// Returns the paths of all commands, up to two levels deep.
 fn command_paths(root: &Command) -> Vec<Vec<String>> {
     let mut paths = Vec::new();
-    for noun in root.get_subcommands().filter(|noun| !["help", "bench"].contains(&noun.get_name())) {
+    for noun in root.get_subcommands().filter(|noun| noun.get_name() != "help") {
         let name = noun.get_name().to_owned();
         paths.extend(
             noun.get_subcommands().filter(|verb| verb.get_name() != "help").map(|verb| vec![name.clone(), verb.get_name().to_owned()]),

@@ -8,7 +8,7 @@ PROGRAMS = {
     "dispatch": "tests/scaling/managers dispatch 100 1000; tests/scaling/managers dispatch",
     "router": 'tests/router/peers "$CLUSTER_BIN" 7 nginx',
     "idle": "tests/scaling/idle 30",
-    "containers": "deploy/bench scale start lifecycle loss memory",
+    "containers": "deploy/bench scale start lifecycle loss",
     "containers-previous": "deploy/bench thousand",
     "failover": "deploy/bench failover; tests/scaling/failover",
     "failover-previous": "deploy/bench failover; tests/scaling/failover",
@@ -40,6 +40,11 @@ def dispatch(key, nodes, scale=1):
 def idle(label, role):
     ours, swarm = (Json("idle", key, bench=f"idle-{role}") for key in ["cpu_ms_per_minute", "swarm"])
     return Figure(f"CPU time per minute of {label}", "ms", ours, "Swarm", swarm)
+
+
+def memory(label, role):
+    ours, swarm = (Json("idle", key, bench=f"memory-{role}", scale=1e-6) for key in ["bytes", "swarm"])
+    return Figure(f"Memory of {label}", "MB", ours, "Swarm", swarm)
 
 
 def router(label, unit, row, **options):
@@ -106,8 +111,9 @@ FIGURES = [
     idle("the leader", "leader"),
     idle("another manager", "follower"),
     idle("a worker", "worker"),
-    Figure("Memory (PSS) of a single manager", "MB", Json("containers", "pss_kb", bench="memory", scale=1.024e-3)),
-    Figure("The anonymous part of that memory", "MB", Json("containers", "anonymous_kb", bench="memory", scale=1.024e-3)),
+    memory("the leader", "leader"),
+    memory("another manager", "follower"),
+    memory("a worker", "worker"),
     Figure("Size of the binary", "MB", Text("size", r"(\d+) bytes", scale=1e-6)),
     wake("nginx, awake", "awake"),
     wake("nginx, frozen", "frozen"),

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use clap::Subcommand;
-use cluster_client::{Failure, Target};
+use cluster_client::Failure;
 
 /// The subcommands that a user may expect, but that need the full binary.
 #[derive(Debug, Subcommand)]
@@ -21,7 +21,7 @@ pub(crate) enum HostCommand {
 }
 
 impl HostCommand {
-    pub(crate) fn run(self, _: impl FnOnce() -> Result<Target, Failure>) -> Result<(), Failure> {
+    pub(crate) fn run(self) -> Result<(), Failure> {
         Err(super::unavailable("run a daemon"))
     }
 }

@@ -10,7 +10,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use clap::Subcommand;
-use cluster_client::{Failure, Target};
+use cluster_client::Failure;
 use cluster_daemon::router;
 use cluster_install::UpgradeSupervisor;
 use cluster_membership::{IdentityStore, Keyring};
@@ -41,24 +41,16 @@ pub(crate) enum HostCommand {
     /// Run the remote side of `init`, `node add` and `uninstall`
     #[command(hide = true)]
     Setup,
-    /// Run benchmarks; each prints one line of JSON
-    #[cfg(feature = "node")]
-    #[command(subcommand, hide = true)]
-    Bench(cluster_bench::Bench),
 }
 
 impl HostCommand {
-    /// Runs the command. Only the benchmarks connect to `target`.
-    #[cfg_attr(not(feature = "node"), expect(unused_variables, reason = "the benchmarks are left out"))]
-    pub(crate) fn run(self, target: impl FnOnce() -> Result<Target, Failure>) -> Result<(), Failure> {
+    pub(crate) fn run(self) -> Result<(), Failure> {
         match self {
             Self::Daemon(daemon) => daemon.run(),
             Self::Successor(successor) => runtime()?.block_on(successor.run()),
             Self::Halt => runtime()?.block_on(cluster_install::halt()),
             Self::StopContainers { data_dir } => runtime()?.block_on(cluster_install::stop_containers(data_dir)),
             Self::Setup => runtime()?.block_on(setup::run()),
-            #[cfg(feature = "node")]
-            Self::Bench(bench) => bench.run(&target()?),
         }
     }
 }

@@ -11,7 +11,7 @@
 //!
 //! The agent does not run containers or route packets itself, and it makes no scheduling decisions.
 //! The worker keeps running while no manager is reachable. The daemon starts one agent, and
-//! `cluster bench agents` starts thousands.
+//! `cluster-bench agents` starts thousands.
 
 pub mod agent;
 mod applier;

@@ -6,7 +6,6 @@ use std::time::Duration;
 use cluster_agent::{DataPath, HostStore, NoDataPath, NoHostStore};
 use cluster_backup_host::BackupHost;
 use cluster_build::{BuildConcurrency, Builder};
-use cluster_fake_runtime::FakeRuntime;
 use cluster_image::{ImageStore, StoreConfig};
 use cluster_network::{HostNetwork, NetworkConfig};
 use cluster_router::Routers;
@@ -17,7 +16,7 @@ use cluster_standby::Standbys;
 use crate::data_path::HostDataPath;
 use crate::successor::UpgradeLauncher;
 use cluster_distribution::{ImageService, NodeRegistry, tags};
-use cluster_host::config::{CERTIFICATE_DIRS, DaemonConfig, RuntimeKind};
+use cluster_host::config::{CERTIFICATE_DIRS, DaemonConfig};
 use cluster_host::error::DaemonError;
 use cluster_host::{pool, requirements};
 use cluster_membership::Engine;
@@ -31,7 +30,6 @@ const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 pub(crate) struct Containers {
     pub(crate) runtime: Arc<dyn Runtime>,
     /// The same runtime, unless it is the fake one.
-    #[cfg_attr(not(feature = "docker-api"), expect(dead_code, reason = "only adoptions need it"))]
     pub(crate) embedded: Option<EmbeddedRuntime>,
     /// The image store, the builder and the registry. The fake runtime has none.
     pub(crate) images: Option<ImageService>,
@@ -48,6 +46,12 @@ pub(crate) struct Containers {
 }
 
 impl Containers {
+    /// Returns a host that has nothing but a fake runtime.
+    pub(crate) fn fake(runtime: Arc<dyn Runtime>) -> Self {
+        let (store, data_path) = (Arc::new(NoHostStore), Arc::new(NoDataPath));
+        Self { runtime, embedded: None, images: None, plain: None, standbys: None, store, network: None, data_path }
+    }
+
     /// Returns the services that the agent and the manager use.
     pub(crate) fn engine(&self, config: &DaemonConfig) -> Engine {
         Engine {
@@ -63,24 +67,12 @@ impl Containers {
     }
 }
 
-/// Opens the runtime. For real containers, also opens the image store, the network and the DNS
-/// server.
+/// Opens the runtime, the image store, the network and the DNS server.
 ///
 /// # Errors
 /// The host does not meet a requirement, or a kernel, disk or `nft` operation fails.
 pub(crate) async fn open(config: &DaemonConfig) -> Result<Containers, DaemonError> {
     cluster_async::spawn(release_memory());
-    match config.runtime {
-        RuntimeKind::Fake => {
-            let runtime = Arc::new(FakeRuntime::without_history());
-            let (store, data_path) = (Arc::new(NoHostStore), Arc::new(NoDataPath));
-            Ok(Containers { runtime, embedded: None, images: None, plain: None, standbys: None, store, network: None, data_path })
-        }
-        RuntimeKind::Embedded => embedded(config).await,
-    }
-}
-
-async fn embedded(config: &DaemonConfig) -> Result<Containers, DaemonError> {
     requirements::check().await?;
     let store = StoreConfig {
         insecure: config.insecure_registries.clone(),

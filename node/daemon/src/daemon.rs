@@ -14,7 +14,7 @@ use cluster_host::config::LogFormat;
 use cluster_host::{DaemonConfig, DaemonError, files, machine, socket};
 use cluster_membership::{Host, Membership, autolock, leases, readdress, renewal};
 use cluster_metrics::Sources;
-use cluster_runtime::{allocator, open_files};
+use cluster_runtime::{Runtime, allocator, open_files};
 use cluster_standby::Standbys;
 use cluster_types::UnlockKey;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
@@ -31,6 +31,18 @@ use crate::{key_handoff, shutdown, shutdown_unit};
 /// # Errors
 /// The host, the socket or the stored membership cannot be used.
 pub fn run(config: DaemonConfig) -> Result<(), DaemonError> {
+    run_on(config, None)
+}
+
+/// Like [`run`], but with a test's runtime, and without images or a container network.
+///
+/// # Errors
+/// As for [`run`].
+pub fn run_with_fake_runtime(config: DaemonConfig, runtime: Arc<dyn Runtime>) -> Result<(), DaemonError> {
+    run_on(config, Some(Containers::fake(runtime)))
+}
+
+fn run_on(config: DaemonConfig, fake: Option<Containers>) -> Result<(), DaemonError> {
     init_logging(config.log_format);
     disable_core_dumps().map_err(DaemonError::host("failed to disable core dumps"))?;
     if let Err(error) = open_files::raise() {
@@ -43,7 +55,7 @@ pub fn run(config: DaemonConfig) -> Result<(), DaemonError> {
     let program = fs::read_link("/proc/self/exe").map_err(DaemonError::host("failed to find the daemon's binary"))?;
     allocator::limit_arenas();
     let runtime = cluster_async::ticking_runtime().map_err(DaemonError::host("failed to start the async runtime"))?;
-    let result = runtime.block_on(serve(config, key));
+    let result = runtime.block_on(serve(config, key, fake));
     runtime.shutdown_timeout(socket::DRAIN_TIMEOUT);
     match result? {
         ExitAction::Stop => Ok(()),
@@ -95,11 +107,14 @@ fn init_logging(format: LogFormat) {
     };
 }
 
-async fn serve(config: DaemonConfig, key: Option<UnlockKey>) -> Result<ExitAction, DaemonError> {
+async fn serve(config: DaemonConfig, key: Option<UnlockKey>, fake: Option<Containers>) -> Result<ExitAction, DaemonError> {
     files::create_private_directory(&config.data_dir).map_err(DaemonError::host("failed to open the data directory"))?;
     let _lock = files::lock(&config)?;
     let listener = socket::listen(&config.socket).map_err(DaemonError::host("failed to open the socket"))?;
-    let containers = containers::open(&config).await?;
+    let containers = match fake {
+        Some(fake) => fake,
+        None => containers::open(&config).await?,
+    };
     shutdown_unit::install(&config.data_dir);
     // `cluster upgrade` replaces only the binary, so the host may lack this file.
     if cluster_host::machine::is_in_service("self")

@@ -24,4 +24,4 @@ mod successor;
 pub use cleanup::clean_up_host;
 pub use cluster_network::wireguard::process as wireguard;
 pub use cluster_router::process as router;
-pub use daemon::run;
+pub use daemon::{run, run_with_fake_runtime};

@@ -61,7 +61,7 @@ impl pb::local_server::Local for Local {
             hostname: machine::hostname(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             containers: u32::try_from(containers).unwrap_or(u32::MAX),
-            runtime: format!("{:?}", self.membership.host.config.runtime).to_lowercase(),
+            runtime: if self.containers.embedded.is_some() { "embedded" } else { "fake" }.to_owned(),
             network_error: self.containers.data_path.report().borrow().last_error.clone().unwrap_or_default(),
             ..pb::StatusResponse::default()
         };

@@ -61,7 +61,7 @@ impl Engine {
     }
 
     pub(crate) fn builder(&self) -> Result<&Builder, ApiError> {
-        self.builder.as_ref().ok_or_else(|| ApiError::not_implemented("this daemon has no image store; start it without `--runtime fake`"))
+        self.builder.as_ref().ok_or_else(|| ApiError::not_implemented("this daemon uses the fake runtime, which has no images"))
     }
 
     pub(crate) fn image_store(&self) -> Result<&ImageStore, ApiError> {

@@ -17,17 +17,6 @@ pub const DEFAULT_FILE: &str = "/etc/cluster/config.toml";
 /// directory is included.
 pub const CERTIFICATE_DIRS: [&str; 2] = ["/etc/cluster/certs.d", "/etc/docker/certs.d"];
 
-/// The container runtime to use.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum RuntimeKind {
-    /// The built-in runtime, which runs real containers.
-    #[default]
-    Embedded,
-    /// Containers that exist in memory only, for tests and benchmarks.
-    Fake,
-}
-
 /// The format of the daemon's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -51,8 +40,6 @@ pub struct Settings {
     pub listen_addr: Option<SocketAddr>,
     /// The `HOST[:PORT]` at which other nodes reach this node.
     pub advertise_addr: Option<String>,
-    /// The container runtime.
-    pub runtime: Option<RuntimeKind>,
     /// Address and port on which to serve `/metrics` and `/healthz`.
     pub metrics_addr: Option<SocketAddr>,
     /// Address and port on which to serve the Docker API over TLS.
@@ -88,8 +75,6 @@ pub struct DaemonConfig {
     pub listen: SocketAddr,
     /// The `HOST[:PORT]` at which other nodes reach this node. Detected automatically if `None`.
     pub advertise: Option<String>,
-    /// The container runtime.
-    pub runtime: RuntimeKind,
     /// The address of the metrics endpoint, or `None` to disable it.
     pub metrics: Option<SocketAddr>,
     /// The address of the Docker API's TLS listener, or `None` to disable it.
@@ -159,7 +144,6 @@ impl Settings {
             socket: self.socket.or(file.socket),
             listen_addr: self.listen_addr.or(file.listen_addr),
             advertise_addr: self.advertise_addr.or(file.advertise_addr),
-            runtime: self.runtime.or(file.runtime),
             metrics_addr: self.metrics_addr.or(file.metrics_addr),
             docker_addr: self.docker_addr.or(file.docker_addr),
             log_format: self.log_format.or(file.log_format),
@@ -208,7 +192,6 @@ impl Settings {
             socket: self.socket.unwrap_or_else(|| DEFAULT_SOCKET.into()),
             listen: self.listen_addr.unwrap_or_else(|| SocketAddr::from(([0, 0, 0, 0], DEFAULT_PORT))),
             advertise: self.advertise_addr,
-            runtime: self.runtime.unwrap_or_default(),
             metrics: self.metrics_addr,
             docker: self.docker_addr,
             log_format: self.log_format.unwrap_or_default(),
@@ -243,11 +226,11 @@ mod tests {
 
     #[test]
     fn flags_win_over_the_file_and_the_file_over_defaults() {
-        let file: Settings = toml::from_str("socket = \"/a\"\nlisten-addr = \"127.0.0.1:1\"\nruntime = \"fake\"").unwrap();
+        let file: Settings = toml::from_str("socket = \"/a\"\nlisten-addr = \"127.0.0.1:1\"").unwrap();
         let flags = Settings { socket: Some("/b".into()), ..Settings::default() };
         let config = flags.merge(file).into_config().unwrap();
         assert_eq!(config.socket, PathBuf::from("/b"));
-        assert_eq!((config.listen.port(), config.runtime), (1, RuntimeKind::Fake));
+        assert_eq!(config.listen.port(), 1);
         assert_eq!(config.data_dir, PathBuf::from(DEFAULT_DATA_DIR));
     }
 

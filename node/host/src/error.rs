@@ -14,7 +14,7 @@ pub enum DaemonError {
     #[error("this node is not in a cluster: run `cluster init` to create one or `cluster join` to join one")]
     NotMember,
     /// The daemon uses the fake runtime, which has no image store.
-    #[error("this daemon uses the fake runtime (--runtime fake), which does not support images")]
+    #[error("this daemon uses the fake runtime, which does not support images")]
     NoImages,
     /// The host does not meet a requirement for running containers.
     #[error("this host lacks {what}")]

@@ -71,7 +71,7 @@ pub(crate) struct JoinTarget {
 /// # Errors
 /// A [`check`] fails, or the managers reject the node.
 pub(crate) async fn join(host: &Host, request: &pb::JoinRequest, tell: Reporter<'_>) -> Result<Member, DaemonError> {
-    let entrance = check(&host.config, request, tell).await?;
+    let entrance = check(&host.config, host.engine.network.is_some(), request, tell).await?;
     let identity = request_certificate(entrance, request).await?;
     tell("certificate", CheckResult::Passed(format!("issued: this node is a {}", role_name(token(request)?.role))));
     start_member(host, identity).await
@@ -82,7 +82,12 @@ pub(crate) async fn join(host: &Host, request: &pb::JoinRequest, tell: Reporter<
 /// # Errors
 /// The token is invalid or belongs to another cluster, the manager is unreachable, the clocks
 /// differ too much, the address pool is in use on this host, or overlay traffic is blocked.
-pub(crate) async fn check(config: &DaemonConfig, request: &pb::JoinRequest, tell: Reporter<'_>) -> Result<JoinTarget, DaemonError> {
+pub(crate) async fn check(
+    config: &DaemonConfig,
+    has_network: bool,
+    request: &pb::JoinRequest,
+    tell: Reporter<'_>,
+) -> Result<JoinTarget, DaemonError> {
     let token = token(request)?;
     let manager = address::resolve(&request.address, cluster_api::DEFAULT_PORT).map_err(DaemonError::host("invalid manager address"))?;
     let channel = tls::connect_to_join(&manager.to_string(), token.ca_digest).map_err(DaemonError::host("invalid manager address"))?;
@@ -94,7 +99,9 @@ pub(crate) async fn check(config: &DaemonConfig, request: &pb::JoinRequest, tell
     let manager = manager.to_string();
     let token = token.to_string();
     let overlay = overlay::OverlayCheck { channel: &channel, manager: &manager, token: &token, advertise: &advertise };
-    overlay.check(config.runtime, tell).await?;
+    if has_network {
+        overlay.check(tell).await?;
+    }
     Ok(JoinTarget { channel, manager, advertise })
 }
 

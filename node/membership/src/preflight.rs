@@ -51,7 +51,7 @@ pub async fn join(
     request: &pb::JoinRequest,
     tell: &(dyn Fn(pb::JoinResponse) + Send + Sync),
 ) -> Result<(), DaemonError> {
-    join::check(config, request, &|check: &str, checked: CheckResult| tell(checked.into_response(check))).await.map(drop)
+    join::check(config, true, request, &|check: &str, checked: CheckResult| tell(checked.into_response(check))).await.map(drop)
 }
 
 /// Checks that the host can create a cluster, and reports each result to `tell`.

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::{CommandOutput, command, run};
+use crate::{CommandOutput, built, command, isolated, run};
 
 /// A daemon with its own temporary directory. It is killed when this is dropped.
 pub struct Daemon {
@@ -34,18 +34,21 @@ impl Daemon {
     /// Starts a daemon that is not in a cluster.
     #[must_use]
     pub fn start() -> Self {
-        Self::start_with(&[])
+        Self::start_with("")
     }
 
-    /// Like [`Daemon::start`], with extra flags.
+    /// Like [`Daemon::start`], with more lines in its configuration file.
     #[must_use]
-    pub fn start_with(flags: &[&str]) -> Self {
+    pub fn start_with(settings: &str) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let address = free_address();
         let path = |name: &str| directory.path().join(name).to_str().unwrap().to_owned();
-        let arguments = ["daemon", "--runtime", "fake", "--data-dir", &path("data"), "--socket", &path("s"), "--listen-addr", &address];
-        let log = std::fs::File::create(directory.path().join("log")).unwrap();
-        let process = command(&[&arguments, flags].concat()).stderr(Stdio::from(log)).spawn().unwrap();
+        let (data, socket) = (path("data"), path("s"));
+        std::fs::write(path("config.toml"), format!("data-dir = {data:?}\nsocket = {socket:?}\nlisten-addr = {address:?}\n{settings}"))
+            .unwrap();
+        let log = std::fs::File::create(path("log")).unwrap();
+        let process =
+            isolated(&built("cluster-bench"), &["daemon", "--config", &path("config.toml")]).stderr(Stdio::from(log)).spawn().unwrap();
         let daemon = Self { process, directory, address };
         daemon.until("the daemon responds", || daemon.try_run(&["status"]).code == 0);
         daemon

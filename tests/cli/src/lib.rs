@@ -5,7 +5,7 @@ mod daemon;
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
-use std::sync::OnceLock;
+use std::sync::Once;
 
 pub use daemon::{Daemon, free_address};
 
@@ -35,7 +35,11 @@ impl CommandOutput {
 /// Panics if the binary cannot be built.
 #[must_use]
 pub fn command(arguments: &[&str]) -> Command {
-    let mut command = Command::new(binary());
+    isolated(&binary(), arguments)
+}
+
+fn isolated(program: &Path, arguments: &[&str]) -> Command {
+    let mut command = Command::new(program);
     for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("CLUSTER_")) {
         command.env_remove(name);
     }
@@ -67,20 +71,23 @@ impl From<Output> for CommandOutput {
 }
 
 /// Returns the binary under test: `CLUSTER_BIN`, or one built in the tests' target directory.
+fn binary() -> PathBuf {
+    std::env::var_os("CLUSTER_BIN").map_or_else(|| built("cluster"), PathBuf::from)
+}
+
+/// Returns a program in the tests' target directory. Whoever sets `CLUSTER_BIN` has already built the workspace.
 #[expect(clippy::expect_used, reason = "a test that cannot run the binary has failed")]
-fn binary() -> &'static Path {
-    static BINARY: OnceLock<PathBuf> = OnceLock::new();
-    BINARY.get_or_init(|| {
-        if let Some(path) = std::env::var_os("CLUSTER_BIN") {
-            return path.into();
+fn built(program: &str) -> PathBuf {
+    static BUILD: Once = Once::new();
+    BUILD.call_once(|| {
+        if std::env::var_os("CLUSTER_BIN").is_none() {
+            let built = Command::new(env!("CARGO")).args(["build", "--quiet", "--workspace", "--bins"]).status();
+            assert!(built.is_ok_and(|status| status.success()), "cargo cannot build the binaries");
         }
-        let built = Command::new(env!("CARGO")).args(["build", "--quiet", "--workspace", "--bin", "cluster"]).status();
-        assert!(built.is_ok_and(|status| status.success()), "cargo cannot build the binary");
-        // The tests run from `target/PROFILE/deps`.
-        let test = std::env::current_exe().expect("the test's own path");
-        let profile = test.ancestors().nth(2).expect("a test is below target/PROFILE/deps");
-        profile.join("cluster")
-    })
+    });
+    // The tests run from `target/PROFILE/deps`.
+    let test = std::env::current_exe().expect("the test's own path");
+    test.ancestors().nth(2).expect("a test is below target/PROFILE/deps").join(program)
 }
 
 /// Runs a bash script in a directory, with `$DEPLOY` set to this repository's `deploy` directory.

@@ -24,7 +24,7 @@ pub mod wrk;
 
 pub use container::{Container, containers, processes, processes_anywhere, serving};
 pub use following::StreamingCommand;
-pub use lab::{CommandOutput, Lab, binary, root};
+pub use lab::{CommandOutput, Lab, binary, built_binary, root};
 pub use project::Project;
 pub use random::SeededRng;
 pub use report::Report;

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use clap::{Args, ValueEnum};
 use cluster_client::Failure;
 use cluster_host::DaemonError;
-use cluster_host::config::{LogFormat, RuntimeKind, Settings};
+use cluster_host::config::{LogFormat, Settings};
 
 /// Arguments of `cluster daemon`. Flags override the configuration file, which overrides the
 /// defaults.
@@ -28,9 +28,6 @@ pub(crate) struct Daemon {
     /// Address at which other nodes reach this node [default: auto-detected]
     #[arg(long, value_name = "HOST[:PORT]", env = "CLUSTER_ADVERTISE_ADDR")]
     advertise_addr: Option<String>,
-    /// Container runtime
-    #[arg(long, value_enum, env = "CLUSTER_RUNTIME", hide = true)]
-    runtime: Option<Runtime>,
     /// Serve /metrics (Prometheus) and /healthz on this address, without authentication [default:
     /// disabled]
     #[arg(long, value_name = "ADDRESS:PORT", env = "CLUSTER_METRICS_ADDR")]
@@ -60,15 +57,6 @@ pub(crate) struct Daemon {
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
-enum Runtime {
-    /// Run containers with the built-in runtime
-    Embedded,
-    /// Simulate containers in memory, for testing
-    #[value(hide = true)]
-    Fake,
-}
-
-#[derive(Debug, Clone, Copy, ValueEnum)]
 enum Format {
     /// Human-readable text
     Text,
@@ -90,10 +78,6 @@ impl Daemon {
     }
 
     fn settings(self) -> Settings {
-        let runtime = |runtime| match runtime {
-            Runtime::Embedded => RuntimeKind::Embedded,
-            Runtime::Fake => RuntimeKind::Fake,
-        };
         let format = |format| match format {
             Format::Text => LogFormat::Text,
             Format::Json => LogFormat::Json,
@@ -103,7 +87,6 @@ impl Daemon {
             socket: self.socket.map(absolute_path),
             listen_addr: self.listen_addr,
             advertise_addr: self.advertise_addr,
-            runtime: self.runtime.map(runtime),
             metrics_addr: self.metrics_addr,
             docker_addr: self.docker_addr,
             log_format: self.log_format.map(format),

@@ -17,7 +17,6 @@ use super::verdict::{ProbeEndpoint, ProbeEndpoints, ProbeOutcome, evaluate, eval
 use super::{CheckResult, Reporter, STEP_TIMEOUT, unreachable};
 use crate::prober::require_free_port;
 use cluster_host::address::{self, AdvertiseAddress};
-use cluster_host::config::RuntimeKind;
 use cluster_host::error::DaemonError;
 use cluster_host::pool;
 
@@ -47,11 +46,7 @@ impl OverlayCheck<'_> {
     ///
     /// # Errors
     /// A check fails, or the manager rejects the token.
-    pub(super) async fn check(&self, runtime: RuntimeKind, tell: Reporter<'_>) -> Result<(), DaemonError> {
-        if runtime == RuntimeKind::Fake {
-            tell(DATA_PORT, not_checked("this daemon uses the fake runtime"));
-            return Ok(());
-        }
+    pub(super) async fn check(&self, tell: Reporter<'_>) -> Result<(), DaemonError> {
         let terms = self.request_probe(Vec::new()).await?;
         let pool = terms.pool.clone().unwrap_or_default();
         let pool = NetworkPool::try_from(pool).map_err(DaemonError::host("failed to read the cluster's address pool"))?;

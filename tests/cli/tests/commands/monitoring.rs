@@ -61,7 +61,7 @@ fn referenced_metrics(expression: &str) -> Vec<(String, Vec<String>)> {
 #[test]
 fn dashboards_and_alerts_use_only_exported_metrics() {
     let monitors = free_address();
-    let daemon = Daemon::start_with(&["--metrics-addr", &monitors]);
+    let daemon = Daemon::start_with(&format!("metrics-addr = {monitors:?}"));
     let (status, why) = get(&monitors, "/healthz");
     assert_eq!((status.as_str(), why.as_str()), ("HTTP/1.1 503 Service Unavailable", "this host is not in a cluster\n"));
     daemon.ok(&["init", "--advertise-addr", &daemon.address]);

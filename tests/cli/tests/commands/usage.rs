@@ -180,7 +180,7 @@ fn an_invalid_daemon_config_is_reported_with_its_line_and_column() {
         |
       2 | sokcet = "/b"
         | ^^^^^^
-      unknown field `sokcet`, expected one of `data-dir`, `socket`, `listen-addr`, `advertise-addr`, `runtime`, `metrics-addr`, `docker-addr`, `log-format`, `insecure-registries`, `insecure-registry`, `registry-mirror`, `registry-mirrors`, `registry-token-server`, `registry-token-servers`, `generic-resource`, `generic-resources`, `certificate-seconds`
+      unknown field `sokcet`, expected one of `data-dir`, `socket`, `listen-addr`, `advertise-addr`, `metrics-addr`, `docker-addr`, `log-format`, `insecure-registries`, `insecure-registry`, `registry-mirror`, `registry-mirrors`, `registry-token-server`, `registry-token-servers`, `generic-resource`, `generic-resources`, `certificate-seconds`
       The daemon was not started.
     "#);
 }
@@ -288,11 +288,4 @@ fn completions_are_printed_for_each_shell() {
         let said = run(&["completions", shell]);
         assert!(said.code == 0 && said.stdout.contains("join-token"), "{shell}");
     }
-}
-
-#[test]
-fn a_benchmark_prints_one_json_line() {
-    let said = run(&["bench", "place", "--nodes", "10", "--tasks", "100", "--services", "2", "--rounds", "1"]);
-    let figures: serde_json::Value = serde_json::from_str(&said.stdout).unwrap();
-    assert_eq!((said.stdout.lines().count(), &figures["placed"]), (1, &serde_json::json!(100)));
 }

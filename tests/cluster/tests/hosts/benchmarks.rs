@@ -6,7 +6,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use cluster_lab::{Lab, binary};
+use cluster_lab::{Lab, binary, built_binary};
 use serde_json::Value;
 
 const MANAGERS: [&str; 3] = ["m1", "m2", "m3"];
@@ -18,11 +18,12 @@ fn assert_positive(result: &Value, pointers: &str) {
     }
 }
 
-/// Runs `cluster bench ARGUMENTS` on a host, checks the given figures and returns the result.
+/// Runs `cluster-bench ARGUMENTS` on a host, checks the given figures and returns the result.
 fn bench(lab: &Lab, host: &str, arguments: &str, positive: &str) -> Value {
-    let words: Vec<&str> = ["bench"].into_iter().chain(arguments.split(' ')).collect();
-    let result: Value = serde_json::from_str(&lab.run_ok(host, &words).out).expect("the output is one JSON object");
-    assert_eq!(result["bench"], words[1]);
+    let output = lab.shell(host, &format!("{} {arguments}", built_binary("cluster-bench").display()));
+    assert_eq!(output.code, 0, "{arguments}: {}", output.err);
+    let result: Value = serde_json::from_str(&output.out).expect("the output is one JSON object");
+    assert_eq!(result["bench"].as_str(), arguments.split(' ').next());
     assert_positive(&result, positive);
     result
 }
@@ -39,10 +40,10 @@ fn init_pid(lab: &Lab, host: &str) -> String {
     std::fs::read_to_string(lab.directory().join(host).join("pid")).expect("the host is up").trim().to_owned()
 }
 
-/// Prepares `cluster bench ARGUMENTS` to run outside the hosts, where it can disrupt any of them.
+/// Prepares `cluster-bench ARGUMENTS` to run outside the hosts, where it can disrupt any of them.
 fn bench_from_outside(lab: &Lab, manager: &str, arguments: &str) -> Command {
-    let mut command = Command::new(binary());
-    command.args(["-H", &format!("unix:///proc/{}/root/run/cluster/api.sock", init_pid(lab, manager)), "bench"]).args(arguments.split(' '));
+    let mut command = Command::new(built_binary("cluster-bench"));
+    command.args(["-H", &format!("unix:///proc/{}/root/run/cluster/api.sock", init_pid(lab, manager))]).args(arguments.split(' '));
     command
 }
 
@@ -58,10 +59,10 @@ fn without_a_cluster(lab: &Lab) {
     let started = bench(lab, "w1", "start --containers 2 --parallel 2 --rounds 1 --dir /var/lib/cluster/bench", "/containers");
     // The rates are rounded, so they can be zero on a busy machine.
     assert!(rates.split(' ').all(|rate| started.pointer(rate).is_some_and(Value::is_number)), "{started}");
-    assert_eq!(resources(), before, "`bench start` left a cgroup, a mount or a file behind");
+    assert_eq!(resources(), before, "`cluster-bench start` left a cgroup, a mount or a file behind");
 }
 
-/// `bench lifecycle` kills containers by PID, so they must run on its own host.
+/// `cluster-bench lifecycle` kills containers by PID, so they must run on its own host.
 fn on_one_node(lab: &Lab) {
     bench(lab, "m1", "lifecycle --image web --rounds 1", "/create_to_running/median_ms /killed_to_replaced/median_ms");
     bench(lab, "m1", "scale --image web --replicas 2 --rounds 1", "/started/per_second /ended/per_second");

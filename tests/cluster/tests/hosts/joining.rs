@@ -50,14 +50,14 @@ fn a_worker_leaves_and_joins_again_and_a_manager_is_promoted_and_demoted() {
 }
 
 /// Boots a manager and a host that will join it. Also returns the worker join token.
-fn manager_and_joining_host(flags: &[&str]) -> (Lab, String) {
-    initialized_with(&["init"], flags)
+fn manager_and_joining_host() -> (Lab, String) {
+    initialized_with(&["init"])
 }
 
-fn initialized_with(init: &[&str], flags: &[&str]) -> (Lab, String) {
+fn initialized_with(init: &[&str]) -> (Lab, String) {
     let mut lab = Lab::boot(&["m1", "w1"]);
     lab.start("m1");
-    lab.start_with("w1", flags);
+    lab.start("w1");
     lab.run_ok("m1", init);
     let token = lab.run_ok("m1", &["join-token", "worker", "-q"]).out.trim().to_owned();
     (lab, token)
@@ -85,7 +85,7 @@ fn assert_join_succeeds(lab: &Lab, token: &str, words: &[&str]) {
 
 #[test]
 fn a_join_fails_if_the_data_port_is_blocked_in_either_direction() {
-    let (lab, token) = manager_and_joining_host(&[]);
+    let (lab, token) = manager_and_joining_host();
     for (host, hook, words) in [
         (
             "w1",
@@ -117,7 +117,7 @@ fn a_join_fails_if_the_data_port_is_blocked_in_either_direction() {
 
 #[test]
 fn a_manager_that_listens_late_is_not_mistaken_for_a_firewall() {
-    let (lab, token) = manager_and_joining_host(&[]);
+    let (lab, token) = manager_and_joining_host();
     // The first probe holds back the request that makes the manager listen, until the last probe has been sent.
     let rules = "nft 'add table ip slow; add set ip slow hosts { type ipv4_addr; flags dynamic; timeout 2s; };
         add chain ip slow c { type filter hook input priority -10; };
@@ -129,14 +129,14 @@ fn a_manager_that_listens_late_is_not_mistaken_for_a_firewall() {
 
 #[test]
 fn an_encrypted_cluster_accepts_a_host_whose_link_drops_full_size_packets() {
-    let (lab, token) = manager_and_joining_host(&[]);
+    let (lab, token) = manager_and_joining_host();
     lab.set_link_mtu("w1", 1400);
     assert_join_succeeds(&lab, &token, &["the overlay will send smaller ones"]);
 }
 
 #[test]
 fn a_join_fails_if_the_link_drops_full_size_packets() {
-    let (lab, token) = initialized_with(&["init", "--overlay-encryption=false"], &[]);
+    let (lab, token) = initialized_with(&["init", "--overlay-encryption=false"]);
     lab.set_link_mtu("w1", 1400);
     assert_join_fails(
         &lab,
@@ -153,7 +153,7 @@ fn a_join_fails_if_the_link_drops_full_size_packets() {
 
 #[test]
 fn a_join_fails_if_the_address_pool_or_data_port_is_in_use() {
-    let (lab, token) = manager_and_joining_host(&[]);
+    let (lab, token) = manager_and_joining_host();
     assert_eq!(lab.shell("w1", "ip route add 10.85.0.0/16 dev eth0").code, 0);
     assert_join_fails(&lab, &token, &["`pool` failed", "10.84.0.0/14 overlaps 10.85.0.0/16", "a route on eth0", "nothing was changed"]);
     assert_eq!(lab.shell("w1", "ip route del 10.85.0.0/16 dev eth0").code, 0);
@@ -165,12 +165,6 @@ fn a_join_fails_if_the_address_pool_or_data_port_is_in_use() {
     );
     assert_eq!(lab.shell("w1", "ip link del other").code, 0);
     assert_join_succeeds(&lab, &token, &[]);
-}
-
-#[test]
-fn a_join_with_the_fake_runtime_reports_that_checks_were_skipped() {
-    let (lab, token) = manager_and_joining_host(&["--runtime", "fake"]);
-    assert_join_succeeds(&lab, &token, &["not checked: this daemon uses the fake runtime"]);
 }
 
 /// A node is in the same situation if the response to its own request to leave is lost.

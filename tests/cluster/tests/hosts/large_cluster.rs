@@ -2,7 +2,7 @@
 //! and replicas that find no room make the service large.
 
 use cluster_lab::traffic::{self, addresses, container_networks, responders};
-use cluster_lab::{Lab, binary};
+use cluster_lab::{Lab, binary, built_binary};
 
 const HOSTS: [&str; 4] = ["m1", "w1", "w2", "w3"];
 const REPLICAS: usize = 24;
@@ -26,7 +26,8 @@ fn cluster() -> Lab {
     lab.import_echo(&HOSTS);
     let cluster = binary().display().to_string();
     let enough = format!("[ $({cluster} node ls -q | wc -l) -ge 100 ]");
-    lab.shell("m1", &format!("{cluster} bench agents --nodes 600 >/dev/null 2>&1 & until {enough}; do sleep 0.1; done; kill -9 $!"));
+    let bench = built_binary("cluster-bench").display().to_string();
+    lab.shell("m1", &format!("{bench} agents --nodes 600 >/dev/null 2>&1 & until {enough}; do sleep 0.1; done; kill -9 $!"));
     let create = "service create --detach --name web --replicas 1001 --replicas-max-per-node 6 --publish 8080:80 --route http://* echo";
     lab.run_ok("m1", &Vec::from_iter(create.split(' ')));
     lab.until_running("m1", "web", REPLICAS);

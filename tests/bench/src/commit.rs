@@ -16,9 +16,9 @@ use crate::meter::{Meter, percentiles, print_result};
 /// The key of the label that the writers update.
 const LABEL: &str = "bench";
 
-/// Arguments of `cluster bench commit`.
+/// Arguments of `cluster-bench commit`.
 #[derive(Debug, Args)]
-pub struct Commit {
+pub(crate) struct Commit {
     /// Number of connections
     #[arg(long, default_value_t = 10)]
     connections: usize,

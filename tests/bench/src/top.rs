@@ -11,9 +11,9 @@ use crate::agents::{Workload, run_tasks};
 use crate::fleet::Fleet;
 use crate::meter::{Meter, print_result};
 
-/// Arguments of `cluster bench top`.
+/// Arguments of `cluster-bench top`.
 #[derive(Debug, Args)]
-pub struct Top {
+pub(crate) struct Top {
     /// Number of simulated nodes
     #[arg(long, default_value_t = 100)]
     nodes: usize,

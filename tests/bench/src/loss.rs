@@ -16,9 +16,9 @@ use crate::meter::{latency_summary, print_result};
 /// The interval between checks of the tasks.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Arguments of `cluster bench loss`.
+/// Arguments of `cluster-bench loss`.
 #[derive(Debug, Args)]
-pub struct Loss {
+pub(crate) struct Loss {
     /// Image with a long-running command; must be present on all nodes
     #[arg(long, value_name = "IMAGE")]
     image: String,

@@ -1,8 +1,9 @@
-//! `cluster bench`: built-in benchmarks. Each prints one line of JSON with its results, its
+//! `cluster-bench`: the load generators of the benchmarks. Each prints one line of JSON with its results, its
 //! parameters, the CPU time and the load average.
 
 mod agents;
 mod commit;
+mod daemon;
 mod data_path;
 mod endpoint_counter;
 mod etcd;
@@ -22,13 +23,25 @@ mod top;
 
 use std::future::Future;
 use std::io::Write as _;
+use std::process::ExitCode;
 
-use clap::Subcommand;
-use cluster_client::{Failure, Target};
+use clap::{Parser, Subcommand};
+use cluster_client::{Failure, Host, Target};
 
-/// The available benchmarks.
+/// Measure a cluster, or one of its components
+#[derive(Debug, Parser)]
+struct Arguments {
+    /// Socket of a manager's daemon [default: the local daemon]
+    #[arg(short = 'H', long, global = true, value_name = "unix://PATH")]
+    host: Option<Host>,
+    #[command(subcommand)]
+    bench: Bench,
+}
+
 #[derive(Debug, Subcommand)]
-pub enum Bench {
+enum Bench {
+    /// Run a daemon whose containers exist only in memory
+    Daemon(daemon::Daemon),
     /// Measure container starts per second, compared with runc and crun if they are installed
     /// (requires root)
     Start(start::Start),
@@ -56,10 +69,26 @@ pub enum Bench {
     Failover(failover::Failover),
 }
 
+fn main() -> ExitCode {
+    // The runtime starts its own binary as the parent process of containers.
+    if std::env::args_os().nth(1).is_some_and(|command| command == "shim") {
+        cluster_runtime::shim::shim_main();
+    }
+    let arguments = Arguments::parse();
+    let target = Target { host: arguments.host.unwrap_or_default(), proof: None, name: None };
+    match arguments.bench.run(&target) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(failure) => {
+            status(&failure.to_string());
+            ExitCode::FAILURE
+        }
+    }
+}
+
 impl Bench {
-    /// Runs the selected benchmark.
-    pub fn run(self, target: &Target) -> Result<(), Failure> {
+    fn run(self, target: &Target) -> Result<(), Failure> {
         match self {
+            Self::Daemon(daemon) => daemon.run(),
             Self::Start(start) => block_on(start.run()),
             Self::Agents(agents) => block_on(agents.run(target)),
             Self::Place(place) => place.run(),

@@ -20,9 +20,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// How long to wait after each phase, so that deferred work is included in the CPU time.
 const SETTLE_TIME: Duration = Duration::from_secs(3);
 
-/// Arguments of `cluster bench scale`.
+/// Arguments of `cluster-bench scale`.
 #[derive(Debug, Args)]
-pub struct Scale {
+pub(crate) struct Scale {
     /// Image with a long-running command; must be present on all nodes
     #[arg(long, value_name = "IMAGE")]
     image: String,

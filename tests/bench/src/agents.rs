@@ -13,9 +13,9 @@ use crate::bench_failure;
 use crate::fleet::Fleet;
 use crate::meter::{Meter, print_result};
 
-/// Arguments of `cluster bench agents`.
+/// Arguments of `cluster-bench agents`.
 #[derive(Debug, Args)]
-pub struct Agents {
+pub(crate) struct Agents {
     /// Number of simulated nodes
     #[arg(long, default_value_t = 1_000)]
     nodes: usize,

@@ -17,9 +17,9 @@ use crate::meter::{Meter, print_result};
 
 const NOW: Timestamp = Timestamp(1_000_000);
 
-/// Arguments of `cluster bench place`.
+/// Arguments of `cluster-bench place`.
 #[derive(Debug, Args)]
-pub struct Place {
+pub(crate) struct Place {
     /// Number of nodes
     #[arg(long, default_value_t = 1_000)]
     nodes: u64,

@@ -1,4 +1,4 @@
-//! The data path benchmark of `cluster bench network`, for one host with many services. It measures
+//! The data path benchmark of `cluster-bench network`, for one host with many services. It measures
 //! how long it takes to load all rules and to apply one change, and compares connections through a
 //! service VIP or a published port with direct ones.
 //!

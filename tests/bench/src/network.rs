@@ -12,9 +12,9 @@ use serde_json::{Value, json};
 use crate::bench_failure;
 use crate::meter::{Meter, percentiles, print_result};
 
-/// Arguments of `cluster bench network`.
+/// Arguments of `cluster-bench network`.
 #[derive(Debug, Args)]
-pub struct Network {
+pub(crate) struct Network {
     /// Number of services
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     services: u32,

@@ -16,9 +16,9 @@ const WRITE_TIMEOUT: Duration = Duration::from_millis(250);
 /// How long to write before the kill.
 const WARMUP: Duration = Duration::from_secs(1);
 
-/// Arguments of `cluster bench failover`.
+/// Arguments of `cluster-bench failover`.
 #[derive(Debug, Args)]
-pub struct Failover {
+pub(crate) struct Failover {
     /// PID of the leader's daemon on this machine, to kill with SIGKILL; point -H at another
     /// manager. If omitted, no process is killed
     #[arg(long)]

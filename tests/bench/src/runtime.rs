@@ -1,4 +1,4 @@
-//! Implements `cluster bench start`, which measures the container start rate and the CPU cost per
+//! Implements `cluster-bench start`, which measures the container start rate and the CPU cost per
 //! container, and compares them with other runtimes.
 //!
 //! The benchmark runs containers that exit immediately, a few at a time, and covers everything from

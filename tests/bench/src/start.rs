@@ -1,4 +1,4 @@
-//! `bench start`: measures container starts per second and the CPU time per start. The embedded
+//! `cluster-bench start`: measures container starts per second and the CPU time per start. The embedded
 //! runtime, runc and crun take turns on the same bundle. Each container runs `busybox true` and is
 //! counted once it has exited and been removed.
 
@@ -16,9 +16,9 @@ use serde_json::{Value, json};
 use crate::bench_failure;
 use crate::meter::print_result;
 
-/// Arguments of `cluster bench start`.
+/// Arguments of `cluster-bench start`.
 #[derive(Debug, Args)]
-pub struct Start {
+pub(crate) struct Start {
     /// Number of containers per runtime and round
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..))]
     containers: u32,

@@ -1,4 +1,4 @@
-//! An in-memory runtime for simulations, the agent's tests and `cluster bench agents`.
+//! An in-memory runtime for simulations, the agent's tests and `cluster-bench agents`.
 //!
 //! Operations are immediate and deterministic. The image name selects how a container behaves:
 //!

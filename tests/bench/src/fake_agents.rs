@@ -1,4 +1,4 @@
-//! A fleet of fake agents in one process, for `cluster bench agents` and for load tests of
+//! A fleet of fake agents in one process, for `cluster-bench agents` and for load tests of
 //! managers. The agents have real sessions and task state machines, but no containers and no
 //! persistence.
 

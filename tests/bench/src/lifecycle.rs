@@ -1,4 +1,4 @@
-//! `bench lifecycle`: measures two latencies for a single replica on this host: from the create
+//! `cluster-bench lifecycle`: measures two latencies for a single replica on this host: from the create
 //! request until `Running` is committed, and from killing the container until its replacement is
 //! running. It watches for changes instead of polling.
 
@@ -14,9 +14,9 @@ use serde_json::json;
 use crate::meter::{latency_summary, print_result};
 use crate::{bench_failure, kill, test_service};
 
-/// Arguments of `cluster bench lifecycle`.
+/// Arguments of `cluster-bench lifecycle`.
 #[derive(Debug, Args)]
-pub struct Lifecycle {
+pub(crate) struct Lifecycle {
     /// Image with a long-running command; must be present on this host
     #[arg(long, value_name = "IMAGE")]
     image: String,
