@@ -105,7 +105,10 @@ impl HostNetwork {
         let owned: BTreeSet<&Path> = state.attached.values().map(|record| record.attachment.netns.as_path()).collect();
         let files =
             std::fs::read_dir(self.shared.config.dir.join("netns")).map_err(NetworkError::file("listing the network namespaces"))?;
-        files.flatten().map(|file| file.path()).filter(|path| !owned.contains(path.as_path())).for_each(|path| namespace::remove(&path));
+        let files = Vec::from_iter(files.flatten().map(|file| file.path()));
+        // The kernel destroys interfaces in the background, so the indexes of the previous daemon are not yet free.
+        state.last = files.iter().filter_map(|path| pool::index_of(path)).max().unwrap_or(0);
+        files.iter().filter(|path| !owned.contains(path.as_path())).for_each(|path| namespace::remove(path));
         let links: BTreeSet<String> = state.attached.values().map(|record| self.veth_name(record.index)).collect();
         let seen = kernel::read_interfaces(&self.shared.handle, &self.shared.places).await?;
         for stray in seen.links.keys().filter(|name| name.starts_with(&self.shared.places.links) && !links.contains(*name)) {

@@ -116,13 +116,17 @@ impl HostNetwork {
     /// Returns the name of the host's veth interface for the namespace at [`Attachment::netns`].
     #[must_use]
     pub fn link_to(&self, netns: &Path) -> Option<String> {
-        let index = netns.file_name()?.to_str()?.parse().ok()?;
-        Some(self.veth_name(index))
+        index_of(netns).map(|index| self.veth_name(index))
     }
 
     pub(super) fn netns(&self, index: u32) -> PathBuf {
         self.shared.config.dir.join("netns").join(index.to_string())
     }
+}
+
+/// Returns the index of the namespace that is mounted at `netns`.
+pub(super) fn index_of(netns: &Path) -> Option<u32> {
+    netns.file_name()?.to_str()?.parse().ok()
 }
 
 /// Returns the containers' MTU.

@@ -413,3 +413,18 @@ fn an_incremental_update_does_not_mask_earlier_rule_drift() {
         network.close().await;
     });
 }
+
+#[test]
+fn a_restarted_daemon_reuses_no_interface_name_of_its_predecessor() {
+    let (machine, dir) = (machine(), Dir::new());
+    let path = dir.path().to_owned();
+    machine.run(async move {
+        let first = open(&path).await;
+        let spare = first.prepare(&mut *first.shared.state.lock().await).await.unwrap().index;
+        simulate_daemon_exit(&first).await;
+        let second = open(&path).await;
+        let attachment = second.attach(TaskId::from_bits(1), &[address(1)], &[], &Default::default()).await.unwrap();
+        assert!(pool::index_of(&attachment.netns).unwrap() > spare, "{attachment:?}");
+        second.close().await;
+    });
+}
