@@ -75,7 +75,7 @@ fn binary() -> PathBuf {
     std::env::var_os("CLUSTER_BIN").map_or_else(|| built("cluster"), PathBuf::from)
 }
 
-/// Returns a program in the tests' target directory. Whoever sets `CLUSTER_BIN` has already built the workspace.
+/// Returns a program in the tests' target directory. If `CLUSTER_BIN` is set, the workspace must already be built.
 #[expect(clippy::expect_used, reason = "a test that cannot run the binary has failed")]
 fn built(program: &str) -> PathBuf {
     static BUILD: Once = Once::new();
