@@ -50,6 +50,8 @@ pub enum Message {
     },
     /// Says that a command with both streams has closed its output. Its input must still be ended.
     OutputEnd,
+    /// The last error output of a command that has failed. `End` follows.
+    ErrorOutput(String),
     ReadBlob {
         digest: String,
         size: u64,

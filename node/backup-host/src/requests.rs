@@ -4,7 +4,6 @@ use std::io;
 
 use cluster_runtime::exec::last_output;
 use cluster_runtime::{Exec, Execution, OutputMask, Runtime as _};
-use cluster_types::backup::COMMAND_FAILED;
 use futures::StreamExt as _;
 use tokio::io::{AsyncBufRead, AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader};
 use tokio::net::UnixStream;
@@ -35,9 +34,11 @@ pub(super) async fn serve(host: &BackupHost, setup: &Setup, stream: UnixStream) 
             Message::Exec { task, command, streams } => Message::End(exec(host, &mut stream, &task, command, streams).await),
             Message::ReadBlob { digest, size } => Message::End(send_blob(host, &mut stream, &digest, size).await),
             Message::AdoptBlob { digest, path } => Message::End(host.blobs.adopt(&digest, &path).await),
-            Message::Writers(_) | Message::Data(_) | Message::OutputEnd | Message::End(_) => return Err(io::ErrorKind::InvalidData.into()),
+            Message::Writers(_) | Message::Data(_) | Message::OutputEnd | Message::ErrorOutput(_) | Message::End(_) => {
+                return Err(io::ErrorKind::InvalidData.into());
+            }
         };
-        stream.write_all(&encode(&response)?).await?;
+        send(&mut stream, &response).await?;
     }
 }
 
@@ -47,8 +48,12 @@ async fn receive(stream: &mut (impl AsyncBufRead + Unpin)) -> io::Result<Message
     Ok(serde_json::from_str(&line)?)
 }
 
+async fn send(stream: &mut (impl AsyncWrite + Unpin), message: &Message) -> io::Result<()> {
+    stream.write_all(&encode(message)?).await
+}
+
 async fn send_data(stream: &mut (impl AsyncWrite + Unpin), data: &[u8]) -> io::Result<()> {
-    stream.write_all(&encode(&Message::Data(data.len()))?).await?;
+    send(stream, &Message::Data(data.len())).await?;
     stream.write_all(data).await
 }
 
@@ -80,7 +85,10 @@ async fn exec(host: &BackupHost, stream: &mut Stream, task: &str, command: Vec<S
     let (transferred, errors, code) = tokio::join!(transfer, tail(errors, &mask), ended);
     match code.map_err(|error| error.to_string())? {
         0 => transferred.map_err(|error| error.to_string()),
-        code => Err(format!("{COMMAND_FAILED} {code}{}{errors}", if errors.is_empty() { "" } else { ": " })),
+        code => {
+            send(stream, &Message::ErrorOutput(errors)).await.map_err(|error| error.to_string())?;
+            Err(format!("the command exited with code {code}"))
+        }
     }
 }
 
@@ -103,7 +111,7 @@ async fn connect(
             let mut reader = BufReader::new(reader);
             let respond = async {
                 forward(output, &mut writer).await?;
-                writer.write_all(&encode(&Message::OutputEnd)?).await
+                send(&mut writer, &Message::OutputEnd).await
             };
             let (fed, forwarded) = tokio::join!(feed(&mut reader, input), respond);
             fed.and(forwarded)

@@ -8,11 +8,14 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use cluster_backup_host::protocol::{Message, Setup, encode};
 use cluster_runtime::Freezer;
 
+use crate::leader::Leader;
 use crate::lock;
 
 /// The connection, which carries one request at a time.
 pub(crate) struct Host {
     pub(crate) setup: Setup,
+    /// Receives the error output of failed commands.
+    leader: Arc<Leader>,
     idle: Mutex<Option<BufReader<UnixStream>>>,
     is_idle: Condvar,
 }
@@ -26,10 +29,10 @@ pub(crate) struct Exchange {
 }
 
 impl Host {
-    pub(crate) fn connect(stream: UnixStream) -> io::Result<Arc<Self>> {
+    pub(crate) fn connect(stream: UnixStream, leader: Arc<Leader>) -> io::Result<Arc<Self>> {
         let (mut stream, mut line) = (BufReader::new(stream), String::new());
         stream.read_line(&mut line)?;
-        Ok(Arc::new(Self { setup: serde_json::from_str(&line)?, idle: Mutex::new(Some(stream)), is_idle: Condvar::new() }))
+        Ok(Arc::new(Self { setup: serde_json::from_str(&line)?, leader, idle: Mutex::new(Some(stream)), is_idle: Condvar::new() }))
     }
 
     /// Sends a request, once the previous one has ended.
@@ -90,6 +93,10 @@ impl Read for Exchange {
             self.remaining = match self.receive()? {
                 Message::Data(length) => Some(length),
                 Message::OutputEnd => return Ok(0),
+                Message::ErrorOutput(output) => {
+                    self.host.leader.report_command_output(output);
+                    Some(0)
+                }
                 Message::End(outcome) => outcome.map(|()| None).map_err(io::Error::other)?,
                 _ => return Err(io::ErrorKind::InvalidData.into()),
             };

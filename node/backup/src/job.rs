@@ -45,8 +45,8 @@ struct Job {
 /// daemon.
 pub(crate) fn main() -> io::Result<()> {
     limits::apply()?;
-    let host = Host::connect(UnixStream::from(io::stdout().as_fd().try_clone_to_owned()?))?;
     let leader = Leader::connect(UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?))?;
+    let host = Host::connect(UnixStream::from(io::stdout().as_fd().try_clone_to_owned()?), Arc::clone(&leader))?;
     let reporter = Arc::clone(&leader);
     std::panic::set_hook(Box::new(move |panic| reporter.finish(Err(io::Error::other(format!("the backup process failed: {panic}"))))));
     leader.finish(run(&leader, host))

@@ -87,10 +87,17 @@ impl Leader {
 
     /// Reports the start of an activity that processes `total` bytes.
     pub(crate) fn begin(&self, activity: impl Into<String>, total: u64) {
-        let progress = pb::ProcessProgress { activity: activity.into(), done: 0, total };
+        let progress = pb::ProcessProgress { activity: activity.into(), total, ..Default::default() };
         *lock(&self.progress) = (progress.clone(), Instant::now());
         // A broken connection ends the process anyway.
         let _ = self.send(Item::Progress(progress));
+    }
+
+    /// Reports the error output of a command that has failed. The leader shows it if the job fails during this activity.
+    pub(crate) fn report_command_output(&self, output: String) {
+        let (progress, _) = &mut *lock(&self.progress);
+        progress.command_output = output;
+        let _ = self.send(Item::Progress(progress.clone()));
     }
 
     /// Counts processed bytes toward the current activity.

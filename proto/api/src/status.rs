@@ -8,6 +8,7 @@ mod rejection;
 #[cfg(test)]
 mod tests;
 
+use cluster_types::backup::FailureReason;
 use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::{Code, Status};
 
@@ -123,12 +124,21 @@ pub struct ApiError {
     pub hint: Option<String>,
     /// The invalid fields. Used only with [`ApiErrorKind::Invalid`].
     pub fields: Vec<FieldError>,
+    /// The last output of a user's command that caused the error, or empty. A status has it in its message.
+    pub output: Box<str>,
 }
 
 impl ApiError {
     /// Creates an error without a hint.
     pub fn new(kind: ApiErrorKind, code: &str, message: impl Into<String>) -> Self {
-        Self { kind, code: code.to_owned(), message: message.into(), hint: None, fields: Vec::new() }
+        Self { kind, code: code.to_owned(), message: message.into(), hint: None, fields: Vec::new(), output: Box::default() }
+    }
+
+    /// Adds the last output of the command that has failed.
+    #[must_use]
+    pub fn output(mut self, output: &str) -> Self {
+        self.output = output.into();
+        self
     }
 
     /// Adds a suggestion for how to fix the problem.
@@ -294,7 +304,8 @@ impl From<ApiError> for Status {
             let line = format!("{}\n{}", field.field, field.reason);
             metadata.append_bin(FIELD_KEY, MetadataValue::from_bytes(truncate(&line, MAX_FIELD_BYTES).as_bytes()));
         }
-        Self::with_metadata(grpc_code(error.kind), truncate(&error.message, MAX_ERROR_MESSAGE_BYTES), metadata)
+        let message = FailureReason { text: error.message, output: error.output.into() }.to_string();
+        Self::with_metadata(grpc_code(error.kind), truncate(&message, MAX_ERROR_MESSAGE_BYTES), metadata)
     }
 }
 
@@ -322,7 +333,7 @@ impl From<&Status> for ApiError {
         let hint = hint.map(|hint| String::from_utf8_lossy(&hint).into_owned());
         let fields = metadata.get_all_bin(FIELD_KEY).iter().filter_map(|line| field(&line.to_bytes().ok()?)).collect();
         let message = if status.message().is_empty() { format!("{:?}", status.code()) } else { status.message().to_owned() };
-        Self { kind, code, message, hint, fields }
+        Self { kind, code, message, hint, fields, output: Box::default() }
     }
 }
 

@@ -17,11 +17,10 @@ pub use database::{DumpTool, PSQL};
 pub use policy::{
     BackupPolicy, DEFAULT_MAX_PAUSE, DumpCommands, INHERITED_POLICY_LABEL, NEVER, POLICY_LABEL, Retention, parse_interval, parse_max_pause,
 };
-pub use repository::{BackupRecord, CaptureMethod, FailedOperation, Operation, Repository, RepositoryStep, Subject, Verification};
+pub use repository::{
+    BackupRecord, CaptureMethod, FailedOperation, FailureReason, Operation, Repository, RepositoryStep, Subject, Verification,
+};
 
-/// The start of the message for a failed dump or test command. The exit code, a colon and the
-/// command's output follow. Alerts find that output by this text, also in stored messages.
-pub const COMMAND_FAILED: &str = "the command exited with code";
 /// The label of the volumes and services that exist only for the duration of a restore or a restore
 /// test. Its value is the ID of that operation.
 pub const SCRATCH_LABEL: &str = "cluster.backup.scratch";

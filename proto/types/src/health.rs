@@ -121,8 +121,13 @@ impl TaskHealth {
     /// Describes a failed health check by the last line of its output.
     #[must_use]
     pub fn describe_failure(&self) -> String {
-        let last = self.output.lines().rev().map(str::trim).find(|line| !line.is_empty());
-        format!("unhealthy: {}", last.unwrap_or("the health check failed"))
+        format!("unhealthy: {}", self.last_line().unwrap_or("the health check failed"))
+    }
+
+    /// Returns the last line of the check's output that is not blank.
+    #[must_use]
+    pub fn last_line(&self) -> Option<&str> {
+        self.output.lines().rev().map(str::trim).find(|line| !line.is_empty())
     }
 }
 

@@ -75,7 +75,6 @@ pub mod unlock;
 pub mod variable;
 pub mod versioned_file;
 pub mod volume;
-pub mod wording;
 
 pub use access::{AccessLevel, AccessToken, TokenLimits, TokenRecord};
 pub use assignment::{Assignments, SessionStamp, TaskAssignment};

@@ -19,6 +19,8 @@ pub(super) fn add(data: &mut Value) {
     parts::services(data, "author", &mut cut_output_of_rollback);
     parts::services(data, "history.*.author", &mut cut_output_of_rollback);
     parts::steps(data, "Service", "RollBack.author", &mut cut_output_of_rollback);
+    parts::named(data, "content.BackupRepository.failures.*.reason", &mut separate_output_of_backup);
+    parts::steps(data, "Named", "Repository.Failed.1", &mut separate_output_of_backup);
 }
 
 fn add_task_cause(status: &mut Value) {
@@ -126,11 +128,22 @@ fn cut_output_of_rollback(author: &mut Value) {
     }
 }
 
+fn separate_output_of_backup(reason: &mut Value) {
+    let (text, output) = split_output(reason.as_str().unwrap_or_default(), &["the command exited with code", "unhealthy", " hook"]);
+    *reason = map([("text", text.into()), ("output", output.into())]);
+}
+
 /// Cuts a message before the output of a container or a check, which may contain secrets.
 fn without_output(message: &str) -> &str {
     let message = message.split(" (last output: ").next().unwrap_or_default();
-    let check = ["unhealthy", " is not ready", " is starting", " hook"].iter().filter_map(|words| message.find(words)).min();
-    check.and_then(|start| message[start..].find(": ").map(|length| &message[..start + length])).unwrap_or(message)
+    split_output(message, &["unhealthy", " is not ready", " is starting", " hook"]).0
+}
+
+/// Splits a message at the colon that follows the first of these phrases.
+fn split_output<'m>(message: &'m str, phrases: &[&str]) -> (&'m str, &'m str) {
+    let start = phrases.iter().filter_map(|phrase| message.find(phrase)).min();
+    let end = start.and_then(|start| Some(start + message[start..].find(": ")?));
+    end.map_or((message, ""), |end| (&message[..end], &message[end + ": ".len()..]))
 }
 
 #[cfg(test)]
@@ -176,6 +189,28 @@ mod tests {
             let mut status = map([("state", "failed".into()), ("error", error.into()), ("cause", stored)]);
             add_task_cause(&mut status);
             assert_eq!(typed(&status["cause"]), cause, "{error}");
+        }
+    }
+
+    #[test]
+    fn the_failure_of_a_backup_is_separated_from_its_output_in_snapshots_and_entries() {
+        for (expected_text, output) in [
+            ("h1: the dump failed: the command exited with code 1", "db://app:hunter2@db: refused"),
+            ("an isolated copy of service db failed: unhealthy", "password: hunter2"),
+            ("the bucket: not found", ""),
+        ] {
+            let stored = Value::from(format!("{expected_text}: {output}").trim_end_matches(": "));
+            let list = |element| Value::Array(vec![element]);
+            let repository = map([("BackupRepository", map([("failures", list(map([("reason", stored.clone())])))]))]);
+            let step = map([("Repository", map([("Failed", Value::Array(vec!["Backup".into(), stored]))]))]);
+            let mut snapshot = map([("named", list(map([("content", repository)])))]);
+            let mut entry = map([("changes", list(map([("Named", Value::Array(vec![Value::Nil, step]))])))]);
+            add(&mut snapshot);
+            add(&mut entry);
+
+            let expected = map([("text", expected_text.into()), ("output", output.into())]);
+            assert_eq!(snapshot["named"][0]["content"]["BackupRepository"]["failures"][0]["reason"], expected);
+            assert_eq!(entry["changes"][0]["Named"][1]["Repository"]["Failed"][1], expected);
         }
     }
 

@@ -139,7 +139,31 @@ pub struct FailedOperation {
     /// The number of failures in a row.
     pub count: u32,
     /// The reason, for users.
-    pub reason: String,
+    pub reason: FailureReason,
+}
+
+/// Why an operation has failed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct FailureReason {
+    /// The explanation, which quotes no container.
+    pub text: String,
+    /// The last output of the command or check that failed, or empty. It may contain secrets, so a notification
+    /// includes it only on request.
+    pub output: String,
+}
+
+impl From<&str> for FailureReason {
+    fn from(text: &str) -> Self {
+        Self { text: text.to_owned(), output: String::new() }
+    }
+}
+
+impl fmt::Display for FailureReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)?;
+        if self.output.is_empty() { Ok(()) } else { write!(f, " (last output: {})", self.output) }
+    }
 }
 
 /// A change to the record of a repository.
@@ -154,7 +178,7 @@ pub enum RepositoryStep {
     /// Records that this backup was restored.
     Restored(BackupRecord),
     /// Records the failure of an operation, with its reason.
-    Failed(Operation, String),
+    Failed(Operation, FailureReason),
     /// Records that the backups are overdue.
     Overdue,
     /// Drops the backups with these IDs from the list.
@@ -358,9 +382,10 @@ impl Repository {
         (self.key, self.backups) = (Some(key.clone()), backups);
     }
 
-    fn record_failure(&mut self, operation: Operation, reason: &str, at: Timestamp) {
+    fn record_failure(&mut self, operation: Operation, reason: &FailureReason, at: Timestamp) {
         let count = self.failure(operation).map_or(1, |before| before.count.saturating_add(1));
-        let reason = reason[..reason.floor_char_boundary(MAX_REASON_BYTES)].to_owned();
+        let shorten = |text: &str| text[..text.floor_char_boundary(MAX_REASON_BYTES)].to_owned();
+        let reason = FailureReason { text: shorten(&reason.text), output: shorten(&reason.output) };
         self.clear_failure(operation);
         self.failures.push(FailedOperation { operation, at, count, reason });
     }

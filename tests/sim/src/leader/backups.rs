@@ -65,7 +65,7 @@ pub(super) fn verify(view: &View, subject: &Subject, passed: Option<Timestamp>, 
     let id = backups::repository(view, TARGET, subject)?.backups.last()?.id.clone();
     let steps = match passed {
         Some(at) => vec![RepositoryStep::Verified(id, Verification { at, summary: String::new() })],
-        None => vec![RepositoryStep::FailedTest(id), RepositoryStep::Failed(Operation::Verify, "the service rejected the data".to_owned())],
+        None => vec![RepositoryStep::FailedTest(id), RepositoryStep::Failed(Operation::Verify, "the service rejected the data".into())],
     };
     Some(record(view, subject, steps, key))
 }

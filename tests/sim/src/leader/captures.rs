@@ -105,7 +105,7 @@ impl Manager {
         let Some(capture) = self.leader.as_mut().and_then(|leader| leader.captures.remove(&id)) else { return };
         context.log(&format!("the backup of {} ends: {:?}", capture.volume, outcome.as_ref().map(|_| &capture.backups)));
         if let Err(reason) = &outcome {
-            let step = RepositoryStep::Failed(Operation::Backup, reason.clone());
+            let step = RepositoryStep::Failed(Operation::Backup, reason.as_str().into());
             let changes = record(&self.state.view(), &Subject::Volume(capture.volume), [step], context.chance.id());
             self.propose_unawaited(changes, context);
         }

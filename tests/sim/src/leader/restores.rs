@@ -264,7 +264,7 @@ impl Manager {
             (Some(origin), Ok(entry), _) => send_reply(origin, Reply::Moved(Some(entry)), context),
             (Some(origin), Err(reason), _) => send_reply(origin, Reply::Refused(reason.to_owned()), context),
             (None, Err(reason), Some(source)) => {
-                let step = RepositoryStep::Failed(Operation::Restore, reason.to_owned());
+                let step = RepositoryStep::Failed(Operation::Restore, reason.into());
                 self.propose_unawaited(record(&self.state.view(), &source.subject, [step], id), context);
             }
             (None, ..) => {}

@@ -1,9 +1,9 @@
 //! Checks that product code does not decide anything by the wording of the project's own messages. Only
-//! one module may for two current texts, and one step of the migration for those that earlier versions have stored.
+//! one step of the migration may, for the texts that earlier versions have stored.
 
 use cluster_tidy::sources;
 
-const WORDING_MODULES: [&str; 2] = ["proto/types/src/wording.rs", "manager/state/src/migrate/causes.rs"];
+const MIGRATION_STEP: &str = "manager/state/src/migrate/causes.rs";
 
 /// What precedes a literal that a text is compared with or split at.
 const COMPARISONS: [&str; 15] = [
@@ -70,9 +70,9 @@ fn phrases(code: &str) -> Vec<String> {
 }
 
 #[test]
-fn only_one_module_matches_on_our_messages() {
+fn only_the_migration_matches_on_our_messages() {
     let mut found = Vec::new();
-    for source in sources().iter().filter(|source| !source.is_test() && !WORDING_MODULES.contains(&source.path.as_str())) {
+    for source in sources().iter().filter(|source| !source.is_test() && source.path != MIGRATION_STEP) {
         let ours = phrases(source.code()).into_iter().filter(|phrase| !FOREIGN_TEXTS.contains(&phrase.as_str()));
         found.extend(ours.map(|phrase| format!("{}: {phrase:?}", source.path)));
     }

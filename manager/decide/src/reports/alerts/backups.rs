@@ -4,7 +4,6 @@
 use cluster_state::View;
 use cluster_types::alert::{Rule, Severity};
 use cluster_types::backup::Subject;
-use cluster_types::wording::split_command_output;
 use cluster_types::{NamedId, NamedKind, NodeState, Timestamp};
 
 use super::condition::{Condition, minutes};
@@ -80,8 +79,7 @@ fn condition(view: &View, BackupProblem { what, fix, concern }: BackupProblem, n
                 }
                 _ => with_retry(view, of_target(name(*target), summary), subject, now),
             };
-            let (reason, output) = split_command_output(&failure.reason);
-            condition.details([reason.to_owned()]).output(output)
+            condition.details([failure.reason.text.clone()]).output(&failure.reason.output)
         }
     };
     condition.problem.severity = severity;

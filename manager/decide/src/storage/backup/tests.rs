@@ -92,7 +92,7 @@ fn backups_are_hourly_and_failures_are_retried_with_a_growing_delay() {
     assert_eq!(problems(&bed.view()), []);
     bed.now = bed.now.plus(HOUR);
     for seconds in [30, 60, 120] {
-        step(&mut bed, RepositoryStep::Failed(Operation::Backup, "the bucket is full".to_owned()));
+        step(&mut bed, RepositoryStep::Failed(Operation::Backup, "the bucket is full".into()));
         assert_eq!(due_in(&bed, &back_up), Some(Duration::from_secs(seconds)));
     }
     assert!(problems(&bed.view())[0].what.ends_with("failed: the bucket is full"));
@@ -257,16 +257,14 @@ fn a_test_command_runs_only_in_the_service_that_has_it() {
 
 #[test]
 fn an_alert_has_the_output_of_a_failed_command_only_in_its_output_field() {
-    for (operation, start) in [
-        (Operation::Backup, "h1: the dump failed: the command exited with code 1"),
-        (Operation::Verify, "`verify_command` failed: h1: the command exited with code 2"),
-        (Operation::Verify, "an isolated copy of service db failed: unhealthy"),
-    ] {
+    let (text, output) = ("h1: the dump failed: the command exited with code 1", "cannot connect: db://app:hunter2@db");
+    for operation in [Operation::Backup, Operation::Verify] {
         let (mut bed, _) = cluster(|_| {});
-        step(&mut bed, RepositoryStep::Failed(operation, format!("{start}: cannot connect: db://app:hunter2@db")));
+        let reason = cluster_types::backup::FailureReason { text: text.to_owned(), output: output.to_owned() };
+        step(&mut bed, RepositoryStep::Failed(operation, reason));
         let problems = bed.problems(bed.now);
         let problem = problems.iter().find(|problem| problem.rule == alert::Rule::BackupFailed).unwrap();
-        assert_eq!((&problem.details[..], problem.output.as_str()), (&[start.to_owned()][..], "cannot connect: db://app:hunter2@db"));
+        assert_eq!((&problem.details[..], problem.output.as_str()), (&[text.to_owned()][..], output));
     }
 }
 

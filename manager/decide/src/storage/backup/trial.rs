@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_state::View;
-use cluster_types::backup::SCRATCH_LABEL;
+use cluster_types::backup::{FailureReason, SCRATCH_LABEL};
 use cluster_types::privileges::service_host_access;
 use cluster_types::{
     HealthState, Isolation, Logging, Mount, MountKind, Named, NetworkMode, NodeId, NodeLossPolicy, Placement, RequestId, Reservation,
@@ -100,28 +100,33 @@ pub enum TrialState {
         has_health_check: bool,
     },
     /// It will never be ready, for this reason.
-    Failed(String),
+    Failed(FailureReason),
 }
 
 /// Returns the progress of the trial with this service.
 #[must_use]
 pub fn trial_state(view: &View, service: ServiceId, now: Timestamp) -> TrialState {
     let Some(created) = view.service(service).map(|service| service.meta.created) else {
-        return TrialState::Failed("its service was removed".to_owned());
+        return TrialState::Failed("its service was removed".into());
     };
     let Some(task) = view.tasks_of_service(service).min_by_key(|task| task.meta.created) else { return TrialState::Starting };
     let health = task.status.health.as_ref();
     if let Some(health) = health.filter(|health| health.state == HealthState::Unhealthy) {
-        return TrialState::Failed(health.describe_failure());
+        return TrialState::Failed(FailureReason {
+            text: "unhealthy".to_owned(),
+            output: health.last_line().unwrap_or_default().to_owned(),
+        });
     }
     if task.status.state.is_terminal() {
-        return TrialState::Failed(format!("its container ended ({})", task.status.reason()));
+        let (reason, in_full) = (task.status.reason_without_output(), task.status.reason());
+        let output = if in_full == reason { String::new() } else { in_full };
+        return TrialState::Failed(FailureReason { text: format!("its container ended ({reason})"), output });
     }
     if task.node.is_some_and(|node| is_lost(view.node(node))) {
-        return TrialState::Failed("its node is down".to_owned());
+        return TrialState::Failed("its node is down".into());
     }
     if let Some(reason) = task.unschedulable_reason().filter(|_| now.since(created) > SCHEDULING_TIMEOUT) {
-        return TrialState::Failed(reason.to_owned());
+        return TrialState::Failed(reason.into());
     }
     let is_ready = task.status.state == TaskState::Running && health.is_none_or(|health| health.state == HealthState::Healthy);
     if is_ready { TrialState::Ready { task: task.id, has_health_check: health.is_some() } } else { TrialState::Starting }

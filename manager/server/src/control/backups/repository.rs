@@ -14,7 +14,9 @@ use cluster_decide::queries::ownership::labels_of_backups;
 use cluster_decide::storage::backup::reverts::notice_newer_backups;
 use cluster_decide::storage::backup::{complete_list, detect_missed_shrink, is_known};
 use cluster_state::View;
-use cluster_types::backup::{BackupRecord, BackupTarget, CaptureMethod, INCARNATION_TAG, Operation, Repository, RepositoryStep, Subject};
+use cluster_types::backup::{
+    BackupRecord, BackupTarget, CaptureMethod, FailureReason, INCARNATION_TAG, Operation, Repository, RepositoryStep, Subject,
+};
 use cluster_types::{Author, Change, Meta, Named, NamedContent, NamedId, NamedKind, NamedStep, NodeId, Object, Timestamp};
 use futures::FutureExt as _;
 use tokio::sync::{OwnedMutexGuard, OwnedRwLockReadGuard};
@@ -114,8 +116,9 @@ impl Location {
         if let Err(error) = &outcome
             && ![code::NO_LEADER, code::TIMEOUT].contains(&&*error.code)
         {
-            let reason = error.hint.iter().fold(error.message.clone(), |reason, hint| format!("{reason}; {hint}"));
-            tracing::warn!(subject = %self.subject, reason, "a {} failed", operation.noun());
+            let text = error.hint.iter().fold(error.message.clone(), |text, hint| format!("{text}; {hint}"));
+            let reason = FailureReason { text, output: error.output.to_string() };
+            tracing::warn!(subject = %self.subject, %reason, "a {} failed", operation.noun());
             // If this fails too, the operation is still due and is attempted again.
             let _ = self.step(run, RepositoryStep::Failed(operation, reason)).await;
         }

@@ -106,7 +106,7 @@ impl Run {
     /// Tells the client what is happening now, unless the client is slow.
     pub(super) fn activity(&self, activity: impl Into<String>) {
         self.record_progress(0);
-        self.progress(pb::ProcessProgress { activity: activity.into(), done: 0, total: 0 });
+        self.progress(pb::ProcessProgress { activity: activity.into(), ..Default::default() });
     }
 
     /// Returns when the operation last began an activity or processed [`MIN_PROGRESS_BYTES`].
@@ -119,7 +119,7 @@ impl Run {
         self.done.store(done, Ordering::Relaxed);
     }
 
-    fn progress(&self, pb::ProcessProgress { activity, done, total }: pb::ProcessProgress) {
+    fn progress(&self, pb::ProcessProgress { activity, done, total, .. }: pb::ProcessProgress) {
         if done.abs_diff(self.done.load(Ordering::Relaxed)) >= MIN_PROGRESS_BYTES {
             self.record_progress(done);
         }
@@ -148,9 +148,14 @@ impl Run {
     /// Waits for the result of a job, and passes its progress and its data to the client.
     pub(super) async fn finish(&self, process: &mut Process) -> Result<pb::JobResult, ApiError> {
         let stalled = |_| failed(format!("there was no progress for {} minutes", STALL_TIMEOUT.as_secs() / 60));
+        let mut command_output = String::new();
         loop {
-            match timeout_at(Instant::now() + STALL_TIMEOUT, process.next()).await.map_err(stalled)?.map_err(failed)? {
-                ProcessEvent::Progress(progress) => self.progress(progress),
+            let event = timeout_at(Instant::now() + STALL_TIMEOUT, process.next()).await.map_err(stalled)?;
+            match event.map_err(|reason| failed(reason).output(&command_output))? {
+                ProcessEvent::Progress(progress) => {
+                    command_output.clone_from(&progress.command_output);
+                    self.progress(progress);
+                }
                 ProcessEvent::Data(data) => self.send(pb::BackupProgress { data, ..Default::default() }).await,
                 ProcessEvent::Done(result) => return Ok(result),
                 ProcessEvent::Transfer(_) | ProcessEvent::Response(_) | ProcessEvent::PhaseEnd => {}

@@ -46,7 +46,7 @@ pub(super) async fn fill(run: &Run, node: NodeId, backups: &[SelectedBackup]) ->
                 loaded = stall::watch(&part, &planned, (selected.key(), "dump.restore"), trial.execute(command, &source)) => loaded,
                 error = until_disk_is_full(run, node) => Err(error),
             };
-            loaded.map_err(|error| failed(format!("the dump cannot be loaded: {}", error.message)))?;
+            loaded.map_err(|error| failed(format!("the dump cannot be loaded: {}", error.message)).output(&error.output))?;
             trial.stop().await?;
         } else {
             let what = What::RestoreVolume(volume.name.clone());

@@ -8,6 +8,7 @@ use cluster_api::pb::backup_job::What;
 use cluster_api::{ApiError, pb};
 use cluster_backup_store::Access;
 use cluster_decide::storage::backup::{TrialState, trial, trial_state};
+use cluster_types::backup::FailureReason;
 use cluster_types::{Author, Change, NodeId, Object, ObjectKey, Service, ServiceId, TaskId};
 use tokio::time::timeout;
 
@@ -47,8 +48,8 @@ impl<'r> RunningTrial<'r> {
             TrialState::Ready { task, has_health_check } => Some(Ok(Self { run, service, node, task, has_health_check })),
             TrialState::Failed(reason) => Some(Err(reason)),
         });
-        let outcome = timeout(START_TIMEOUT, started).await.unwrap_or_else(|_| Err("it did not become healthy in time".to_owned()));
-        outcome.map_err(|reason| failed(format!("an isolated copy of service {} failed: {reason}", original.spec.name)))
+        let outcome = timeout(START_TIMEOUT, started).await.unwrap_or_else(|_| Err("it did not become healthy in time".into()));
+        outcome.map_err(|reason| trial_failed(&format!("service {}", original.spec.name), &reason))
     }
 
     /// Checks that the container keeps running. Database images also restart their server once
@@ -58,7 +59,7 @@ impl<'r> RunningTrial<'r> {
             TrialState::Failed(reason) => Some(reason),
             TrialState::Starting | TrialState::Ready { .. } => None,
         });
-        timeout(SETTLE_TIME, ended).await.map_or(Ok(()), |reason| Err(failed(format!("an isolated copy of the service failed: {reason}"))))
+        timeout(SETTLE_TIME, ended).await.map_or(Ok(()), |reason| Err(trial_failed("the service", &reason)))
     }
 
     /// Runs a command in the container. The dump in `input`, if there is one, is its standard input.
@@ -74,4 +75,8 @@ impl<'r> RunningTrial<'r> {
         self.run.wait_for(|view| volumes.iter().all(|volume| view.volume_user(*volume).is_none()).then_some(())).await;
         Ok(())
     }
+}
+
+fn trial_failed(service: &str, reason: &FailureReason) -> ApiError {
+    failed(format!("an isolated copy of {service} failed: {}", reason.text)).output(&reason.output)
 }

@@ -69,7 +69,7 @@ async fn exercise(run: &Run, planned: &View, plan: &TestPlan, filled: &[scratch:
     match &plan.command {
         Some(Ok(command)) => {
             let executed = stall::watch(run, planned, (plan.backups[0].key(), "verify_command"), trial.execute(command.clone(), &[])).await;
-            executed.map_err(|error| failed(format!("`verify_command` failed: {}", error.message)))?;
+            executed.map_err(|error| failed(format!("`verify_command` failed: {}", error.message)).output(&error.output))?;
             proved.push_str(", and `verify_command` succeeded");
         }
         Some(Err(reason)) => proved = format!("{proved}, but `verify_command` was not run, because {reason}"),

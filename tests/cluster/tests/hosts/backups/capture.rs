@@ -23,7 +23,7 @@ volumes:
     x-backup:
       schedule: 10s
       verify: weekly
-      dump: {command: "test ! -e /data/broken; echo dumped; cat /data/text", restore: "tail -n +2 >/data/text"}
+      dump: {command: "test ! -e /data/broken || { echo locked >&2; exit 3; }; echo dumped; cat /data/text", restore: "tail -n +2 >/data/text"}
       verify_command: [grep, -q, words, /data/text]
 "#;
 
@@ -68,8 +68,12 @@ fn check_dumps(lab: &Lab) {
 
     lab.run_ok("m1", &["volume", "update", "--schedule", "never", "app_notes"]);
     exec(lab, "m1", "app-notes", "touch /data/broken; echo damaged >/data/text");
-    assert_fails(&lab.try_run("m1", &["volume", "backup", "app_notes"]), "the dump failed");
-    assert!(lab.run_ok("m1", &["status"]).out.contains("the last backup of volume app_notes in target peers failed"));
+    assert_fails(
+        &lab.try_run("m1", &["volume", "backup", "app_notes"]),
+        "the dump failed: the command exited with code 3 (last output: locked)",
+    );
+    let status = lab.run_ok("m1", &["status"]).out;
+    assert!(status.contains("the last backup of volume app_notes in target peers failed") && status.contains("locked"), "{status}");
     lab.run_ok("m1", &["volume", "restore", "--yes", "app_notes"]);
     assert_eq!(exec(lab, "m1", "app-notes", "cat /data/text; ls /data"), "some words\ntext\n");
     until_tidy(lab, "m1", &["m1", "w1"]);

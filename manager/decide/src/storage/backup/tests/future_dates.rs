@@ -9,8 +9,8 @@ fn a_backup_with_a_date_in_the_future_neither_delays_nor_hides_nor_displaces_oth
     store(&mut bed, "before");
     bed.advance(96 * HOUR);
     store(&mut bed, "ahead");
-    step(&mut bed, RepositoryStep::Failed(Operation::Backup, "the bucket is full".to_owned()));
-    step(&mut bed, RepositoryStep::Failed(Operation::Verify, "the bucket is full".to_owned()));
+    step(&mut bed, RepositoryStep::Failed(Operation::Backup, "the bucket is full".into()));
+    step(&mut bed, RepositoryStep::Failed(Operation::Verify, "the bucket is full".into()));
     bed.now = right.plus(HOUR / 2);
     bed.apply(Vec::new());
     assert_eq!([&back_up, &verify].map(|job| due_in(&bed, job)), [Some(Duration::ZERO); 2]);
