@@ -1,5 +1,4 @@
-//! Selects log lines by their time and text. Nodes, managers and clients apply the same filter, so it
-//! also takes effect if one of them has an older version.
+//! Selects log lines by their time and text. Nodes, managers and clients apply the same filter.
 
 use regex::bytes::{Regex, RegexBuilder};
 

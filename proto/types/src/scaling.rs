@@ -146,12 +146,6 @@ impl ServiceSpec {
             None => format!("cluster service scale {}=0", self.name),
         }
     }
-
-    /// Returns whether the service is autoscaled or can sleep.
-    #[must_use]
-    pub fn is_elastic(&self) -> bool {
-        self.autoscale().is_some() || self.task.container.sleep_after().is_some()
-    }
 }
 
 /// What one host's routers have counted for a service since they started.

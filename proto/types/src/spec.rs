@@ -362,16 +362,6 @@ impl Default for ContainerSpec {
     }
 }
 
-impl ContainerSpec {
-    /// Returns whether the spec uses an option that requires
-    /// [`crate::FormatVersion::CONTAINER_OPTIONS`].
-    #[must_use]
-    pub fn has_options(&self) -> bool {
-        let names = !self.dns_search.is_empty() || !self.dns_options.is_empty() || self.domain.is_some();
-        names || !self.isolation.is_default() || !self.logging.is_default() || self.hosts.iter().any(|line| line.ends_with(HOST_GATEWAY))
-    }
-}
-
 /// The placeholder in an `/etc/hosts` entry for an address at which the container reaches its host.
 pub const HOST_GATEWAY: &str = "host-gateway";
 

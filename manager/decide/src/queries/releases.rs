@@ -31,12 +31,6 @@ pub fn all_latest(view: &View) -> Vec<Stored<'_>> {
     all.chunk_by(|one, other| one.1.stack == other.1.stack).filter_map(|releases| releases.last().copied()).collect()
 }
 
-/// Returns the last release of a stack that has succeeded.
-#[must_use]
-pub fn last_succeeded<'v>(view: &'v View, stack: &str) -> Option<Stored<'v>> {
-    view.releases_of(stack).filter(|(_, release)| release.result.state == ReleaseState::Succeeded).last()
-}
-
 /// Returns the environment variables of the release in effect whose values a plan must not show.
 #[must_use]
 pub fn private_variables<'v>(view: &'v View, stack: &str) -> BTreeSet<&'v str> {

@@ -35,8 +35,6 @@ pub(super) struct RouterHandle {
     pub(super) answering: BTreeSet<Ipv4Addr>,
     /// Whether the router runs a different binary or has asked to be replaced.
     is_stale: Arc<AtomicBool>,
-    /// Whether the router runs a different binary, which may be older.
-    is_other_build: bool,
     is_retired: bool,
     has_ended: Arc<AtomicBool>,
     ports: Vec<Scheme>,
@@ -66,8 +64,7 @@ impl RouterHandle {
         let (hello, sockets) =
             call::<HelloResponse>(&member.socket, &ControlRequest::Hello, &[]).await.inspect_err(|error| member.kill(error)).ok()?;
         ports.extend(hello.ports.iter().copied().zip(sockets));
-        member.is_other_build = binary_id().ok() != Some(hello.build);
-        member.is_stale.store(member.is_other_build, Ordering::Relaxed);
+        member.is_stale.store(binary_id().ok() != Some(hello.build), Ordering::Relaxed);
         member.ports = hello.ports;
         member.watch(wake);
         Some(member)
@@ -106,10 +103,7 @@ impl RouterHandle {
         if let Some(news) = certificates.map(|certificates| delta(&mut self.certificates, certificates)).filter(|news| !news.is_empty()) {
             call::<()>(&self.socket, &ControlRequest::Certificates(news), &[]).await?;
         }
-        let mut news = delta(&mut self.view, view);
-        if self.is_other_build {
-            news.put.iter_mut().for_each(remove_new_fields);
-        }
+        let news = delta(&mut self.view, view);
         if !news.is_empty() || !self.answering.is_empty() || self.has_ended.load(Ordering::Relaxed) {
             (self.answering, _) = call(&self.socket, &ControlRequest::View(news), &[]).await?;
         }
@@ -192,23 +186,4 @@ pub(super) async fn call_without_timeout<T: DeserializeOwned>(
     let mut line = UnixStream::connect(socket).await?;
     control_socket::send(&mut line, call, sockets).await?;
     control_socket::receive(&mut line).await
-}
-
-/// Removes the newer fields. An older router would reject the view and be killed, along with the
-/// connections that it still serves.
-fn remove_new_fields(item: &mut Arc<cluster_types::ViewItem>) {
-    match Arc::make_mut(item) {
-        cluster_types::ViewItem::Service(cluster_types::ServiceView { routes: Some(routes), .. }) => {
-            routes.may_sleep = false;
-            for route in &mut routes.list {
-                route.raw_path = false;
-                route.chain.remove_cookies();
-            }
-        }
-        cluster_types::ViewItem::Routing(all) => {
-            all.routing.maintenance.clear();
-            all.routing.chains.values_mut().for_each(|chain| drop(chain.remove_cookies()));
-        }
-        _ => {}
-    }
 }

@@ -17,7 +17,7 @@ pub(super) fn parse_all<T: std::str::FromStr<Err: std::fmt::Display>>(field: &st
     texts.iter().enumerate().map(|(place, text)| parsed(&format!("{field}[{place}]"), text)).collect()
 }
 
-/// Returns the text forms of a spec's routes without `raw-path`, which older clients cannot parse.
+/// Returns the text forms of a spec's routes without `raw-path`, which has a field of its own.
 pub(super) fn route_texts(routes: &[Route]) -> Vec<String> {
     routes.iter().map(|route| Route { raw_path: false, ..route.clone() }.to_string()).collect()
 }

@@ -1,9 +1,8 @@
 //! Converts bind mounts whose source is relative to the Compose file. Those files exist only on the
 //! user's machine, so they are uploaded with the stack.
 //!
-//! The result works even in a cluster that ignores [`Upload`]s: a file is a read-only config, and a
-//! directory is a volume that configs populate once. Current managers then move each mount to the
-//! storage that its upload asks for.
+//! Configs carry the content, unless it is so large that it needs an image. The managers choose the
+//! volume for each [`Upload`], because only they know where earlier deploys have put its data.
 
 use std::collections::BTreeMap;
 use std::path::Path;

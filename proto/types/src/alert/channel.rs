@@ -95,10 +95,4 @@ impl Channel {
     pub fn receives(&self, severity: Severity) -> bool {
         self.kind != ChannelKind::Heartbeat && !self.omits_alerts && severity >= self.min_severity
     }
-
-    /// Returns whether the channel receives anything other than all alerts of its severity.
-    #[must_use]
-    pub fn has_selection(&self) -> bool {
-        !self.stacks.is_empty() || self.omits_alerts || self.releases_after.is_some()
-    }
 }

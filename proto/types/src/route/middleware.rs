@@ -201,18 +201,6 @@ fn syntax_error(key: &str) -> String {
 }
 
 impl Chain {
-    /// Returns whether an authentication service's cookies are passed to the client.
-    #[must_use]
-    pub fn passes_cookies(&self) -> bool {
-        self.0.iter().any(|step| matches!(step, Middleware::ForwardAuth(_, names) if names.iter().any(|it| it.starts_with(COOKIE_PREFIX))))
-    }
-
-    /// Removes and returns the options for those cookies, which older versions do not know.
-    pub fn remove_cookies(&mut self) -> Vec<String> {
-        let lists = self.0.iter_mut().filter_map(|step| if let Middleware::ForwardAuth(_, names) = step { Some(names) } else { None });
-        lists.flat_map(|names| names.extract_if(.., |name| name.starts_with(COOKIE_PREFIX))).collect()
-    }
-
     /// Returns the names of the chains that this chain references.
     pub fn uses(&self) -> impl Iterator<Item = &str> {
         self.0.iter().filter_map(|middleware| if let Middleware::Use(name) = middleware { Some(name.as_str()) } else { None })

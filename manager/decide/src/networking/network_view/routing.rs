@@ -17,7 +17,7 @@ const MAX_CHALLENGES: usize = 500;
 #[derive(Debug, Clone, Default)]
 pub(super) struct RouterData {
     /// The view item with the routing settings and challenges. It is `None` if all values are the
-    /// defaults, because nodes that run an older version cannot read the item.
+    /// defaults.
     item: Option<Arc<ViewItem>>,
     certificates: Arc<SyncSet<FileContent>>,
 }

@@ -1,5 +1,5 @@
 //! Records the events that concern a volume's backups but leave its generation as it is. Each is a label
-//! with a time in milliseconds, which older managers store and ignore.
+//! with a time in milliseconds.
 
 use std::sync::Arc;
 
