@@ -17,7 +17,7 @@ fn an_unready_container_keeps_running_and_gets_no_traffic() {
     let busy = tempfile::tempdir().unwrap();
     fs::write(busy.path().join("web.1"), "").unwrap();
     fs::write(busy.path().join("web.2"), "").unwrap();
-    let mount = format!("type=bind,source={},target=/busy", busy.path().display());
+    let mount = format!("type=bind,source={},target=/busy,readonly", busy.path().display());
     let probe = ["--readiness-cmd", "test ! -e /busy/$(hostname)", "--readiness-interval", "200ms", "--readiness-retries", "1"];
     let service = ["service", "create", "--name", "web", "--replicas", "2", "--publish", "8080:80", "--mount", &mount];
     let waited = lab.try_run("m1", &[&service[..], &probe, &["--timeout", "3s", "web"]].concat());

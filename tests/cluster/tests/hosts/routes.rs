@@ -29,7 +29,7 @@ fn stack_routes_are_served_monitored_and_cleaned_up() {
     let warnings = lab.run_ok("m1", &deploy).err;
     assert!(warnings.contains("cluster route define staff") && warnings.contains("forwarding requests to port 80"), "{warnings}");
     lab.run_ok("m1", &["route", "define", "staff", "basic-auth=ann:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ="]);
-    assert!(lab.try_run("m1", &["route", "forget", "staff"]).err.contains("shop-admin"));
+    assert!(lab.try_run("m1", &["route", "rm", "staff"]).err.contains("shop-admin"));
     lab.until("`why` reports the port conflict", || {
         lab.run_ok("m1", &["why", "shop.test"]).out.contains("on w1: port 80 cannot be opened").then_some(())
     });

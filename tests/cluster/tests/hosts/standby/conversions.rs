@@ -109,8 +109,11 @@ fn a_release_that_is_undone_does_not_end_the_standby() {
     let Some(shop) = Shop::new(&["m1"], &["w1", "w2"]) else { return };
     shop.deploy("true", "node.role==worker");
     let [owner, _] = shop.until_state("current");
-    let sets = || shop.lab.shell(&owner, "cd /var/lib/cluster/volumes/.standby/pool; ls -d */snapshots/[0-9]* | cut -d - -f 1 | uniq").out;
+    // `ls` would miss a snapshot that is replaced after the shell has expanded its name.
+    let list = "cd /var/lib/cluster/volumes/.standby/pool; printf '%s\\n' */snapshots/[0-9]* | cut -d - -f 1 | uniq";
+    let sets = || shop.lab.shell(&owner, list).out;
     let before = sets();
+    assert!(!before.contains('*'), "the owner has no snapshot");
     shop.write_file("false", "node.role==worker");
     let broken = "services: {broken: {image: web, command: [sh, -c, 'sleep 3; exit 1'], healthcheck: {test: ['CMD', 'false']}}}";
     shop.project.write("compose.override.yaml", broken);
