@@ -9,7 +9,9 @@ use cluster_types::adoption::{ADOPTION_LABEL, Step};
 use cluster_types::host_use::written_paths;
 use cluster_types::spec::DATABASE_LABEL;
 use cluster_types::volume::is_node_local;
-use cluster_types::{Change, Mount, MountKind, NamedKind, ONE_OFF_LABEL, ObjectKey, ServiceMode, ServiceSpec, VolumeMount, stack_of};
+use cluster_types::{
+    Change, Mount, MountKind, NamedKind, ONE_OFF_LABEL, ObjectKey, Service, ServiceMode, ServiceSpec, VolumeMount, stack_of,
+};
 
 use super::release::Refusal;
 use super::stack::Plan;
@@ -18,7 +20,7 @@ use crate::base::template::has_field;
 use crate::queries::adoptions;
 use crate::queries::replacements::is_live;
 use crate::queries::users::may_expand_to;
-use crate::storage::writers::{has_same_program, is_engine_data, is_sole_writer, stores_data};
+use crate::storage::writers::{is_engine_data, is_engine_directory, is_sole_writer, stores_data};
 
 /// The specs of all services after a change, by name.
 type Specs = BTreeMap<String, Arc<ServiceSpec>>;
@@ -46,6 +48,25 @@ pub fn check_plan(view: &View, plan: &Plan) -> Result<(), Refusal> {
 /// It would be an undeclared second writer.
 pub fn check_service(view: &View, spec: &ServiceSpec) -> Result<(), Refusal> {
     if has_data(spec) { check(view, &current_specs(view), spec) } else { Ok(()) }
+}
+
+/// Makes the files of running database servers read-only for a one-off container, because any command may start
+/// another server. Returns a warning for each such mount.
+pub fn protect_databases(view: &View, spec: &mut ServiceSpec) -> Vec<String> {
+    if !spec.labels.contains_key(ONE_OFF_LABEL) {
+        return Vec::new();
+    }
+    let mut warnings = Vec::new();
+    for mount in spec.task.container.mounts.iter_mut().filter(|mount| is_engine_directory(mount)) {
+        let Some(data) = source(mount) else { continue };
+        let is_running = |service: &Service| view.tasks_of_service(service.id).any(|task| is_live(task));
+        let server = view.services().find(|it| is_server(&it.spec) && engine_data(&it.spec).any(|other| other == data) && is_running(it));
+        if let Some(name) = server.map(|service| &service.spec.name) {
+            warnings.push(format!("{data} is read-only while {name} runs on it; to write to it, use: cluster exec {name} COMMAND"));
+            mount.read_only = true;
+        }
+    }
+    warnings
 }
 
 fn current_specs(view: &View) -> Specs {
@@ -163,7 +184,7 @@ impl Writer<'_> {
             && self.after.values().any(|other| is_sibling(other) && written_paths(other).any(|path| path == source))
     }
 
-    /// Another service may share a database's files, as for a backup, but may not run the same server on them.
+    /// Another service may read a database's files, as for a backup. Its command does not show whether it would write.
     fn check_copies(&self) -> Result<(), Refusal> {
         for other in self.after.values().filter(|other| other.name != self.new.name) {
             let Some(data) = self.data_served_by_both(self.new, other) else { continue };
@@ -171,26 +192,20 @@ impl Writer<'_> {
             if earlier.is_none_or(|(old, other)| self.data_served_by_both(old, &other.spec).is_none()) {
                 return Err(Refusal::new(
                     format!("{} and {} would both write to {data}, which corrupts a database", self.new.name, other.name),
-                    format!("give one of them data of its own, or stop the other first; {}", if_it_is_no_database(self.new)),
+                    format!(
+                        "give one of them data of its own, mount it read-only, or stop the other first; {}",
+                        if_it_is_no_database(self.new)
+                    ),
                 ));
             }
         }
         Ok(())
     }
 
-    /// Returns a volume or host path on which two services would run the same database server.
+    /// Returns a volume or host path that two servers would both use as the directory of a database.
     fn data_served_by_both<'s>(&self, one: &'s ServiceSpec, other: &ServiceSpec) -> Option<&'s str> {
-        let (own, theirs) = (&one.task.container, &other.task.container);
-        let is_shared = |data: &&str| theirs.mounts.iter().any(|mount| is_engine_data(other, mount) && source(mount) == Some(*data));
-        let data = own
-            .mounts
-            .iter()
-            .filter(|mount| is_engine_data(one, mount))
-            .filter_map(source)
-            .filter(|data| !has_field(data))
-            .find(is_shared)?;
-        let is_copy = has_same_program(one, other) && (&own.command, &own.args) == (&theirs.command, &theirs.args);
-        (is_copy && is_server(one) && is_server(other) && self.may_meet(one, other)).then_some(data)
+        let data = engine_data(one).find(|data| !has_field(data) && engine_data(other).any(|theirs| theirs == *data))?;
+        (is_server(one) && is_server(other) && self.may_meet(one, other)).then_some(data)
     }
 
     fn may_meet(&self, one: &ServiceSpec, other: &ServiceSpec) -> bool {
@@ -217,12 +232,15 @@ impl Writer<'_> {
         ))
     }
 
-    /// Without a command of its own, a one-off container starts the server of its service again.
+    /// A one-off container that only adds options to the command of its service starts that server again.
     fn check_one_off(&self) -> Result<(), Refusal> {
         let Some(service) = self.old.and_then(|old| self.view.service_by_name(&old.name)) else { return Ok(()) };
         let (own, theirs) = (&self.new.task.container, &service.spec.task.container);
         let is_running = self.view.tasks_of_service(service.id).any(|task| is_live(task));
-        if (&own.command, &own.args) != (&theirs.command, &theirs.args) || !is_running || !self.is_database(&service.spec) {
+        let is_option = |argument: &String| argument.starts_with('-');
+        let added = own.args.strip_prefix(theirs.args.as_slice()).unwrap_or(&own.args);
+        let is_same_server = own.command == theirs.command && added.first().map_or(own.args == theirs.args, is_option);
+        if !is_same_server || !is_running || !self.is_database(&service.spec) {
             return Ok(());
         }
         let is_shared = |data: &&str| theirs.mounts.iter().filter_map(source).any(|other| other == *data);
@@ -249,6 +267,11 @@ fn if_it_is_no_database(spec: &ServiceSpec) -> String {
 
 fn is_server(spec: &ServiceSpec) -> bool {
     !spec.mode.is_job() && spec.mode.tasks() != Some(0) && !spec.labels.contains_key(ONE_OFF_LABEL)
+}
+
+/// Returns the volumes and host paths in which a service keeps the files of a database.
+fn engine_data(spec: &ServiceSpec) -> impl Iterator<Item = &str> {
+    spec.task.container.mounts.iter().filter(|mount| is_engine_data(spec, mount)).filter_map(source)
 }
 
 fn has_data(spec: &ServiceSpec) -> bool {

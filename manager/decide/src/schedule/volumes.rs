@@ -74,7 +74,9 @@ impl TaskVolumes<'_> {
 
     /// Restricts a task to the node that has the data of its host paths. `volumes` are its other affinities.
     fn host_path_affinity(&self, volumes: &[VolumeAffinity]) -> Option<VolumeAffinity> {
-        let (path, slot) = (tying_path(self.spec)?, self.task.slot);
+        // A one-off container may have a read-only mount of its service's path.
+        let origin = self.spec.labels.get(ONE_OFF_LABEL).and_then(|name| self.draft.view.service_by_name(name));
+        let (path, slot) = (tying_path(self.spec).or_else(|| tying_path(&origin?.spec))?, self.task.slot);
         let suits = |node: &NodeId| {
             let is_eligible = self.draft.node(*node).is_none_or(|node| constraint::is_eligible(node, &self.spec.task.placement));
             is_eligible && volumes.iter().all(|volume| volume.nodes.contains(node))

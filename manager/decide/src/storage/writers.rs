@@ -50,8 +50,12 @@ pub(crate) fn is_deployed_database(view: &View, spec: &ServiceSpec) -> bool {
 
 /// Returns whether a mount is known to hold a database's files, by the service's label or by its place in the container.
 pub(crate) fn is_engine_data(spec: &ServiceSpec, mount: &Mount) -> bool {
-    let is_engine_directory = ENGINE_DIRECTORIES.iter().any(|directory| Path::new(&mount.target).starts_with(directory));
-    stores_data(mount) && spec.declared_database().ok().flatten().unwrap_or(is_engine_directory)
+    stores_data(mount) && spec.declared_database().ok().flatten().unwrap_or_else(|| is_engine_directory(mount))
+}
+
+/// Returns whether a mount is at the place where a database server keeps its files.
+pub(crate) fn is_engine_directory(mount: &Mount) -> bool {
+    ENGINE_DIRECTORIES.iter().any(|directory| Path::new(&mount.target).starts_with(directory))
 }
 
 /// Returns whether a second instance of a service would damage its data. Unlike [`is_database`], this leaves out web
@@ -68,7 +72,7 @@ pub(crate) fn is_sole_writer(view: &View, spec: &ServiceSpec, stack: &BTreeMap<S
 }
 
 /// Returns whether two services run the same image, in any version.
-pub(crate) fn has_same_program(one: &ServiceSpec, other: &ServiceSpec) -> bool {
+fn has_same_program(one: &ServiceSpec, other: &ServiceSpec) -> bool {
     let repository = |spec: &ServiceSpec| spec.task.container.image.parse::<ImageRef>().ok().map(|image| image.repository);
     repository(one) == repository(other)
 }

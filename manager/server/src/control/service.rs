@@ -48,6 +48,7 @@ pub(super) async fn create(
         warnings.extend(pin(core, &mut spec, None, request.resolve).await);
         warnings.extend(image_volumes::apply(core, &mut spec, None).await);
         second_writers::check_service(&view, &spec).map_err(refused)?;
+        warnings.extend(second_writers::protect_databases(&view, &mut spec));
         warnings.extend(removal_warnings(&view, None, &spec));
     }
     let service = Service::new(id, spec, by.author(request.message)?);

@@ -130,3 +130,20 @@ fn a_site_scales_on_its_volume_but_a_copy_of_its_database_is_refused() {
         "would both write",
     );
 }
+
+#[test]
+fn no_command_of_a_one_off_container_writes_to_the_files_of_a_running_database() {
+    let lab = Lab::cluster(&["m1"], &["w1", "w2"]);
+    for source in ["data", "/var/lib/cluster/db"] {
+        let db = format!("volumes: ['{source}:/var/lib/mysql'], deploy: {{placement: {{constraints: [node.role==worker]}}}}");
+        let project = shop(&lab, &db, "{}");
+        project.run_ok(&lab, "m1", "deploy --yes");
+        project.run_ok(&lab, "m1", "exec db touch /var/lib/mysql/order");
+        let refused = project.try_run(&lab, "m1", "run db rm /var/lib/mysql/order");
+        assert!(refused.code == 1 && refused.err.contains("is read-only while shop-db runs on it"), "{refused:?}");
+        assert_eq!(project.run_ok(&lab, "m1", "run db ls /var/lib/mysql").out, "order\n");
+        project.run_ok(&lab, "m1", "scale db=0");
+        project.run_ok(&lab, "m1", "run db rm /var/lib/mysql/order");
+        project.run_ok(&lab, "m1", "down");
+    }
+}

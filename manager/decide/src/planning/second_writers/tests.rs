@@ -114,12 +114,18 @@ fn web_servers_and_clients_share_their_files_unless_those_are_an_engine_s() {
 fn another_service_may_back_a_database_up_or_succeed_it_but_not_run_beside_it() {
     let mut bed = Testbed::new(1);
     let db = bed.create(1, in_stack("shop", postgres("db")));
-    for copy in [in_stack("shop", postgres("test")), in_stack("staging", postgres("db")), postgres("twin")] {
+    let (mut tuned, mut other_image) = (postgres("tuned"), postgres("maps"));
+    tuned.task.container.args = ["postgres", "-c", "max_connections=50"].map(String::from).into();
+    other_image.task.container.image = "postgis".to_owned();
+    for copy in [in_stack("shop", postgres("test")), in_stack("staging", postgres("db")), postgres("twin"), tuned, other_image] {
         assert!(refusal(&bed, &copy).contains("and shop-db would both write to pg"));
     }
-    let mut backup = postgres("backup");
-    backup.task.container.args = vec!["pg_basebackup".to_owned()];
-    assert_eq!(refusal(&bed, &backup), "");
+    let (mut reader, mut declared) = (postgres("backup"), postgres("archiver"));
+    reader.task.container.mounts[0].read_only = true;
+    declared.labels.insert(DATABASE_LABEL.to_owned(), "false".to_owned());
+    for allowed in [reader, declared, with_volume("copier", "pg")] {
+        assert_eq!(refusal(&bed, &allowed), "");
+    }
 
     bed.update(db, |spec| spec.mode = ServiceMode::Replicated { replicas: 0 });
     assert_eq!(refusal(&bed, &postgres("twin")), "");
@@ -138,4 +144,39 @@ fn replicas_may_write_to_a_host_path_that_their_stack_shares_anyway() {
     for refused in [worker("shop", "/srv/own"), worker("other", "/srv/logs"), engine] {
         assert!(refusal(&bed, &refused).starts_with("several replicas"));
     }
+}
+
+fn one_off(mut spec: ServiceSpec, arguments: &[&str]) -> ServiceSpec {
+    spec.labels.insert(ONE_OFF_LABEL.to_owned(), std::mem::replace(&mut spec.name, "run".to_owned()));
+    spec.task.container.args = arguments.iter().map(ToString::to_string).collect();
+    ServiceSpec { mode: ServiceMode::ReplicatedJob { max_concurrent: 1, total: 1 }, ..spec }
+}
+
+#[test]
+fn a_one_off_container_does_not_start_its_server_with_more_options() {
+    let mut bed = Testbed::new(1);
+    let mut cache = with_volume("cache", "data");
+    cache.task.container.args = vec!["redis-server".to_owned()];
+    bed.create(1, cache.clone());
+    bed.settle();
+    for arguments in [&["redis-server"][..], &["redis-server", "--save", "1 1"], &["--save", "1 1"]] {
+        assert!(refusal(&bed, &one_off(cache.clone(), arguments)).starts_with("a second instance of cache"), "{arguments:?}");
+    }
+    assert_eq!(refusal(&bed, &one_off(cache, &["redis-cli", "-h", "cache"])), "");
+}
+
+#[test]
+fn a_one_off_container_writes_to_the_files_of_a_database_only_while_it_is_stopped() {
+    let mut bed = Testbed::new(1);
+    let db = bed.create(1, postgres("db"));
+    let is_protected = |bed: &mut Testbed, service: &str| {
+        bed.settle();
+        let mut spec = one_off(postgres(service), &["sh", "-c", "exec postgres"]);
+        let warnings = protect_databases(&bed.view(), &mut spec);
+        assert_eq!(warnings.len(), usize::from(spec.task.container.mounts[0].read_only));
+        !warnings.is_empty()
+    };
+    assert!(is_protected(&mut bed, "db") && is_protected(&mut bed, "restore"));
+    bed.update(db, |spec| spec.mode = ServiceMode::Replicated { replicas: 0 });
+    assert!(!is_protected(&mut bed, "db"));
 }
