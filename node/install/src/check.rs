@@ -5,6 +5,7 @@
 use std::path::Path;
 use std::process::Stdio;
 
+use cluster_api::status::code;
 use cluster_api::{ApiError, Credentials, pb};
 use cluster_client::{Failure, call_with_timeout};
 use cluster_host::config::DaemonConfig;
@@ -98,13 +99,16 @@ async fn local_cluster_name() -> Option<String> {
     Some(call_with_timeout(client.control().get_cluster(pb::GetClusterRequest {})).await.ok()?.name)
 }
 
-/// Returns the cluster and node IDs, from the daemon or, if it is not running, from its data
+/// Returns the cluster and node IDs, from the daemon or, if it does not respond, from its data
 /// directory.
 async fn membership() -> Result<Option<(String, String)>, Failure> {
     if service::daemon_pid().await.is_some() {
-        let client = service::client().await?;
-        let status = call_with_timeout(client.local()?.status(pb::StatusRequest {})).await?;
-        return Ok(Some((status.cluster_id, status.node_id)).filter(|(_, node)| !node.is_empty()));
+        let status = async { call_with_timeout(service::client().await?.local()?.status(pb::StatusRequest {})).await };
+        match status.await {
+            // A manager that has missed an upgrade exits soon after each start.
+            Err(failure) if failure.exit == cluster_client::Exit::Unavailable && failure.code.as_deref() != Some(code::LOCKED) => {}
+            status => return status.map(|status| Some((status.cluster_id, status.node_id)).filter(|(_, node)| !node.is_empty())),
+        }
     }
     let directory = service::config()?.data_dir;
     let Some(stored) = IdentityStore::new(&directory, &Keyring::open(&directory)?).load()? else { return Ok(None) };

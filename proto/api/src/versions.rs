@@ -20,11 +20,14 @@ pub const FORMAT_HEADER: &str = "cluster-format";
 const REVISED: [(&str, FormatVersion); 3] =
     [("Control/DeployStack", FormatVersion(28)), ("Control/UpdateService", FormatVersion(28)), ("Control/SetRouting", FormatVersion(28))];
 
-/// The changes that an upgrade or an outage during one needs. None of them can introduce a new setting.
-const ALLOWED_DURING_UPGRADES: [&str; 13] = [
+/// The changes that an upgrade or an outage during one needs, and the reads that need more than a reader's role. None
+/// of them can introduce a new setting.
+const ALLOWED_DURING_UPGRADES: [&str; 16] = [
     "Control/Backup",
     "Control/GetJoinToken",
     "Control/GetUnlockKey",
+    "Control/ListTokens",
+    "Control/ReadBackupFile",
     "Control/Relay",
     "Control/RemoveNode",
     "Control/RemoveService",
@@ -34,6 +37,7 @@ const ALLOWED_DURING_UPGRADES: [&str; 13] = [
     "Control/Summon",
     "Control/TakeOverVolume",
     "Control/UpdateNode",
+    "Stacks/ListAdoptions",
     "Stacks/RollBackStack",
 ];
 
@@ -53,7 +57,7 @@ pub fn waits_for_upgrade(path: &str) -> bool {
 #[must_use]
 pub fn upgrade_unfinished(outdated: &str) -> ApiError {
     ApiError::new(ApiErrorKind::Unavailable, code::UPGRADING, format!("{outdated} an older version of cluster, so nothing was changed"))
-        .hint("upgrade all nodes, then run the command again: cluster upgrade RELEASE_URL")
+        .hint("upgrade all nodes, then run the command again: cluster upgrade RELEASE_URL, or for a node that is not ready: cluster node add USER@HOST")
 }
 
 fn format_of_sender(headers: &HeaderMap) -> FormatVersion {
