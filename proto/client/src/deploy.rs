@@ -194,7 +194,7 @@ impl<'a> DeployPlan<'a> {
     pub async fn apply(self, message: &str, observer: DeployObserver<'_>) -> Result<Deployment<'a>, Failure> {
         let (client, stack, has_steps) = (self.client.clone(), self.stack, !self.response.steps.is_empty());
         let leftovers = if self.options.prune { Some(prune::leftovers(&client, stack).await?) } else { None };
-        let has_records = self.response.changes_pruning || self.response.release > 0 || self.options.release.preview.is_some();
+        let has_records = self.response.changes_records || self.response.release > 0 || self.options.release.preview.is_some();
         let (changed, release) = if has_steps || has_records { self.send(message, observer).await? } else { Default::default() };
         let replaces = |step: &&pb::StackStep| step.fields.is_empty() || step.fields.iter().any(|change| change.field.starts_with("task."));
         let steps = self.response.steps.iter().filter(|step| step.noun == "service");

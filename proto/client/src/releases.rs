@@ -80,18 +80,17 @@ pub async fn list(client: &Client, stack: &str) -> Result<Vec<ReleaseView>, Fail
 /// Returns the number of the release that a stack runs, among all of its releases.
 #[must_use]
 pub fn current(releases: &[ReleaseView]) -> Option<u64> {
-    let last = releases.last()?;
-    let is_in_effect = |it: &&ReleaseView| !it.state().is_reverted() && it.state() != ReleaseState::UndoFailed;
-    let is_proven = |it: &&ReleaseView| *it == last || it.state() != ReleaseState::Superseded;
-    releases.iter().rev().filter(is_in_effect).find(is_proven).map(|release| release.content.number)
+    Some(in_effect(releases)?.content.number)
 }
 
-/// Returns what the release that a stack runs has taken from environment files.
-pub async fn local_inputs(client: &Client, stack: &str) -> Result<LocalInputs, Failure> {
+fn in_effect(releases: &[ReleaseView]) -> Option<&ReleaseView> {
+    releases.get(ReleaseState::position_in_effect(&Vec::from_iter(releases.iter().map(ReleaseView::state)))?)
+}
+
+/// Returns what the release that a stack runs has taken from environment files, if that is known.
+pub async fn local_inputs(client: &Client, stack: &str) -> Result<Option<LocalInputs>, Failure> {
     let all = list(&client.waiting_for_leader(), stack).await?;
-    let number = current(&all);
-    let running = all.into_iter().find(|release| Some(release.content.number) == number);
-    Ok(running.and_then(|release| release.content.inputs).unwrap_or_default().into())
+    Ok(in_effect(&all).and_then(|release| release.content.inputs.clone()).map(Into::into))
 }
 
 /// The variables whose values the managers mask in a plan or a comparison.

@@ -25,6 +25,18 @@ pub(crate) struct Inputs {
     pub(crate) absent: NamesByFile,
     /// The variables that the Compose files refer to, and that are not set.
     pub(crate) unset: BTreeSet<String>,
+    /// Those variables by the interpolated texts that lack their values.
+    pub(crate) unset_in_text: BTreeMap<String, BTreeSet<String>>,
+}
+
+impl Inputs {
+    /// Records the variables that were not set when interpolation produced `text`.
+    pub(crate) fn note_unset(&mut self, names: BTreeSet<String>, text: &str) {
+        if !names.is_empty() {
+            self.unset.extend(names.iter().cloned());
+            self.unset_in_text.entry(text.to_owned()).or_default().extend(names);
+        }
+    }
 }
 
 /// The ways to choose the Compose files.
@@ -80,6 +92,30 @@ impl LoadedProject {
 
     fn relative_files(&self) -> BTreeSet<String> {
         self.files.iter().filter(|path| *path != "-").map(|path| relative(&self.directory, path)).collect()
+    }
+
+    /// Returns what a stack without such a record may have taken from the files that are missing now. `deployed`
+    /// returns the environment that the service with a key has in the cluster, as `NAME=VALUE`.
+    #[must_use]
+    pub fn assumed_inputs<'d>(&self, deployed: impl Fn(&str) -> &'d [String]) -> LocalInputs {
+        let variables = |key: &str| deployed(key).iter().filter_map(|entry| entry.split_once('='));
+        let mut assumed = LocalInputs::default();
+        for (path, keys) in &self.inputs.absent {
+            let names = keys.iter().flat_map(|key| variables(key)).map(|(name, _)| name.to_owned());
+            assumed.env_files.insert(relative(&self.directory, path), names.collect());
+        }
+        let unset_in = |text: &String| self.inputs.unset_in_text.get(text);
+        let missed = assumed.interpolated.entry(".env".to_owned()).or_default();
+        for (key, service) in &self.project.services {
+            for (name, before) in variables(key) {
+                match service.environment.get(name).and_then(Option::as_deref) {
+                    Some(now) if now == before => {}
+                    Some(now) => missed.extend([now.to_owned(), format!("{name}={now}")].iter().filter_map(unset_in).flatten().cloned()),
+                    None => missed.extend(self.inputs.unset.get(name).cloned()),
+                }
+            }
+        }
+        assumed
     }
 
     /// Checks that nothing that the running release took from an environment file is missing because that file is.

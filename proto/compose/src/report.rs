@@ -78,13 +78,14 @@ impl Report {
         if self.filler.is_exhausted() {
             return None;
         }
-        let unset = RefCell::new(&mut self.inputs.unset);
+        let unset = RefCell::new(BTreeSet::new());
         let noting = |name: &str| {
             let value = lookup(name);
             unset.borrow_mut().extend(value.is_none().then(|| name.to_owned()));
             value
         };
         let filled = self.filler.interpolate(text, &noting);
+        self.inputs.note_unset(unset.into_inner(), filled.as_deref().unwrap_or_default());
         for name in std::mem::take(&mut self.filler.unset) {
             if self.warnings.len() < MAX_DIAGNOSTICS && self.unset.insert(name.clone()) {
                 let warning = Diagnostic::new(format!("the variable {name} is not set; using an empty string")).with_path(path);

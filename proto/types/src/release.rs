@@ -73,9 +73,9 @@ pub struct Traits {
     pub background: BTreeSet<String>,
     /// The environment variables whose values a plan may show.
     pub public_variables: BTreeSet<String>,
-    /// What the deploy took from files that another machine may lack.
-    #[serde(default, skip_serializing_if = "LocalInputs::is_empty")]
-    pub inputs: LocalInputs,
+    /// What the last deploy of this release took from files that another machine may lack, if that is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub inputs: Option<LocalInputs>,
 }
 
 /// The settings that a deploy took from environment files, without their values. Paths are relative to the project.
@@ -88,14 +88,6 @@ pub struct LocalInputs {
     pub interpolated: BTreeMap<String, BTreeSet<String>>,
     /// The variables that each `env_file` gave to services.
     pub env_files: BTreeMap<String, BTreeSet<String>>,
-}
-
-impl LocalInputs {
-    /// Returns whether the deploy took nothing from such files.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        *self == Self::default()
-    }
 }
 
 /// A service that a release has changed.
@@ -172,6 +164,15 @@ impl ReleaseState {
     pub fn is_reverted(self) -> bool {
         matches!(self, Self::Undoing | Self::Undone)
     }
+
+    /// Returns the position of the release that a stack runs, given the states of all of its releases.
+    #[must_use]
+    pub fn position_in_effect(states: &[Self]) -> Option<usize> {
+        (0..states.len()).rfind(|&position| match states[position] {
+            Self::Superseded => position + 1 == states.len(),
+            state => !state.is_reverted() && state != Self::UndoFailed,
+        })
+    }
 }
 
 /// A change to a release.
@@ -195,6 +196,8 @@ pub enum ReleaseStep {
     },
     /// Copies the versions of a config that the release refers to, before that config is removed.
     Keep(NamedId),
+    /// Replaces [`Traits::inputs`], after a deploy that has changed no service.
+    Inputs(LocalInputs),
 }
 
 impl Release {

@@ -128,16 +128,24 @@ impl ComposeFiles {
             loaded = files.clone().read(services, &WithoutStdin)?;
         }
         let earlier = releases::local_inputs(client, &loaded.project.name).await?;
-        loaded.check_inputs(&earlier).map_err(|problems| failure(&problems))?;
-        let deployed = if loaded.project.disabled.is_empty() { Vec::new() } else { client.all::<ServiceView>().await? };
+        let needs_services = earlier.is_none() || !loaded.project.disabled.is_empty();
+        let deployed = if needs_services { client.all::<ServiceView>().await? } else { Vec::new() };
+        let taken = earlier.clone().unwrap_or_else(|| loaded.assumed_inputs(|key| environment(&deployed, &loaded.project.name, key)));
+        loaded.check_inputs(&taken).map_err(|problems| failure(&problems))?;
         let deployed: Vec<String> = deployed.iter().map(|view| view.name().to_owned()).collect();
         let stack = stack_beside(&loaded, &LocalDisk, &deployed).map_err(|problems| failure(&problems))?;
         stack.notes.iter().filter(|_| !files.is_quiet).for_each(note);
         let services = loaded.project.services.iter();
         let public_variables = services.map(|(key, service)| (service_name(&stack.name, key), inline_variables(service))).collect();
-        let (directory, inputs) = (loaded.directory.clone(), loaded.local_inputs(&earlier));
+        let (directory, inputs) = (loaded.directory.clone(), loaded.local_inputs(&earlier.unwrap_or_default()));
         Ok(Application { stack, keys, is_partial: false, public_variables, directory, inputs, source: Some(loaded) })
     }
+}
+
+/// Returns the environment of a stack's deployed service, which is empty if there is none.
+fn environment<'d>(deployed: &'d [ServiceView], stack: &str, key: &str) -> &'d [String] {
+    let name = service_name(stack, key);
+    deployed.iter().find(|view| view.name() == name).map_or(&[], |view| &view.spec().task.container.env)
 }
 
 /// The local file system without standard input, which has been read or belongs to a container.

@@ -102,8 +102,8 @@ pub struct Plan {
     /// A description of each change for users, in the same order. Changes that only mark or unmark
     /// an object as obsolete have no description.
     pub steps: Vec<PlanStep>,
-    /// Whether the last changes mark or unmark objects as obsolete.
-    pub changes_marks: bool,
+    /// Whether there are changes that no step shows: the marks of obsolete objects, or the inputs of a release.
+    pub changes_records: bool,
 }
 
 impl Plan {
@@ -168,7 +168,7 @@ pub fn plan(view: &View, desired: &StackSpec, author: &Author, seed: u128) -> Re
         return Err(draft.problems);
     }
     let marks = obsolete::marks(&draft.state.view(), desired);
-    draft.plan.changes_marks = !marks.is_empty();
+    draft.plan.changes_records = !marks.is_empty();
     draft.plan.changes.extend(marks);
     Ok(draft.plan)
 }

@@ -413,8 +413,10 @@ fn host_ties_and_local_inputs_are_stored_with_format_28() {
     let tie = host_use::HostTie { node: NodeId::from_bits(1), stack: Some("shop".into()), slot: 2, paths: ["/srv/db".into()].into() };
     let names = || [(".env".into(), ["KEY".into()].into())].into();
     let inputs = LocalInputs { compose_files: ["db.yaml".into()].into(), interpolated: names(), env_files: names() };
-    let (stored, mut bytes) =
-        ((NamedContent::HostTie(tie), Traits { inputs, ..Traits::default() }, cluster_types::alert::Rule::NodeClock), Vec::new());
+    let (stored, mut bytes) = (
+        (NamedContent::HostTie(tie), Traits { inputs: Some(inputs), ..Traits::default() }, cluster_types::alert::Rule::NodeClock),
+        Vec::new(),
+    );
     codec::write(&mut bytes, &stored).unwrap();
     assert_eq!(bytes, fs::read(cluster_golden::golden_paths("host-ties-and-inputs").remove(0)).unwrap());
     assert_eq!(stored, codec::read(&bytes).unwrap());

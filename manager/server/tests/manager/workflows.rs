@@ -71,11 +71,11 @@ async fn a_deploy_prunes_only_objects_dropped_from_its_own_stack() {
     let network = pb::NetworkSpec { name: "shop-back".into(), ..Default::default() };
     let shop = pb::DeployStackRequest { name: "shop".into(), ..Default::default() };
     let first = control.deploy_stack(pb::DeployStackRequest { networks: vec![network], ..shop.clone() }).await.unwrap().into_inner();
-    assert!(!first.changes_pruning, "a request from an older client prunes nothing");
+    assert!(!first.changes_records, "a request from an older client prunes nothing");
 
     let prune = Some(pb::StackPrune { keep: vec![pb::StackValue { kind, name: "kept".into() }] });
     let second = control.deploy_stack(pb::DeployStackRequest { prune, ..shop }).await.unwrap().into_inner();
-    assert!(second.changes_pruning && second.steps.is_empty());
+    assert!(second.changes_records && second.steps.is_empty());
     let exists = |name: &str| bed.view().named_by_name(FileKind::Secret.into(), name).is_some();
     bed.until("the leftovers are gone", async || !exists("dropped") && bed.view().network_by_name("shop-back").is_none()).await;
     assert!(exists("kept") && exists("foreign"));

@@ -22,7 +22,7 @@ impl From<&Release> for pb::Release {
             changed: release.changed.keys().cloned().collect(),
             may_undo: release.may_undo,
             background: release.traits.background.iter().cloned().collect(),
-            inputs: Some(release.traits.inputs.clone().into()),
+            inputs: release.traits.inputs.clone().map(Into::into),
         }
     }
 }

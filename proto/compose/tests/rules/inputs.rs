@@ -64,3 +64,26 @@ fn a_deploy_that_has_the_settings_from_its_flags_or_shell_keeps_the_record() {
         load(&request(&[]), &Files::new(&files[..2])).unwrap().check_inputs(&second.local_inputs(&first)).unwrap_err().to_string();
     assert!(refusal.contains("settings of db.yaml") && refusal.contains("values of TAG"), "{refusal}");
 }
+
+#[test]
+fn without_a_record_only_the_deployed_values_that_would_be_lost_are_missed() {
+    let deployed = ["KEY=one".to_owned(), "URL=db://app:one@db".to_owned(), "LEVEL=info".to_owned(), "SHA=1".to_owned()];
+    let refusal = |settings: &str, has_env: bool| {
+        let compose = format!("services: {{web: {{image: 'web:${{TAG:-latest}}', {settings}}}}}");
+        let files = [("compose.yaml", compose.as_str()), (".env", "")];
+        let loaded = load(&request(&[]), &Files::new(&files[..=usize::from(has_env)])).unwrap();
+        loaded.check_inputs(&loaded.assumed_inputs(|_| &deployed)).err().map(|problems| problems.to_string()).unwrap_or_default()
+    };
+    for settings in [
+        "environment: {KEY: '${KEY}'}",
+        "environment: [KEY]",
+        "environment: ['URL=db://app:${KEY}@db']",
+        "environment: {URL: 'db://app:${KEY:-example}@db'}",
+        "env_file: [{path: .env, required: false}]",
+    ] {
+        let missing = refusal(settings, false);
+        assert!(missing.contains("would lose") && missing.contains("KEY") && !missing.contains("TAG"), "{settings}: {missing}");
+        assert_eq!(refusal(settings, true), "", "{settings}");
+    }
+    assert_eq!(refusal("environment: {LEVEL: '${LEVEL:-info}', SHA: '2'}", false), "");
+}

@@ -68,3 +68,17 @@ fn a_default_does_not_replace_the_value_of_a_missing_file() {
     project.run_ok(&lab, "m1", "deploy --yes");
     assert_eq!(project.run_ok(&lab, "m1", "exec web sh -c 'echo $URL'").out, "sqlite\n");
 }
+
+#[test]
+fn settings_that_move_into_a_file_without_changing_a_service_are_protected() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    let project = deployed(&lab, &[("compose.yaml", "services: {web: {image: web, environment: [KEY=one]}, db: {image: web}}")]);
+    project.write("compose.yaml", "services: {web: {image: web, environment: ['KEY=${KEY}']}}");
+    project.write("db.yaml", "services: {db: {image: web}}");
+    project.write(".env", "COMPOSE_FILE=compose.yaml:db.yaml\nKEY=one\n");
+    assert!(project.run_ok(&lab, "m1", "deploy --yes").err.contains("no changes"));
+    assert_eq!(lab.list("m1", &["history", "-p", "shop"]).len(), 1);
+    remove_env(&project);
+    assert_refused(&lab, &project, "deploy --yes", "would lose the values of KEY");
+    assert_refused(&lab, &project, "deploy --yes", "would lose the services and settings of db.yaml");
+}

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cluster_state::View;
-use cluster_types::release::{Release, ReleaseResult, ReleaseState, ReleaseStep, Traits};
+use cluster_types::release::{Origin, Release, ReleaseResult, ReleaseState, ReleaseStep, Traits};
 use cluster_types::{
     Author, Change, IdStream, JobStatus, Meta, Named, NamedContent, NamedId, NamedStep, Object, ObjectKey, Service, Timestamp, stack_of,
 };
@@ -68,6 +68,10 @@ fn record_one(view: &View, stack: &str, plan: &mut Plan, new: &NewRelease, autho
     let mut first = if before.is_empty() || is_emptied { earlier.drain(..).map(|(named, _)| remove(named)).collect() } else { Vec::new() };
     if is_emptied || touched.is_empty() && !earlier.is_empty() {
         plan.changes.extend(first);
+        if let Some(change) = update_inputs(&earlier, new) {
+            plan.changes.push(change);
+            plan.changes_records = true;
+        }
         return None;
     }
     let last = earlier.last().copied();
@@ -101,6 +105,16 @@ fn record_one(view: &View, stack: &str, plan: &mut Plan, new: &NewRelease, autho
     plan.changes.push(step(ReleaseStep::Record { previous }));
     plan.changes.extend(expired(view, &earlier));
     Some(number)
+}
+
+/// Tells the running release where a deploy that changes no service has found its settings. They may have moved into
+/// a file, or the release may have no such record yet.
+fn update_inputs(releases: &[Stored<'_>], new: &NewRelease) -> Option<Change> {
+    let inputs = new.traits.inputs.as_ref().filter(|_| new.origin == Origin::Deploy)?;
+    let states = Vec::from_iter(releases.iter().map(|(_, release)| release.result.state));
+    let (named, running) = releases[ReleaseState::position_in_effect(&states)?];
+    let is_known = running.traits.inputs.as_ref() == Some(inputs);
+    (!is_known).then(|| Change::Named(named.id, NamedStep::Release(ReleaseStep::Inputs(inputs.clone()))))
 }
 
 /// Returns the ID of the release that [`record`] creates with a seed.

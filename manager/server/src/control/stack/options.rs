@@ -24,7 +24,7 @@ pub(super) struct Options {
     may_undo: bool,
     is_unrecorded: bool,
     public_variables: BTreeSet<String>,
-    inputs: LocalInputs,
+    inputs: Option<LocalInputs>,
     scaled: Vec<String>,
     source: Option<Release>,
     preview: Option<PreviewOptions>,
@@ -40,7 +40,7 @@ impl Options {
         source.iter().try_for_each(|source| scope::check_stack(view, &source.stack))?;
         let source = source.map(|source| promotion::source(view, &source.stack, source.number).cloned()).transpose().map_err(refused)?;
         let preview = preview.map(|preview| parse_preview(&request.name, preview)).transpose()?;
-        let (public_variables, inputs) = (public_variables.into_iter().collect(), inputs.unwrap_or_default().into());
+        let (public_variables, inputs) = (public_variables.into_iter().collect(), inputs.map(Into::into));
         Ok(Self { commit, may_undo, is_unrecorded, public_variables, inputs, scaled, source, preview })
     }
 

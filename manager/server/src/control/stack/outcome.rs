@@ -82,7 +82,7 @@ impl Outcome {
             index: baseline.index.0,
             revisions: baseline.revisions.into_iter().collect(),
             warnings: self.warnings,
-            changes_pruning: self.plan.changes_marks,
+            changes_records: self.plan.changes_records,
             release,
             origin,
             notes: self.notes,

@@ -5,6 +5,13 @@ use cluster_lab::{CommandOutput, Lab, binary, containers, traffic};
 use super::Shop;
 
 const HOSTS: [&str; 5] = ["m1", "m2", "m3", "w1", "w2"];
+/// The last release stored these alert and backup settings in labels, and no record of where `KEY` came from.
+const NOTES: &str = "name: notes
+services:
+  app: {image: web, environment: ['URL=db://app:${KEY}@db'], volumes: ['data:/data'], x-alerts: {memory: 90%, log_patterns: [FATAL]}}
+volumes:
+  data: {x-backup: {schedule: weekly, dump: {command: 'cat /data/text', restore: 'cat >/data/text'}}}
+";
 
 /// Returns the path of the last release's binary, which is built unless it is given.
 fn last_release() -> String {
@@ -37,7 +44,10 @@ fn the_last_release_is_upgraded_under_load() {
     shop.lab.import_echo(&["m1"]);
     shop.write_file("true", "node.role==worker");
     shop.project.write("site.yaml", "name: site\nservices:\n  web: {image: echo, x-route: 'http://site.test,port=80'}\n");
+    shop.project.write("notes.yaml", NOTES);
+    shop.project.write(".env", "KEY=one\n");
     run_ok(&shop.lab, &old, "deploy --yes");
+    run_ok(&shop.lab, &old, "deploy --yes -f notes.yaml");
     run_ok(&shop.lab, &old, "deploy --yes -f site.yaml --preview pr-1");
     run_ok(&shop.lab, &old, "service create --name web --replicas 5 --publish 8080:80 --route 'http://*' echo");
     let [owner, _] = shop.until_state("current");
@@ -55,6 +65,7 @@ fn the_last_release_is_upgraded_under_load() {
     run_ok(&shop.lab, &new, &format!("upgrade --node m3 {new}"));
     let refused = run(&shop.lab, &new, "service update --label-add stage=2 web");
     assert!(refused.code == 75 && refused.err.contains("node w2 runs an older version"), "{refused:?}");
+    run_ok(&shop.lab, &new, "token ls");
     run_ok(&shop.lab, &old, &format!("upgrade {new}"));
 
     assert_eq!(containers(&shop.lab, "m1", "web"), before, "no container was replaced");
@@ -67,6 +78,11 @@ fn the_last_release_is_upgraded_under_load() {
     let refused = run(&shop.lab, &old, "deploy --yes");
     assert!(refused.code == 1 && refused.err.contains("this client is older than the cluster"), "{refused:?}");
     run_ok(&shop.lab, &old, "service ls");
+    let plan = run(&shop.lab, &new, "plan -f notes.yaml");
+    assert!(format!("{}{}", plan.out, plan.err).contains("no changes"), "the settings were migrated: {plan:?}");
+    std::fs::remove_file(project.join(".env")).unwrap();
+    let refused = run(&shop.lab, &new, "deploy --yes -f notes.yaml");
+    assert!(refused.code == 2 && refused.err.contains("would lose the values of KEY"), "{refused:?}");
     run_ok(&shop.lab, &new, "deploy --yes -f site.yaml --preview pr-1");
     run_ok(&shop.lab, &new, "deploy --yes");
 
