@@ -9,9 +9,7 @@ use cluster_types::adoption::{ADOPTION_LABEL, Step};
 use cluster_types::host_use::written_paths;
 use cluster_types::spec::DATABASE_LABEL;
 use cluster_types::volume::is_node_local;
-use cluster_types::{
-    Change, Mount, MountKind, NamedKind, ONE_OFF_LABEL, ObjectKey, Service, ServiceMode, ServiceSpec, VolumeMount, stack_of,
-};
+use cluster_types::{Change, Mount, MountKind, NamedKind, ONE_OFF_LABEL, ObjectKey, ServiceMode, ServiceSpec, VolumeMount, stack_of};
 
 use super::release::Refusal;
 use super::stack::Plan;
@@ -59,9 +57,8 @@ pub fn protect_databases(view: &View, spec: &mut ServiceSpec) -> Vec<String> {
     let mut warnings = Vec::new();
     for mount in spec.task.container.mounts.iter_mut().filter(|mount| is_engine_directory(mount)) {
         let Some(data) = source(mount) else { continue };
-        let is_running = |service: &Service| view.tasks_of_service(service.id).any(|task| is_live(task));
-        let server = view.services().find(|it| is_server(&it.spec) && engine_data(&it.spec).any(|other| other == data) && is_running(it));
-        if let Some(name) = server.map(|service| &service.spec.name) {
+        let mut servers = view.services().map(|service| &service.spec).filter(|it| is_server(it) && engine_data(it).any(|own| own == data));
+        if let Some(name) = servers.find(|it| is_running(view, &it.name)).map(|it| &it.name) {
             warnings.push(format!("{data} is read-only while {name} runs on it; to write to it, use: cluster exec {name} COMMAND"));
             mount.read_only = true;
         }
@@ -202,10 +199,11 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// Returns a volume or host path that two servers would both use as the directory of a database.
+    /// Returns a volume or host path that a server would use as the directory of a database beside `other`.
     fn data_served_by_both<'s>(&self, one: &'s ServiceSpec, other: &ServiceSpec) -> Option<&'s str> {
         let data = engine_data(one).find(|data| !has_field(data) && engine_data(other).any(|theirs| theirs == *data))?;
-        (is_server(one) && is_server(other) && self.may_meet(one, other)).then_some(data)
+        let is_running_once = other.labels.contains_key(ONE_OFF_LABEL) && is_running(self.view, &other.name);
+        (is_server(one) && (is_server(other) || is_running_once) && self.may_meet(one, other)).then_some(data)
     }
 
     fn may_meet(&self, one: &ServiceSpec, other: &ServiceSpec) -> bool {
@@ -236,11 +234,10 @@ impl Writer<'_> {
     fn check_one_off(&self) -> Result<(), Refusal> {
         let Some(service) = self.old.and_then(|old| self.view.service_by_name(&old.name)) else { return Ok(()) };
         let (own, theirs) = (&self.new.task.container, &service.spec.task.container);
-        let is_running = self.view.tasks_of_service(service.id).any(|task| is_live(task));
         let is_option = |argument: &String| argument.starts_with('-');
         let added = own.args.strip_prefix(theirs.args.as_slice()).unwrap_or(&own.args);
         let is_same_server = own.command == theirs.command && added.first().map_or(own.args == theirs.args, is_option);
-        if !is_same_server || !is_running || !self.is_database(&service.spec) {
+        if !is_same_server || !is_running(self.view, &service.spec.name) || !self.is_database(&service.spec) {
             return Ok(());
         }
         let is_shared = |data: &&str| theirs.mounts.iter().filter_map(source).any(|other| other == *data);
@@ -272,6 +269,10 @@ fn is_server(spec: &ServiceSpec) -> bool {
 /// Returns the volumes and host paths in which a service keeps the files of a database.
 fn engine_data(spec: &ServiceSpec) -> impl Iterator<Item = &str> {
     spec.task.container.mounts.iter().filter(|mount| is_engine_data(spec, mount)).filter_map(source)
+}
+
+fn is_running(view: &View, service: &str) -> bool {
+    view.service_by_name(service).is_some_and(|service| view.tasks_of_service(service.id).any(|task| is_live(task)))
 }
 
 fn has_data(spec: &ServiceSpec) -> bool {

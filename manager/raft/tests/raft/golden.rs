@@ -421,3 +421,13 @@ fn host_ties_and_local_inputs_are_stored_with_format_28() {
     assert_eq!(bytes, fs::read(cluster_golden::golden_paths("host-ties-and-inputs").remove(0)).unwrap());
     assert_eq!(stored, codec::read(&bytes).unwrap());
 }
+
+#[test]
+fn the_output_of_a_failure_and_later_inputs_are_stored_with_format_28() {
+    use cluster_types::backup::{FailureReason, Operation, RepositoryStep};
+    use cluster_types::release::{LocalInputs, ReleaseStep};
+    let reason = FailureReason { text: "the dump failed".into(), output: "locked".into() };
+    let inputs = LocalInputs { compose_files: ["db.yaml".into()].into(), ..LocalInputs::default() };
+    let bytes = fs::read(cluster_golden::golden_paths("failure-and-inputs-steps").remove(0)).unwrap();
+    assert_eq!((RepositoryStep::Failed(Operation::Backup, reason), ReleaseStep::Inputs(inputs)), codec::read(&bytes).unwrap());
+}

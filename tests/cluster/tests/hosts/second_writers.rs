@@ -144,6 +144,8 @@ fn no_command_of_a_one_off_container_writes_to_the_files_of_a_running_database()
         assert_eq!(project.run_ok(&lab, "m1", "run db ls /var/lib/mysql").out, "order\n");
         project.run_ok(&lab, "m1", "scale db=0");
         project.run_ok(&lab, "m1", "run db rm /var/lib/mysql/order");
+        project.run_ok(&lab, "m1", "run -d db");
+        assert_refused(&lab, &project, "scale db=1", "would both write");
         project.run_ok(&lab, "m1", "down");
     }
 }
