@@ -203,8 +203,19 @@ fn uploads_hooks_and_cgroup_options_are_readable() {
 
 #[test]
 fn the_changes_of_backups_and_restores_are_stored_with_format_17() {
-    let stored = golden("backup-changes");
+    fn type_reasons(value: &mut Value) {
+        match value {
+            Value::Array(elements) => elements.iter_mut().for_each(type_reasons),
+            Value::Map(entries) => entries.iter_mut().for_each(|(_, field)| type_reasons(field)),
+            _ if value.as_str() == Some("full") => {
+                *value = Value::Map(vec![("text".into(), "full".into()), ("output".into(), "".into())]);
+            }
+            _ => {}
+        }
+    }
+    let mut stored = golden("backup-changes");
     let changes = migrated(stored.as_array().unwrap().clone());
+    type_reasons(&mut stored);
     assert_eq!((changes.len(), encoded(&changes)), (18, stored));
 }
 

@@ -82,7 +82,8 @@ fn without_a_record_only_the_deployed_values_that_would_be_lost_are_missed() {
         "env_file: [{path: .env, required: false}]",
     ] {
         let missing = refusal(settings, false);
-        assert!(missing.contains("would lose") && missing.contains("KEY") && !missing.contains("TAG"), "{settings}: {missing}");
+        let lost = missing.lines().next().and_then(|line| line.split_once("would lose")).unwrap_or_default().1;
+        assert!(lost.contains("KEY") && !lost.contains("TAG"), "{settings}: {missing}");
         assert_eq!(refusal(settings, true), "", "{settings}");
     }
     assert_eq!(refusal("environment: {LEVEL: '${LEVEL:-info}', SHA: '2'}", false), "");
