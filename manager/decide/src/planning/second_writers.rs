@@ -51,16 +51,20 @@ pub fn check_service(view: &View, spec: &ServiceSpec) -> Result<(), Refusal> {
 /// Makes the files of running database servers read-only for a one-off container, because any command may start
 /// another server. Returns a warning for each such mount.
 pub fn protect_databases(view: &View, spec: &mut ServiceSpec) -> Vec<String> {
-    if !spec.labels.contains_key(ONE_OFF_LABEL) {
+    if !spec.labels.contains_key(ONE_OFF_LABEL) || is_declared_harmless(spec) {
         return Vec::new();
     }
-    let mut warnings = Vec::new();
-    for mount in spec.task.container.mounts.iter_mut().filter(|mount| is_engine_directory(mount)) {
-        let Some(data) = source(mount) else { continue };
-        let mut servers = view.services().map(|service| &service.spec).filter(|it| is_server(it) && engine_data(it).any(|own| own == data));
-        if let Some(name) = servers.find(|it| is_running(view, &it.name)).map(|it| &it.name) {
+    let servers = view.services().map(|service| &*service.spec).filter(|it| is_server(it) && is_running(view, &it.name));
+    let mut in_use = BTreeMap::new();
+    for server in servers.filter(|server| has_data(server)) {
+        let mounts = server.task.container.mounts.iter().filter(|mount| is_engine_data(server, mount) && is_engine_directory(mount));
+        in_use.extend(mounts.filter_map(|mount| place(server, mount)).map(|place| (place, &server.name)));
+    }
+    let (wanted, mut warnings) = (spec.clone(), Vec::new());
+    for (mount, actual) in wanted.task.container.mounts.iter().zip(&mut spec.task.container.mounts) {
+        if let Some(((data, _), name)) = place(&wanted, mount).and_then(|place| Some((place, *in_use.get(&place)?))) {
             warnings.push(format!("{data} is read-only while {name} runs on it; to write to it, use: cluster exec {name} COMMAND"));
-            mount.read_only = true;
+            actual.read_only = true;
         }
     }
     warnings
@@ -181,7 +185,8 @@ impl Writer<'_> {
             && self.after.values().any(|other| is_sibling(other) && written_paths(other).any(|path| path == source))
     }
 
-    /// Another service may read a database's files, as for a backup. Its command does not show whether it would write.
+    /// A database is the only writer of its files. Neither the image, the command nor the mount point of another service
+    /// shows what that would write.
     fn check_copies(&self) -> Result<(), Refusal> {
         for other in self.after.values().filter(|other| other.name != self.new.name) {
             let Some(data) = self.data_served_by_both(self.new, other) else { continue };
@@ -190,8 +195,8 @@ impl Writer<'_> {
                 return Err(Refusal::new(
                     format!("{} and {} would both write to {data}, which corrupts a database", self.new.name, other.name),
                     format!(
-                        "give one of them data of its own, mount it read-only, or stop the other first; {}",
-                        if_it_is_no_database(self.new)
+                        "give one of them data of its own, mount it read-only, or stop the other first; if one of them is no \
+                         database, give it the label {DATABASE_LABEL}=false"
                     ),
                 ));
             }
@@ -199,9 +204,9 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// Returns a volume or host path that a server would use as the directory of a database beside `other`.
-    fn data_served_by_both<'s>(&self, one: &'s ServiceSpec, other: &ServiceSpec) -> Option<&'s str> {
-        let data = engine_data(one).find(|data| !has_field(data) && engine_data(other).any(|theirs| theirs == *data))?;
+    /// Returns a volume or host path to which a server would write beside `other`, if one of them has a database in it.
+    fn data_served_by_both<'s>(&self, one: &'s ServiceSpec, other: &'s ServiceSpec) -> Option<&'s str> {
+        let data = written_database(one, other).or_else(|| written_database(other, one))?;
         let is_running_once = other.labels.contains_key(ONE_OFF_LABEL) && is_running(self.view, &other.name);
         (is_server(one) && (is_server(other) || is_running_once) && self.may_meet(one, other)).then_some(data)
     }
@@ -266,9 +271,22 @@ fn is_server(spec: &ServiceSpec) -> bool {
     !spec.mode.is_job() && spec.mode.tasks() != Some(0) && !spec.labels.contains_key(ONE_OFF_LABEL)
 }
 
-/// Returns the volumes and host paths in which a service keeps the files of a database.
-fn engine_data(spec: &ServiceSpec) -> impl Iterator<Item = &str> {
-    spec.task.container.mounts.iter().filter(|mount| is_engine_data(spec, mount)).filter_map(source)
+/// Returns a volume or host path in which `owner` keeps a database, and to which `writer` can write.
+fn written_database<'s>(owner: &'s ServiceSpec, writer: &ServiceSpec) -> Option<&'s str> {
+    let is_written = |files: &(&str, &str)| writer.task.container.mounts.iter().any(|mount| place(writer, mount) == Some(*files));
+    let files = owner.task.container.mounts.iter().filter(|mount| is_engine_data(owner, mount)).filter_map(|mount| place(owner, mount));
+    let (data, _) = files.filter(|(data, _)| !has_field(data)).find(is_written)?;
+    (!is_declared_harmless(writer)).then_some(data)
+}
+
+fn is_declared_harmless(spec: &ServiceSpec) -> bool {
+    matches!(spec.declared_database(), Ok(Some(false)))
+}
+
+/// Returns the volume or the host path in which a mount stores data, and the directory within it.
+fn place<'s>(spec: &'s ServiceSpec, mount: &'s Mount) -> Option<(&'s str, &'s str)> {
+    let options = spec.compose().and_then(|options| options.mounts.get(&mount.target));
+    Some((source(mount)?, options.map_or("", |options| &options.subpath)))
 }
 
 fn is_running(view: &View, service: &str) -> bool {

@@ -117,13 +117,23 @@ fn another_service_may_back_a_database_up_or_succeed_it_but_not_run_beside_it() 
     let (mut tuned, mut other_image) = (postgres("tuned"), postgres("maps"));
     tuned.task.container.args = ["postgres", "-c", "max_connections=50"].map(String::from).into();
     other_image.task.container.image = "postgis".to_owned();
-    for copy in [in_stack("shop", postgres("test")), in_stack("staging", postgres("db")), postgres("twin"), tuned, other_image] {
+    for copy in [
+        in_stack("shop", postgres("test")),
+        in_stack("staging", postgres("db")),
+        postgres("twin"),
+        tuned,
+        other_image,
+        with_volume("other-path", "pg"),
+    ] {
         assert!(refusal(&bed, &copy).contains("and shop-db would both write to pg"));
     }
     let (mut reader, mut declared) = (postgres("backup"), postgres("archiver"));
     reader.task.container.mounts[0].read_only = true;
     declared.labels.insert(DATABASE_LABEL.to_owned(), "false".to_owned());
-    for allowed in [reader, declared, with_volume("copier", "pg")] {
+    let mut neighbor = with_volume("site", "pg");
+    let target = neighbor.task.container.mounts[0].target.clone();
+    neighbor.task.container.compose.get_or_insert_default().mounts.entry(target).or_default().subpath = "uploads".to_owned();
+    for allowed in [reader, declared, neighbor] {
         assert_eq!(refusal(&bed, &allowed), "");
     }
 
@@ -171,7 +181,7 @@ fn a_one_off_container_writes_to_the_files_of_a_database_only_while_it_is_stoppe
     let db = bed.create(1, postgres("db"));
     let is_protected = |bed: &mut Testbed, service: &str| {
         bed.settle();
-        let mut spec = one_off(postgres(service), &["sh", "-c", "exec postgres"]);
+        let mut spec = one_off(if service == "db" { postgres("db") } else { with_volume(service, "pg") }, &["sh", "-c", "exec postgres"]);
         let warnings = protect_databases(&bed.view(), &mut spec);
         assert_eq!(warnings.len(), usize::from(spec.task.container.mounts[0].read_only));
         !warnings.is_empty()
@@ -179,4 +189,11 @@ fn a_one_off_container_writes_to_the_files_of_a_database_only_while_it_is_stoppe
     assert!(is_protected(&mut bed, "db") && is_protected(&mut bed, "restore"));
     bed.update(db, |spec| spec.mode = ServiceMode::Replicated { replicas: 0 });
     assert!(!is_protected(&mut bed, "db"));
+}
+
+#[test]
+fn a_database_does_not_start_on_files_to_which_another_service_writes() {
+    let mut bed = Testbed::new(1);
+    bed.create(1, with_volume("reports", "pg"));
+    assert!(refusal(&bed, &postgres("db")).starts_with("db and reports would both write to pg"));
 }
