@@ -6,8 +6,8 @@ use std::path::Path;
 use std::process::Stdio;
 
 use cluster_api::status::code;
-use cluster_api::{ApiError, Credentials, pb};
-use cluster_client::{Failure, call_with_timeout};
+use cluster_api::{ApiError, Identity, pb};
+use cluster_client::{Exit, Failure, call_with_timeout};
 use cluster_host::config::DaemonConfig;
 use cluster_host::{DaemonError, machine};
 use cluster_membership::{IdentityStore, Keyring, preflight};
@@ -78,8 +78,17 @@ impl Findings<'_> {
 /// Fails if the host belongs to another cluster.
 pub(crate) async fn host_state(part: &SetupRole) -> Result<HostState, Failure> {
     let hostname = machine::hostname();
-    let Some((cluster, node)) = membership().await? else { return Ok(HostState { hostname, ..HostState::default() }) };
-    let member = HostState { hostname, node, was_member: true, ..HostState::default() };
+    let (ids, is_locked) = match membership_of_daemon().await {
+        Some(Ok(ids)) => (ids, false),
+        Some(Err(failure)) if failure.code.as_deref() == Some(code::LOCKED) && matches!(part, SetupRole::Further { .. }) => {
+            (membership_on_disk()?, true)
+        }
+        // A manager that has missed an upgrade exits soon after each start.
+        Some(Err(failure)) if failure.exit != Exit::Unavailable => return Err(failure),
+        Some(Err(_)) | None => (membership_on_disk()?, false),
+    };
+    let Some((cluster, node)) = ids else { return Ok(HostState { hostname, ..HostState::default() }) };
+    let member = HostState { hostname, node, was_member: true, is_locked, ..HostState::default() };
     let found = match part {
         SetupRole::Further { cluster: wanted, .. } => (*wanted == cluster).then_some(member),
         SetupRole::First(wanted) => local_cluster_name()
@@ -99,21 +108,20 @@ async fn local_cluster_name() -> Option<String> {
     Some(call_with_timeout(client.control().get_cluster(pb::GetClusterRequest {})).await.ok()?.name)
 }
 
-/// Returns the cluster and node IDs, from the daemon or, if it does not respond, from its data
-/// directory.
-async fn membership() -> Result<Option<(String, String)>, Failure> {
-    if service::daemon_pid().await.is_some() {
-        let status = async { call_with_timeout(service::client().await?.local()?.status(pb::StatusRequest {})).await };
-        match status.await {
-            // A manager that has missed an upgrade exits soon after each start.
-            Err(failure) if failure.exit == cluster_client::Exit::Unavailable && failure.code.as_deref() != Some(code::LOCKED) => {}
-            status => return status.map(|status| Some((status.cluster_id, status.node_id)).filter(|(_, node)| !node.is_empty())),
-        }
-    }
+/// The IDs of the cluster and of the node, if the host is a member.
+type Membership = Option<(String, String)>;
+
+/// Asks the daemon, if it is running.
+async fn membership_of_daemon() -> Option<Result<Membership, Failure>> {
+    service::daemon_pid().await?;
+    let status = async { call_with_timeout(service::client().await?.local()?.status(pb::StatusRequest {})).await };
+    Some(status.await.map(|status| Some((status.cluster_id, status.node_id)).filter(|(_, node)| !node.is_empty())))
+}
+
+fn membership_on_disk() -> Result<Membership, Failure> {
     let directory = service::config()?.data_dir;
-    let Some(stored) = IdentityStore::new(&directory, &Keyring::open(&directory)?).load()? else { return Ok(None) };
-    let credentials = Credentials::from_pem(&stored.certificate, &stored.key, &stored.root);
-    let identity = credentials.map_err(|error| Failure::new("E0107", error.to_string()))?.identity();
+    let Some(certificate) = IdentityStore::new(&directory, &Keyring::open(&directory)?).certificate()? else { return Ok(None) };
+    let identity = Identity::from_pem(&certificate).map_err(|error| Failure::new("E0107", error.to_string()))?;
     Ok(Some((identity.cluster.to_string(), identity.node.to_string())))
 }
 

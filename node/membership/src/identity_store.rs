@@ -104,6 +104,14 @@ impl IdentityStore {
         Ok(self.read()?.is_some_and(|stored| stored["raft_id"].is_u64()))
     }
 
+    /// Returns the node's certificate as PEM, if it is in a cluster. This works while the manager is locked.
+    ///
+    /// # Errors
+    /// The file is unreadable, malformed or accessible to other users.
+    pub fn certificate(&self) -> io::Result<Option<String>> {
+        Ok(self.read()?.map(|mut stored| serde_json::from_value(stored["certificate"].take())).transpose()?)
+    }
+
     fn read(&self) -> io::Result<Option<Value>> {
         let metadata = match fs::metadata(&self.path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),

@@ -50,6 +50,14 @@ pub struct Identity {
 pub struct InvalidCredentials(pub String);
 
 impl Identity {
+    /// Parses a certificate in PEM form.
+    ///
+    /// # Errors
+    /// The text has no certificate, or fails like [`Identity::from_certificate`].
+    pub fn from_pem(certificate: &str) -> Result<Self, InvalidCredentials> {
+        Self::from_certificate(&certificate_der(certificate)?)
+    }
+
     /// Parses a certificate in DER form.
     ///
     /// # Errors

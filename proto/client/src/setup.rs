@@ -153,6 +153,8 @@ pub struct HostState {
     pub node: String,
     /// Whether the host was already a member, so that nothing had to be done.
     pub was_member: bool,
+    /// Whether the host is a manager that waits for its unlock key.
+    pub is_locked: bool,
     /// The cluster's name. This field, `address` and `reason` hold the result of `init` on a
     /// cluster's first manager.
     pub cluster: String,

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use cluster_api::pb;
+use cluster_api::status::code;
 use cluster_client::spec::value;
 use cluster_client::{Client, Destination, Exit, Failure, NodeView, call_with_timeout, request_id};
 use cluster_types::{NodeState, Role};
@@ -66,9 +67,16 @@ impl Add {
         let mut added = join_all(new.into_iter().map(|machine| self.add(client, &part, machine))).await;
         // Handle hosts that are already members one at a time. Their daemons may need a restart,
         // and several managers must not be down at once.
-        for machine in members {
-            added.push(self.add(client, &part, machine).await);
+        let mut members = members.into_iter();
+        for machine in members.by_ref() {
+            let node = self.add(client, &part, machine).await;
+            let is_locked = node.as_ref().is_err_and(|failure| failure.code.as_deref() == Some(code::LOCKED));
+            added.push(node);
+            if is_locked {
+                break;
+            }
         }
+        join_all(members.map(|machine| machine.link.close())).await;
         let mut each = BatchResults::default();
         for node in added {
             if let Some(node) = each.record(node) {
@@ -106,11 +114,16 @@ impl Add {
         let begun = Instant::now();
         let added = async {
             let host_state = machine.request(&SetupRequest::Enter(part.clone(), machine.link.via())).await?;
-            let is_changed = self.configure_and_wait(client, &host_state).await?;
+            let is_changed = !host_state.is_locked && self.configure_and_wait(client, &host_state).await?;
             machine.request(&SetupRequest::Keep).await?;
             Ok((host_state, is_changed))
         };
         match added.await {
+            Ok((HostState { hostname, is_locked: true, .. }, _)) => {
+                Err(Failure::new(code::LOCKED, format!("{hostname} now runs this version, and waits for the unlock key"))
+                    .fix(format!("run `cluster unlock` on {hostname}, then run this command again"))
+                    .note("The members that follow it in the command were not changed."))
+            }
             Ok((host_state, is_changed)) => {
                 let role = if self.manager { "a manager" } else { "a node" };
                 let how = if host_state.was_member && !is_changed { "is already" } else { "is now" };

@@ -63,3 +63,31 @@ fn bare_hosts_are_set_up_and_uninstalled_with_one_command_each() {
     assert_eq!((traces(&lab, "h2"), traces(&lab, "h3")), (but_volumes, nothing), "{gone:?}");
     assert_eq!(cluster("node ls -q").out.lines().count(), 1, "the nodes were removed from the cluster");
 }
+
+#[test]
+fn managers_with_autolock_get_a_new_binary_one_at_a_time() {
+    let lab = Lab::bare(&["h1", "h2", "h3"]);
+    let [h1, h2, h3] = ["h1", "h2", "h3"].map(|host| format!("root@{}", lab.ip(host)));
+    assert_eq!(lab.run_with_ssh("admin", &format!("init --autolock {h1}")).code, 0);
+    let cluster = |words: &str| lab.run_with_ssh("admin", &format!("-H ssh://{h1} {words}"));
+    assert_eq!(cluster(&format!("node add --manager {h2} {h3}")).code, 0);
+    let key = cluster("unlock-key -q").out.trim().to_owned();
+    for host in ["h2", "h3"] {
+        lab.until("its disk is locked", || (lab.shell(host, "grep -q locked_with /var/lib/cluster/keyring.json").code == 0).then_some(()));
+    }
+    let next = lab.directory().join("next").display().to_string();
+    lab.shell("admin", &format!("cp {} {next} && echo next >>{next}", cluster_lab::binary().display()));
+    let has_next = || ["h2", "h3"].map(|host| lab.shell(host, &format!("cmp -s {next} /usr/bin/cluster")).code == 0);
+    let upgrade = format!("node add --binary {next} {h2} {h3}");
+
+    // The second attempt finds h2 locked.
+    for _ in 0..2 {
+        let stopped = cluster(&upgrade);
+        assert!(stopped.code == 1 && stopped.err.contains("run `cluster unlock` on h2"), "{stopped:?}");
+        assert_eq!(has_next(), [true, false]);
+    }
+    assert_eq!(lab.shell("h2", &format!("echo {key} | cluster unlock")).code, 0);
+    assert!(cluster(&upgrade).err.contains("run `cluster unlock` on h3"));
+    assert_eq!(lab.shell("h3", &format!("echo {key} | cluster unlock")).code, 0);
+    assert_eq!((cluster(&upgrade).code, has_next()), (0, [true, true]));
+}
