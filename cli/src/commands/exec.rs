@@ -31,7 +31,8 @@ pub(crate) struct Exec {
     #[command(flatten)]
     _project: Project,
     /// Forward standard input to the command
-    #[arg(short, long)]
+    // Compose's `exec -T` forwards the input without a terminal.
+    #[arg(short, long, short_alias = 'T')]
     interactive: bool,
     /// Allocate a pseudo-TTY
     #[arg(short, long)]
