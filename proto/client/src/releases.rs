@@ -87,10 +87,10 @@ fn in_effect(releases: &[ReleaseView]) -> Option<&ReleaseView> {
     releases.get(ReleaseState::position_in_effect(&Vec::from_iter(releases.iter().map(ReleaseView::state)))?)
 }
 
-/// Returns what the release that a stack runs has taken from environment files, if that is known.
+/// Returns what the release that a stack runs has taken from environment files, or `None` if it has no such record.
 pub async fn local_inputs(client: &Client, stack: &str) -> Result<Option<LocalInputs>, Failure> {
     let all = list(&client.waiting_for_leader(), stack).await?;
-    Ok(in_effect(&all).and_then(|release| release.content.inputs.clone()).map(Into::into))
+    Ok(in_effect(&all).map_or_else(|| Some(LocalInputs::default()), |release| release.content.inputs.clone().map(Into::into)))
 }
 
 /// The variables whose values the managers mask in a plan or a comparison.

@@ -8,6 +8,9 @@ use cluster_types::release::LocalInputs;
 use crate::diagnostic::{Diagnostic, Diagnostics};
 use crate::load::LoadedProject;
 use crate::path::relative;
+use crate::stack::service_name;
+
+const SELECTION_ADVICE: &str = "put the line for COMPOSE_FILE back into .env, or name the files that you mean with -f";
 
 /// The variables of each file, by its absolute path.
 type NamesByFile = BTreeMap<String, BTreeSet<String>>;
@@ -94,11 +97,29 @@ impl LoadedProject {
         self.files.iter().filter(|path| *path != "-").map(|path| relative(&self.directory, path)).collect()
     }
 
-    /// Returns what a stack without such a record may have taken from the files that are missing now. `deployed`
-    /// returns the environment that the service with a key has in the cluster, as `NAME=VALUE`.
-    #[must_use]
-    pub fn assumed_inputs<'d>(&self, deployed: impl Fn(&str) -> &'d [String]) -> LocalInputs {
-        let variables = |key: &str| deployed(key).iter().filter_map(|entry| entry.split_once('='));
+    /// Like [`Self::check_inputs`], for a release that has no record of its inputs. `deployed` has the environment of
+    /// each of the stack's services, by name and as `NAME=VALUE`.
+    ///
+    /// # Errors
+    /// Names the variables and the services that a missing file may have supplied.
+    pub fn check_deployed(&self, deployed: &BTreeMap<&str, &[String]>) -> Result<(), Diagnostics> {
+        self.check_inputs(&self.assumed_inputs(deployed))?;
+        let (project, stack) = (&self.project, &self.project.name);
+        let listed = BTreeSet::from_iter(project.services.keys().chain(project.disabled.keys()).map(|key| service_name(stack, key)));
+        let lost = Vec::from_iter(deployed.keys().copied().filter(|name| !listed.contains(*name)));
+        if self.inputs.selection != Selection::Search || lost.is_empty() {
+            return Ok(());
+        }
+        let what = format!("COMPOSE_FILE is not set, so {stack} would lose {}, which may come from a file that it named", lost.join(", "));
+        Err(Diagnostics(vec![Diagnostic::new(what).help(SELECTION_ADVICE.to_owned())]))
+    }
+
+    /// Returns the deployed variables that the files which are missing now may have supplied.
+    fn assumed_inputs(&self, deployed: &BTreeMap<&str, &[String]>) -> LocalInputs {
+        let variables = |key: &str| {
+            let environment = deployed.get(service_name(&self.project.name, key).as_str()).copied().unwrap_or_default();
+            environment.iter().filter_map(|entry| entry.split_once('=')).filter(|(name, _)| !name.starts_with("COMPOSE_"))
+        };
         let mut assumed = LocalInputs::default();
         for (path, keys) in &self.inputs.absent {
             let names = keys.iter().flat_map(|key| variables(key)).map(|(name, _)| name.to_owned());
@@ -136,7 +157,7 @@ impl LoadedProject {
             return None;
         }
         let what = format!("COMPOSE_FILE is not set, so {} would lose the services and settings of {}", self.project.name, lost.join(", "));
-        Some(Diagnostic::new(what).help("put the line for COMPOSE_FILE back into .env, or name the files that you mean with -f".to_owned()))
+        Some(Diagnostic::new(what).help(SELECTION_ADVICE.to_owned()))
     }
 
     fn lost_in_interpolation(&self, file: &str, names: &BTreeSet<String>) -> Option<Diagnostic> {

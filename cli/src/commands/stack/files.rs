@@ -7,6 +7,7 @@ use cluster_client::{Client, Failure, ServiceView, releases, variables};
 use cluster_compose::model::Service;
 use cluster_compose::stack::{service_name, stack_beside};
 use cluster_compose::{Diagnostic, Diagnostics, FileSystem, LoadRequest, LoadedProject, StoredVariables, load};
+use cluster_types::stack_of;
 
 use super::disk::LocalDisk;
 use super::selection::Application;
@@ -130,8 +131,11 @@ impl ComposeFiles {
         let earlier = releases::local_inputs(client, &loaded.project.name).await?;
         let needs_services = earlier.is_none() || !loaded.project.disabled.is_empty();
         let deployed = if needs_services { client.all::<ServiceView>().await? } else { Vec::new() };
-        let taken = earlier.clone().unwrap_or_else(|| loaded.assumed_inputs(|key| environment(&deployed, &loaded.project.name, key)));
-        loaded.check_inputs(&taken).map_err(|problems| failure(&problems))?;
+        let checked = match &earlier {
+            Some(earlier) => loaded.check_inputs(earlier),
+            None => loaded.check_deployed(&environments(&deployed, &loaded.project.name)),
+        };
+        checked.map_err(|problems| failure(&problems))?;
         let deployed: Vec<String> = deployed.iter().map(|view| view.name().to_owned()).collect();
         let stack = stack_beside(&loaded, &LocalDisk, &deployed).map_err(|problems| failure(&problems))?;
         stack.notes.iter().filter(|_| !files.is_quiet).for_each(note);
@@ -142,10 +146,10 @@ impl ComposeFiles {
     }
 }
 
-/// Returns the environment of a stack's deployed service, which is empty if there is none.
-fn environment<'d>(deployed: &'d [ServiceView], stack: &str, key: &str) -> &'d [String] {
-    let name = service_name(stack, key);
-    deployed.iter().find(|view| view.name() == name).map_or(&[], |view| &view.spec().task.container.env)
+/// Returns the environment of each deployed service of a stack, by name.
+fn environments<'d>(deployed: &'d [ServiceView], stack: &str) -> BTreeMap<&'d str, &'d [String]> {
+    let specs = deployed.iter().map(ServiceView::spec).filter(|spec| stack_of(&spec.labels) == Some(stack) && !spec.is_internal());
+    specs.map(|spec| (spec.name.as_str(), spec.task.container.env.as_slice())).collect()
 }
 
 /// The local file system without standard input, which has been read or belongs to a container.

@@ -72,7 +72,7 @@ fn without_a_record_only_the_deployed_values_that_would_be_lost_are_missed() {
         let compose = format!("services: {{web: {{image: 'web:${{TAG:-latest}}', {settings}}}}}");
         let files = [("compose.yaml", compose.as_str()), (".env", "")];
         let loaded = load(&request(&[]), &Files::new(&files[..=usize::from(has_env)])).unwrap();
-        loaded.check_inputs(&loaded.assumed_inputs(|_| &deployed)).err().map(|problems| problems.to_string()).unwrap_or_default()
+        loaded.check_deployed(&[("project-web", &deployed[..])].into()).err().map(|problems| problems.to_string()).unwrap_or_default()
     };
     for settings in [
         "environment: {KEY: '${KEY}'}",
@@ -87,4 +87,16 @@ fn without_a_record_only_the_deployed_values_that_would_be_lost_are_missed() {
         assert_eq!(refusal(settings, true), "", "{settings}");
     }
     assert_eq!(refusal("environment: {LEVEL: '${LEVEL:-info}', SHA: '2'}", false), "");
+}
+
+#[test]
+fn without_a_record_a_service_is_removed_only_if_the_files_are_named() {
+    let files = [("compose.yaml", "services: {web: {image: web}, tool: {image: web, profiles: [tools]}}"), (".env", "KEY=1\n")];
+    let check = |named: &[&str], deployed: &[&str]| {
+        let loaded = load(&request(named), &Files::new(&files)).unwrap();
+        loaded.check_deployed(&deployed.iter().map(|name| (*name, &[][..])).collect()).map_err(|problems| problems.to_string())
+    };
+    assert!(check(&[], &["project-web", "project-worker"]).unwrap_err().contains("project would lose project-worker,"));
+    check(&["compose.yaml"], &["project-web", "project-worker"]).unwrap();
+    check(&[], &["project-web", "project-tool"]).unwrap();
 }
