@@ -4,11 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_types::release::LocalInputs;
+use cluster_types::{Mount, MountKind, ServiceSpec};
 
 use crate::diagnostic::{Diagnostic, Diagnostics};
 use crate::load::LoadedProject;
 use crate::path::relative;
-use crate::stack::service_name;
+use crate::stack::{Stack, service_name};
 
 const SELECTION_ADVICE: &str = "put the line for COMPOSE_FILE back into .env, or name the files that you mean with -f";
 
@@ -97,28 +98,40 @@ impl LoadedProject {
         self.files.iter().filter(|path| *path != "-").map(|path| relative(&self.directory, path)).collect()
     }
 
-    /// Like [`Self::check_inputs`], for a release that has no record of its inputs. `deployed` has the environment of
-    /// each of the stack's services, by name and as `NAME=VALUE`.
+    /// Like [`Self::check_inputs`], for a release that has no record of its inputs. Unless the user has named the
+    /// files, `stack` must then take nothing away from the `deployed` services.
     ///
     /// # Errors
-    /// Names the variables and the services that a missing file may have supplied.
-    pub fn check_deployed(&self, deployed: &BTreeMap<&str, &[String]>) -> Result<(), Diagnostics> {
+    /// Names the variables, services, ports and mounts that a missing file may have supplied.
+    pub fn check_deployed(&self, stack: &Stack, deployed: &[&ServiceSpec]) -> Result<(), Diagnostics> {
         self.check_inputs(&self.assumed_inputs(deployed))?;
-        let (project, stack) = (&self.project, &self.project.name);
-        let listed = BTreeSet::from_iter(project.services.keys().chain(project.disabled.keys()).map(|key| service_name(stack, key)));
-        let lost = Vec::from_iter(deployed.keys().copied().filter(|name| !listed.contains(*name)));
+        let is_inactive = |spec: &ServiceSpec| self.project.disabled.keys().any(|key| service_name(&stack.name, key) == spec.name);
+        // The managers adapt the settings of a preview, and a user who has `.env` changes them on purpose.
+        let compares_settings = stack.preview_of.is_none() && !self.has_read(".env");
+        let mut lost = Vec::new();
+        for old in deployed.iter().filter(|old| !is_inactive(old)) {
+            match stack.services.iter().find(|new| new.spec.name == old.name) {
+                None => lost.push(old.name.clone()),
+                Some(new) if compares_settings => {
+                    lost.extend(settings(old).difference(&settings(&new.spec)).map(|setting| format!("{setting} of {}", old.name)));
+                }
+                Some(_) => {}
+            }
+        }
         if self.inputs.selection != Selection::Search || lost.is_empty() {
             return Ok(());
         }
-        let what = format!("COMPOSE_FILE is not set, so {stack} would lose {}, which may come from a file that it named", lost.join(", "));
+        let what =
+            format!("COMPOSE_FILE is not set, and may have named a file without which {} would lose {}", stack.name, lost.join(", "));
         Err(Diagnostics(vec![Diagnostic::new(what).help(SELECTION_ADVICE.to_owned())]))
     }
 
     /// Returns the deployed variables that the files which are missing now may have supplied.
-    fn assumed_inputs(&self, deployed: &BTreeMap<&str, &[String]>) -> LocalInputs {
+    fn assumed_inputs(&self, deployed: &[&ServiceSpec]) -> LocalInputs {
         let variables = |key: &str| {
-            let environment = deployed.get(service_name(&self.project.name, key).as_str()).copied().unwrap_or_default();
-            environment.iter().filter_map(|entry| entry.split_once('=')).filter(|(name, _)| !name.starts_with("COMPOSE_"))
+            let name = service_name(&self.project.name, key);
+            let environment = deployed.iter().filter(move |spec| spec.name == name).flat_map(|spec| &spec.task.container.env);
+            environment.filter_map(|entry| entry.split_once('=')).filter(|(name, _)| !name.starts_with("COMPOSE_"))
         };
         let mut assumed = LocalInputs::default();
         for (path, keys) in &self.inputs.absent {
@@ -160,14 +173,19 @@ impl LoadedProject {
         Some(Diagnostic::new(what).help(SELECTION_ADVICE.to_owned()))
     }
 
+    /// Returns whether a file has supplied variables for interpolation.
+    fn has_read(&self, file: &str) -> bool {
+        self.inputs.interpolated.keys().any(|path| relative(&self.directory, path) == file)
+    }
+
     fn lost_in_interpolation(&self, file: &str, names: &BTreeSet<String>) -> Option<Diagnostic> {
-        let is_read = self.inputs.interpolated.keys().any(|path| relative(&self.directory, path) == file);
         let lost = Vec::from_iter(names.intersection(&self.inputs.unset).map(String::as_str));
-        if is_read || lost.is_empty() {
+        if self.has_read(file) || lost.is_empty() {
             return None;
         }
         let what = format!("{file} is missing or not selected, so {} would lose the values of {}", self.project.name, lost.join(", "));
-        Some(Diagnostic::new(what).help(format!("{}; to deploy without them, use an empty {file}", self.advice(file))))
+        let selection = if file == ".env" { String::new() } else { format!("if you have the file, add --env-file {file}; otherwise ") };
+        Some(Diagnostic::new(what).help(format!("{selection}{}; to deploy without them, use an empty {file}", self.advice(file))))
     }
 
     fn lost_in_services(&self, file: &str, names: &BTreeSet<String>) -> Option<Diagnostic> {
@@ -184,4 +202,19 @@ impl LoadedProject {
     fn advice(&self, file: &str) -> String {
         format!("provide {file}, or store its variables from a machine that has it: cluster env import -p {} {file}", self.project.name)
     }
+}
+
+/// Describes a service's variables, ports and mounts of data, without those that the managers add.
+fn settings(spec: &ServiceSpec) -> BTreeSet<String> {
+    let container = &spec.task.container;
+    let has_data = |mount: &&Mount| match &mount.kind {
+        MountKind::Volume(volume) => !volume.name.is_empty() && !volume.is_anonymous() && container.upload(&mount.target).is_none(),
+        MountKind::Bind { .. } => true,
+        MountKind::Tmpfs { .. } => false,
+    };
+    let names = container.env.iter().filter_map(|entry| entry.split('=').next()).filter(|name| !name.starts_with("COMPOSE_"));
+    let variables = names.map(|name| format!("the variable {name}"));
+    let ports = spec.ports.iter().map(|port| format!("the port {}", port.target));
+    let mounts = container.mounts.iter().filter(has_data).map(|mount| format!("the mount {}", mount.target));
+    variables.chain(ports).chain(mounts).collect()
 }

@@ -129,27 +129,22 @@ impl ComposeFiles {
             loaded = files.clone().read(services, &WithoutStdin)?;
         }
         let earlier = releases::local_inputs(client, &loaded.project.name).await?;
+        earlier.iter().try_for_each(|earlier| loaded.check_inputs(earlier)).map_err(|problems| failure(&problems))?;
         let needs_services = earlier.is_none() || !loaded.project.disabled.is_empty();
         let deployed = if needs_services { client.all::<ServiceView>().await? } else { Vec::new() };
-        let checked = match &earlier {
-            Some(earlier) => loaded.check_inputs(earlier),
-            None => loaded.check_deployed(&environments(&deployed, &loaded.project.name)),
-        };
-        checked.map_err(|problems| failure(&problems))?;
-        let deployed: Vec<String> = deployed.iter().map(|view| view.name().to_owned()).collect();
-        let stack = stack_beside(&loaded, &LocalDisk, &deployed).map_err(|problems| failure(&problems))?;
+        let names: Vec<String> = deployed.iter().map(|view| view.name().to_owned()).collect();
+        let stack = stack_beside(&loaded, &LocalDisk, &names).map_err(|problems| failure(&problems))?;
+        if earlier.is_none() {
+            let own =
+                deployed.iter().map(|view| &**view.spec()).filter(|it| stack_of(&it.labels) == Some(&stack.name) && !it.is_internal());
+            loaded.check_deployed(&stack, &Vec::from_iter(own)).map_err(|problems| failure(&problems))?;
+        }
         stack.notes.iter().filter(|_| !files.is_quiet).for_each(note);
         let services = loaded.project.services.iter();
         let public_variables = services.map(|(key, service)| (service_name(&stack.name, key), inline_variables(service))).collect();
         let (directory, inputs) = (loaded.directory.clone(), loaded.local_inputs(&earlier.unwrap_or_default()));
         Ok(Application { stack, keys, is_partial: false, public_variables, directory, inputs, source: Some(loaded) })
     }
-}
-
-/// Returns the environment of each deployed service of a stack, by name.
-fn environments<'d>(deployed: &'d [ServiceView], stack: &str) -> BTreeMap<&'d str, &'d [String]> {
-    let specs = deployed.iter().map(ServiceView::spec).filter(|spec| stack_of(&spec.labels) == Some(stack) && !spec.is_internal());
-    specs.map(|spec| (spec.name.as_str(), spec.task.container.env.as_slice())).collect()
 }
 
 /// The local file system without standard input, which has been read or belongs to a container.

@@ -10,7 +10,7 @@ use cluster_types::{
 
 use super::{layers, service};
 
-struct NoFiles;
+pub(super) struct NoFiles;
 
 impl LocalFiles for NoFiles {
     fn read_entry(&self, _: &str) -> Result<LocalEntry, String> {

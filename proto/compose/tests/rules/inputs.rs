@@ -1,5 +1,6 @@
 //! What a release takes from environment files, and what a checkout without them would lose.
 
+use cluster_compose::stack::stack_beside;
 use cluster_compose::{LoadRequest, load};
 
 use super::{Files, request};
@@ -65,15 +66,25 @@ fn a_deploy_that_has_the_settings_from_its_flags_or_shell_keeps_the_record() {
     assert!(refusal.contains("settings of db.yaml") && refusal.contains("values of TAG"), "{refusal}");
 }
 
+/// Returns the refusal of `now` for a stack that was deployed from the services `before`, without a record.
+fn unrecorded(before: &str, now: &str, named: &[&str], has_env: bool) -> String {
+    let convert = |services: &str, named: &[&str], has_env: bool| {
+        let compose = format!("services: {{{services}}}\nvolumes: {{data: }}");
+        let files = [("compose.yaml", compose.as_str()), (".env", "")];
+        let files = Files::new(&files[..=usize::from(has_env)]);
+        let loaded = load(&request(named), &files).unwrap();
+        let stack = stack_beside(&loaded, &super::extensions::NoFiles, &[]).unwrap();
+        (loaded, stack)
+    };
+    let ((_, deployed), (loaded, stack)) = (convert(before, &[], true), convert(now, named, has_env));
+    let problems = loaded.check_deployed(&stack, &Vec::from_iter(deployed.services.iter().map(|service| &service.spec))).err();
+    problems.map(|problems| problems.to_string().lines().next().unwrap().to_owned()).unwrap_or_default()
+}
+
 #[test]
 fn without_a_record_only_the_deployed_values_that_would_be_lost_are_missed() {
-    let deployed = ["KEY=one".to_owned(), "URL=db://app:one@db".to_owned(), "LEVEL=info".to_owned(), "SHA=1".to_owned()];
-    let refusal = |settings: &str, has_env: bool| {
-        let compose = format!("services: {{web: {{image: 'web:${{TAG:-latest}}', {settings}}}}}");
-        let files = [("compose.yaml", compose.as_str()), (".env", "")];
-        let loaded = load(&request(&[]), &Files::new(&files[..=usize::from(has_env)])).unwrap();
-        loaded.check_deployed(&[("project-web", &deployed[..])].into()).err().map(|problems| problems.to_string()).unwrap_or_default()
-    };
+    let before = "web: {image: web, environment: {KEY: one, URL: 'db://app:one@db', LEVEL: info, SHA: '1'}}";
+    let web = |settings: &str| format!("web: {{image: 'web:${{TAG:-latest}}', {settings}}}");
     for settings in [
         "environment: {KEY: '${KEY}'}",
         "environment: [KEY]",
@@ -81,22 +92,27 @@ fn without_a_record_only_the_deployed_values_that_would_be_lost_are_missed() {
         "environment: {URL: 'db://app:${KEY:-example}@db'}",
         "env_file: [{path: .env, required: false}]",
     ] {
-        let missing = refusal(settings, false);
-        let lost = missing.lines().next().and_then(|line| line.split_once("would lose")).unwrap_or_default().1;
-        assert!(lost.contains("KEY") && !lost.contains("TAG"), "{settings}: {missing}");
-        assert_eq!(refusal(settings, true), "", "{settings}");
+        let missing = unrecorded(before, &web(settings), &["compose.yaml"], false);
+        assert!(missing.contains("would lose") && missing.contains("KEY") && !missing.contains("TAG"), "{settings}: {missing}");
+        assert_eq!(unrecorded(before, &web(settings), &[], true), "", "{settings}");
     }
-    assert_eq!(refusal("environment: {LEVEL: '${LEVEL:-info}', SHA: '2'}", false), "");
+    let changed = web("environment: {KEY: one, URL: other, LEVEL: '${LEVEL:-info}', SHA: '2', NEW: '1'}");
+    assert_eq!(unrecorded(before, &changed, &[], false), "");
 }
 
 #[test]
-fn without_a_record_a_service_is_removed_only_if_the_files_are_named() {
-    let files = [("compose.yaml", "services: {web: {image: web}, tool: {image: web, profiles: [tools]}}"), (".env", "KEY=1\n")];
-    let check = |named: &[&str], deployed: &[&str]| {
-        let loaded = load(&request(named), &Files::new(&files)).unwrap();
-        loaded.check_deployed(&deployed.iter().map(|name| (*name, &[][..])).collect()).map_err(|problems| problems.to_string())
-    };
-    assert!(check(&[], &["project-web", "project-worker"]).unwrap_err().contains("project would lose project-worker,"));
-    check(&["compose.yaml"], &["project-web", "project-worker"]).unwrap();
-    check(&[], &["project-web", "project-tool"]).unwrap();
+fn without_a_record_something_is_taken_away_only_if_the_files_are_named() {
+    for (before, lost) in [
+        ("web: {image: web}, worker: {image: web}", "project-worker"),
+        ("web: {image: web, environment: [MODE=prod]}", "the variable MODE of project-web"),
+        ("web: {image: web, ports: ['8080:80']}", "the port 80 of project-web"),
+        ("web: {image: web, volumes: ['data:/data']}", "the mount /data of project-web"),
+        ("web: {image: web, volumes: ['/srv/db:/data']}", "the mount /data of project-web"),
+    ] {
+        let refusal = unrecorded(before, "web: {image: web}", &[], false);
+        assert!(refusal.ends_with(&format!("would lose {lost}")), "{refusal}");
+        assert_eq!(unrecorded(before, "web: {image: web}", &["compose.yaml"], false), "");
+        assert_eq!(unrecorded(before, before, &[], false), "");
+    }
+    assert_eq!(unrecorded("web: {image: web}, tool: {image: web}", "web: {image: web}, tool: {image: web, profiles: [a]}", &[], false), "");
 }
